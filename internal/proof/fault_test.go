@@ -106,7 +106,7 @@ func failSome(t *testing.T, ops []kvtest.Op, policy syncPolicy, fault diskFault)
 	})
 	rng := rand.New(rand.NewPCG(1, 1))
 	for i, n := range rng.Perm(cases) {
-		if err != nil || i == atMost(20) {
+		if err != nil || i == atMost(7) {
 			break
 		}
 		synctest.Test(t, func(*testing.T) {

@@ -31,7 +31,7 @@ func TestKill(t *testing.T) {
 		t.Skip("there is no SIGKILL")
 	}
 	processes, operations := 0, 0
-	for start := time.Now(); time.Since(start) < *killFor; {
+	for start := time.Now(); time.Since(start) < *killFor || operations == 0; {
 		k := newKillTest(t)
 		for range 10 {
 			k.round()
@@ -40,7 +40,6 @@ func TestKill(t *testing.T) {
 		operations += k.operations + k.writers.n
 	}
 	t.Logf("%d processes were killed after %d operations", processes, operations)
-	require.Positive(t, operations)
 }
 
 // A killTest is a directory. One process after the other writes to it and is killed.

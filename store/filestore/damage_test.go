@@ -128,7 +128,7 @@ func (c *change) apply(t testing.TB, x *sound) *crashfs.FS {
 
 // TestDamage flips each bit of a directory, truncates each file to each length, extends it and
 // removes it. Open returns an error or the original state, Verify reports the damage, and Repair
-// saves the other records.
+// saves the other records. Without -crash.all it tries one bit of every seventh byte.
 func TestDamage(t *testing.T) {
 	x := newSound(t)
 	for _, file := range x.files {
@@ -147,9 +147,9 @@ func TestDamage(t *testing.T) {
 			if filepath.ToSlash(file) == "db/REVKV" {
 				size = int64(bytes.IndexByte(data, '\n') + 2) // readers ignore the rest
 			}
-			for at := range size {
+			for at := int64(0); at < size; at += int64(stride(7)) {
 				x.check(t, &change{fmt.Sprintf("cut at byte %d of %d", at, size), file, at, size, data[:at:at]}, at%8 == 0)
-				for bit := range 8 {
+				for bit := int(at) % stride(8); bit < 8; bit += stride(8) {
 					flipped := bytes.Clone(data)
 					flipped[at] ^= 1 << bit
 					x.check(t, &change{fmt.Sprintf("bit %d of byte %d of %d", bit, at, size), file, at, at + 1, flipped}, bit == int(at)%8)

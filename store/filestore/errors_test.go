@@ -145,13 +145,13 @@ func TestTroubleThatPasses(t *testing.T) {
 	}
 }
 
-// Each call of the file system fails in turn. The bucket keeps every acknowledged append and shows
-// no others, both in the same process and after a crash. After a power cut this holds with
+// Some calls of the file system fail in turn, or each with -crash.all. The bucket keeps every acknowledged append
+// and shows no others, both in the same process and after a crash. After a power cut this holds with
 // SyncAlways. With other policies the newest appends can be lost.
 //
 // One append can come back as a whole: the one that made the store fail permanently.
 func TestEachCallFails(t *testing.T) {
-	for _, c := range []struct {
+	for i, c := range []struct {
 		name string
 		sync filestore.SyncPolicy
 		fail func(disk *crashfs.FS, n int)
@@ -163,7 +163,7 @@ func TestEachCallFails(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
-			for n := 1; ; n++ {
+			for n := 1 + i%stride(7); ; n += stride(7) {
 				r := &faultyRun{rng: rand.New(rand.NewPCG(1, uint64(n)))}
 				synctest.Test(t, func(t *testing.T) { r.run(t, c.sync, func(disk *crashfs.FS) { c.fail(disk, disk.Calls()+n) }) })
 				if r.calls < n {

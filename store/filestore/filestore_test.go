@@ -3,6 +3,7 @@ package filestore_test
 import (
 	"bytes"
 	"errors"
+	"flag"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -20,6 +21,16 @@ import (
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 	"github.com/revkv/kv/store/storetest"
 )
+
+var crashAll = flag.Bool("crash.all", false, "fail every disk call and damage every bit instead of some")
+
+// stride returns how far a test advances from one disk call or byte to the next: by n, or by 1 with -crash.all.
+func stride(n int) int {
+	if *crashAll {
+		return 1
+	}
+	return n
+}
 
 // policies are the sync policies under test.
 var policies = map[string]filestore.SyncPolicy{
