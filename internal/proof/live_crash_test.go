@@ -310,3 +310,48 @@ func TestLiveAfterPowerCut(t *testing.T) {
 		require.Equal(t, "2", string(e.Value))
 	})
 }
+
+// A position that is attached never claims more than the log has: if the log cannot be synced, the old one remains.
+func TestAttachSyncsTheLogFirst(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, disk := context.Background(), crashfs.New()
+		db, b := writeOnce(t, disk, kv.SyncNever())
+		defer db.Close()
+		require.NoError(t, b.Attach(ctx, "position", []byte("1")))
+		_, err := b.PutString(ctx, "a", "2")
+		require.NoError(t, err)
+		disk.Before(func(c crashfs.Call) {
+			if c.Kind == crashfs.Sync && strings.HasSuffix(c.Name, ".seg") {
+				disk.Fail(c.N, syscall.ENOSPC)
+			}
+		})
+		require.ErrorIs(t, b.Attach(ctx, "position", []byte("2")), syscall.ENOSPC)
+
+		cut, err := kv.Open("db", kv.FileSystem(disk.Strict()))
+		require.NoError(t, err)
+		defer cut.Close()
+		b, err = cut.Bucket(ctx, "B")
+		require.NoError(t, err)
+		position, err := b.Attachment(ctx, "position")
+		require.NoError(t, err)
+		require.Equal(t, "1", string(position))
+		require.Equal(t, "1", valueOfA(t, b))
+	})
+}
+
+// writeOnce opens the directory db, and puts 1 to the key a of bucket B.
+func writeOnce(t *testing.T, disk vfs.FS, opts ...kv.OpenOption) (*kv.DB, *kv.Bucket) {
+	db, err := kv.Open("db", append(opts, kv.FileSystem(disk))...)
+	require.NoError(t, err)
+	b, err := db.EnsureBucket(t.Context(), kv.Config{Bucket: "B"})
+	require.NoError(t, err)
+	_, err = b.PutString(t.Context(), "a", "1")
+	require.NoError(t, err)
+	return db, b
+}
+
+func valueOfA(t *testing.T, b *kv.Bucket) string {
+	e, err := b.Get(t.Context(), "a")
+	require.NoError(t, err)
+	return string(e.Value)
+}
