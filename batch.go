@@ -209,8 +209,8 @@ func (b *Bucket) commitError(ops []Op, at int, err error) (int, error) {
 		if foreign && i != invalid && ops[i].isMarker() && subject.CheckForeignKey(ops[i].key) == "" {
 			continue // a server or an earlier write with AnyKey can have accepted it
 		}
-		if reason := ops[i].checkKey(); reason != "" {
-			return i, &KeyError{Op: ops[i].kind.String(), Bucket: b.name, Key: ops[i].key, Reason: reason, Err: ErrInvalidKey}
+		if invalid := checkKey(ops[i].kind.String(), b.name, ops[i].key, ops[i].anyKey); invalid != nil {
+			return i, invalid
 		}
 	}
 	return at, err
@@ -266,14 +266,6 @@ func (b *Bucket) prepare(ctx context.Context, ops []Op, writes []mvcc.Write) (at
 		}
 	}
 	return -1, nil
-}
-
-// checkKey returns why the key of an operation is invalid, or "".
-func (op *Op) checkKey() string {
-	if op.anyKey {
-		return subject.CheckForeignKey(op.key)
-	}
-	return subject.CheckKey(op.key)
 }
 
 func (op *Op) isMarker() bool { return op.kind == opDelete || op.kind == opPurge }

@@ -154,11 +154,11 @@ func (c *Copy) update(ctx context.Context) error {
 }
 
 func (c *Copy) watch() error {
-	o := watchOptions{seen: c.seen, newest: true}
-	if c.seen > 0 {
-		o.resume = c.seen + 1
+	set, err := parsePatterns("copy", []string{c.pattern}, c.b.engine.HasForeignKeys())
+	if err != nil {
+		return err
 	}
-	w, err := c.b.watch(context.Background(), "copy", []string{c.pattern}, o, nil)
+	w, err := c.b.watch(context.Background(), "copy", mvcc.Follow{Patterns: set, Seen: c.seen, From: c.seen + 1})
 	if err != nil {
 		return err
 	}

@@ -1,6 +1,7 @@
 package kv
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -27,8 +28,8 @@ import (
 //	})
 func (b *Bucket) Edit(ctx context.Context, key string, edit func(old Entry) ([]byte, error), opts ...PutOption) (uint64, error) {
 	op := PutOp(key, nil, opts...)
-	if reason := op.checkKey(); reason != "" {
-		return 0, &KeyError{Op: "edit", Bucket: b.name, Key: key, Reason: reason, Err: ErrInvalidKey}
+	if err := checkKey("edit", b.name, key, op.anyKey); err != nil {
+		return 0, err
 	}
 	if op.fault != nil {
 		return 0, op.fault
@@ -42,8 +43,8 @@ func (b *Bucket) Edit(ctx context.Context, key string, edit func(old Entry) ([]b
 	}
 	defer done()
 	for {
-		old, err := b.current(key)
-		if err != nil {
+		old, err := b.newest(key, false)
+		if err = cmp.Or(err, b.engine.Err()); err != nil {
 			return 0, err
 		}
 		value, err := edit(old)
@@ -53,24 +54,6 @@ func (b *Bucket) Edit(ctx context.Context, key string, edit func(old Entry) ([]b
 		revision, err := b.Update(ctx, key, value, old.Revision, opts...)
 		if !errors.Is(err, ErrRevisionMismatch) {
 			return revision, err
-		}
-	}
-}
-
-// current returns the newest entry of a key with its value, or its marker. If the key has none, its revision is 0.
-func (b *Bucket) current(key string) (e Entry, err error) {
-	for {
-		v := b.engine.Newest(key)
-		if v == nil {
-			return Entry{Bucket: b.name, Key: key, Value: []byte{}, Operation: Purge}, b.engine.Err()
-		}
-		value, ok, err := b.engine.Value(v)
-		if err != nil {
-			return Entry{}, b.valueError(v, err)
-		}
-		if ok {
-			b.fill(&e, v, value)
-			return e, nil
 		}
 	}
 }

@@ -28,18 +28,12 @@ func (b *Bucket) GetRevision(ctx context.Context, key string, revision uint64) (
 	for {
 		v, newer, newest := b.engine.Revision(key, revision)
 		if v == nil || v.Op != store.Put {
-			err := b.engine.Err()
-			if err == nil {
-				err = &RevisionError{Op: op, Bucket: b.name, Key: key, Wanted: revision, Newest: newest, Err: ErrKeyNotFound}
-			}
-			return Entry{}, b.keyFirst(op, key, err)
+			err := &RevisionError{Op: op, Bucket: b.name, Key: key, Wanted: revision, Newest: newest, Err: ErrKeyNotFound}
+			return Entry{}, b.keyFirst(op, key, cmp.Or(b.engine.Err(), error(err)))
 		}
-		value, ok, err := b.engine.Value(v)
-		if err != nil {
-			return Entry{}, b.valueError(v, err)
-		}
-		if ok {
-			b.fill(&e, v, value)
+		if ok, err := b.read(&e, v, false); err != nil {
+			return Entry{}, err
+		} else if ok {
 			e.Delta = uint64(newer)
 			return e, nil
 		}
@@ -62,11 +56,7 @@ func (b *Bucket) History(ctx context.Context, key string) ([]Entry, error) {
 	for {
 		versions := b.engine.History(key)
 		if len(versions) == 0 {
-			err := b.engine.Err()
-			if err == nil {
-				err = &KeyError{Op: op, Bucket: b.name, Key: key, Err: ErrKeyNotFound}
-			}
-			return nil, b.keyFirst(op, key, err)
+			return nil, b.notFound(op, key)
 		}
 		if entries, ok, err := b.entries(versions); ok || err != nil {
 			return entries, err
@@ -79,14 +69,9 @@ func (b *Bucket) History(ctx context.Context, key string) ([]Entry, error) {
 func (b *Bucket) entries(versions []*mvcc.Version) (entries []Entry, ok bool, err error) {
 	entries = make([]Entry, len(versions))
 	for i, v := range versions {
-		value, ok, err := b.engine.Value(v)
-		if err != nil {
-			return nil, false, b.valueError(v, err)
+		if ok, err := b.read(&entries[i], v, false); !ok {
+			return nil, false, err
 		}
-		if !ok {
-			return nil, false, nil
-		}
-		b.fill(&entries[i], v, value)
 		entries[i].Delta = uint64(len(versions) - 1 - i)
 	}
 	return entries, true, nil

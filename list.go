@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"iter"
+	"math"
 
 	"github.com/revkv/kv/internal/mvcc"
 	"github.com/revkv/kv/internal/ordered"
@@ -23,36 +24,21 @@ import (
 //
 //	for e, err := range b.Entries(ctx, "orders.>", kv.After("orders.1024"), kv.Limit(100)) {
 func (b *Bucket) Entries(ctx context.Context, pattern string, opts ...ListOption) iter.Seq2[Entry, error] {
-	return b.entriesOf(ctx, "list entries", pattern, opts)
-}
-
-func (b *Bucket) entriesOf(ctx context.Context, op, pattern string, opts []ListOption) iter.Seq2[Entry, error] {
 	return func(yield func(Entry, error) bool) {
-		l, err := b.list(ctx, op, pattern, opts)
+		l, err := b.list(ctx, "list entries", pattern, opts, present)
 		if err != nil {
 			yield(Entry{}, err)
 			return
 		}
 		defer l.view.Close()
-		for v := range l.view.List(&l.keys, !l.metaOnly) {
-			if ctx.Err() != nil {
-				break
-			}
-			e, err := l.entry(v)
-			if l.limit--; !yield(e, err) || err != nil || l.limit == 0 {
-				return
-			}
-		}
-		if err := l.end(ctx); err != nil {
-			yield(Entry{}, err)
-		}
+		l.entries(ctx, l.view.List(&l.keys, !l.metaOnly), yield)
 	}
 }
 
 // Keys yields the keys of [Bucket.Entries].
 func (b *Bucket) Keys(ctx context.Context, pattern string, opts ...ListOption) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
-		l, err := b.list(ctx, "list keys", pattern, opts)
+		l, err := b.list(ctx, "list keys", pattern, opts, present)
 		if err != nil {
 			yield("", err)
 			return
@@ -76,64 +62,64 @@ func (b *Bucket) Keys(ctx context.Context, pattern string, opts ...ListOption) i
 
 // A listing is the state behind a loop.
 type listing struct {
-	listOptions
-	b       *Bucket
-	view    *mvcc.View
-	keys    ordered.Range
-	trimmed error // not nil if the view may lack keys
+	selection
+	b    *Bucket
+	view *mvcc.View
+	keys ordered.Range
+	past bool // its entries need not be the newest
 }
 
-// list begins a listing. The caller closes its view.
-func (b *Bucket) list(ctx context.Context, op, pattern string, opts []ListOption) (*listing, error) {
+// present is the revision of a listing that is not of the past.
+const present = math.MaxUint64
+
+// list begins a listing, and sorts the keys that the bucket had at a revision. The caller closes the view.
+func (b *Bucket) list(ctx context.Context, op, pattern string, opts []ListOption, at uint64) (*listing, error) {
 	l, err := b.parseList(op, pattern, opts)
-	if err != nil {
-		return nil, err
+	if err == nil {
+		err = b.ready(ctx)
 	}
-	if err := b.ready(ctx); err != nil {
-		return nil, err
-	}
-	if l.past {
-		l.view, l.trimmed, err = b.past(op, "", l.at)
-	} else {
+	if err == nil {
 		l.view, err = b.engine.View()
 	}
 	if err == nil {
-		err = l.view.Prepare(ctx, &l.keys)
+		err = l.view.Prepare(ctx, &l.keys, at < l.view.Revision())
 	}
 	return l, err
 }
 
 // parseList returns a listing without a view.
 func (b *Bucket) parseList(op, pattern string, opts []ListOption) (*listing, error) {
-	l := &listing{b: b}
-	invalid := l.parse(op, opts)
-	l.anyKey = l.anyKey || b.engine.HasForeignKeys()
+	l := &listing{b: b, selection: selection{anyKey: b.engine.HasForeignKeys()}}
+	choose(&l.selection, opts, ListOption.list)
 	p, err := parsePattern(op, pattern, l.anyKey)
-	from, until, unbounded := l.within(op, l.anyKey)
-	l.keys = ordered.Range{Pattern: p.Within(from, until), After: l.after, Reverse: l.reverse}
-	return l, cmp.Or(err, invalid, unbounded, l.checkAfter(op))
+	err = cmp.Or(err, l.check(op))
+	l.keys = ordered.Range{Pattern: p.Within(l.from, l.until), After: l.after, Reverse: l.reverse}
+	return l, err
 }
 
-// entry returns the entry of a version as the options want it.
-func (l *listing) entry(v *mvcc.Version) (e Entry, err error) {
-	value := []byte{}
-	if !l.metaOnly || v.HasHeaders() {
-		if value, _, err = l.b.engine.Value(v); err != nil {
-			return Entry{}, l.b.valueError(v, err)
+// entries yields the entries of versions up to the limit, or an error. It reports whether it has come to their end.
+func (l *listing) entries(ctx context.Context, versions iter.Seq[*mvcc.Version], yield func(Entry, error) bool) (all bool) {
+	for v := range versions {
+		if ctx.Err() != nil {
+			break
+		}
+		var e Entry
+		var err error
+		if l.past {
+			e, err = l.b.older(v, l.metaOnly)
+		} else {
+			_, err = l.b.read(&e, v, l.metaOnly)
+		}
+		if l.limit--; !yield(e, err) || err != nil || l.limit == 0 {
+			return false
 		}
 	}
-	l.b.fill(&e, v, value)
-	if l.past {
-		newer, _ := l.b.engine.Newer(v)
-		e.Delta = uint64(newer)
+	if err := l.end(ctx); err != nil {
+		yield(Entry{}, err)
+		return false
 	}
-	if l.metaOnly {
-		e.Value = []byte{}
-	}
-	return e, nil
+	return true
 }
 
 // end returns why a listing ended that its caller did not end, or nil if it is complete.
-func (l *listing) end(ctx context.Context) error {
-	return cmp.Or(ctx.Err(), l.b.engine.Err(), l.trimmed)
-}
+func (l *listing) end(ctx context.Context) error { return cmp.Or(ctx.Err(), l.b.engine.Err()) }

@@ -1,6 +1,7 @@
 package kv
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"iter"
@@ -25,34 +26,45 @@ import (
 // What has expired stays gone: a revision that has expired by a TTL of its own counts as one that never
 // was. [Bucket.RevisionAt] returns the revision of a time.
 func (b *Bucket) GetAt(ctx context.Context, key string, revision uint64) (e Entry, err error) {
-	const op = "get"
 	if err := b.ready(ctx); err != nil {
-		return Entry{}, b.keyFirst(op, key, err)
+		return Entry{}, b.keyFirst("get", key, err)
 	}
-	view, trimmed, err := b.past(op, key, revision)
+	view, err := b.engine.View()
 	if err != nil {
-		return Entry{}, b.keyFirst(op, key, err)
+		return Entry{}, b.keyFirst("get", key, err)
 	}
 	defer view.Close()
-	v := view.Newest(key)
-	switch closed := b.engine.Err(); {
-	case v == nil && closed != nil:
-		return Entry{}, b.keyFirst(op, key, closed)
-	case v == nil && trimmed != nil:
-		return Entry{}, b.keyFirst(op, key, trimmed)
+	return b.getAt(view, key, revision, view.At(revision).Newest(key))
+}
+
+// getAt is GetAt in a view, given the version that the key had at the revision, or nil.
+func (b *Bucket) getAt(view *mvcc.View, key string, revision uint64, v *mvcc.Version) (e Entry, err error) {
+	const op = "get"
+	switch {
+	case revision > view.Revision():
+		err = b.pastError(op, key, view, revision, ErrFutureRevision)
+	case v == nil && !view.IsComplete(revision):
+		err = b.pastError(op, key, view, revision, ErrHistoryTrimmed)
 	case v == nil || v.Op != store.Put:
-		return Entry{}, b.keyFirst(op, key, &KeyError{
-			Op: op, Bucket: b.name, Key: key, Err: ErrKeyNotFound, Reason: fmt.Sprintf("it had no value at revision %d", revision),
-		})
+		err = &KeyError{Op: op, Bucket: b.name, Key: key, Err: ErrKeyNotFound, Reason: fmt.Sprintf("it had no value at revision %d", revision)}
+	default:
+		return b.older(v, false)
 	}
-	value, _, err := b.engine.Value(v)
-	if err != nil {
-		return Entry{}, b.valueError(v, err)
+	return Entry{}, b.keyFirst(op, key, cmp.Or(b.engine.Err(), err))
+}
+
+// older returns the entry of a version that a view sees, and that need not be the newest of its key.
+func (b *Bucket) older(v *mvcc.Version, metaOnly bool) (e Entry, err error) {
+	if _, err = b.read(&e, v, metaOnly); err == nil {
+		newer, _ := b.engine.Newer(v)
+		e.Delta = uint64(newer)
 	}
-	b.fill(&e, v, value)
-	newer, _ := b.engine.Newer(v)
-	e.Delta = uint64(newer)
-	return e, nil
+	return e, err
+}
+
+// pastError returns the error for a state that a view does not have. The key can be empty.
+func (b *Bucket) pastError(op, key string, view *mvcc.View, revision uint64, cause error) error {
+	return &RevisionError{Op: op, Bucket: b.name, Key: key, Wanted: revision, Newest: view.Revision(), Err: cause}
 }
 
 // EntriesAt is [Bucket.Entries] for the state of the bucket at an earlier revision. [Bucket.GetAt]
@@ -62,11 +74,23 @@ func (b *Bucket) GetAt(ctx context.Context, key string, revision uint64) (e Entr
 // the last pair has an error that matches [ErrHistoryTrimmed]. All pairs before are right. With
 // [Limit] only the last page has it.
 func (b *Bucket) EntriesAt(ctx context.Context, pattern string, revision uint64, opts ...ListOption) iter.Seq2[Entry, error] {
-	past := listOption(func(o *listOptions) error {
-		o.past, o.at = true, revision
-		return nil
-	})
-	return b.entriesOf(ctx, "list entries", pattern, append(opts[:len(opts):len(opts)], past))
+	const op = "list entries"
+	return func(yield func(Entry, error) bool) {
+		l, err := b.list(ctx, op, pattern, opts, revision)
+		if err != nil {
+			yield(Entry{}, err)
+			return
+		}
+		defer l.view.Close()
+		if revision > l.view.Revision() {
+			yield(Entry{}, b.pastError(op, "", l.view, revision, ErrFutureRevision))
+			return
+		}
+		complete := l.view.IsComplete(revision)
+		if l.past = true; l.entries(ctx, l.view.At(revision).List(&l.keys, !l.metaOnly), yield) && !complete {
+			yield(Entry{}, b.pastError(op, "", l.view, revision, ErrHistoryTrimmed))
+		}
+	}
 }
 
 // RevisionAt returns the revision that the bucket had at a time, for [Bucket.GetAt] and
@@ -85,23 +109,4 @@ func (b *Bucket) RevisionAt(ctx context.Context, t time.Time) (uint64, error) {
 		return 0, b.engine.Err()
 	}
 	return view.RevisionAt(t), b.engine.Err()
-}
-
-// past opens a view of an earlier state. If that may lack keys, trimmed says so. Key is for errors.
-func (b *Bucket) past(op, key string, revision uint64) (view *mvcc.View, trimmed, err error) {
-	view, complete, err := b.engine.ViewAt(revision)
-	if err != nil {
-		return nil, nil, err
-	}
-	e := &RevisionError{Op: op, Bucket: b.name, Key: key, Wanted: revision, Newest: view.Revision()}
-	if revision > view.Revision() {
-		view.Close()
-		e.Err = ErrFutureRevision
-		return nil, nil, e
-	}
-	if !complete {
-		e.Err = ErrHistoryTrimmed
-		return view, e, nil
-	}
-	return view, nil, nil
 }

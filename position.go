@@ -23,9 +23,13 @@ func (b *Bucket) RevisionOf(position string) (uint64, error) {
 	if position == "" {
 		return 0, nil
 	}
+	return b.revisionOf("read position", position)
+}
+
+func (b *Bucket) revisionOf(op, position string) (uint64, error) {
 	revision, ok := b.engine.RevisionOf(position)
 	if !ok {
-		return 0, b.positionLost("read position", revision)
+		return 0, b.positionLost(op, revision)
 	}
 	return revision, nil
 }

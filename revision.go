@@ -1,12 +1,12 @@
 package kv
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
 	"github.com/revkv/kv/internal/header"
 	"github.com/revkv/kv/internal/mvcc"
-	"github.com/revkv/kv/internal/subject"
 	"github.com/revkv/kv/store"
 )
 
@@ -78,6 +78,28 @@ func (b *Bucket) fill(e *Entry, v *mvcc.Version, value []byte) {
 	}
 }
 
+// read is fill with the value from the store, or with metaOnly an empty one. It is not ok if the version was
+// trimmed in the meantime. That cannot happen while a view sees it.
+func (b *Bucket) read(e *Entry, v *mvcc.Version, metaOnly bool) (ok bool, err error) {
+	value := []byte{}
+	if !metaOnly || v.HasHeaders() {
+		if value, ok, err = b.engine.Value(v); err != nil {
+			return false, b.valueError(v, err)
+		} else if !ok {
+			return false, nil
+		}
+	}
+	if b.fill(e, v, value); metaOnly {
+		e.Value = []byte{}
+	}
+	return true, nil
+}
+
+// absent returns the entry for a key without a revision.
+func (b *Bucket) absent(key string) Entry {
+	return Entry{Bucket: b.name, Key: key, Value: []byte{}, Operation: Purge}
+}
+
 // valueError returns the error of a read whose value the store did not return.
 func (b *Bucket) valueError(v *mvcc.Version, err error) error {
 	if closed := b.engine.Err(); closed != nil {
@@ -90,12 +112,10 @@ func (b *Bucket) valueError(v *mvcc.Version, err error) error {
 // after they have failed, because an invalid key is never found. In a bucket that has had foreign keys,
 // these are valid.
 func (b *Bucket) keyFirst(op, key string, err error) error {
-	check := subject.CheckKey
-	if b.engine.HasForeignKeys() {
-		check = subject.CheckForeignKey
-	}
-	if reason := check(key); reason != "" {
-		return &KeyError{Op: op, Bucket: b.name, Key: key, Reason: reason, Err: ErrInvalidKey}
-	}
-	return err
+	return cmp.Or(checkKey(op, b.name, key, b.engine.HasForeignKeys()), err)
+}
+
+// notFound returns the error of a read that has found nothing. That is also so in a closed bucket.
+func (b *Bucket) notFound(op, key string) error {
+	return b.keyFirst(op, key, cmp.Or(b.engine.Err(), error(&KeyError{Op: op, Bucket: b.name, Key: key, Err: ErrKeyNotFound})))
 }

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -56,7 +58,7 @@ func (c *Change) Revert(opts ...PutOption) Op {
 // matches [ErrFutureRevision].
 func (b *Bucket) ChangesSince(ctx context.Context, pattern string, revision uint64, opts ...ListOption) ([]Change, error) {
 	const op = "list changes"
-	l, err := b.list(ctx, op, pattern, opts)
+	l, err := b.list(ctx, op, pattern, opts, revision)
 	if err != nil {
 		return nil, err
 	}
@@ -64,8 +66,8 @@ func (b *Bucket) ChangesSince(ctx context.Context, pattern string, revision uint
 	if l.metaOnly {
 		return nil, &OptionError{Op: op, Option: "MetaOnly", Reason: "leaves out the values that a change has"}
 	}
-	if newest := l.view.Revision(); revision > newest {
-		return nil, &RevisionError{Op: op, Bucket: b.name, Wanted: revision, Newest: newest, Err: ErrFutureRevision}
+	if revision > l.view.Revision() {
+		return nil, b.pastError(op, "", l.view, revision, ErrFutureRevision)
 	}
 	past := l.view.Past(revision)
 	trimmed := &TrimmedError{Op: op, Bucket: b.name, Revision: revision, Gone: past.Gone}
@@ -104,25 +106,15 @@ func (b *Bucket) change(before, now *mvcc.Version) (c Change, changed bool, err 
 	if !hadValue && now.Op != store.Put {
 		return Change{}, false, nil
 	}
-	c.Before = Entry{Bucket: b.name, Key: now.Key, Value: []byte{}, Operation: Purge}
-	value, _, err := b.engine.Value(now) // the view retains it
-	if err != nil {
-		return Change{}, false, b.valueError(now, err)
+	if _, err := b.read(&c.Now, now, false); err != nil || before == nil {
+		c.Before = b.absent(now.Key)
+		return c, true, err
 	}
-	b.fill(&c.Now, now, value)
-	if before == nil {
-		return c, true, nil
-	}
-	old, _, err := b.engine.Value(before)
-	if err != nil {
-		return Change{}, false, b.valueError(before, err)
-	}
-	b.fill(&c.Before, before, old)
-	if before.Deadline != 0 {
-		c.deadline = time.Unix(0, before.Deadline)
-	}
-	same := now.Op == before.Op && now.Flags == before.Flags && now.Deadline == before.Deadline && bytes.Equal(value, old)
-	return c, !same, nil
+	_, err = b.read(&c.Before, before, false)
+	c.deadline = timeAt(before.Deadline)
+	same := now.Op == before.Op && now.Deadline == before.Deadline && bytes.Equal(c.Now.Value, c.Before.Value) &&
+		maps.EqualFunc(c.Now.Headers, c.Before.Headers, slices.Equal)
+	return c, !same, err
 }
 
 // RevertAll brings all keys that match pattern back to the state that they had when the bucket was at a

@@ -140,18 +140,19 @@ func (tx *Tx) Write(op Op) error {
 
 // Edit is [Bucket.Edit], and calls edit once.
 func (tx *Tx) Edit(key string, edit func(old Entry) ([]byte, error), opts ...PutOption) error {
-	old := Entry{Bucket: tx.b.name, Key: key, Value: []byte{}, Operation: Purge}
-	var err error
-	if v := tx.engine.Newest(key); v != nil {
-		old, err = tx.entry(v, listOptions{})
+	op, old := PutOp(key, nil, opts...), tx.b.absent(key)
+	err := cmp.Or(checkKey("edit", tx.b.name, key, op.anyKey), tx.ctx.Err())
+	if v := tx.engine.Newest(key); v != nil && err == nil {
+		old = Entry{}
+		_, err = tx.b.read(&old, v, false)
 	}
 	if err == nil {
-		op := PutOp(key, nil, opts...)
-		if op.value, err = edit(old); err == nil {
-			err = tx.Write(op)
-		}
+		op.value, err = edit(old)
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return tx.Write(op)
 }
 
 // Get is [Bucket.Get].
@@ -161,9 +162,10 @@ func (tx *Tx) Get(key string) (Entry, error) { return tx.newest("get", key, fals
 func (tx *Tx) Newest(key string) (Entry, error) { return tx.newest("get newest", key, true) }
 
 // newest is Get, or with markers Newest.
-func (tx *Tx) newest(op, key string, markers bool) (Entry, error) {
+func (tx *Tx) newest(op, key string, markers bool) (e Entry, err error) {
 	if v := tx.engine.Newest(key); v != nil && (v.Op == store.Put || markers) {
-		return tx.entry(v, listOptions{metaOnly: markers})
+		_, err = tx.b.read(&e, v, markers)
+		return e, err
 	}
 	return Entry{}, tx.missing(op, key, nil)
 }
@@ -178,7 +180,7 @@ func (tx *Tx) Revision() uint64 {
 // GetRevision is [Bucket.GetRevision].
 func (tx *Tx) GetRevision(key string, revision uint64) (Entry, error) {
 	if v := tx.engine.At(key, revision); v != nil && v.Op == store.Put && v.Revision == revision {
-		return tx.entry(v, listOptions{past: true})
+		return tx.b.older(v, false)
 	}
 	_, err := tx.b.GetRevision(tx.ctx, key, revision)
 	return Entry{}, tx.missing("get revision", key, err)
@@ -186,11 +188,10 @@ func (tx *Tx) GetRevision(key string, revision uint64) (Entry, error) {
 
 // GetAt is [Bucket.GetAt].
 func (tx *Tx) GetAt(key string, revision uint64) (Entry, error) {
-	if v := tx.engine.At(key, revision); v != nil && v.Op == store.Put && revision <= tx.engine.Revision() {
-		return tx.entry(v, listOptions{past: true})
+	if err := tx.ctx.Err(); err != nil {
+		return Entry{}, tx.b.keyFirst("get", key, err)
 	}
-	_, err := tx.b.GetAt(tx.ctx, key, revision)
-	return Entry{}, tx.missing("get", key, err)
+	return tx.b.getAt(tx.engine.View, key, revision, tx.engine.At(key, revision))
 }
 
 // History is [Bucket.History].
@@ -207,15 +208,9 @@ func (tx *Tx) History(key string) ([]Entry, error) {
 	return entries, err
 }
 
-func (tx *Tx) entry(v *mvcc.Version, as listOptions) (Entry, error) {
-	l := listing{b: tx.b, listOptions: as}
-	return l.entry(v)
-}
-
 // missing returns the error for a version that was not found. The bucket can have a reason.
 func (tx *Tx) missing(op, key string, reason error) error {
-	missing := &KeyError{Op: op, Bucket: tx.b.name, Key: key, Err: ErrKeyNotFound}
-	return tx.b.keyFirst(op, key, cmp.Or(reason, tx.ctx.Err(), tx.b.engine.Err(), error(missing)))
+	return tx.b.keyFirst(op, key, cmp.Or(reason, tx.ctx.Err(), tx.b.notFound(op, key)))
 }
 
 // Entries is [Bucket.Entries].
@@ -230,18 +225,7 @@ func (tx *Tx) entries(op, pattern string, opts []ListOption) iter.Seq2[Entry, er
 			yield(Entry{}, err)
 			return
 		}
-		for v := range tx.engine.List(&l.keys, !l.metaOnly) {
-			if tx.ctx.Err() != nil {
-				break
-			}
-			e, err := l.entry(v)
-			if l.limit--; !yield(e, err) || err != nil || l.limit == 0 {
-				return
-			}
-		}
-		if err := l.end(tx.ctx); err != nil {
-			yield(Entry{}, err)
-		}
+		l.entries(tx.ctx, tx.engine.List(&l.keys, !l.metaOnly), yield)
 	}
 }
 

@@ -449,7 +449,7 @@ func TestSortingEndsWithContext(t *testing.T) {
 	require.NoError(t, err)
 	s.keys[valued].sorting.Lock() // another reader sorts
 	cancel()
-	require.ErrorIs(t, v.Prepare(ctx, &ordered.Range{Pattern: subject.All}), context.Canceled)
+	require.ErrorIs(t, v.Prepare(ctx, &ordered.Range{Pattern: subject.All}, false), context.Canceled)
 	s.keys[valued].sorting.Unlock()
 	state := func() (views int, list ordered.Keys) {
 		s.mu.Lock()
@@ -553,10 +553,10 @@ func TestPastAfterManyExpired(t *testing.T) {
 		put(t, s, "a", time.Second)
 		time.Sleep(time.Second)
 		synctest.Wait()
-		v, _, err := s.ViewAt(older)
+		v, err := s.View()
 		require.NoError(t, err)
-		require.Nil(t, v.Newest("a"))
-		require.Empty(t, versionsOf(v.List(&ordered.Range{Pattern: subject.All}, false)))
+		require.Nil(t, v.At(older).Newest("a"))
+		require.Empty(t, versionsOf(v.At(older).List(&ordered.Range{Pattern: subject.All}, false)))
 		v.Close()
 		require.NoError(t, s.Close(errClosed))
 	})

@@ -191,11 +191,7 @@ type Past struct {
 
 // Past returns the state at a revision that the view has reached.
 func (v *View) Past(revision uint64) *Past {
-	e, t := v.s, v.s.trimmedNow()
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	complete := e.Err() != nil || uint64(e.counts.Values-e.revisions.keptAfter(revision)) == revision
-	gone := t.Gone
+	gone, complete := v.s.trimmedNow().Gone, v.IsComplete(revision)
 	if ttl := v.config.DeleteTTL; ttl > 0 { // until then, keys were deleted whose markers have expired
 		gone = max(gone, v.RevisionAt(time.Unix(0, v.opened).Add(-ttl)))
 	}

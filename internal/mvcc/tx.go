@@ -134,8 +134,7 @@ func (tx *Tx) At(key string, revision uint64) *Version {
 	if revision >= tx.revision {
 		return newest
 	}
-	past := View{s: tx.s, number: tx.number, revision: tx.revision, at: revision, opened: tx.opened, config: tx.config, steps: tx.steps, still: true}
-	v := past.Newest(key)
+	v := tx.View.At(revision).Newest(key)
 	if v != nil {
 		tx.expires(v)
 	}
