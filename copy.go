@@ -1,11 +1,14 @@
 package kv
 
 import (
-	"container/heap"
+	"cmp"
 	"context"
 	"errors"
 	"iter"
+	"runtime"
 	"time"
+
+	"github.com/google/btree"
 
 	"github.com/revkv/kv/internal/mvcc"
 	"github.com/revkv/kv/store"
@@ -25,12 +28,19 @@ type Copy struct {
 	gone    func(key string) error
 
 	keys     map[string]copied
-	ends     ends
-	seen     uint64          // the copy has everything up to this revision; 0 if it has to start over
-	reverted uint64          // mvcc.Engine.Reverted when the watcher began
-	watcher  *Watcher        // nil before the first update, and after an error
-	unsure   map[string]bool // keys of which the watcher has said nothing yet; nil when it has caught up
-	pending  *Event          // that a function did not take
+	ends     *btree.BTreeG[keyEnd] // of the keys that expire
+	seen     uint64                // the copy has everything up to this revision; 0 if it has to start over
+	reverted uint64                // mvcc.Engine.Reverted when the watcher began
+	watcher  *Watcher              // nil before the first update, and after an error
+	cleanup  runtime.Cleanup       // ends the watcher when the copy is unreachable
+	unsure   map[string]bool       // keys of which the watcher has said nothing before it has caught up
+	pending  *Event                // that a function did not take
+}
+
+// A keyEnd is when a key of a Copy expires.
+type keyEnd struct {
+	at  int64
+	key string
 }
 
 // copied says which value of a key a Copy has. It is zero if the copy is older than the program.
@@ -49,7 +59,8 @@ type copied struct {
 //	)
 //	err := c.Update(ctx) // now colors has what the bucket has
 func (b *Bucket) Copy(pattern string, set func(Entry) error, gone func(key string) error) *Copy {
-	return &Copy{b: b, pattern: pattern, set: set, gone: gone, keys: map[string]copied{}}
+	ends := btree.NewG(16, func(a, b keyEnd) bool { return a.at < b.at || a.at == b.at && a.key < b.key })
+	return &Copy{b: b, pattern: pattern, set: set, gone: gone, keys: map[string]copied{}, ends: ends}
 }
 
 // Resume continues a copy that has outlived the program, given the [Copy.Position] after its last update, and its keys.
@@ -67,18 +78,24 @@ func (c *Copy) Position() string { return c.b.Position(c.seen) }
 // Update gives the copy everything that has changed. When it returns nil, the copy has each write that had returned
 // before the call, and no key that has expired.
 //
-// If the bucket was deleted, the copy loses all keys, and the error matches [ErrBucketDeleted].
+// If another bucket has taken the place of the first one, such as a new copy of a replica, the copy continues with that.
+// While the database has no bucket of the name, the copy has no keys, and the error matches [ErrBucketDeleted].
 func (c *Copy) Update(ctx context.Context) error {
 	const tries = 10 // another process may restore the bucket again and again
 	for try := 1; ; try++ {
 		err := c.update(ctx)
-		if !errors.Is(err, ErrPositionLost) || try == tries {
+		if !errors.Is(err, ErrPositionLost) && !errors.Is(err, ErrBucketDeleted) || try == tries {
 			return err
 		}
-		c.seen = 0
-		if b, err := c.b.db.Bucket(ctx, c.b.name); err == nil {
-			c.b = b
+		c.startOver()
+		b, err := c.b.db.Bucket(ctx, c.b.name)
+		if errors.Is(err, ErrBucketNotFound) {
+			return cmp.Or(c.removeAll(), c.b.deleted())
 		}
+		if err != nil {
+			return err
+		}
+		c.b = b
 	}
 }
 
@@ -88,9 +105,12 @@ func (c *Copy) Keep(ctx context.Context) error {
 		if err := c.Update(ctx); err != nil {
 			return err
 		}
+		if !c.watcher.watcher.IsIdle() {
+			continue
+		}
 		var expiry <-chan time.Time
-		if len(c.ends) > 0 {
-			expiry = time.After(c.b.engine.Until(c.ends[0].at))
+		if end, ok := c.ends.Min(); ok {
+			expiry = time.After(c.b.engine.Until(end.at))
 		}
 		select {
 		case <-c.watcher.Ready():
@@ -111,46 +131,53 @@ func (c *Copy) IsCurrent() bool {
 
 func (c *Copy) update(ctx context.Context) error {
 	if err := c.b.ready(ctx); err != nil {
-		return c.failed(err)
+		return err
 	}
 	if n := c.b.engine.Reverted(); n != c.reverted { // a replica can get an older value back
-		c.reverted, c.seen, c.pending = n, 0, nil
-		if c.watcher != nil {
-			c.watcher.Stop()
-			c.watcher = nil
+		c.reverted = n
+		c.startOver()
+	}
+	// Writers may be as fast as the copy. Then it ends with a snapshot, which costs about as much as it has done by then.
+	target, patience := c.b.engine.Published(), max(1<<16, len(c.keys))
+	for snapshot := false; ; {
+		e, err := c.next()
+		if err = cmp.Or(err, ctx.Err()); err != nil {
+			return err
+		}
+		if e == nil || e.CaughtUp && snapshot {
+			c.seen = c.watcher.watcher.Position()
+			return c.expire()
+		}
+		if e.Revision > target {
+			patience--
+		}
+		if patience < 0 && !snapshot {
+			snapshot = true
+			c.startOver()
 		}
 	}
+}
+
+// next applies the next event and returns it, or nil if there is none.
+func (c *Copy) next() (*Event, error) {
 	if c.watcher == nil {
 		if err := c.watch(); err != nil {
-			return c.failed(err)
+			return nil, err
 		}
 	}
-	const patience = 1 << 16 // events after which an update ends although writers are as fast
-	target := c.b.engine.Published()
-	for late := 0; late < patience; {
-		if c.pending == nil {
-			e, ok, err := c.watcher.Poll()
-			if err != nil {
-				return c.failed(err)
-			}
-			if !ok {
-				break
-			}
-			c.pending = &e
+	if c.pending == nil {
+		e, ok, err := c.watcher.Poll()
+		if !ok {
+			return nil, err
 		}
-		if err := c.apply(c.pending); err != nil {
-			return err
-		}
-		if c.pending.Revision > target {
-			late++
-		}
-		c.pending = nil
-		if err := ctx.Err(); err != nil {
-			return err
-		}
+		c.pending = &e
 	}
-	c.seen = c.watcher.watcher.Position()
-	return c.expire()
+	e := c.pending
+	if err := c.apply(e); err != nil {
+		return nil, err
+	}
+	c.pending = nil
+	return e, nil
 }
 
 func (c *Copy) watch() error {
@@ -162,6 +189,7 @@ func (c *Copy) watch() error {
 	if err != nil {
 		return err
 	}
+	c.cleanup = runtime.AddCleanup(c, (*mvcc.Watcher).Abandon, w.watcher)
 	c.watcher, c.unsure = w, make(map[string]bool, len(c.keys))
 	for key := range c.keys {
 		c.unsure[key] = true
@@ -169,19 +197,13 @@ func (c *Copy) watch() error {
 	return nil
 }
 
-// failed returns the error of the watcher. If that has ended, the next update begins another one.
-func (c *Copy) failed(err error) error {
-	if c.watcher != nil && c.watcher.ended() != nil {
-		c.watcher = nil
+// startOver has the next update compare all keys.
+func (c *Copy) startOver() {
+	if c.watcher != nil {
+		c.watcher.Stop()
+		c.cleanup.Stop()
 	}
-	if errors.Is(err, ErrBucketDeleted) {
-		for key := range c.keys {
-			if err := c.remove(key); err != nil {
-				return err
-			}
-		}
-	}
-	return err
+	c.watcher, c.pending, c.seen = nil, nil, 0
 }
 
 func (c *Copy) apply(e *Event) error {
@@ -206,13 +228,15 @@ func (c *Copy) apply(e *Event) error {
 	return nil
 }
 
-// caughtUp removes the keys of which the watcher has said nothing. If it has not started over, these are the ones that
+// caughtUp removes the keys of which the watcher has said nothing. If it has not started over, these are only the ones that
 // have expired. The others have not changed.
 func (c *Copy) caughtUp() error {
+	settle := c.review
+	if c.seen == 0 {
+		settle = c.remove
+	}
 	for key := range c.unsure {
-		if v := c.valueOf(key); v != nil && c.seen > 0 {
-			c.know(key, copied{v.Revision, v.Created, c.b.engine.Expires(v)})
-		} else if err := c.remove(key); err != nil {
+		if err := settle(key); err != nil {
 			return err
 		}
 		delete(c.unsure, key)
@@ -220,66 +244,64 @@ func (c *Copy) caughtUp() error {
 	return nil
 }
 
-// valueOf returns the newest version of a key if that is a value.
-func (c *Copy) valueOf(key string) *mvcc.Version {
-	if v := c.b.engine.Newest(key); v != nil && v.Op == store.Put {
-		return v
-	}
-	return nil
-}
-
-func (c *Copy) know(key string, k copied) {
-	c.keys[key] = k
-	if k.expires != 0 {
-		heap.Push(&c.ends, keyEnd{k.expires, key})
-	}
-}
-
-func (c *Copy) remove(key string) error {
-	if _, has := c.keys[key]; !has {
-		return nil
-	}
-	if err := c.gone(key); err != nil {
-		return err
-	}
-	delete(c.keys, key)
-	return nil
-}
-
-// expire removes keys at the time that their entries have said, unless the bucket lets them live longer by now.
+// expire reviews keys at the time that their entries have said. The bucket may let them live longer by now.
 func (c *Copy) expire() error {
 	for c.isDue() {
-		end := heap.Pop(&c.ends).(keyEnd)
-		k := c.keys[end.key]
-		if k.expires != end.at { // the key has another value since
-			continue
-		}
-		if v := c.valueOf(end.key); v != nil && v.Revision == k.revision {
-			c.know(end.key, copied{k.revision, k.created, c.b.engine.Expires(v)})
-		} else if err := c.remove(end.key); err != nil {
-			heap.Push(&c.ends, end)
+		end, _ := c.ends.Min()
+		if err := c.review(end.key); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// ends are the times when keys of a copy expire, the first one in front.
-type ends []keyEnd
-
-type keyEnd struct {
-	at  int64
-	key string
+func (c *Copy) isDue() bool {
+	end, ok := c.ends.Min()
+	return ok && c.b.engine.Until(end.at) <= 0
 }
 
-func (e ends) Len() int           { return len(e) }
-func (e ends) Less(i, j int) bool { return e[i].at < e[j].at }
-func (e ends) Swap(i, j int)      { e[i], e[j] = e[j], e[i] }
-func (e *ends) Push(x any)        { *e = append(*e, x.(keyEnd)) }
-func (e *ends) Pop() any {
-	last := (*e)[len(*e)-1]
-	*e = (*e)[:len(*e)-1]
-	return last
+// review removes a key that has no value, or else notes when it expires.
+func (c *Copy) review(key string) error {
+	v := c.b.engine.Newest(key)
+	if err := c.b.engine.Err(); err != nil { // a closed bucket finds no key
+		return err
+	}
+	if v == nil || v.Op != store.Put {
+		return c.remove(key)
+	}
+	k := c.keys[key]
+	if k.expires = c.b.engine.Expires(v); v.Revision <= c.seen { // a newer value is yet to be delivered
+		k.revision, k.created = v.Revision, c.b.engine.Created(v)
+	}
+	c.know(key, k)
+	return nil
 }
 
-func (c *Copy) isDue() bool { return len(c.ends) > 0 && c.b.engine.Until(c.ends[0].at) <= 0 }
+func (c *Copy) know(key string, k copied) {
+	c.ends.Delete(keyEnd{c.keys[key].expires, key})
+	if c.keys[key] = k; k.expires != 0 {
+		c.ends.ReplaceOrInsert(keyEnd{k.expires, key})
+	}
+}
+
+func (c *Copy) remove(key string) error {
+	k, has := c.keys[key]
+	if !has {
+		return nil
+	}
+	if err := c.gone(key); err != nil {
+		return err
+	}
+	c.ends.Delete(keyEnd{k.expires, key})
+	delete(c.keys, key)
+	return nil
+}
+
+func (c *Copy) removeAll() error {
+	for key := range c.keys {
+		if err := c.remove(key); err != nil {
+			return err
+		}
+	}
+	return nil
+}

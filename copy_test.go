@@ -4,7 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"math/rand/v2"
+	"runtime"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -207,4 +209,94 @@ func TestCopyOfAnOlderValue(t *testing.T) {
 	require.NoError(t, c.Update(t.Context()))
 	require.Equal(t, map[string]string{"p.a": "1"}, c.values)
 	require.True(t, c.IsCurrent())
+}
+
+// A write that comes while a copy resumes is delivered, although the copy has looked at its key.
+func TestCopyResumesDuringWrites(t *testing.T) {
+	ctx := t.Context()
+	b, err := kv.New().CreateBucket(ctx, kv.Config{Bucket: "B"})
+	require.NoError(t, err)
+	require.NoError(t, errOf(b.PutString(ctx, "a", "old")))
+	position := b.Position(1)
+	require.NoError(t, errOf(b.PutString(ctx, "b", "1")))
+	values := map[string]string{"a": "old"}
+	c := b.Copy(">", func(e kv.Entry) error {
+		if values[e.Key] = string(e.Value); e.Key == "b" {
+			return errOf(b.PutString(ctx, "a", "new"))
+		}
+		return nil
+	}, func(key string) error { return fmt.Errorf("%s is gone", key) })
+	c.Resume(position, maps.Keys(values))
+	require.NoError(t, c.Update(ctx))
+	require.Equal(t, map[string]string{"a": "new", "b": "1"}, values)
+}
+
+// A copy follows the name of its bucket: another bucket can take the place of the first one.
+func TestCopyContinuesWithANewBucket(t *testing.T) {
+	ctx, db := t.Context(), kv.New()
+	create := func(key string) *kv.Bucket {
+		b, err := db.CreateBucket(ctx, kv.Config{Bucket: "B"})
+		require.NoError(t, err)
+		require.NoError(t, errOf(b.PutString(ctx, key, "1")))
+		return b
+	}
+	c := newCopy(create("p.a"), nil)
+	require.NoError(t, c.Update(ctx))
+
+	require.NoError(t, db.DeleteBucket(ctx, "B"))
+	create("p.b")
+	require.False(t, c.IsCurrent())
+	require.NoError(t, c.Update(ctx))
+	require.Equal(t, map[string]string{"p.b": "1"}, c.values)
+
+	require.NoError(t, db.DeleteBucket(ctx, "B"))
+	require.ErrorIs(t, c.Update(ctx), kv.ErrBucketDeleted)
+	require.Empty(t, c.values)
+	create("p.c")
+	require.NoError(t, c.Update(ctx))
+	require.Equal(t, map[string]string{"p.c": "1"}, c.values)
+}
+
+// Writers do not work for copies that the program has dropped.
+func TestCopyNeedsNoClose(t *testing.T) {
+	b, err := kv.New().CreateBucket(t.Context(), kv.Config{Bucket: "B"})
+	require.NoError(t, err)
+	for range 10 {
+		require.NoError(t, newCopy(b, nil).Update(t.Context()))
+	}
+	require.Eventually(t, func() bool {
+		runtime.GC()
+		st, err := b.Status(t.Context())
+		return err == nil && st.Watchers == 0
+	}, time.Minute, time.Millisecond)
+}
+
+// An update ends although writers are as fast, and then has whole batches. Keep continues after that.
+func TestCopyBesideFastWriters(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		b, err := kv.New().CreateBucket(ctx, kv.Config{Bucket: "B"})
+		require.NoError(t, err)
+		batches, limit := 0, math.MaxInt
+		write := func() error {
+			batches++
+			value := fmt.Append(nil, batches)
+			return errOf(b.Apply(ctx, kv.PutOp("a", value), kv.PutOp("b", value), kv.PutOp("c", value)))
+		}
+		require.NoError(t, write())
+		values := map[string]string{}
+		c := b.Copy(">", func(e kv.Entry) error {
+			if values[e.Key] = string(e.Value); e.Key == "b" && batches < limit {
+				return write()
+			}
+			return nil
+		}, func(key string) error { return fmt.Errorf("%s is gone", key) })
+		require.NoError(t, c.Update(ctx))
+		require.Equal(t, map[string]string{"a": values["a"], "b": values["a"], "c": values["a"]}, values)
+
+		limit = 2*batches + 100
+		go func() { _ = c.Keep(ctx) }()
+		synctest.Wait()
+		require.Equal(t, fmt.Sprint(limit), values["c"])
+	})
 }
