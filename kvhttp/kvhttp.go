@@ -304,6 +304,8 @@ var statuses = []struct {
 	{kv.ErrInvalidPattern, http.StatusBadRequest},
 	{kv.ErrInvalidOption, http.StatusBadRequest},
 	{kv.ErrInvalidConfig, http.StatusBadRequest},
+	{kv.ErrInvalidBucketName, http.StatusBadRequest},
+	{kv.ErrHistoryTooLarge, http.StatusBadRequest},
 	{kv.ErrKeyExists, http.StatusPreconditionFailed},
 	{kv.ErrRevisionMismatch, http.StatusPreconditionFailed},
 	{kv.ErrKeyNotFound, http.StatusNotFound},

@@ -4,7 +4,6 @@ go 1.26.0
 
 require (
 	github.com/dustin/go-humanize v1.1.0 // sizes and durations as people write them
-	github.com/google/btree v1.1.3 // keys in order, in kv ui
 	github.com/jedib0t/go-pretty/v6 v6.8.3 // tables
 	github.com/mattn/go-runewidth v0.0.16 // the width of characters in tables
 	github.com/nats-io/nats.go v1.56.0 // kv --server
@@ -14,6 +13,7 @@ require (
 	github.com/schollz/progressbar/v3 v3.19.1 // progress of long commands
 	github.com/spf13/cobra v1.10.2 // commands, help and completion
 	github.com/spf13/pflag v1.0.10 // flags
+	golang.org/x/sync v0.25.0 // concurrent requests to a server
 	golang.org/x/term v0.47.0 // tells terminals from files
 	golang.org/x/text v0.42.0 // encodings of files for kv load
 )
@@ -29,6 +29,7 @@ require (
 	github.com/chromedp/cdproto v0.161.4 // indirect
 	github.com/go-json-experiment/json v0.0.0-20260213210345-44df1a37e875 // indirect
 	github.com/gofrs/flock v0.13.1 // indirect
+	github.com/google/btree v1.1.3 // indirect
 	github.com/inconshreveable/mousetrap v1.1.0 // indirect
 	github.com/klauspost/compress v1.20.0 // indirect
 	github.com/minio/highwayhash v1.0.4 // indirect

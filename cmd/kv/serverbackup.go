@@ -106,9 +106,7 @@ func (s *backupSource) Name() string  { return s.dir }
 func (s *backupSource) Locked() error { return errors.New("it is the backup of a server") }
 func (s *backupSource) Close() error  { return errors.Join(s.Source.Close(), os.RemoveAll(s.temporary)) }
 
-func (s *backupSource) Write(context.Context, kv.Entry, uint64) (uint64, error) {
-	return 0, onlyRead(s.dir)
-}
+func (s *backupSource) Write(func(place.Place) error) error { return onlyRead(s.dir) }
 
 // exportBackup writes the bucket of a backup to a temporary file, as "kv export" does.
 func (a *app) exportBackup(dir string) (name string, err error) {

@@ -1,9 +1,7 @@
 package page
 
 import (
-	"context"
 	"errors"
-	"net/http"
 	"time"
 
 	"github.com/revkv/kv"
@@ -11,64 +9,31 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/place"
 )
 
-// inBucket calls f with a bucket as the commands see it.
-func (s *Server) inBucket(ctx context.Context, name string, write bool, f func(place.Bucket) error) error {
-	return s.source.Place(write, func(p place.Place) error {
-		b, err := p.Bucket(ctx, name)
-		if err != nil {
-			return err
-		}
-		return f(b)
-	})
-}
-
-// isNew reports whether a key is known to have had no revision before the oldest one that is kept.
-func (s *Server) isNew(ctx context.Context, st *kv.Status, oldest *revision) bool {
-	const copied = 1 << 20 // bytes of a bucket on a server, which is copied for this
-	if oldest.Operation == kv.Purge.String() || uint64(st.Values) == st.Newest {
-		return true
-	}
-	if _, ok := s.source.(*remote); ok && st.Bytes > copied {
-		return false
-	}
-	return s.inBucket(ctx, st.Config.Bucket, false, func(b place.Bucket) error {
-		return place.Past(ctx, b, func(b *kv.Bucket) error {
-			_, err := b.ChangesSince(ctx, oldest.Key, oldest.Revision-1)
-			return err
-		})
-	}) == nil
-}
-
 // moment returns the revision that a bucket had at a time that a person has typed. If that is the newest, it is 0.
-func (s *Server) moment(r *http.Request, q query) (any, error) {
-	m, err := moment.Parse(q.Get("text"), time.Now())
+func (s *Server) moment(r *request) (any, error) {
+	m, err := moment.Parse(r.Get("text"), time.Now())
 	if err != nil {
 		return nil, requestErrorf("%v", err)
 	}
-	st, err := s.status(r.Context(), q.bucket())
-	if err != nil {
-		return nil, err
-	}
-	last := m.Revision
-	if !m.Time.IsZero() {
-		last = 0
-		for e, err := range s.source.Revisions(r.Context(), q.bucket(), 1, false) {
+	if !m.Time.IsZero() && r.status.Oldest > 0 && !m.Time.Before(r.status.OldestCreated) {
+		m.Revision = r.status.Newest
+		for e, err := range place.Initial(r.Context(), r.bucket, ">", kv.IncludeHistory(), kv.MetaOnly()) {
 			if err != nil {
 				return nil, err
 			}
 			if e.Created.After(m.Time) {
+				m.Revision = e.Revision - 1 // lost revisions before it may be of that time
 				break
 			}
-			last = e.Revision
 		}
 	}
 	switch {
-	case last == 0:
+	case m.Revision == 0:
 		return nil, requestErrorf("The bucket has nothing from that time.")
-	case last >= st.Newest:
-		last = 0
+	case m.Revision >= r.status.Newest:
+		m.Revision = 0
 	}
-	return written{Revision: last}, nil
+	return written{m.Revision}, nil
 }
 
 // A preview is what changes if a bucket becomes as it was.
@@ -82,39 +47,27 @@ type preview struct {
 
 // changesSince returns what differs from revision "at", of keys that begin with "prefix". Before the first revision there
 // were no keys, so 0 deletes a folder.
-func (s *Server) changesSince(ctx context.Context, q query) (changes []kv.Change, p preview, err error) {
-	at, err := q.number("at")
-	if err != nil {
-		return nil, p, err
+func (r *request) changesSince() ([]kv.Change, preview, error) {
+	changes, err := r.bucket.ChangesSince(r.Context(), ">", r.at, kv.Prefix(r.Get("prefix")), kv.AnyKey())
+	p := preview{Changes: []revision{}, Count: len(changes), Unknown: []string{}, Newest: r.status.Newest}
+	if e, ok := errors.AsType[*kv.TrimmedError](err); ok {
+		p.Unknown, p.Gone, err = append(p.Unknown, e.Keys...), e.Gone, nil
 	}
-	err = s.inBucket(ctx, q.bucket(), false, func(b place.Bucket) error {
-		return place.Past(ctx, b, func(b *kv.Bucket) error {
-			st, err := b.Status(ctx)
-			if err != nil {
-				return err
-			}
-			p.Newest, p.Changes, p.Unknown = st.Newest, []revision{}, []string{}
-			changes, err = b.ChangesSince(ctx, ">", at, kv.Prefix(q.Get("prefix")), kv.AnyKey())
-			if e, ok := errors.AsType[*kv.TrimmedError](err); ok {
-				p.Unknown, p.Gone, err = append(p.Unknown, e.Keys...), e.Gone, nil
-			}
-			return err
-		})
-	})
-	p.Count = len(changes)
 	return changes, p, err
 }
 
-func (s *Server) backPreview(r *http.Request, q query) (any, error) {
+// backPreview returns what back would do.
+func (s *Server) backPreview(r *request) (any, error) {
 	const most = 200
-	changes, p, err := s.changesSince(r.Context(), q)
+	changes, p, err := r.changesSince()
 	for _, c := range changes[:min(len(changes), most)] {
-		next := revision{Key: c.Now.Key, Revision: c.Now.Revision, Operation: c.Before.Operation.String(), Created: c.Now.Created, Size: c.Before.Size}
 		if c.Before.Operation != kv.Put {
-			next.Operation = kv.Delete.String()
+			c.Before.Operation = kv.Delete // also where the key was purged
 		}
-		next.Changes = differences(valueOf(c.Now), valueOf(c.Before))
-		p.Changes = append(p.Changes, next)
+		p.Changes = append(p.Changes, revision{
+			Key: c.Now.Key, Revision: c.Now.Revision, Operation: c.Before.Operation.String(), Created: c.Now.Created,
+			Size: c.Before.Size, Changes: differences(valueOf(c.Now), valueOf(c.Before)),
+		})
 	}
 	return p, err
 }
@@ -128,39 +81,19 @@ func valueOf(e kv.Entry) []byte {
 }
 
 // back writes the state of revision "at", if nothing was written since "newest", which the preview had.
-func (s *Server) back(r *http.Request, q query) (any, error) {
-	newest, err := q.number("newest")
-	if err != nil {
-		return nil, err
-	}
-	changes, p, err := s.changesSince(r.Context(), q)
+func (s *Server) back(r *request) (any, error) {
+	changes, p, err := r.changesSince()
 	if err != nil {
 		return nil, err
 	}
 	for _, c := range changes {
-		if c.Now.Revision > newest {
-			return nil, &kv.RevisionError{Op: "revert", Bucket: q.bucket(), Key: c.Now.Key, Wanted: newest, Newest: c.Now.Revision, Err: kv.ErrRevisionMismatch}
+		if c.Now.Revision > r.newest {
+			return nil, r.conflict("revert", c.Now.Key, r.newest, c.Now.Revision)
 		}
 	}
-	err = s.inBucket(r.Context(), q.bucket(), true, func(b place.Bucket) error {
-		_, err := b.TakeBack(r.Context(), changes)
-		return err
-	})
 	p.Newest += uint64(p.Count)
-	return p, err
-}
-
-// create creates a bucket.
-func (s *Server) create(r *http.Request, q query) (any, error) {
-	history, err := q.number("history")
-	if err != nil {
-		return nil, err
-	}
-	return written{}, s.source.Place(true, func(p place.Place) error {
-		if _, err := p.Bucket(r.Context(), q.bucket()); err == nil {
-			return requestErrorf("The bucket %s exists.", q.bucket())
-		}
-		_, err := p.CreateBucket(r.Context(), kv.Config{Bucket: q.bucket(), History: uint8(min(history, kv.MaxHistory+1))})
+	return p, s.inBucket(r, func(b place.Bucket) error {
+		_, err := b.TakeBack(r.Context(), changes)
 		return err
 	})
 }

@@ -29,13 +29,9 @@ const (
 
 // differences summarizes how a value changed. A nil value is none. There can be one more than summaryLimit.
 func differences(before, after []byte) []difference {
-	if before != nil && after != nil {
-		from, ok1 := parseJSON(before)
-		to, ok2 := parseJSON(after)
-		if ok1 && ok2 {
-			if list := compare(nil, "", from, to); len(list) > 0 {
-				return list[:min(len(list), summaryLimit+1)]
-			}
+	if isDocument(before) && isDocument(after) {
+		if list := compare(nil, "", parseJSON(before), parseJSON(after)); len(list) > 0 {
+			return list[:min(len(list), summaryLimit+1)]
 		}
 	}
 	return []difference{lineDifference(before, after)}
@@ -81,15 +77,12 @@ func differenceOf(path string, before, after []byte) difference {
 	return difference{path, shortText(before, begin), shortText(after, begin)}
 }
 
-// parseJSON returns the document of an object or an array. Numbers keep their digits.
-func parseJSON(value []byte) (document any, ok bool) {
-	if start := bytes.TrimLeft(value, " \t\r\n"); len(start) == 0 || start[0] != '{' && start[0] != '[' {
-		return nil, false
-	}
+// parseJSON parses a valid document. Numbers keep their digits.
+func parseJSON(value []byte) (document any) {
 	d := json.NewDecoder(bytes.NewReader(value))
 	d.UseNumber()
-	err := d.Decode(&document)
-	return document, err == nil && !d.More()
+	_ = d.Decode(&document)
+	return document
 }
 
 // compare adds the differences of two documents to a list until that is long enough.
@@ -144,20 +137,17 @@ func shortText(value []byte, from int) *string {
 	if value == nil {
 		return nil
 	}
-	text := fmt.Sprintf("%d bytes", len(value))
-	if utf8.Valid(value) && !bytes.ContainsRune(value, 0) {
-		var cut string
-		for from > 0 && !utf8.RuneStart(value[from]) {
-			from--
-		}
-		if value = value[from:]; from > 0 {
-			cut = "…"
-		}
-		if runes := []rune(string(value[:min(len(value), 4*textLimit+4)])); len(runes) > textLimit {
-			text = cut + string(runes[:textLimit]) + "…"
-		} else {
-			text = cut + string(value)
-		}
+	if !isText(value) {
+		return new(fmt.Sprintf("%d bytes", len(value)))
+	}
+	skipped, _ := cut(value, from)
+	start, _ := cut(value[len(skipped):], utf8.UTFMax*(textLimit+1))
+	text := string(start)
+	if runes := []rune(text); len(runes) > textLimit {
+		text = string(runes[:textLimit]) + "…"
+	}
+	if len(skipped) > 0 {
+		text = "…" + text
 	}
 	return &text
 }

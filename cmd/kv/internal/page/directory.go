@@ -3,9 +3,7 @@ package page
 import (
 	"context"
 	"errors"
-	"iter"
 	"path/filepath"
-	"strings"
 	"sync"
 	"time"
 
@@ -16,8 +14,6 @@ import (
 )
 
 const (
-	// pollInterval is how often the page looks for changes.
-	pollInterval = 100 * time.Millisecond
 	// holdFactor is how much longer than opening a directory takes it stays locked after a write. A small one
 	// is free for other programs at once. In a large one, several edits open it only once.
 	holdFactor = 10
@@ -66,91 +62,13 @@ func (d *directory) Locked() error {
 
 func (d *directory) Buckets(ctx context.Context) ([]kv.Status, error) { return d.db.Buckets(ctx) }
 
-// Wait waits until it is time to look again.
-func (d *directory) Wait(ctx context.Context) error {
-	select {
-	case <-time.After(pollInterval):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+func (d *directory) Read(ctx context.Context, name string) (*kv.Bucket, error) {
+	return d.db.Bucket(ctx, name)
 }
 
-func (d *directory) Keys(ctx context.Context, bucket, prefix, after string) iter.Seq2[kv.Entry, error] {
-	if strings.HasSuffix(after, ".") {
-		after += "\xff" // sorts behind all keys of the folder
-	}
-	return func(yield func(kv.Entry, error) bool) {
-		b, err := d.db.Bucket(ctx, bucket)
-		if err != nil {
-			yield(kv.Entry{}, err)
-			return
-		}
-		b.Entries(ctx, prefix+">", kv.After(after), kv.MetaOnly(), kv.AnyKey())(yield)
-	}
-}
+func (d *directory) IsCheap(*kv.Status) bool { return true }
 
-func (d *directory) Revisions(ctx context.Context, bucket string, from uint64, values bool) iter.Seq2[kv.Entry, error] {
-	options := []kv.WatchOption{kv.ResumeFromRevision(from)}
-	if !values {
-		options = append(options, kv.MetaOnly())
-	}
-	return func(yield func(kv.Entry, error) bool) {
-		b, err := d.db.Bucket(ctx, bucket)
-		if err == nil {
-			err = watch(ctx, b, ">", func(e kv.Entry) bool { return yield(e, nil) }, options...)
-		}
-		if err != nil {
-			yield(kv.Entry{}, err)
-		}
-	}
-}
-
-func (d *directory) History(ctx context.Context, bucket, key string) (list []kv.Entry, err error) {
-	b, err := d.db.Bucket(ctx, bucket)
-	if err != nil {
-		return nil, err
-	}
-	err = watch(ctx, b, key, func(e kv.Entry) bool {
-		list = append(list, e)
-		return true
-	}, kv.IncludeHistory(), kv.MetaOnly(), kv.AnyKey())
-	for i := range list {
-		e := &list[i]
-		if e.Value = nil; e.Operation != kv.Put || e.Size > summarySize {
-			continue
-		}
-		full, err := b.GetRevision(ctx, key, e.Revision)
-		if err != nil && !errors.Is(err, kv.ErrKeyNotFound) { // it was removed in the meantime
-			return nil, err
-		}
-		e.Value = full.Value
-	}
-	return list, err
-}
-
-// watch calls f with the initial entries of a watch, until it returns false.
-func watch(ctx context.Context, b *kv.Bucket, pattern string, f func(kv.Entry) bool, options ...kv.WatchOption) error {
-	w, err := b.Watch(ctx, pattern, options...)
-	if err != nil {
-		return err
-	}
-	defer w.Stop()
-	for ev, err := range w.Events(ctx) {
-		if err != nil {
-			return err
-		}
-		if ev.CaughtUp || !f(ev.Entry) {
-			break
-		}
-	}
-	return nil
-}
-
-func (d *directory) Place(write bool, f func(place.Place) error) error {
-	if !write {
-		return f(place.Directory(d.db))
-	}
+func (d *directory) Write(f func(place.Place) error) error {
 	d.writing.Lock()
 	defer d.writing.Unlock()
 	if err := d.lock(); err != nil {

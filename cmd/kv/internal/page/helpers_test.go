@@ -134,6 +134,15 @@ func (s *site) revisions(bucket, key string) (list []revision) {
 	return list
 }
 
+// get returns a key at a revision.
+func (s *site) get(ctx context.Context, bucket, key string, revision uint64) (kv.Entry, error) {
+	b, err := s.source.Read(ctx, bucket)
+	if err != nil {
+		return kv.Entry{}, err
+	}
+	return b.GetRevision(ctx, key, revision)
+}
+
 // text returns a difference as "path: from -> to".
 func text(list []difference) string {
 	var all []string

@@ -1,15 +1,13 @@
 package page
 
 import (
-	"context"
+	"cmp"
 	"errors"
-	"iter"
-	"net/http"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/place"
 )
 
 // A revision is one state of a key, and how it differs from the one before.
@@ -30,111 +28,94 @@ type revision struct {
 
 	Headers map[string][]string `json:"headers,omitempty"`
 
-	value []byte // nil if it was not read or there is none
+	isPut bool
 }
-
-func (r *revision) isPut() bool { return r.Operation == kv.Put.String() }
 
 // history returns what is known of a key, oldest first.
-func (s *Server) history(ctx context.Context, st *kv.Status, key string) ([]revision, error) {
-	entries, err := s.source.History(ctx, st.Config.Bucket, key)
-	if err != nil {
-		return nil, err
+func (s *Server) history(r *request, key string) ([]revision, error) {
+	kept, err := r.kept(key)
+	if err != nil || len(kept) == 0 { // a key without revisions has expired, or was removed on purpose
+		return []revision{}, err
 	}
-	kept := len(entries)
-	// A key without revisions has expired, or was removed on purpose.
-	if seen := s.memory.revisions(st.Config.Bucket, key); kept > 0 && entries[0].Operation != kv.Purge {
-		seen = slices.DeleteFunc(slices.Clone(seen), func(e kv.Entry) bool { return e.Revision >= entries[0].Revision })
-		entries = append(seen, entries...)
-	}
-	list := make([]revision, len(entries))
-	for i, e := range entries {
-		r := &list[i]
-		*r = revision{
+	entries := slices.DeleteFunc(slices.Clone(s.memory.revisions(r.bucket.Name(), key)), func(e kv.Entry) bool {
+		return e.Revision >= kept[0].Revision || kept[0].Operation == kv.Purge
+	})
+	var list []revision
+	var before kv.Entry
+	for i, e := range append(entries, kept...) {
+		next := revision{
 			Key: key, Revision: e.Revision, Operation: e.Operation.String(), Created: e.Created, Expires: e.Expires,
-			Size: e.Size, Kept: i >= len(entries)-kept, Changes: []difference{}, Headers: e.Headers, value: e.Value,
+			Size: e.Size, Kept: i >= len(entries), Changes: []difference{}, Headers: e.Headers, isPut: e.Operation == kv.Put,
 		}
-		switch {
-		case i > 0:
-			before := list[i-1].Revision
-			r.Before = &before
-			r.compare(&list[i-1])
-		default:
-			if kept == len(list) && s.isNew(ctx, st, r) {
-				r.Before = new(uint64)
-			}
-			r.compare(&revision{})
+		if i > 0 || next.Kept && s.isNew(r, &e) {
+			next.Before = new(before.Revision)
 		}
+		if tooLarge := next.isPut && e.Value == nil || before.Operation == kv.Put && before.Value == nil; !tooLarge {
+			next.Changes = differences(before.Value, e.Value)
+		}
+		list, before = append(list, next), e
 	}
 	return list, nil
 }
 
-// compare sets the changes since the revision before.
-func (r *revision) compare(before *revision) {
-	if r.isPut() && r.value == nil || before.isPut() && before.value == nil {
-		return // too large
-	}
-	r.Changes = differences(before.value, r.value)
-}
-
-// parallel calls f with 0 to n-1. A server gets several requests before it has answered the first.
-func parallel(n int, f func(i int)) {
-	const limit = 32
-	var running sync.WaitGroup
-	free := make(chan struct{}, limit)
-	for i := range n {
-		free <- struct{}{}
-		running.Go(func() {
-			f(i)
-			<-free
-		})
-	}
-	running.Wait()
-}
-
-// changes returns the newest revisions of a bucket up to one, newest first.
-func (s *Server) changes(ctx context.Context, st *kv.Status, last uint64) ([]revision, error) {
-	const limit = 30
-	newest, err := newestRevisions(limit, last, func(from uint64) iter.Seq2[kv.Entry, error] {
-		return s.source.Revisions(ctx, st.Config.Bucket, from, false)
-	})
-	if err != nil {
-		return nil, err
-	}
-	var keys []string
-	for _, e := range newest {
-		if !slices.Contains(keys, e.Key) {
-			keys = append(keys, e.Key)
+// kept returns the revisions of a key that the bucket keeps. Markers and large values have a nil Value.
+func (r *request) kept(key string) (list []kv.Entry, _ error) {
+	for e, err := range place.Initial(r.Context(), r.bucket, key, kv.IncludeHistory(), kv.MetaOnly(), kv.AnyKey()) {
+		var full kv.Entry
+		if err == nil && e.Size <= summarySize {
+			full, err = r.bucket.GetRevision(r.Context(), key, e.Revision)
 		}
+		if err != nil && !errors.Is(err, kv.ErrKeyNotFound) { // a marker, or removed in the meantime
+			return nil, err
+		}
+		e.Value = full.Value
+		list = append(list, e)
 	}
-	histories := make([][]revision, len(keys))
-	errs := make([]error, len(keys))
-	parallel(len(keys), func(i int) { histories[i], errs[i] = s.history(ctx, st, keys[i]) })
-	if err := errors.Join(errs...); err != nil {
-		return nil, err
+	return list, nil
+}
+
+// isNew reports whether a key is known to have had no revision before the oldest one that is kept.
+func (s *Server) isNew(r *request, oldest *kv.Entry) bool {
+	const examined = 1 << 20 // bytes of a copy, all of whose revisions the engine has to look at for this
+	if oldest.Operation == kv.Purge || uint64(r.status.Values) == r.status.Newest {
+		return true
 	}
+	if _, ok := s.source.(*remote); ok && r.status.Bytes > examined {
+		return false
+	}
+	_, err := r.bucket.ChangesSince(r.Context(), oldest.Key, oldest.Revision-1)
+	return err == nil
+}
+
+// key returns the history of a key, newest first.
+func (s *Server) key(r *request) (any, error) {
+	list, err := s.history(r, r.key)
+	slices.Reverse(list)
+	return list, err
+}
+
+// changes returns the newest revisions of the bucket, newest first.
+func (s *Server) changes(r *request) (any, error) {
+	newest, err := r.newestRevisions(30)
 	list := []revision{}
 	for _, e := range slices.Backward(newest) {
-		for _, r := range histories[slices.Index(keys, e.Key)] {
-			if r.Revision == e.Revision {
-				list = append(list, r)
-			}
+		history, err := s.history(r, e.Key)
+		if err != nil {
+			return nil, err
 		}
+		list = append(list, slices.DeleteFunc(history, func(other revision) bool { return other.Revision != e.Revision })...)
 	}
-	return list, nil
+	return list, err
 }
 
-// newestRevisions returns the last revisions of a listing that begins at any revision, but only a few of each key:
-// a counter does not hide the others. Revisions that the bucket has lost leave gaps, so it begins earlier until it
-// has enough.
-func newestRevisions(limit int, last uint64, list func(from uint64) iter.Seq2[kv.Entry, error]) ([]kv.Entry, error) {
+// newestRevisions returns the last revisions up to "at" without values, but only a few of each key: a counter does not
+// hide the others. Revisions that the bucket has lost leave gaps, so it begins earlier until it has enough.
+func (r *request) newestRevisions(limit int) ([]kv.Entry, error) {
+	last := cmp.Or(r.at, r.status.Newest)
 	for distance := uint64(2 * limit); ; distance *= 8 {
-		from := uint64(1)
-		if last > distance {
-			from = last - distance
-		}
+		from := last + 1 - min(distance, last)
 		var found []kv.Entry
-		for e, err := range list(from) {
+		for e, err := range place.Initial(r.Context(), r.bucket, ">", kv.ResumeFromRevision(from), kv.MetaOnly()) {
 			if err != nil {
 				return nil, err
 			}
@@ -142,53 +123,24 @@ func newestRevisions(limit int, last uint64, list func(from uint64) iter.Seq2[kv
 				break
 			}
 			if found = append(found, e); len(found) == 4*limit {
-				found = fewOfEach(found)
-				found = found[max(0, len(found)-2*limit):]
+				found = lastOf(found, 2*limit)
 			}
 		}
-		if found = fewOfEach(found); len(found) >= limit || from == 1 {
-			return found[max(0, len(found)-limit):], nil
+		if found = lastOf(found, limit); len(found) == limit || from == 1 {
+			return found, nil
 		}
 	}
 }
 
-// fewOfEach returns the last few entries of each key.
-func fewOfEach(entries []kv.Entry) []kv.Entry {
+// lastOf returns the last n entries, but only a few of each key.
+func lastOf(entries []kv.Entry, n int) (last []kv.Entry) {
 	const few = 3
-	var kept []kv.Entry
 	count := map[string]int{}
 	for _, e := range slices.Backward(entries) {
-		if count[e.Key]++; count[e.Key] <= few {
-			kept = append(kept, e)
+		if count[e.Key]++; count[e.Key] <= few && len(last) < n {
+			last = append(last, e)
 		}
 	}
-	slices.Reverse(kept)
-	return kept
-}
-
-// key returns the history of a key, newest first.
-func (s *Server) key(r *http.Request, q query) (any, error) {
-	st, err := s.status(r.Context(), q.bucket())
-	if err != nil {
-		return nil, err
-	}
-	list, err := s.history(r.Context(), st, q.key())
-	slices.Reverse(list)
-	return list, err
-}
-
-// recent returns the newest changes of a bucket.
-func (s *Server) recent(r *http.Request, q query) (any, error) {
-	at, err := q.number("at")
-	if err != nil {
-		return nil, err
-	}
-	st, err := s.status(r.Context(), q.bucket())
-	if err != nil {
-		return nil, err
-	}
-	if at == 0 {
-		at = st.Newest
-	}
-	return s.changes(r.Context(), st, at)
+	slices.Reverse(last)
+	return last
 }

@@ -70,7 +70,6 @@ func TestUndoWithoutHistory(t *testing.T) {
 		s.update(t.Context(), &now)
 		s.change(func(db *kv.DB) { bucket(t, db, "b", 1, "color", "blue") })
 		require.Eventually(t, func() bool {
-			require.NoError(t, s.source.Wait(t.Context()))
 			s.update(t.Context(), &now)
 			return now.Buckets[0].Newest == 3
 		}, time.Minute, time.Millisecond)
@@ -88,7 +87,6 @@ func TestUndoWithoutHistory(t *testing.T) {
 			require.NoError(t, err)
 		})
 		require.Eventually(t, func() bool {
-			require.NoError(t, s.source.Wait(t.Context()))
 			s.update(t.Context(), &now)
 			return len(s.revisions("b", "color")) == 1
 		}, time.Minute, time.Millisecond)

@@ -1,11 +1,8 @@
 package page
 
 import (
-	"bytes"
-	"context"
+	"errors"
 	"iter"
-	"net/http"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -20,109 +17,124 @@ type listing struct {
 	Complete bool             `json:"complete"`      // false if the bucket has lost keys of that time
 }
 
+// A level is the beginning of a listing.
+type level struct {
+	Rows []row `json:"rows"`
+	More bool  `json:"more"` // there are others
+}
+
+// A row is a key, or a folder: all keys that begin with the same tokens.
+type row struct {
+	Name     string    `json:"name"` // without the prefix of its level; that of a folder ends in a dot
+	Key      string    `json:"key"`  // with it
+	Revision uint64    `json:"revision,omitempty"`
+	Created  time.Time `json:"created,omitzero"`
+	Size     int       `json:"size"`
+	Value    string    `json:"value,omitempty"` // the beginning of a short one
+	Keys     int       `json:"keys,omitempty"`  // of a folder, up to countLimit
+}
+
+const (
+	// countLimit is how many keys of a folder are counted.
+	countLimit = 1000
+	// usualRows is how many rows a level has without a limit, and rowLimit how many at most.
+	usualRows, rowLimit = 200, 5000
+	// pastKeys sorts behind all keys, or as a suffix behind those of a folder.
+	pastKeys = "\xff"
+)
+
 // keys lists keys: the levels "open" with "limit" rows each, or those that "search" finds. With "at" it lists
 // those of an earlier revision.
-func (s *Server) keys(r *http.Request, q query) (any, error) {
-	at, err := q.number("at")
-	if err != nil {
-		return nil, err
-	}
-	list := func(prefix, after string) iter.Seq2[kv.Entry, error] {
-		return s.source.Keys(r.Context(), q.bucket(), prefix, after)
-	}
+func (s *Server) keys(r *request) (_ any, err error) {
 	result := listing{Levels: map[string]level{}, Complete: true}
-	if at > 0 {
-		st, err := s.status(r.Context(), q.bucket())
-		if err != nil {
-			return nil, err
+	if r.at > 0 {
+		for _, err := range r.bucket.EntriesAt(r.Context(), ">", r.at, kv.After(pastKeys), kv.AnyKey()) {
+			result.Complete = !errors.Is(err, kv.ErrHistoryTrimmed)
 		}
-		past, err := s.pasts.at(r.Context(), s.source, st, at)
-		if err != nil {
-			return nil, err
+		if then, _ := r.newestRevisions(1); len(then) > 0 { // the listing has the same errors
+			result.Time = then[0].Created
 		}
-		list, result.Time, result.Complete = past.index.keys, past.time, past.complete
 	}
-	if text := strings.TrimSpace(q.Get("search")); text != "" {
-		limit, err := q.number("limit")
-		if err != nil {
-			return nil, err
-		}
-		matches, err := s.matcher(r.Context(), q.bucket(), text, at)
-		if err != nil {
-			return nil, err
-		}
-		found, err := search(list, matches, rowCount(limit))
-		s.preview(r.Context(), q, found.Rows, text)
-		result.Levels[""] = found
+	if text := strings.TrimSpace(r.Get("search")); text != "" {
+		result.Levels[""], err = r.level("", text, r.Get("limit"), r.search(text))
 		return result, err
 	}
-	limits := q.Values["limit"]
-	for i, prefix := range q.Values["open"] {
+	limits := r.Values["limit"]
+	for i, prefix := range r.Values["open"] {
 		if prefix != "" && !strings.HasSuffix(prefix, ".") || i >= len(limits) {
 			return nil, requestErrorf("not a folder: %q", prefix)
 		}
-		limit, _ := strconv.ParseUint(limits[i], 10, 64)
-		found, err := browse(list, prefix, rowCount(limit))
-		if err != nil {
+		if result.Levels[prefix], err = r.level(prefix, "", limits[i], r.browse(prefix)); err != nil {
 			return nil, err
 		}
-		s.preview(r.Context(), q, found.Rows, "")
-		result.Levels[prefix] = found
 	}
 	return result, nil
 }
 
-// valueSearchSize is the size up to which a search of a bucket finds values too.
-const valueSearchSize = 16 << 20
-
-// matcher returns which keys a search finds, at an earlier revision unless that is 0.
-func (s *Server) matcher(ctx context.Context, bucket, text string, at uint64) (func(key string) bool, error) {
-	matches := matcher(text)
-	st, err := s.status(ctx, bucket)
-	if err != nil || isPattern(text) || st.Bytes > valueSearchSize {
-		return matches, err
+// entries yields the keys with a value, at the revision "at" unless that is 0. Those that the bucket has lost are left out.
+func (r *request) entries(opts ...kv.ListOption) iter.Seq2[kv.Entry, error] {
+	if opts = append(opts, kv.AnyKey()); r.at == 0 {
+		return r.bucket.Entries(r.Context(), ">", opts...)
 	}
-	values := map[string]bool{}
-	lower := []byte(strings.ToLower(text))
-	for e, err := range s.source.Revisions(ctx, bucket, 1, true) {
-		if err != nil {
-			return nil, err
-		}
-		if at > 0 && e.Revision > at {
-			break
-		}
-		values[e.Key] = bytes.Contains(bytes.ToLower(e.Value), lower) // that of the last revision counts
-	}
-	return func(key string) bool { return values[key] || matches(key) }, nil
-}
-
-// preview adds short values to rows, from shortly before a text on that was searched.
-func (s *Server) preview(ctx context.Context, q query, rows []row, text string) {
-	const (
-		longest = 1024 // value that is read
-		limit   = 500  // values
-	)
-	parallel(min(len(rows), limit), func(i int) {
-		r := &rows[i]
-		if r.Keys > 0 || r.Size > longest {
-			return
-		}
-		if e, err := s.get(ctx, q.bucket(), r.Key, r.Revision); err == nil { // else it has just changed
-			if r.Size = len(e.Value); r.Size <= longest && slices.Contains(viewsOf(e.Value), "text") {
-				found := strings.Index(strings.ToLower(string(e.Value)), strings.ToLower(text))
-				if found -= 10; found < 20 {
-					found = 0
-				}
-				r.Value = *shortText(e.Value, min(found, len(e.Value)))
+	return func(yield func(kv.Entry, error) bool) {
+		for e, err := range r.bucket.EntriesAt(r.Context(), ">", r.at, opts...) {
+			if errors.Is(err, kv.ErrHistoryTrimmed) || !yield(e, err) {
+				return
 			}
 		}
-	})
+	}
 }
 
-func rowCount(wanted uint64) int {
-	const usual = 200
-	if wanted == 0 {
-		return usual
+// level returns the first rows behind a prefix. Short values begin shortly before a text that was searched.
+func (r *request) level(prefix, searched, wanted string, rows iter.Seq2[row, error]) (level, error) {
+	const longest, previews = 1024, 500 // bytes of a value that is read, and how many are
+	limit, _ := strconv.Atoi(wanted)
+	if limit <= 0 {
+		limit = usualRows
 	}
-	return int(min(wanted, rowLimit))
+	l := level{Rows: []row{}}
+	for next, err := range rows {
+		if l.More = len(l.Rows) == min(limit, rowLimit); l.More || err != nil {
+			return l, err
+		}
+		if next.Name = next.Key[len(prefix):]; next.Keys == 0 && next.Size <= longest && len(l.Rows) < previews {
+			if e, err := r.bucket.GetRevision(r.Context(), next.Key, next.Revision); err == nil && isText(e.Value) { // else it has just changed
+				next.Value = excerpt(e.Value, searched)
+			}
+		}
+		l.Rows = append(l.Rows, next)
+	}
+	return l, nil
+}
+
+func rowOf(e kv.Entry) row {
+	return row{Key: e.Key, Revision: e.Revision, Created: e.Created, Size: e.Size}
+}
+
+// browse yields the keys and folders behind a prefix, which is empty or ends in a dot. A folder with a single
+// key is shown as that key. It takes one seek for each folder, however many keys that has.
+func (r *request) browse(prefix string) iter.Seq2[row, error] {
+	return func(yield func(row, error) bool) {
+		for after, seek := "", true; seek; {
+			seek = false
+			for e, err := range r.entries(kv.Prefix(prefix), kv.After(after), kv.MetaOnly()) {
+				next := rowOf(e)
+				if token, _, inFolder := strings.Cut(strings.TrimPrefix(e.Key, prefix), "."); inFolder {
+					folder := row{Key: prefix + token + "."}
+					for _, err = range r.entries(kv.Prefix(folder.Key), kv.Limit(countLimit), kv.MetaOnly()) {
+						folder.Keys++
+					}
+					if folder.Keys > 1 {
+						next, after, seek = folder, folder.Key+pastKeys, true
+					}
+				}
+				if !yield(next, err) {
+					return
+				}
+				if seek {
+					break
+				}
+			}
+		}
+	}
 }

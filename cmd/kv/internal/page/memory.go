@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/place"
 )
 
 // A memory has seen values of buckets that keep only one revision of a key, which is the default. So the page
@@ -18,7 +19,7 @@ type memory struct {
 
 type seen struct {
 	created time.Time // tells buckets of the same name apart
-	newest  uint64    // revision that was read
+	newest  uint64    // all revisions up to here were looked at
 	keys    map[string][]kv.Entry
 	size    int
 }
@@ -30,11 +31,9 @@ const (
 	seenKeys = 1000
 )
 
-// follow reads the values that are new in a bucket.
-func (m *memory) follow(ctx context.Context, src Source, st *kv.Status) error {
-	if st.Config.History != 1 {
-		return nil
-	}
+// follow reads the values that are new in a bucket. If that fails, the bucket is forgotten, and the page has the
+// same error when it shows it.
+func (m *memory) follow(ctx context.Context, src Source, st *kv.Status) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s := m.buckets[st.Config.Bucket]
@@ -45,20 +44,27 @@ func (m *memory) follow(ctx context.Context, src Source, st *kv.Status) error {
 		}
 		m.buckets[st.Config.Bucket] = s
 	}
-	if s.newest == st.Newest {
-		return nil
+	if s.newest < st.Newest && (!src.IsCheap(st) || s.read(ctx, src, st.Config.Bucket) != nil) {
+		s.keys, s.size = map[string][]kv.Entry{}, 0 // some may have been purged
 	}
-	for e, err := range src.Revisions(ctx, st.Config.Bucket, s.newest+1, true) {
-		if err != nil {
+	s.newest = st.Newest
+}
+
+// read adds the revisions after the newest one.
+func (s *seen) read(ctx context.Context, src Source, bucket string) error {
+	b, err := src.Read(ctx, bucket)
+	if err != nil {
+		return err
+	}
+	for e, err := range place.Initial(ctx, b, ">", kv.ResumeFromRevision(s.newest+1)) {
+		if err != nil || s.size > seenSize {
 			return err
 		}
-		if e.Operation != kv.Put || len(e.Value) > summarySize {
+		if e.Operation != kv.Put || e.Size > summarySize {
 			e.Value = nil
 		}
-		s.newest = max(s.newest, e.Revision)
 		s.add(e)
 	}
-	s.newest = max(s.newest, st.Newest)
 	return nil
 }
 

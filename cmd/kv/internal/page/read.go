@@ -1,34 +1,23 @@
 package page
 
 import (
-	"context"
+	"cmp"
 	"errors"
 	"net/http"
 	"net/url"
 	"strings"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/cmd/kv/internal/place"
 )
 
-// get returns a key at a revision, with its value and its headers.
-func (s *Server) get(ctx context.Context, bucket, key string, revision uint64) (e kv.Entry, err error) {
-	err = s.inBucket(ctx, bucket, false, func(b place.Bucket) (err error) {
-		e, err = b.GetRevision(ctx, key, revision)
-		return err
-	})
-	return e, err
-}
-
-// read returns a key at the revision in a parameter, from the bucket or from memory. At revision 0 it had no value.
-func (s *Server) read(ctx context.Context, q query, name string) (kv.Entry, error) {
-	revision, err := q.number(name)
-	if err != nil || revision == 0 {
-		return kv.Entry{Operation: kv.Delete}, err
+// read returns the key at a revision, from the bucket or from memory. At revision 0 it had no value.
+func (s *Server) read(r *request, revision uint64) (kv.Entry, error) {
+	if revision == 0 {
+		return kv.Entry{Operation: kv.Delete}, nil
 	}
-	e, err := s.get(ctx, q.bucket(), q.key(), revision)
+	e, err := r.bucket.GetRevision(r.Context(), r.key, revision)
 	if errors.Is(err, kv.ErrKeyNotFound) {
-		for _, e := range s.memory.revisions(q.bucket(), q.key()) {
+		for _, e := range s.memory.revisions(r.bucket.Name(), r.key) {
 			if e.Revision == revision && e.Value != nil {
 				return e, nil
 			}
@@ -37,42 +26,36 @@ func (s *Server) read(ctx context.Context, q query, name string) (kv.Entry, erro
 	return e, err
 }
 
-func (s *Server) value(r *http.Request, q query) (any, error) {
-	e, err := s.read(r.Context(), q, "revision")
-	if err != nil {
-		return nil, err
-	}
-	v := viewOf(e.Value, q.Get("view"), q.Has("full"))
+// value returns a view of the value at "revision".
+func (s *Server) value(r *request) (any, error) {
+	e, err := s.read(r, r.revision)
+	v := viewOf(e.Value, r.Get("view"), r.Has("full"))
 	v.Headers = e.Headers
-	return v, nil
+	return v, err
 }
 
-func (s *Server) diff(r *http.Request, q query) (any, error) {
-	from, err := s.read(r.Context(), q, "from")
-	if err != nil {
-		return nil, err
-	}
-	to, err := s.read(r.Context(), q, "to")
-	if err != nil {
-		return nil, err
-	}
-	return compareValues(from.Value, to.Value), nil
+// diff compares the values at "from" and "to".
+func (s *Server) diff(r *request) (any, error) {
+	from, err1 := s.read(r, r.from)
+	to, err2 := s.read(r, r.to)
+	return compareValues(from.Value, to.Value), cmp.Or(err1, err2)
 }
 
-// raw sends a value as a file. The page also shows images from here.
-func (s *Server) raw(w http.ResponseWriter, r *http.Request) {
-	q := query{r.URL.Query()}
-	e, err := s.read(r.Context(), q, "revision")
-	if err != nil {
-		fail(w, err)
-		return
-	}
-	kind := "application/octet-stream"
-	if t := imageType(e.Value); t != "" {
-		kind = t
-	}
-	w.Header().Set("Content-Type", kind)
-	w.Header().Set("Content-Disposition", "attachment; filename*=UTF-8''"+url.PathEscape(strings.ReplaceAll(q.key(), "/", "_")))
+// raw returns the value at "revision" as a file. The page also shows images from here.
+func (s *Server) raw(r *request) (any, error) {
+	e, err := s.read(r, r.revision)
+	return file{strings.ReplaceAll(r.key, "/", "_"), e.Value}, err
+}
+
+// A file is an answer that a browser saves, and never shows as a page.
+type file struct {
+	name    string
+	content []byte
+}
+
+func (f file) send(w http.ResponseWriter) {
+	w.Header().Set("Content-Type", cmp.Or(imageType(f.content), "application/octet-stream"))
+	w.Header().Set("Content-Disposition", "attachment; filename*=UTF-8''"+url.PathEscape(f.name))
 	w.Header().Set("Content-Security-Policy", "default-src 'none'; style-src 'unsafe-inline'; sandbox") // for images with markup
-	_, _ = w.Write(e.Value)
+	_, _ = w.Write(f.content)
 }

@@ -10,7 +10,62 @@ import (
 	"strings"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/kvhttp"
 )
+
+// A request is one of the page, about a bucket.
+type request struct {
+	*http.Request
+	url.Values // its parameters
+
+	bucket *kv.Bucket
+	status kv.Status
+	key    string
+
+	// Revisions that are parameters, or 0.
+	at, newest         uint64 // of the bucket: an earlier one, and the newest that the page has shown
+	revision, from, to uint64 // of the key
+	last               uint64 // the newest of the key that the page has shown
+}
+
+// parse returns a request with its numbers and its bucket.
+func (s *Server) parse(sent *http.Request) (r *request, err error) {
+	r = &request{Request: sent, Values: sent.URL.Query()}
+	r.key = r.Get("key")
+	for name, n := range map[string]*uint64{
+		"at": &r.at, "newest": &r.newest, "revision": &r.revision, "from": &r.from, "to": &r.to, "last": &r.last,
+	} {
+		if *n, err = number(r.Values, name); err != nil {
+			return nil, err
+		}
+	}
+	if r.bucket, err = s.source.Read(r.Context(), r.Get("bucket")); err == nil {
+		r.status, err = r.bucket.Status(r.Context())
+	}
+	r.at = min(r.at, r.status.Newest) // an old address can name a revision of a bucket that was created again
+	return r, err
+}
+
+// number returns a parameter, or 0 if it is missing.
+func number(parameters url.Values, name string) (uint64, error) {
+	n, err := strconv.ParseUint(parameters.Get(name), 10, 64)
+	if err != nil && parameters.Has(name) {
+		return 0, requestErrorf("%s is not a number: %q", name, parameters.Get(name))
+	}
+	return n, nil
+}
+
+// answer returns a handler that sends the result of f.
+func (s *Server) answer(f func(*request) (any, error)) http.HandlerFunc {
+	return func(w http.ResponseWriter, sent *http.Request) {
+		var result any
+		r, err := s.parse(sent)
+		if err == nil {
+			result, err = f(r)
+		}
+		send(w, result, err)
+	}
+}
 
 // A failure is an error as the page gets it.
 type failure struct {
@@ -18,52 +73,35 @@ type failure struct {
 	Newest uint64 `json:"newest,omitempty"` // revision of the key, after a conflict
 }
 
-// answer returns a handler that sends the result of f as JSON.
-func answer(f func(*http.Request, query) (any, error)) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
-		q := query{Values: r.URL.Query()}
-		result, err := f(r, q)
-		if err != nil {
-			fail(w, err)
-			return
-		}
-		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(result) // the page has gone if this fails
-	}
-}
-
-func fail(w http.ResponseWriter, err error) {
+// send sends a file, or as JSON another result or an error.
+func send(w http.ResponseWriter, result any, err error) {
 	w.Header().Set("Content-Type", "application/json")
-	w.WriteHeader(statusOf(err))
-	result := failure{Error: strings.TrimPrefix(err.Error(), "kv: ")}
-	if e, ok := errors.AsType[*kv.RevisionError](err); ok {
-		result.Newest = e.Newest
+	if err != nil {
+		f := failure{Error: strings.TrimPrefix(err.Error(), "kv: ")}
+		if e, ok := errors.AsType[*kv.RevisionError](err); ok {
+			f.Newest = e.Newest
+		}
+		w.WriteHeader(statusOf(err))
+		result = f
 	}
-	_ = json.NewEncoder(w).Encode(result)
+	if f, ok := result.(file); ok {
+		f.send(w)
+		return
+	}
+	_ = json.NewEncoder(w).Encode(result) // the page has gone if this fails
 }
 
+// statusOf returns the status of an error. The page reacts to conflicts and locks.
 func statusOf(err error) int {
-	for _, s := range []struct {
-		err    error
-		status int
-	}{
-		{kv.ErrRevisionMismatch, http.StatusConflict},
-		{kv.ErrKeyNotFound, http.StatusNotFound},
-		{kv.ErrBucketNotFound, http.StatusNotFound},
-		{kv.ErrLocked, http.StatusLocked},
-		{kv.ErrInvalidKey, http.StatusBadRequest},
-		{kv.ErrInvalidPattern, http.StatusBadRequest},
-		{kv.ErrInvalidBucketName, http.StatusBadRequest},
-		{kv.ErrHistoryTooLarge, http.StatusBadRequest},
-		{kv.ErrBucketExists, http.StatusBadRequest},
-		{kv.ErrValueTooLarge, http.StatusRequestEntityTooLarge},
-		{errRequest, http.StatusBadRequest},
-	} {
-		if errors.Is(err, s.err) {
-			return s.status
-		}
+	switch {
+	case errors.Is(err, kv.ErrRevisionMismatch):
+		return http.StatusConflict
+	case errors.Is(err, kv.ErrLocked):
+		return http.StatusLocked
+	case errors.Is(err, errRequest):
+		return http.StatusBadRequest
 	}
-	return http.StatusInternalServerError
+	return kvhttp.Status(err)
 }
 
 // errRequest is an error of the page, or of a value that a person has typed.
@@ -71,22 +109,4 @@ var errRequest = errors.New("")
 
 func requestErrorf(format string, args ...any) error {
 	return fmt.Errorf("%w"+format, append([]any{errRequest}, args...)...)
-}
-
-// A query has the parameters of a request.
-type query struct{ url.Values }
-
-func (q query) bucket() string { return q.Get("bucket") }
-func (q query) key() string    { return q.Get("key") }
-
-// number returns a parameter, or 0 if it is missing.
-func (q query) number(name string) (uint64, error) {
-	if !q.Has(name) {
-		return 0, nil
-	}
-	n, err := strconv.ParseUint(q.Get(name), 10, 64)
-	if err != nil {
-		return 0, requestErrorf("%s is not a number: %q", name, q.Get(name))
-	}
-	return n, nil
 }

@@ -7,13 +7,12 @@
 //	server.go     addresses and protection
 //	request.go    requests of the page, and answers; write.go has those that change something
 //	state.go      the buckets, sent again whenever one has changed
-//	listing.go    the tree of keys, and the search
+//	listing.go    the tree of keys; search.go finds keys and values
 //	read.go       the value of a key at a revision, as a view, a difference or a file
 //	source.go     where buckets come from; directory.go and remote.go are the two kinds
-//	tree.go       levels of the tree; index.go has those that a source cannot make itself, past.go earlier states
 //	history.go    the revisions of a key, and the newest ones of a bucket
 //	memory.go     values of buckets that keep no history
-//	back.go       bringing back an earlier state, and creating buckets
+//	back.go       bringing back an earlier state
 //	change.go     a summary of how a value changed
 //	value.go      values as text, JSON, images and bytes, and their comparison
 //	static        the page
@@ -47,7 +46,6 @@ type Server struct {
 	once   atomic.Pointer[string] // a token that is valid once
 	hosts  []string               // accepted in the header Host
 	memory memory
-	pasts  pasts
 }
 
 // NewServer returns a server for a listener on a loopback address.
@@ -90,18 +88,18 @@ func (s *Server) handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("GET /", http.FileServerFS(files))
 	mux.HandleFunc("GET /events", s.events)
-	mux.HandleFunc("GET /keys", answer(s.keys))
-	mux.HandleFunc("GET /key", answer(s.key))
-	mux.HandleFunc("GET /changes", answer(s.recent))
-	mux.HandleFunc("GET /value", answer(s.value))
-	mux.HandleFunc("GET /diff", answer(s.diff))
-	mux.HandleFunc("GET /raw", s.raw)
-	mux.HandleFunc("POST /write", answer(s.write))
-	mux.HandleFunc("POST /revert", answer(s.revert))
-	mux.HandleFunc("GET /moment", answer(s.moment))
-	mux.HandleFunc("GET /back", answer(s.backPreview))
-	mux.HandleFunc("POST /back", answer(s.back))
-	mux.HandleFunc("POST /bucket", answer(s.create))
+	mux.HandleFunc("GET /keys", s.answer(s.keys))
+	mux.HandleFunc("GET /key", s.answer(s.key))
+	mux.HandleFunc("GET /changes", s.answer(s.changes))
+	mux.HandleFunc("GET /value", s.answer(s.value))
+	mux.HandleFunc("GET /diff", s.answer(s.diff))
+	mux.HandleFunc("GET /raw", s.answer(s.raw))
+	mux.HandleFunc("POST /write", s.answer(s.write))
+	mux.HandleFunc("POST /revert", s.answer(s.revert))
+	mux.HandleFunc("GET /moment", s.answer(s.moment))
+	mux.HandleFunc("GET /back", s.answer(s.backPreview))
+	mux.HandleFunc("POST /back", s.answer(s.back))
+	mux.HandleFunc("POST /bucket", s.create)
 	return s.protect(mux)
 }
 

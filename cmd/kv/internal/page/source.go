@@ -2,13 +2,12 @@ package page
 
 import (
 	"context"
-	"iter"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/place"
 )
 
-// A Source has the buckets that the page shows: those of a directory or of a server.
+// A Source has the buckets that the page shows: those of a directory or of a server. The page reads both with the engine.
 type Source interface {
 	// Name returns the directory or the address, for people.
 	Name() string
@@ -16,17 +15,11 @@ type Source interface {
 	Locked() error
 	// Buckets returns the statuses of all buckets in ascending order of name.
 	Buckets(ctx context.Context) ([]kv.Status, error)
-	// Wait returns when Buckets may return something new.
-	Wait(ctx context.Context) error
-	// Keys yields the newest revision of each key that has a value, in ascending order and without values. It begins after
-	// a key, or after all keys of a folder if after ends in a dot.
-	Keys(ctx context.Context, bucket, prefix, after string) iter.Seq2[kv.Entry, error]
-	// Revisions yields the kept revisions of a bucket, markers included, in ascending order from one on.
-	Revisions(ctx context.Context, bucket string, from uint64, values bool) iter.Seq2[kv.Entry, error]
-	// History returns the kept revisions of a key, oldest first. The value of a large one can be nil. Without any
-	// the list is empty.
-	History(ctx context.Context, bucket, key string) ([]kv.Entry, error)
-	// Place calls f with the buckets as the commands see them. Without write, f must not change them.
-	Place(write bool, f func(place.Place) error) error
+	// Read returns a bucket that has all writes that have returned. It accepts none itself.
+	Read(ctx context.Context, name string) (*kv.Bucket, error)
+	// IsCheap reports whether reading a bucket costs little, so that it can be read before the page shows it.
+	IsCheap(st *kv.Status) bool
+	// Write calls f with the buckets, which it can change.
+	Write(f func(place.Place) error) error
 	Close() error
 }

@@ -1,13 +1,12 @@
 package page
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
-	"reflect"
 	"time"
 
 	"github.com/revkv/kv"
@@ -38,37 +37,31 @@ type state struct {
 
 // events sends the state now and after each change, as server-sent events.
 func (s *Server) events(w http.ResponseWriter, r *http.Request) {
-	const heartbeat = 10 * time.Second // tells the page that the connection is alive
+	const interval = 100 * time.Millisecond // between looks for changes
+	const heartbeat = 10 * time.Second      // tells the page that the connection is alive
 	w.Header().Set("Content-Type", "text/event-stream")
-	flush := http.NewResponseController(w).Flush
 	now := state{Source: s.source.Name(), Add: s.Add, Buckets: []bucketState{}}
 	if err := s.source.Locked(); err != nil {
 		now.Locked = lockedText(err)
 	}
-	var sent state
+	var sent []byte
 	var last time.Time
-	var waiting error // why changes are not seen
 	for {
+		began := time.Now()
 		s.update(r.Context(), &now)
-		if waiting != nil {
-			now.Error = waiting.Error()
-		}
-		var err error
-		if !reflect.DeepEqual(now, sent) {
-			data, _ := json.Marshal(now) // it has only text and numbers
-			_, err = fmt.Fprintf(w, "retry: 1000\ndata: %s\n\n", data)
-			sent, last = now, time.Now()
+		if data, _ := json.Marshal(now); !bytes.Equal(data, sent) { // it has only text and numbers
+			fmt.Fprintf(w, "retry: 1000\ndata: %s\n\n", data)
+			sent, last = data, time.Now()
 		} else if time.Since(last) > heartbeat {
-			_, err = io.WriteString(w, "event: alive\ndata:\n\n")
+			fmt.Fprint(w, "event: alive\ndata:\n\n")
 			last = time.Now()
 		}
-		if err == nil {
-			err = flush()
-		}
-		if err != nil {
+		if http.NewResponseController(w).Flush() != nil {
 			return // the page was closed
 		}
-		if waiting = s.source.Wait(r.Context()); r.Context().Err() != nil {
+		select {
+		case <-time.After(min(interval+2*time.Since(began), 10*interval)): // a distant or busy server is asked less often
+		case <-r.Context().Done():
 			return
 		}
 	}
@@ -84,32 +77,18 @@ func lockedText(err error) string {
 // update replaces the buckets of a state. After an error the old ones stay.
 func (s *Server) update(ctx context.Context, now *state) {
 	buckets, err := s.source.Buckets(ctx)
-	for i := 0; err == nil && i < len(buckets); i++ {
-		err = s.memory.follow(ctx, s.source, &buckets[i])
-	}
 	if err != nil {
 		now.Error = err.Error()
 		return
 	}
 	now.Error, now.Buckets = "", make([]bucketState, len(buckets))
 	for i, st := range buckets {
+		if st.Config.History == 1 {
+			s.memory.follow(ctx, s.source, &st)
+		}
 		now.Buckets[i] = bucketState{
 			Name: st.Config.Bucket, Description: st.Config.Description, Keys: st.Keys, Revisions: st.Values, Bytes: st.Bytes,
 			History: int(st.Config.History), Oldest: st.Oldest, Newest: st.Newest, Created: st.Created, Updated: st.NewestCreated,
 		}
 	}
-}
-
-// status returns the status of a bucket.
-func (s *Server) status(ctx context.Context, name string) (*kv.Status, error) {
-	buckets, err := s.source.Buckets(ctx)
-	if err != nil {
-		return nil, err
-	}
-	for i := range buckets {
-		if buckets[i].Config.Bucket == name {
-			return &buckets[i], nil
-		}
-	}
-	return nil, &kv.BucketError{Op: "open bucket", Bucket: name, Err: kv.ErrBucketNotFound}
 }

@@ -46,10 +46,9 @@ func viewOf(value []byte, wanted string, full bool) view {
 	}
 	switch v.View {
 	case "json":
-		var indented bytes.Buffer
-		_ = json.Indent(&indented, value, "", "  ") // viewsOf has checked it
-		v.Compact = !bytes.ContainsAny(bytes.TrimSpace(value), "\n") && !bytes.Equal(indented.Bytes(), value)
-		value = indented.Bytes()
+		indented := indent(value)
+		v.Compact = !bytes.ContainsAny(bytes.TrimSpace(value), "\n") && !bytes.Equal(indented, value)
+		value = indented
 	case "image": // the browser reads it as a file
 		return v
 	case "bytes":
@@ -82,13 +81,28 @@ func viewsOf(value []byte) []string {
 	if imageType(value) != "" {
 		views = append(views, "image")
 	}
-	if utf8.Valid(value) && !bytes.ContainsRune(value, 0) {
-		if start := bytes.TrimSpace(value); len(start) > 0 && (start[0] == '{' || start[0] == '[') && json.Valid(value) {
-			views = append(views, "json")
-		}
+	if isDocument(value) {
+		views = append(views, "json")
+	}
+	if isText(value) {
 		views = append(views, "text")
 	}
 	return append(views, "bytes")
+}
+
+func isText(value []byte) bool { return utf8.Valid(value) && !bytes.ContainsRune(value, 0) }
+
+// isDocument reports whether a value is an object or an array of JSON.
+func isDocument(value []byte) bool {
+	start := bytes.TrimSpace(value)
+	return len(start) > 0 && (start[0] == '{' || start[0] == '[') && isText(value) && json.Valid(value)
+}
+
+// indent returns a document with a line for each field.
+func indent(document []byte) []byte {
+	var b bytes.Buffer
+	_ = json.Indent(&b, document, "", "  ") // it is valid
+	return b.Bytes()
 }
 
 // imageType returns the media type of an image that browsers show, or "".
@@ -127,22 +141,17 @@ func compareValues(from, to []byte) comparison {
 	switch {
 	case bytes.Equal(from, to):
 		c.Reason = "Both values are equal."
-		return c
-	case !slices.Contains(viewsOf(from), "text") || !slices.Contains(viewsOf(to), "text"):
+	case !isText(from) || !isText(to):
 		c.Reason = "The values differ. At least one of them is not text."
-		return c
 	case max(len(from), len(to)) > sizeLimit:
 		c.Reason = "The values differ. They are too large to be compared here."
-		return c
-	}
-	if slices.Contains(viewsOf(from), "json") && slices.Contains(viewsOf(to), "json") {
-		var a, b bytes.Buffer
-		_, _ = json.Indent(&a, from, "", "  "), json.Indent(&b, to, "", "  ")
-		if bytes.Equal(a.Bytes(), b.Bytes()) {
+	case isDocument(from) && isDocument(to):
+		if from, to = indent(from), indent(to); bytes.Equal(from, to) {
 			c.Reason = "Both values are the same JSON. Only the spaces between its parts differ."
-			return c
 		}
-		from, to = a.Bytes(), b.Bytes()
+	}
+	if c.Reason != "" {
+		return c
 	}
 	if newline := []byte("\n"); !bytes.HasSuffix(from, newline) && !bytes.HasSuffix(to, newline) {
 		from, to = slices.Concat(from, newline), slices.Concat(to, newline)

@@ -2,15 +2,12 @@ package page
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
 	"errors"
 	"io"
 	"net/http"
 	"slices"
-	"strconv"
 	"strings"
-	"time"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/place"
@@ -26,14 +23,12 @@ type written struct {
 
 // write writes the body as the value of a key, or deletes the key, if "last" is its newest revision. The value
 // keeps the deadline of the one before, and its headers unless there are new ones.
-func (s *Server) write(r *http.Request, q query) (any, error) {
-	if q.Has("delete") {
-		return s.replace(r.Context(), q, kv.Entry{Operation: kv.Delete})
+func (s *Server) write(r *request) (any, error) {
+	if r.Has("delete") {
+		return s.replace(r, kv.Entry{Operation: kv.Delete})
 	}
-	if last := q.Get("last"); last == "" || last == "0" {
-		if e, ok := errors.AsType[*kv.KeyError](kv.CheckKey(q.key())); ok {
-			return nil, requestErrorf("This is not a key: %s. A key consists of a-z A-Z 0-9 - / _ = and of dots between its parts.", e.Reason)
-		}
+	if e, invalid := errors.AsType[*kv.KeyError](kv.CheckKey(r.key)); invalid && r.last == 0 {
+		return nil, requestErrorf("This is not a key: %s. A key consists of a-z A-Z 0-9 - / _ = and of dots between its parts.", e.Reason)
 	}
 	value, err := io.ReadAll(io.LimitReader(r.Body, maxBody+1))
 	if err != nil {
@@ -42,22 +37,22 @@ func (s *Server) write(r *http.Request, q query) (any, error) {
 	if len(value) > maxBody {
 		return nil, requestErrorf("This page writes values up to %d MiB. Use kv put.", maxBody>>20)
 	}
-	if q.Has("json") {
-		if value, err = checkJSON(value, q.Has("compact")); err != nil {
+	if r.Has("json") {
+		if value, err = checkJSON(value, r.Has("compact")); err != nil {
 			return nil, err
 		}
 	}
-	next, err := s.read(r.Context(), q, "last")
+	next, err := s.read(r, r.last)
 	if err != nil && !errors.Is(err, kv.ErrKeyNotFound) { // a marker, or not the newest any more
 		return nil, err
 	}
 	next.Operation, next.Value = kv.Put, value
-	if q.Has("headers") {
-		if next.Headers, err = parseHeaders(q.Get("headers")); err != nil {
+	if r.Has("headers") {
+		if next.Headers, err = parseHeaders(r.Get("headers")); err != nil {
 			return nil, err
 		}
 	}
-	return s.replace(r.Context(), q, next)
+	return s.replace(r, next)
 }
 
 // parseHeaders reads headers that a person has edited, one in a line.
@@ -92,80 +87,73 @@ func checkJSON(text []byte, compact bool) ([]byte, error) {
 
 // revert writes the value of revision "to" again, if "last" is the newest revision of the key. Without "to" it
 // writes the state before "last", which can be that the key has no value.
-func (s *Server) revert(r *http.Request, q query) (any, error) {
-	if !q.Has("to") {
-		last, err := q.number("last")
-		if err != nil {
+func (s *Server) revert(r *request) (any, error) {
+	if !r.Has("to") {
+		list, err := s.history(r, r.key)
+		switch i := slices.IndexFunc(list, func(one revision) bool { return one.Revision == r.last }); {
+		case err != nil:
 			return nil, err
+		case i < 0:
+			return nil, r.conflict("undo", r.key, r.last, 0)
+		case list[i].Before == nil:
+			return nil, requestErrorf("The bucket has not kept the value before.")
+		case i > 0 && list[i-1].isPut:
+			r.to = list[i-1].Revision
 		}
-		to, err := s.before(r.Context(), q, last)
-		if err != nil {
-			return nil, err
-		}
-		q.Set("to", strconv.FormatUint(to, 10))
 	}
-	old, err := s.read(r.Context(), q, "to")
+	old, err := s.read(r, r.to)
 	if err != nil {
 		return nil, err
 	}
-	return s.replace(r.Context(), q, old)
-}
-
-// before returns the value before a revision of a key, or 0 if the key had none.
-func (s *Server) before(ctx context.Context, q query, last uint64) (uint64, error) {
-	st, err := s.status(ctx, q.bucket())
-	if err != nil {
-		return 0, err
-	}
-	list, err := s.history(ctx, st, q.key())
-	if err != nil {
-		return 0, err
-	}
-	i := slices.IndexFunc(list, func(r revision) bool { return r.Revision == last })
-	switch {
-	case i < 0:
-		return 0, &kv.RevisionError{Op: "undo", Bucket: q.bucket(), Key: q.key(), Wanted: last, Err: kv.ErrRevisionMismatch}
-	case list[i].Before == nil:
-		return 0, requestErrorf("The bucket has not kept the value before.")
-	case i > 0 && list[i-1].isPut():
-		return list[i-1].Revision, nil
-	}
-	return 0, nil
+	return s.replace(r, old)
 }
 
 // replace writes the state of an entry, if "last" is the newest revision of the key.
-func (s *Server) replace(ctx context.Context, q query, next kv.Entry) (any, error) {
-	last, err := q.number("last")
-	if err != nil {
-		return nil, err
+func (s *Server) replace(r *request, next kv.Entry) (any, error) {
+	if e, err := s.read(r, r.last); err == nil && e.Revision > 0 && r.status.Config.History == 1 { // the bucket is about to lose it
+		s.memory.see(r.bucket.Name(), e)
 	}
-	st, err := s.status(ctx, q.bucket())
-	if err != nil {
-		return nil, err
-	}
-	if st.Config.History == 1 { // the bucket is about to lose the state before
-		if e, err := s.read(ctx, q, "last"); err == nil && e.Revision > 0 {
-			s.memory.see(q.bucket(), e)
-		}
-	}
-	if ttl := st.Config.TTL; ttl > 0 && !next.Expires.Before(next.Created.Add(ttl)) {
-		next.Expires = time.Time{} // the deadline was that of the bucket, which sets a new one
-	}
-	if !next.Expires.IsZero() && time.Until(next.Expires) <= 0 {
+	w := place.Rewrite(r.status.Config, r.key, next, r.last)
+	switch {
+	case w.HasTTL && w.TTL <= 0:
 		return nil, requestErrorf("The value has expired in the meantime.")
-	}
-	w := place.Write{Method: place.Update, Key: q.key(), Value: next.Value, Headers: next.Headers, Revision: last, AnyKey: last > 0}
-	if w.HasTTL = !next.Expires.IsZero(); w.HasTTL {
-		w.TTL = time.Until(next.Expires)
-	}
-	if next.Operation != kv.Put {
-		if w = (place.Write{Method: place.Delete, Key: q.key(), Revision: last}); last == 0 {
-			return nil, &kv.RevisionError{Op: "delete", Bucket: q.bucket(), Key: q.key(), Err: kv.ErrRevisionMismatch}
-		}
+	case w.Method == place.Delete && r.last == 0:
+		return nil, r.conflict("delete", r.key, 0, 0)
 	}
 	var result written
-	return &result, s.inBucket(ctx, q.bucket(), true, func(b place.Bucket) (err error) {
-		result.Revision, err = b.Write(ctx, w)
+	return &result, s.inBucket(r, func(b place.Bucket) (err error) {
+		result.Revision, err = b.Write(r.Context(), w)
 		return err
 	})
+}
+
+// conflict returns the error of a write that would overwrite a revision that the page has not shown.
+func (r *request) conflict(op, key string, shown, newest uint64) error {
+	return &kv.RevisionError{Op: op, Bucket: r.bucket.Name(), Key: key, Wanted: shown, Newest: newest, Err: kv.ErrRevisionMismatch}
+}
+
+// inBucket calls f with the bucket of a request, which it can change.
+func (s *Server) inBucket(r *request, f func(place.Bucket) error) error {
+	return s.source.Write(func(p place.Place) error {
+		b, err := p.Bucket(r.Context(), r.bucket.Name())
+		if err != nil {
+			return err
+		}
+		return f(b)
+	})
+}
+
+// create creates a bucket.
+func (s *Server) create(w http.ResponseWriter, r *http.Request) {
+	name := r.URL.Query().Get("bucket")
+	send(w, written{}, s.source.Write(func(p place.Place) error {
+		if _, err := p.Bucket(r.Context(), name); err == nil {
+			return requestErrorf("The bucket %s exists.", name)
+		}
+		history, err := number(r.URL.Query(), "history")
+		if err == nil {
+			_, err = p.CreateBucket(r.Context(), kv.Config{Bucket: name, History: uint8(min(history, kv.MaxHistory+1))})
+		}
+		return err
+	}))
 }

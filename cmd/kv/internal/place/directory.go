@@ -49,16 +49,16 @@ type Local struct{ *kv.Bucket }
 
 // Newest implements [Bucket].
 func (b Local) Newest(ctx context.Context, pattern string) iter.Seq2[kv.Entry, error] {
-	return b.watched(ctx, pattern, kv.MetaOnly())
+	return Initial(ctx, b.Bucket, pattern, kv.MetaOnly())
 }
 
 // Revisions implements [Bucket].
 func (b Local) Revisions(ctx context.Context) iter.Seq2[kv.Entry, error] {
-	return b.watched(ctx, ">", kv.MetaOnly(), kv.IncludeHistory())
+	return Initial(ctx, b.Bucket, ">", kv.MetaOnly(), kv.IncludeHistory())
 }
 
-// watched yields the initial entries of a watch.
-func (b Local) watched(ctx context.Context, pattern string, opts ...kv.WatchOption) iter.Seq2[kv.Entry, error] {
+// Initial yields the entries that a watch begins with. Unlike a listing, they include markers and can include history.
+func Initial(ctx context.Context, b *kv.Bucket, pattern string, opts ...kv.WatchOption) iter.Seq2[kv.Entry, error] {
 	return func(yield func(kv.Entry, error) bool) {
 		w, err := b.Watch(ctx, pattern, opts...)
 		if err != nil {
@@ -76,24 +76,13 @@ func (b Local) watched(ctx context.Context, pattern string, opts ...kv.WatchOpti
 
 // Write implements [Bucket].
 func (b Local) Write(ctx context.Context, w Write) (uint64, error) {
-	puts, deletes := w.options()
-	switch w.Method {
-	case Create:
-		return b.Create(ctx, w.Key, w.Value, puts...)
-	case Update:
-		return b.Update(ctx, w.Key, w.Value, w.Revision, puts...)
-	case Delete:
-		return b.Delete(ctx, w.Key, deletes...)
-	case Purge:
-		return b.Purge(ctx, w.Key, deletes...)
-	case Revert:
-		return b.Revert(ctx, w.Key, w.Revision, append(puts, kv.AnyKey())...) // the key exists
-	}
-	return b.Put(ctx, w.Key, w.Value, puts...)
+	return b.Bucket.Write(ctx, w.op())
 }
 
-// options returns the options of a write.
-func (w *Write) options() (puts []kv.PutOption, deletes []kv.DeleteOption) {
+// op returns a write as an operation of the engine.
+func (w *Write) op() kv.Op {
+	var puts []kv.PutOption
+	var deletes []kv.DeleteOption
 	if w.HasTTL {
 		puts, deletes = append(puts, kv.KeyTTL(w.TTL)), append(deletes, kv.KeyTTL(w.TTL))
 	}
@@ -103,10 +92,22 @@ func (w *Write) options() (puts []kv.PutOption, deletes []kv.DeleteOption) {
 	if w.Revision > 0 {
 		deletes = append(deletes, kv.LastRevision(w.Revision))
 	}
-	if w.AnyKey {
+	if w.AnyKey || w.Method == Revert { // that key exists
 		puts, deletes = append(puts, kv.AnyKey()), append(deletes, kv.AnyKey())
 	}
-	return puts, deletes
+	switch w.Method {
+	case Create:
+		return kv.CreateOp(w.Key, w.Value, puts...)
+	case Update:
+		return kv.UpdateOp(w.Key, w.Value, w.Revision, puts...)
+	case Delete:
+		return kv.DeleteOp(w.Key, deletes...)
+	case Purge:
+		return kv.PurgeOp(w.Key, deletes...)
+	case Revert:
+		return kv.RevertOp(w.Key, w.Revision, puts...)
+	}
+	return kv.PutOp(w.Key, w.Value, puts...)
 }
 
 // Batch is how many writes share a sync of the disk.
@@ -116,18 +117,8 @@ const Batch = 1000
 func (b Local) WriteAll(ctx context.Context, writes []Write) (done int, err error) {
 	for some := range slices.Chunk(writes, Batch) {
 		ops := make([]kv.Op, len(some))
-		for i, w := range some {
-			puts, deletes := w.options()
-			switch w.Method {
-			case Delete:
-				ops[i] = kv.DeleteOp(w.Key, deletes...)
-			case Purge:
-				ops[i] = kv.PurgeOp(w.Key, deletes...)
-			case Create:
-				ops[i] = kv.CreateOp(w.Key, w.Value, puts...)
-			default:
-				ops[i] = kv.PutOp(w.Key, w.Value, puts...)
-			}
+		for i := range some {
+			ops[i] = some[i].op()
 		}
 		if _, err := b.Apply(ctx, ops...); err != nil {
 			return done, err

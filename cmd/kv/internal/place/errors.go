@@ -57,21 +57,18 @@ func newestIn(err error) (newest uint64) {
 
 // bucketError returns the error of the engine for one of the client about a bucket.
 func bucketError(op, name string, err error) error {
-	cause := map[error]error{
-		jetstream.ErrBucketNotFound: kv.ErrBucketNotFound, jetstream.ErrStreamNotFound: kv.ErrBucketNotFound,
-		jetstream.ErrBucketExists: kv.ErrBucketExists, jetstream.ErrInvalidBucketName: kv.ErrInvalidBucketName,
-		jetstream.ErrHistoryTooLarge: kv.ErrHistoryTooLarge,
-	}
-	for client, engine := range cause {
-		if errors.Is(err, client) {
-			e := &kv.BucketError{Op: op, Bucket: name, Err: engine}
-			switch engine {
-			case kv.ErrBucketExists:
-				e.Reason = "its configuration is another one"
-			case kv.ErrHistoryTooLarge:
-				e.Reason = fmt.Sprintf("the most is %d", kv.MaxHistory)
-			}
-			return e
+	for _, cause := range []struct {
+		client, engine error
+		reason         string
+	}{
+		{jetstream.ErrBucketNotFound, kv.ErrBucketNotFound, ""},
+		{jetstream.ErrStreamNotFound, kv.ErrBucketNotFound, ""},
+		{jetstream.ErrInvalidBucketName, kv.ErrInvalidBucketName, ""},
+		{jetstream.ErrBucketExists, kv.ErrBucketExists, "its configuration is another one"},
+		{jetstream.ErrHistoryTooLarge, kv.ErrHistoryTooLarge, fmt.Sprintf("the most is %d", kv.MaxHistory)},
+	} {
+		if errors.Is(err, cause.client) {
+			return &kv.BucketError{Op: op, Bucket: name, Reason: cause.reason, Err: cause.engine}
 		}
 	}
 	return unavailable(err)

@@ -7,11 +7,11 @@
 //	directory.go    buckets of the engine
 //	server.go       the connection, and buckets as a whole
 //	remote.go       reading a bucket on a server; remotewrite.go writes to it
+//	copy.go         a bucket of a server as one of the engine
 //	errors.go       errors of the client as those of the engine
 package place
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -104,18 +104,14 @@ type Write struct {
 	AnyKey   bool // the key can be one that only a server accepts
 }
 
-// Past calls f with a bucket whose past the engine can tell. That of a server is copied to memory.
-func Past(ctx context.Context, b Bucket, f func(*kv.Bucket) error) error {
-	if b, ok := b.(Local); ok {
-		return f(b.Bucket)
+// Rewrite returns the write that gives a key the state of an entry of a bucket with a configuration, if last is the newest
+// revision of the key. A deadline of the entry's own stays. That of the bucket starts again.
+func Rewrite(cfg kv.Config, key string, e kv.Entry, last uint64) Write {
+	if e.Operation != kv.Put {
+		return Write{Method: Delete, Key: key, Revision: last}
 	}
-	var export bytes.Buffer
-	if err := b.Export(ctx, &export); err != nil {
-		return err
+	return Write{
+		Method: Update, Key: key, Value: e.Value, Headers: e.Headers, Revision: last, AnyKey: last > 0,
+		TTL: time.Until(e.Expires), HasTTL: !e.Expires.IsZero() && (cfg.TTL == 0 || e.Expires.Before(e.Created.Add(cfg.TTL))),
 	}
-	copied, err := kv.New().Import(ctx, &export)
-	if err != nil {
-		return err
-	}
-	return f(copied)
 }

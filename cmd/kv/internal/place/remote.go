@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -14,15 +15,13 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/internal/jsonl"
 	"github.com/revkv/kv/internal/subject"
-	"github.com/revkv/kv/store"
 )
 
 // Remote is a bucket on a server.
 type Remote struct {
 	client jetstream.KeyValue
-	js     jetstream.JetStream
+	server *Server
 	stream jetstream.Stream // has the headers of revisions, and keys that the client rejects
 	cfg    kv.Config
 }
@@ -32,9 +31,6 @@ func (b *Remote) Name() string { return b.client.Bucket() }
 
 // Config implements [Bucket]. The configuration is that of the moment when the bucket was opened.
 func (b *Remote) Config() kv.Config { return b.cfg }
-
-// KeyValue returns the bucket of the client.
-func (b *Remote) KeyValue() jetstream.KeyValue { return b.client }
 
 // Status implements [Bucket].
 func (b *Remote) Status(ctx context.Context) (kv.Status, error) {
@@ -47,9 +43,7 @@ func (b *Remote) Status(ctx context.Context) (kv.Status, error) {
 
 // Get implements [Bucket].
 func (b *Remote) Get(ctx context.Context, key string) (kv.Entry, error) {
-	return b.message("get", key, 0, func() (*jetstream.RawStreamMsg, error) {
-		return b.stream.GetLastMsgForSubject(ctx, b.subject(key))
-	})
+	return b.get(ctx, "get", key, 0)
 }
 
 // GetRevision implements [Bucket].
@@ -58,7 +52,7 @@ func (b *Remote) GetRevision(ctx context.Context, key string, revision uint64) (
 	if revision == 0 {
 		return kv.Entry{}, &kv.OptionError{Op: op, Option: "the revision", Reason: "is 0, the first revision is 1"}
 	}
-	return b.message(op, key, revision, func() (*jetstream.RawStreamMsg, error) { return b.stream.GetMsg(ctx, revision) })
+	return b.get(ctx, op, key, revision)
 }
 
 // subject returns the subject of a key.
@@ -70,12 +64,17 @@ func (b *Remote) subject(key string) string {
 	return "$KV." + name + "." + key
 }
 
-// message returns the value of a key that a message has, with its headers.
-func (b *Remote) message(op, key string, revision uint64, get func() (*jetstream.RawStreamMsg, error)) (kv.Entry, error) {
+// get returns the value of a key with its headers, at a revision unless that is 0.
+func (b *Remote) get(ctx context.Context, op, key string, revision uint64) (_ kv.Entry, err error) {
 	if reason := subject.CheckForeignKey(key); reason != "" {
 		return kv.Entry{}, &kv.KeyError{Op: op, Bucket: b.Name(), Key: key, Reason: reason, Err: kv.ErrInvalidKey}
 	}
-	msg, err := get()
+	var msg *jetstream.RawStreamMsg
+	if revision == 0 {
+		msg, err = b.stream.GetLastMsgForSubject(ctx, b.subject(key))
+	} else {
+		msg, err = b.stream.GetMsg(ctx, revision)
+	}
 	isPut := err == nil && msg.Subject == b.subject(key) && msg.Header.Get(operationHeader) == "" && msg.Header.Get("Nats-Marker-Reason") == ""
 	if err == nil && !isPut {
 		err = jetstream.ErrKeyNotFound
@@ -109,21 +108,14 @@ func (b *Remote) History(ctx context.Context, key string) (list []kv.Entry, err 
 	if len(list) == 0 {
 		return nil, b.keyError("history", key, 0, jetstream.ErrKeyNotFound)
 	}
-	numbers := func(yield func(int) bool) {
-		for i := 0; i < len(list) && yield(i); i++ {
-		}
-	}
-	_, err = each(numbers, func(i int) (bool, error) {
+	_, err = each(len(list), func(i int) (bool, error) { // a watch has no headers
 		e := &list[i]
-		e.Delta = uint64(len(list) - 1 - i)
-		if e.Operation == kv.Put {
-			full, err := b.GetRevision(ctx, key, e.Revision)
-			if err != nil && !errors.Is(err, kv.ErrKeyNotFound) { // it was removed in the meantime
-				return false, err
-			}
-			e.Headers = full.Headers
+		full, err := b.GetRevision(ctx, key, e.Revision)
+		e.Headers, e.Delta = full.Headers, uint64(len(list)-1-i)
+		if errors.Is(err, kv.ErrKeyNotFound) { // a marker, or removed in the meantime
+			return false, nil
 		}
-		return true, nil
+		return true, err
 	})
 	return list, err
 }
@@ -158,13 +150,8 @@ func (b *Remote) sorted(ctx context.Context, pattern string, opts ...jetstream.W
 			}
 			newest[e.Key] = e
 		}
-		list := make([]kv.Entry, 0, len(newest))
-		for _, e := range newest {
-			list = append(list, e)
-		}
-		slices.SortFunc(list, func(a, b kv.Entry) int { return strings.Compare(a.Key, b.Key) })
-		for _, e := range list {
-			if !yield(e, nil) {
+		for _, key := range slices.Sorted(maps.Keys(newest)) {
+			if !yield(newest[key], nil) {
 				return
 			}
 		}
@@ -243,41 +230,7 @@ func entryOf(e jetstream.KeyValueEntry) kv.Entry {
 	return entry
 }
 
-// Export implements [Bucket]. The client does not tell the deadlines of keys, so they are left out.
+// Export implements [Bucket].
 func (b *Remote) Export(ctx context.Context, w io.Writer) error {
-	st, err := b.Status(ctx)
-	if err != nil {
-		return err
-	}
-	foreign := false // whether there are keys that the engine does not accept
-	for e, err := range b.Newest(ctx, ">") {
-		if err != nil {
-			return err
-		}
-		foreign = foreign || kv.CheckKey(e.Key) != nil
-	}
-	lines := jsonl.NewWriter(w)
-	if err := lines.Header(st.Config, st.Newest, foreign); err != nil {
-		return err
-	}
-	operations := map[kv.Operation]store.Operation{kv.Put: store.Put, kv.Delete: store.Delete, kv.Purge: store.Purge}
-	for e, err := range b.Changes(ctx, ">", false, jetstream.IncludeHistory()) {
-		if err != nil {
-			return err
-		}
-		if e.Revision > st.Newest { // written since
-			break
-		}
-		r := store.Record{Revision: e.Revision, Operation: operations[e.Operation], Key: e.Key, Created: e.Created.UnixNano()}
-		if e.Operation == kv.Put {
-			r.Value = e.Value
-		}
-		if kv.CheckKey(e.Key) != nil {
-			r.Operation |= store.ForeignKey
-		}
-		if err := lines.Record(r); err != nil {
-			return err
-		}
-	}
-	return lines.Close()
+	return Past(ctx, b, func(copied *kv.Bucket) error { return copied.Export(ctx, w) })
 }

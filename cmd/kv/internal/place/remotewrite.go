@@ -3,13 +3,12 @@ package place
 import (
 	"context"
 	"errors"
-	"iter"
-	"slices"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/revkv/kv"
 )
@@ -69,21 +68,18 @@ func (b *Remote) publish(ctx context.Context, w Write) (uint64, error) {
 		msg.Header.Set(operationHeader, "PURGE")
 		msg.Header.Set(jetstream.MsgRollup, jetstream.MsgRollupSubject)
 	}
-	ack, err := b.js.PublishMsg(ctx, msg, opts...)
+	ack, err := b.server.js.PublishMsg(ctx, msg, opts...)
 	if err != nil {
 		return 0, err
 	}
 	return ack.Sequence, nil
 }
 
-// inFlight is how many writes are sent before the first is answered.
-const inFlight = 128
-
 // WriteAll implements [Bucket].
 func (b *Remote) WriteAll(ctx context.Context, writes []Write) (int, error) {
-	return each(slices.Values(writes), func(w Write) (bool, error) {
-		_, err := b.Write(ctx, w)
-		if w.Method == Create && errors.Is(err, kv.ErrKeyExists) {
+	return each(len(writes), func(i int) (bool, error) {
+		_, err := b.Write(ctx, writes[i])
+		if writes[i].Method == Create && errors.Is(err, kv.ErrKeyExists) {
 			return false, nil
 		}
 		return err == nil, err
@@ -92,55 +88,31 @@ func (b *Remote) WriteAll(ctx context.Context, writes []Write) (int, error) {
 
 // TakeBack implements [Bucket].
 func (b *Remote) TakeBack(ctx context.Context, changes []kv.Change) (int, error) {
-	return each(slices.Values(changes), func(c kv.Change) (bool, error) {
-		w := Write{Method: Delete, Key: c.Now.Key, Revision: c.Now.Revision}
-		if c.Before.Operation == kv.Put {
-			old, err := b.GetRevision(ctx, c.Now.Key, c.Before.Revision) // with its headers
-			if err != nil {
-				return false, err
-			}
-			w = Write{Method: Update, Key: c.Now.Key, Value: old.Value, Headers: old.Headers, Revision: c.Now.Revision, AnyKey: true}
-		}
-		_, err := b.Write(ctx, w)
-		return err == nil, err
-	})
+	writes := make([]Write, len(changes))
+	for i, c := range changes {
+		writes[i] = Rewrite(b.cfg, c.Now.Key, c.Before, c.Now.Revision)
+		writes[i].TTL = max(writes[i].TTL, time.Second) // the least that a server accepts
+	}
+	return b.WriteAll(ctx, writes)
 }
 
-// each calls do for all writes, several at a time, and stops after an error. It returns how often do was
-// true.
-func each[T any](list iter.Seq[T], do func(T) (bool, error)) (done int, failed error) {
-	var (
-		mu      sync.Mutex
-		workers sync.WaitGroup
-		todo    = make(chan T)
-	)
-	for range inFlight {
-		workers.Go(func() {
-			for w := range todo {
-				ok, err := do(w)
-				mu.Lock()
-				if ok {
-					done++
-				}
-				if failed == nil {
-					failed = err
-				}
-				mu.Unlock()
+// each calls do with 0 to n-1, several at a time, and stops after an error. It returns how often do was true.
+func each(n int, do func(i int) (bool, error)) (int, error) {
+	const inFlight = 128 // requests that are sent before the first is answered
+	var done atomic.Int64
+	calls, failed := errgroup.WithContext(context.Background())
+	calls.SetLimit(inFlight)
+	for i := 0; i < n && failed.Err() == nil; i++ {
+		calls.Go(func() error {
+			ok, err := do(i)
+			if ok {
+				done.Add(1)
 			}
+			return err
 		})
 	}
-	for w := range list {
-		mu.Lock()
-		stop := failed != nil
-		mu.Unlock()
-		if stop {
-			break
-		}
-		todo <- w
-	}
-	close(todo)
-	workers.Wait()
-	return done, failed
+	err := calls.Wait()
+	return int(done.Load()), err
 }
 
 // PurgeDeletes implements [Bucket].

@@ -45,12 +45,6 @@ func (s *Server) Close() error {
 	return nil
 }
 
-// KeyValue returns the bucket of the client.
-func (s *Server) KeyValue(ctx context.Context, name string) (jetstream.KeyValue, error) {
-	b, err := s.js.KeyValue(ctx, name)
-	return b, bucketError("open bucket", name, err)
-}
-
 // BucketNames implements [Place].
 func (s *Server) BucketNames(ctx context.Context) (names []string, err error) {
 	list := s.js.KeyValueStoreNames(ctx)
@@ -73,36 +67,55 @@ func (s *Server) Buckets(ctx context.Context) (all []kv.Status, err error) {
 
 // Bucket implements [Place].
 func (s *Server) Bucket(ctx context.Context, name string) (Bucket, error) {
-	return s.wrap(ctx, "open bucket", name, func() (jetstream.KeyValue, error) { return s.js.KeyValue(ctx, name) })
+	b, err := s.js.KeyValue(ctx, name)
+	if err != nil {
+		return nil, bucketError("open bucket", name, err)
+	}
+	st, err := b.Status(ctx)
+	if err != nil {
+		return nil, bucketError("open bucket", name, err)
+	}
+	stream, err := s.js.Stream(ctx, "KV_"+name)
+	if err != nil {
+		return nil, bucketError("open bucket", name, err)
+	}
+	return &Remote{b, s, stream, statusOf(st).Config}, nil
 }
 
 // CreateBucket implements [Place].
 func (s *Server) CreateBucket(ctx context.Context, cfg kv.Config) (Bucket, error) {
-	return s.wrap(ctx, "create bucket", cfg.Bucket, func() (jetstream.KeyValue, error) {
-		if err := checkMarkers(cfg); err != nil {
-			return nil, err
-		}
-		return s.js.CreateKeyValue(ctx, clientConfig(jetstream.KeyValueConfig{Bucket: cfg.Bucket}, cfg))
-	})
+	return s.configure(ctx, "create bucket", s.js.CreateKeyValue, jetstream.KeyValueConfig{Bucket: cfg.Bucket}, cfg)
 }
 
 // UpdateBucket implements [Place]. What a server knows of the bucket beyond a [kv.Config], such as
 // replicas, stays as it is.
 func (s *Server) UpdateBucket(ctx context.Context, cfg kv.Config) (Bucket, error) {
-	return s.wrap(ctx, "update bucket", cfg.Bucket, func() (jetstream.KeyValue, error) {
-		if err := checkMarkers(cfg); err != nil {
-			return nil, err
-		}
-		b, err := s.js.KeyValue(ctx, cfg.Bucket)
-		if err != nil {
-			return nil, err
-		}
-		st, err := b.Status(ctx)
-		if err != nil {
-			return nil, err
-		}
-		return s.js.UpdateKeyValue(ctx, clientConfig(st.Config(), cfg))
-	})
+	const op = "update bucket"
+	b, err := s.js.KeyValue(ctx, cfg.Bucket)
+	if err != nil {
+		return nil, bucketError(op, cfg.Bucket, err)
+	}
+	st, err := b.Status(ctx)
+	if err != nil {
+		return nil, bucketError(op, cfg.Bucket, err)
+	}
+	return s.configure(ctx, op, s.js.UpdateKeyValue, st.Config(), cfg)
+}
+
+// configure changes what a [kv.Config] has in a configuration of the client, and sends that.
+func (s *Server) configure(
+	ctx context.Context, op string, send func(context.Context, jetstream.KeyValueConfig) (jetstream.KeyValue, error),
+	c jetstream.KeyValueConfig, cfg kv.Config,
+) (Bucket, error) {
+	if cfg.DeleteMarkerTTL > 0 {
+		return nil, fmt.Errorf("%w: a server keeps the markers of deleted keys until they are purged", errors.ErrUnsupported)
+	}
+	c.Description, c.History, c.TTL, c.LimitMarkerTTL = cfg.Description, cfg.History, cfg.TTL, cfg.LimitMarkerTTL
+	c.MaxValueSize, c.MaxBytes, c.Metadata = cfg.MaxValueSize, cfg.MaxBytes, cfg.Metadata
+	if _, err := send(ctx, c); err != nil {
+		return nil, bucketError(op, cfg.Bucket, err)
+	}
+	return s.Bucket(ctx, cfg.Bucket)
 }
 
 // DeleteBucket implements [Place].
@@ -113,37 +126,6 @@ func (s *Server) DeleteBucket(ctx context.Context, name string) error {
 // Limits implements [Place].
 func (s *Server) Limits(cfg kv.Config) Limits {
 	return Limits{valueLimit(cfg, s.conn.MaxPayload()), cfg.LimitMarkerTTL > 0}
-}
-
-// wrap returns a bucket of the client with its configuration.
-func (s *Server) wrap(ctx context.Context, op, name string, open func() (jetstream.KeyValue, error)) (Bucket, error) {
-	b, err := open()
-	if err != nil {
-		return nil, bucketError(op, name, err)
-	}
-	st, err := b.Status(ctx)
-	if err != nil {
-		return nil, bucketError(op, name, err)
-	}
-	stream, err := s.js.Stream(ctx, "KV_"+name)
-	if err != nil {
-		return nil, bucketError(op, name, err)
-	}
-	return &Remote{b, s.js, stream, statusOf(st).Config}, nil
-}
-
-func checkMarkers(cfg kv.Config) error {
-	if cfg.DeleteMarkerTTL > 0 {
-		return fmt.Errorf("%w: a server keeps the markers of deleted keys until they are purged", errors.ErrUnsupported)
-	}
-	return nil
-}
-
-// clientConfig changes what a [kv.Config] has in a configuration of the client.
-func clientConfig(c jetstream.KeyValueConfig, cfg kv.Config) jetstream.KeyValueConfig {
-	c.Description, c.History, c.TTL, c.LimitMarkerTTL = cfg.Description, cfg.History, cfg.TTL, cfg.LimitMarkerTTL
-	c.MaxValueSize, c.MaxBytes, c.Metadata = cfg.MaxValueSize, cfg.MaxBytes, cfg.Metadata
-	return c
 }
 
 // serverMetadata begins the names of the metadata that belong to a server.
