@@ -123,7 +123,7 @@ func (b *Remote) History(ctx context.Context, key string) (list []kv.Entry, err 
 // Entries implements [Bucket]. It holds all of them in memory, to bring them in order.
 func (b *Remote) Entries(ctx context.Context, pattern string, opts ...kv.ListOption) iter.Seq2[kv.Entry, error] {
 	watch := []jetstream.WatchOpt{jetstream.IgnoreDeletes()}
-	if slices.Contains(opts, kv.ListOption(kv.MetaOnly())) {
+	if len(opts) > 0 { // options cannot be compared, and there is only one
 		watch = append(watch, jetstream.MetaOnly())
 	}
 	return b.sorted(ctx, pattern, watch...)
