@@ -2,192 +2,116 @@ package main
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"strings"
 	"time"
-
-	"github.com/dustin/go-humanize"
-	"github.com/spf13/cobra"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/place"
 )
 
-func newDel(a *app) *cobra.Command {
-	var force bool
-	var prefix string
-	var revision revisionFlag
-	cmd := &cobra.Command{
-		Use:     "del <bucket> [<key>]",
-		Aliases: []string{"rm", "delete"},
-		Short:   "Delete a key or a bucket",
-		Long: `Delete a key, all keys that match a pattern, or a bucket with everything in it.
+func (a *app) del(c *command) {
+	c.Use = "del <bucket> [<key>]"
+	c.Aliases = []string{"rm", "delete"}
+	c.Short = "Delete a key or a bucket"
+	c.Long = `Delete a key, all keys that match a pattern, or a bucket with everything in it.
 
 A deleted key gets a delete marker and keeps its history. With --revision, it is
-only deleted if that is its newest one.`,
-		Example:           "  kv del Bucket1 Key1\n  kv del Bucket1 'session.>'\n  kv del Bucket1 --prefix user-\n  kv del Bucket1 --force",
-		Args:              cobra.RangeArgs(1, 2),
-		ValidArgsFunction: a.completeKey,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			ctx := cmd.Context()
-			if len(args) == 2 || prefix != "" {
-				w := place.Write{Method: place.Delete, Key: argument(args, 1, ">"), Revision: uint64(revision)}
-				if cmd.Flags().Changed("revision") && (revision == 0 || isPattern(w.Key)) {
-					return usagef("--revision is the newest revision of one key")
-				}
-				return a.mark(ctx, marking{"Delete", w, prefix}, args[0], force)
-			}
-			if cmd.Flags().Changed("revision") {
-				return usagef("--revision needs a key")
-			}
-			if !force {
-				if err := a.readBucket(ctx, args[0], func(place.Bucket) error { return nil }); err != nil {
-					return err
-				}
-			}
-			if err := a.confirm(ctx, force, "Delete bucket %s?", args[0]); err != nil {
+only deleted if that is its newest one.`
+	c.Example = "  kv del Bucket1 Key1\n  kv del Bucket1 'session.>'\n  kv del Bucket1 --prefix user-\n  kv del Bucket1 --force"
+	revision := option(c, "revision", "delete the key only if this is its newest `revision`", parseRevision)
+	c.addPrefix()
+	c.addForce()
+	c.run = func(args []string) error {
+		key := argument(args, 1, ">")
+		switch {
+		case revision.given && (revision.value == 0 || isPattern(key) || a.prefix != ""):
+			return usagef("--revision is the newest revision of one key")
+		case len(args) == 2 || a.prefix != "":
+			return a.mark("Delete", place.Write{Method: place.Delete, Key: key, Revision: revision.value})
+		case !a.force: // with it, a bucket that cannot be read is deleted too
+			if err := a.read(func(place.Bucket) error { return a.confirm("Delete bucket %s?", a.bucket) }); err != nil {
 				return err
 			}
-			return a.write(func(p place.Place) error {
-				err := p.DeleteBucket(ctx, args[0])
-				if err != nil {
-					return a.inPlace(ctx, p, args[0], err)
-				}
-				return nil
-			})
-		},
+		}
+		return a.withPlace(writing, func(p place.Place) error { return a.missingBucket(p, p.DeleteBucket(a.ctx, a.bucket)) })
 	}
-	cmd.Flags().Var(&revision, "revision", "delete the key only if this is its newest revision")
-	addPrefix(cmd, &prefix)
-	addForce(cmd, &force)
-	return cmd
 }
 
-func newPurge(a *app) *cobra.Command {
-	var force bool
-	var prefix string
-	var ttl durationFlag
-	cmd := &cobra.Command{
-		Use:   "purge <bucket> [<key>]",
-		Short: "Delete a key with its history",
-		Long: `Delete a key with its history, or all keys that match a pattern. A purge marker
-remains.`,
-		Example:           "  kv purge Bucket1 Key1 --ttl 1h --force\n  kv purge Bucket1 'session.>'\n  kv purge Bucket1 --prefix user-",
-		Args:              cobra.RangeArgs(1, 2),
-		ValidArgsFunction: a.completeKey,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			if len(args) == 1 && prefix == "" {
-				return usagef("<key> is missing")
-			}
-			w := place.Write{Method: place.Purge, Key: argument(args, 1, ">"), TTL: time.Duration(ttl), HasTTL: cmd.Flags().Changed("ttl")}
-			if w.HasTTL && isPattern(w.Key) {
-				return usagef("--ttl is for one key, and not for a pattern")
-			}
-			return a.mark(cmd.Context(), marking{"Purge", w, prefix}, args[0], force)
-		},
+func (a *app) purge(c *command) {
+	c.Use = "purge <bucket> [<key>]"
+	c.Short = "Delete a key with its history"
+	c.Long = `Delete a key with its history, or all keys that match a pattern. A purge marker
+remains.`
+	c.Example = "  kv purge Bucket1 Key1 --ttl 1h --force\n  kv purge Bucket1 'session.>'\n  kv purge Bucket1 --prefix user-"
+	ttl := option(c, "ttl", "expire the purge marker after this `duration`", parseDuration)
+	c.addPrefix()
+	c.addForce()
+	c.run = func(args []string) error {
+		key := argument(args, 1, ">")
+		switch {
+		case len(args) == 1 && a.prefix == "":
+			return usagef("<key> is missing")
+		case ttl.given && (isPattern(key) || a.prefix != ""):
+			return usagef("--ttl is for one key, and not for a pattern")
+		}
+		return a.mark("Purge", place.Write{Method: place.Purge, Key: key, TTL: ttl.value, HasTTL: ttl.given})
 	}
-	addPrefix(cmd, &prefix)
-	addForce(cmd, &force)
-	cmd.Flags().Var(&ttl, "ttl", "expire the purge marker after this time")
-	return cmd
 }
 
-// A marking is what del or purge does to a key or a pattern.
-type marking struct {
-	verb   string
-	write  place.Write
-	prefix string // of the keys that match a pattern
-}
-
-// isPattern reports whether an argument is a pattern, which no key is.
-func isPattern(key string) bool { return strings.ContainsAny(key, "*>") }
-
-// mark writes markers after a question. Keys that have nothing to delete get none.
-func (a *app) mark(ctx context.Context, m marking, bucket string, force bool) error {
-	if isPattern(m.write.Key) || m.prefix != "" {
-		return a.markAll(ctx, m, bucket, force)
+// mark writes a marker after a question. A key that has nothing to delete gets none.
+func (a *app) mark(verb string, w place.Write) error {
+	if isPattern(w.Key) || a.prefix != "" {
+		return a.markAll(verb, w)
 	}
-	exists := false
-	check := func(b place.Bucket) error {
-		history, err := b.History(ctx, m.write.Key)
+	return a.askAndWrite(func(b place.Bucket) error {
+		history, err := b.History(a.ctx, w.Key)
 		if err != nil && !errors.Is(err, kv.ErrKeyNotFound) {
 			return err
 		}
-		if exists = len(history) > 0 && m.concerns(history[len(history)-1]); !exists {
-			a.ui.Remarkf("key %s did not exist in bucket %s, and nothing was changed", quoted(m.write.Key), bucket)
+		// If a revision is expected, a deletion since then is a conflict.
+		if len(history) == 0 || w.Revision == 0 && !removes(w, history[len(history)-1]) {
+			return unchangedf("key %s did not exist in bucket %s", quoted(w.Key), a.bucket)
 		}
-		return nil
-	}
-	if !force {
-		if err := a.readBucket(ctx, bucket, check); err != nil || !exists {
-			return err
-		}
-	}
-	if err := a.confirm(ctx, force, "%s key %s > %s?", m.verb, bucket, m.write.Key); err != nil {
-		return err
-	}
-	return a.writeBucket(ctx, bucket, func(b place.Bucket) error {
-		if err := check(b); err != nil || !exists {
-			return err
-		}
-		_, err := b.Write(ctx, m.write)
+		return a.confirm("%s key %s > %s?", verb, a.bucket, w.Key)
+	}, func(b place.Bucket) error {
+		_, err := b.Write(a.ctx, w)
 		if errors.Is(err, kv.ErrRevisionMismatch) {
-			return hint(err, "It has changed, and was not deleted. To see it: %s", a.command("get", quoted(bucket), quoted(m.write.Key)))
+			return hint(err, "It has changed, and was not deleted. To see it: %s", a.command("history", a.bucket, w.Key))
 		}
 		return err
 	})
 }
 
-// concerns reports whether a key has something to delete, by its newest revision.
-func (m marking) concerns(newest kv.Entry) bool {
-	return newest.Operation == kv.Put || newest.Operation == kv.Delete && m.write.Method == place.Purge
+// removes reports whether a write finds something to delete, by the newest revision of its key.
+func removes(w place.Write, newest kv.Entry) bool {
+	return newest.Operation == kv.Put || newest.Operation == kv.Delete && w.Method == place.Purge
 }
 
 // markAll is mark for a pattern. It changes the keys that it has counted for the question.
-func (a *app) markAll(ctx context.Context, m marking, bucket string, force bool) error {
-	pattern := m.write.Key
-	if err := checkPattern(pattern); err != nil {
+func (a *app) markAll(verb string, w place.Write) error {
+	if err := checkPattern(w.Key); err != nil {
 		return err
 	}
 	var writes []place.Write
-	err := a.readBucket(ctx, bucket, func(b place.Bucket) error {
-		for e, err := range withPrefix(b.Newest(ctx, pattern), m.prefix) {
+	return a.askAndWrite(func(b place.Bucket) error {
+		for e, err := range withPrefix(b.Newest(a.ctx, w.Key), a.prefix) {
 			if err != nil {
 				return err
 			}
-			if m.concerns(e) {
-				writes = append(writes, place.Write{Method: m.write.Method, Key: e.Key})
+			if removes(w, e) {
+				writes = append(writes, place.Write{Method: w.Method, Key: e.Key})
 			}
 		}
-		return nil
-	})
-	if err != nil {
-		return err
-	}
-	if len(writes) == 0 {
-		a.ui.Remarkf("no key matches %s in bucket %s, and nothing was changed", quoted(cmp.Or(m.prefix, pattern)), bucket)
-		return nil
-	}
-	if err := a.confirm(ctx, force, "%s %s in bucket %s?", m.verb, countKeys(len(writes)), bucket); err != nil {
-		return err
-	}
-	return a.writeBucket(ctx, bucket, func(b place.Bucket) error {
-		done, err := b.WriteAll(ctx, writes)
-		a.ui.Remarkf("%sd %s", strings.ToLower(m.verb), countKeys(done))
+		if len(writes) == 0 {
+			return unchangedf("no key matches %s in bucket %s", quoted(cmp.Or(a.prefix, w.Key)), a.bucket)
+		}
+		return a.confirm("%s %s in bucket %s?", verb, count(len(writes), "key"), a.bucket)
+	}, func(b place.Bucket) error {
+		done, err := b.WriteAll(a.ctx, writes)
+		a.ui.Remarkf("%sd %s", strings.ToLower(verb), count(done, "key"))
 		return err
 	})
-}
-
-// countKeys returns a number of keys in words.
-func countKeys(n int) string { return count(n, "key") }
-
-// count returns a number with its noun.
-func count(n int, noun string) string {
-	if n != 1 {
-		noun += "s"
-	}
-	return humanize.Comma(int64(n)) + " " + noun
 }
 
 const (
@@ -195,31 +119,24 @@ const (
 	markerAge = 30 * time.Minute // of the markers that it leaves, as in NATS
 )
 
-func newCompact(a *app) *cobra.Command {
-	var force bool
-	cmd := &cobra.Command{
-		Use:   "compact <bucket>",
-		Short: "Reclaim the space of deleted keys",
-		Long: `Remove the history of deleted keys, and markers that are older than half an hour.
+func (a *app) compact(c *command) {
+	c.Use = "compact <bucket>"
+	c.Short = "Reclaim the space of deleted keys"
+	c.Long = `Remove the history of deleted keys, and markers that are older than half an hour.
 Then reclaim the disk space of everything that the bucket does not keep.
 
-Keys with a value keep their history.`,
-		Example:           "  kv compact Bucket1 --force",
-		Args:              cobra.ExactArgs(1),
-		ValidArgsFunction: a.completeBucket,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			ctx := cmd.Context()
-			if err := a.confirm(ctx, force, "Remove the history of all deleted keys in bucket %s?", args[0]); err != nil {
+Keys with a value keep their history.`
+	c.Example = "  kv compact Bucket1 --force"
+	c.addForce()
+	c.run = func([]string) error {
+		if err := a.confirm("Remove the history of all deleted keys in bucket %s?", a.bucket); err != nil {
+			return err
+		}
+		return a.write(func(b place.Bucket) error {
+			if err := b.PurgeDeletes(a.ctx, markerAge); err != nil {
 				return err
 			}
-			return a.writeBucket(ctx, args[0], func(b place.Bucket) error {
-				if err := b.PurgeDeletes(ctx, markerAge); err != nil {
-					return err
-				}
-				return b.Compact(ctx)
-			}, kv.CompactAt(compactAt))
-		},
+			return b.Compact(a.ctx)
+		}, kv.CompactAt(compactAt))
 	}
-	addForce(cmd, &force)
-	return cmd
 }

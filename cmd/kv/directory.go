@@ -45,63 +45,55 @@ func isDirectory(name string) bool {
 	return err == nil && info.IsDir()
 }
 
+// exists reports whether there is a file or a directory of that name.
+func exists(name string) bool {
+	_, err := os.Stat(name)
+	return err == nil
+}
+
 // hasBuckets reports whether there are buckets in the directory, even if it has lost its marker.
 func (a *app) hasBuckets() bool {
-	dir, err := a.dir()
-	if err != nil {
-		return false
-	}
-	manifests, _ := filepath.Glob(filepath.Join(dir, "[0-9]*-*", "MANIFEST")) // an invalid pattern has none
+	manifests, _ := filepath.Glob(filepath.Join(a.where(), "[0-9]*-*", "MANIFEST")) // an invalid pattern has none
 	return len(manifests) > 0
 }
 
-// isFile reports whether there is a file of that name.
-func isFile(name string) bool {
-	info, err := os.Stat(name)
-	return err == nil && !info.IsDir()
-}
-
-// files is dir for commands that work on files, and so not on a server.
-func (a *app) files() (string, error) {
+// files returns the directory for a command that works on files, and so not on a server. The backup of a server is unpacked
+// for reading.
+func (a *app) files(how access) (string, error) {
 	if url := a.url(); url != "" {
 		return "", usagef("the command works on files, and not on the server %s: name a directory with --dir", address(url))
 	}
-	return a.dir()
+	dir, err := a.dir()
+	if err != nil {
+		return "", err
+	}
+	switch _, err := os.Stat(dir); {
+	case errors.Is(err, fs.ErrNotExist) && how != creating:
+		return "", fmt.Errorf("%w %s, \"%s\" creates it", errNoDirectory, dir, a.command("add"))
+	case !isServerBackup(dir):
+		return dir, nil
+	case how != reading:
+		return "", onlyRead(dir)
+	}
+	return a.unpack(dir, func(*kv.Bucket) error { return nil })
 }
 
-// readDirectory opens the directory for reading and calls f. It can be the backup of a server.
-func (a *app) readDirectory(f func(*kv.DB) error) error {
-	dir, err := a.files()
+var errNoDirectory = errors.New("there is no directory")
+
+// withDB opens the directory and calls f. The options are for writing.
+func (a *app) withDB(how access, f func(*kv.DB) error, opts ...kv.OpenOption) error {
+	dir, err := a.files(how)
 	if err != nil {
 		return err
 	}
-	return a.readFiles(dir, f)
-}
-
-func (a *app) readFiles(dir string, f func(*kv.DB) error) error {
-	return a.unpacked(dir, func(dir string) error {
-		db, err := kv.OpenReadOnly(dir, kv.Live()) // it reads only the buckets that the command uses
-		if err != nil {
-			return a.missing(dir, err)
-		}
-		return errors.Join(f(db), db.Close())
-	})
-}
-
-// writeDirectory opens the directory for writing and calls f. It creates the directory only if create is set,
-// because the name may be mistyped.
-func (a *app) writeDirectory(create bool, f func(*kv.DB) error, opts ...kv.OpenOption) error {
-	dir, err := a.files()
+	if how != reading {
+		return writeTo(dir, f, append(opts, kv.LockTimeout(a.wait))...)
+	}
+	db, err := kv.OpenReadOnly(dir, kv.Live()) // it reads only the buckets that the command uses
 	if err != nil {
 		return err
 	}
-	if _, err := os.Stat(dir); err != nil && !create {
-		return a.missing(dir, err)
-	}
-	if isServerBackup(dir) {
-		return onlyRead(dir)
-	}
-	return writeTo(dir, f, append(opts, kv.LockTimeout(a.wait))...)
+	return errors.Join(f(db), db.Close())
 }
 
 func writeTo(dir string, f func(*kv.DB) error, opts ...kv.OpenOption) error {
@@ -115,13 +107,3 @@ func writeTo(dir string, f func(*kv.DB) error, opts ...kv.OpenOption) error {
 	}
 	return errors.Join(err, closing)
 }
-
-// missing adds to the error of a missing directory how to create it.
-func (a *app) missing(dir string, err error) error {
-	if errors.Is(err, fs.ErrNotExist) && !errors.Is(err, kv.ErrCorrupt) {
-		return fmt.Errorf("%w %s, \"%s\" creates it", errNoDirectory, dir, a.command("add"))
-	}
-	return err
-}
-
-var errNoDirectory = errors.New("there is no directory")

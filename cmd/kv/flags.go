@@ -1,142 +1,136 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"iter"
 	"math"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/dustin/go-humanize"
-	"github.com/spf13/cobra"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/moment"
 )
 
-// A revisionFlag is a revision.
-type revisionFlag uint64
+func (c *command) addJSON() { c.Flags().BoolVar(&c.app.json, "json", false, "write JSON") }
 
-func (f *revisionFlag) String() string { return strconv.FormatUint(uint64(*f), 10) }
-func (f *revisionFlag) Type() string   { return "revision" }
-func (f *revisionFlag) Set(text string) error {
-	n, err := strconv.ParseUint(text, 10, 64)
-	if err != nil {
-		return errors.New("a revision is a number such as 7")
-	}
-	*f = revisionFlag(n)
-	return nil
-}
-
-// An atFlag is a revision of a bucket, or a time.
-type atFlag struct {
-	moment.Moment
-	text string
-}
-
-func (f *atFlag) String() string { return f.text }
-func (f *atFlag) Type() string   { return "moment" }
-func (f *atFlag) Set(text string) (err error) {
-	f.text = text
-	f.Moment, err = moment.Parse(text, time.Now())
-	return err
-}
-
-// in returns the revision of a bucket.
-func (f *atFlag) in(ctx context.Context, b *kv.Bucket) (uint64, error) {
-	if f.Time.IsZero() {
-		return f.Revision, nil
-	}
-	return b.RevisionAt(ctx, f.Time)
-}
-
-// filled returns the setter of a flag whose value is not empty. An empty one is a variable that was not set.
-func filled(value *string) func(string) error {
-	return func(text string) error {
-		if *value = text; text == "" {
-			return errors.New("it is empty")
-		}
-		return nil
-	}
+func (c *command) addForce() {
+	c.Flags().BoolVarP(&c.app.force, "force", "f", false, "do not ask for confirmation")
 }
 
 // addPrefix adds the flag --prefix, which can end within a part of a key.
-func addPrefix(cmd *cobra.Command, prefix *string) {
-	cmd.Flags().Func("prefix", "only keys that begin with this `text`, such as user-", filled(prefix))
+func (c *command) addPrefix() {
+	c.Flags().Func("prefix", "only keys that begin with this `text`, such as user-", parsed(&c.app.prefix, notEmpty))
 }
 
-// withPrefix returns the entries whose keys begin with a prefix.
-func withPrefix(entries iter.Seq2[kv.Entry, error], prefix string) iter.Seq2[kv.Entry, error] {
-	return func(yield func(kv.Entry, error) bool) {
-		for e, err := range entries {
-			if (err != nil || strings.HasPrefix(e.Key, prefix)) && !yield(e, err) {
-				return
-			}
-		}
+// parsed returns the setter of a flag.
+func parsed[T any](value *T, parse func(string) (T, error)) func(string) error {
+	return func(text string) (err error) {
+		*value, err = parse(text)
+		return err
 	}
 }
 
-// A historyFlag is a number of revisions.
-type historyFlag uint8
+// An optional is the value of a flag that means something else if it is missing than if it is zero.
+type optional[T any] struct {
+	value T
+	given bool
+}
 
-func (f *historyFlag) String() string { return strconv.Itoa(int(*f)) }
-func (f *historyFlag) Type() string   { return "number" }
-func (f *historyFlag) Set(text string) error {
+// option adds such a flag to a command.
+func option[T any](c *command, name, usage string, parse func(string) (T, error)) *optional[T] {
+	o := &optional[T]{}
+	c.Flags().Func(name, usage, func(text string) (err error) {
+		o.given = true
+		o.value, err = parse(text)
+		return err
+	})
+	return o
+}
+
+// assign sets a variable if the flag was given.
+func (o *optional[T]) assign(to *T) {
+	if o.given {
+		*to = o.value
+	}
+}
+
+// notEmpty rejects an empty text, which is a variable of the shell that was not set.
+func notEmpty(text string) (string, error) {
+	if text == "" {
+		return "", errors.New("it is empty")
+	}
+	return text, nil
+}
+
+func parseRevision(text string) (uint64, error) {
+	revision, err := strconv.ParseUint(text, 10, 64)
+	if err != nil {
+		return 0, usagef("%q is not a revision, which is a number such as 7", text)
+	}
+	return revision, nil
+}
+
+func parseMoment(text string) (moment.Moment, error) { return moment.Parse(text, time.Now()) }
+
+func parseHistory(text string) (uint8, error) {
 	n, err := strconv.ParseUint(text, 10, 8)
 	if err != nil {
-		return fmt.Errorf("it is a number such as 7, from 1 to %d", kv.MaxHistory)
+		return 0, fmt.Errorf("it is a number such as 7, from 1 to %d", kv.MaxHistory)
 	}
-	*f = historyFlag(n)
-	return nil
+	return uint8(n), nil
 }
 
-// A sizeFlag is a number of bytes with an optional unit. -1 is no limit.
-type sizeFlag struct {
-	bytes int64
-	most  int64
-}
-
-func (f *sizeFlag) String() string { return strconv.FormatInt(f.bytes, 10) }
-func (f *sizeFlag) Type() string   { return "size" }
-func (f *sizeFlag) Set(text string) error {
-	if text == "-1" {
-		f.bytes = -1
-		return nil
-	}
-	n, err := humanize.ParseBytes(text)
-	if strings.Contains(text, ",") { // which humanize leaves out, so that 1,5GB would be 15GB
-		err = errors.New("has a comma")
-	}
-	switch {
-	case err != nil && strings.HasPrefix(err.Error(), "too large"), err == nil && n > uint64(f.most):
-		return fmt.Errorf("the most is %s, and -1 is no limit", humanize.IBytes(uint64(f.most)))
-	case err != nil:
-		return errors.New("a size is a number of bytes such as 65536, 64KiB or 10MB, and -1 is no limit")
-	}
-	f.bytes = int64(n)
-	return nil
-}
-
-// The most that a bucket can have as a limit. That of values is 2 GiB in words, and a byte less in a
-// configuration.
-const (
-	mostValueSize  = math.MaxInt32 + 1
-	mostBucketSize = math.MaxInt64
-)
-
-// A durationFlag is a time such as 90s, 24h or 7d.
-type durationFlag time.Duration
-
-func (f *durationFlag) String() string { return strconv.FormatInt(int64(*f), 10) }
-func (f *durationFlag) Type() string   { return "duration" }
-func (f *durationFlag) Set(text string) error {
+func parseDuration(text string) (time.Duration, error) {
 	d, err := moment.Duration(text)
 	if err != nil || d < 0 {
-		return errors.New("a duration is a number with a unit, such as 90s, 24h or 7d")
+		return 0, errors.New("a duration is a number with a unit, such as 90s, 24h or 7d")
 	}
-	*f = durationFlag(d)
+	return d, nil
+}
+
+// parseTTL parses the TTL of a key.
+func parseTTL(text string) (time.Duration, error) {
+	d, err := parseDuration(text)
+	if err == nil && d == 0 {
+		err = errors.New("it must be positive")
+	}
+	return d, err
+}
+
+// parseSize parses a number of bytes with an optional unit. -1 is no limit.
+func parseSize(text string, most uint64) (int64, error) {
+	n, err := humanize.ParseBytes(text)
+	switch {
+	case text == "-1":
+		return -1, nil
+	case err != nil && strings.HasPrefix(err.Error(), "too large"), err == nil && n > most:
+		return 0, fmt.Errorf("the most is %s, and -1 is no limit", humanize.IBytes(most))
+	case err != nil, strings.Contains(text, ","): // humanize leaves it out, so that 1,5GB would be 15GB
+		return 0, errors.New("a size is a number of bytes such as 65536, 64KiB or 10MB, and -1 is no limit")
+	}
+	return int64(n), nil
+}
+
+func parseBucketSize(text string) (int64, error) { return parseSize(text, math.MaxInt64) }
+
+// parseValueSize accepts 2 GiB, although the most that a configuration can have is a byte less.
+func parseValueSize(text string) (int32, error) {
+	n, err := parseSize(text, math.MaxInt32+1)
+	return int32(min(n, math.MaxInt32)), err
+}
+
+// isPattern reports whether an argument is a pattern, which no key is.
+func isPattern(key string) bool { return strings.ContainsAny(key, "*>") }
+
+// checkPattern rejects a pattern that cannot match because a wildcard is only a part of a token.
+func checkPattern(pattern string) error {
+	for token := range strings.SplitSeq(pattern, ".") {
+		if len(token) > 1 && isPattern(token) {
+			return usagef("pattern %q matches no key: wildcards stand for whole tokens, as in \"orders.*\" or \"orders.>\"", pattern)
+		}
+	}
 	return nil
 }

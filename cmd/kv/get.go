@@ -1,12 +1,13 @@
 package main
 
 import (
-	"context"
+	"bytes"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
-	"github.com/spf13/cobra"
+	"github.com/rogpeppe/go-internal/diff"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/place"
@@ -14,118 +15,137 @@ import (
 	"github.com/revkv/kv/kvjson"
 )
 
-func newGet(a *app) *cobra.Command {
-	var revision revisionFlag
-	var at atFlag
-	var raw, asJSON bool
-	cmd := &cobra.Command{
-		Use:   "get <bucket> <key>",
-		Short: "Show the value of a key",
-		Long: `Show the newest value of a key, or an older one that its history still has.
+func (a *app) get(c *command) {
+	c.Use = "get <bucket> <key>"
+	c.Short = "Show the value of a key"
+	c.Long = `Show the newest value of a key, or an older one that its history still has.
 
-Binary values are shown in base64. With --raw they are written unchanged.`,
-		Example:           "  kv get Bucket1 Key1\n  kv get Bucket1 Key1 --revision 3 --raw",
-		Args:              cobra.ExactArgs(2),
-		ValidArgsFunction: a.completeKey,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			var e kv.Entry
-			var err error
-			if cmd.Flags().Changed("at") {
-				err = a.readPast(cmd.Context(), args[0], func(b *kv.Bucket) error {
-					moment, err := at.in(cmd.Context(), b)
-					if err == nil {
-						e, err = b.GetAt(cmd.Context(), args[1], moment)
-					}
-					return err
-				})
-			} else {
-				err = a.readBucket(cmd.Context(), args[0], func(b place.Bucket) (err error) {
-					if cmd.Flags().Changed("revision") {
-						e, err = b.GetRevision(cmd.Context(), args[1], uint64(revision))
-					} else {
-						e, err = b.Get(cmd.Context(), args[1])
-					}
-					return err
-				})
+Binary values are shown in base64. With --raw they are written unchanged.`
+	c.Example = "  kv get Bucket1 Key1\n  kv get Bucket1 Key1 --revision 3 --raw"
+	revision := option(c, "revision", "show this `revision` of the key", parseRevision)
+	at := option(c, "at", "show the value at this `moment`: a revision of the bucket, or a time", parseMoment)
+	raw := c.Flags().Bool("raw", false, "write only the value, unchanged")
+	c.addJSON()
+	c.MarkFlagsMutuallyExclusive("revision", "at")
+	c.MarkFlagsMutuallyExclusive("raw", "json")
+	show := func(e kv.Entry, err error) error {
+		switch {
+		case err != nil:
+		case *raw:
+			_, err = a.ui.Out.Write(e.Value)
+		case a.json:
+			err = a.ui.JSON(kvjson.New(e))
+		default:
+			a.ui.Printf("%s > %s revision: %d created @ %s\n\n%s\n", e.Bucket, e.Key, e.Revision, ui.Time(e.Created), ui.Value(e.Value))
+		}
+		return err
+	}
+	c.run = func(args []string) error {
+		switch key := args[1]; {
+		case at.given:
+			return a.readAt(at.value, func(b *kv.Bucket, then uint64) error { return show(b.GetAt(a.ctx, key, then)) })
+		case revision.given:
+			return a.read(func(b place.Bucket) error { return show(b.GetRevision(a.ctx, key, revision.value)) })
+		default:
+			return a.read(func(b place.Bucket) error { return show(b.Get(a.ctx, key)) })
+		}
+	}
+}
+
+func (a *app) history(c *command) {
+	c.Use = "history <bucket> <key>"
+	c.Short = "Show the history of a key"
+	c.Long = `Show the revisions of a key that the bucket keeps, oldest first.
+
+Long values are shortened, and binary values are shown in base64.`
+	c.Example = "  kv history Bucket1 Key1"
+	c.addJSON()
+	c.run = func(args []string) error {
+		return a.read(func(b place.Bucket) error { return a.showHistory(b, args[1]) })
+	}
+}
+
+func (a *app) showHistory(b place.Bucket, key string) error {
+	entries, err := b.History(a.ctx, key)
+	if err != nil {
+		return err
+	}
+	if a.json {
+		return a.ui.JSON(converted(entries, kvjson.New))
+	}
+	table := a.ui.NewTable("History for "+a.bucket+" > "+key, "Key", "Revision", "Op", "Created", "Length", "Value", "Headers")
+	for _, e := range entries {
+		var headers []string
+		for _, name := range slices.Sorted(maps.Keys(e.Headers)) {
+			headers = append(headers, name+": "+strings.Join(e.Headers[name], ", "))
+		}
+		table.Add(e.Key, e.Revision, e.Operation, ui.Time(e.Created), len(e.Value), ui.Cell(e.Value), strings.Join(headers, "\n"))
+	}
+	table.OmitEmpty("Headers")
+	table.Show()
+	return nil
+}
+
+func (a *app) diff(c *command) {
+	c.Use = "diff <bucket> <key> <revision> [<revision>]"
+	c.Short = "Compare two revisions of a key"
+	c.Long = `Compare two revisions of a key line by line, or one revision with the newest.
+
+There is no output if they are equal. Of binary values only the lengths are shown.`
+	c.Example = "  kv diff Bucket1 Key1 3 5"
+	c.addJSON()
+	c.run = func(args []string) error {
+		var revisions []uint64
+		for _, arg := range args[2:] {
+			revision, err := parseRevision(arg)
+			if err != nil {
+				return err
+			}
+			revisions = append(revisions, revision)
+		}
+		return a.read(func(b place.Bucket) error {
+			from, err := b.GetRevision(a.ctx, args[1], revisions[0])
+			var to kv.Entry
+			switch {
+			case err != nil:
+			case len(revisions) == 2:
+				to, err = b.GetRevision(a.ctx, args[1], revisions[1])
+			default:
+				to, err = b.Get(a.ctx, args[1])
 			}
 			if err != nil {
 				return err
 			}
-			return a.showEntry(e, raw, asJSON)
-		},
+			if a.json {
+				return a.ui.JSON(diffDocument{bytes.Equal(from.Value, to.Value), kvjson.New(from), kvjson.New(to), textDiff(from, to)})
+			}
+			a.ui.Printf("%s", textDiff(from, to))
+			return nil
+		})
 	}
-	cmd.Flags().Var(&revision, "revision", "show this revision of the key")
-	cmd.Flags().Var(&at, "at", "show the value when the bucket was at this revision, or at a time")
-	cmd.Flags().BoolVar(&raw, "raw", false, "write only the value, unchanged")
-	addJSON(cmd, &asJSON)
-	cmd.MarkFlagsMutuallyExclusive("revision", "at")
-	cmd.MarkFlagsMutuallyExclusive("raw", "json")
-	return cmd
 }
 
-func (a *app) showEntry(e kv.Entry, raw, asJSON bool) error {
-	if raw {
-		_, err := a.ui.Out.Write(e.Value)
-		return err
-	}
-	if asJSON {
-		return a.ui.JSON(kvjson.New(e))
-	}
-	a.ui.Printf("%s > %s revision: %d created @ %s\n\n%s\n", e.Bucket, e.Key, e.Revision, ui.Time(e.Created), ui.Value(e.Value))
-	return nil
+// A diffDocument is a comparison as --json shows it.
+type diffDocument struct {
+	Same bool         `json:"same"`
+	From kvjson.Entry `json:"from"`
+	To   kvjson.Entry `json:"to"`
+	Diff string       `json:"diff,omitempty"`
 }
 
-func newHistory(a *app) *cobra.Command {
-	var asJSON bool
-	cmd := &cobra.Command{
-		Use:   "history <bucket> <key>",
-		Short: "Show the history of a key",
-		Long: `Show the revisions of a key that the bucket keeps, oldest first.
-
-Long values are shortened, and binary values are shown in base64.`,
-		Example:           "  kv history Bucket1 Key1",
-		Args:              cobra.ExactArgs(2),
-		ValidArgsFunction: a.completeKey,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.readBucket(cmd.Context(), args[0], func(b place.Bucket) error {
-				return a.showHistory(cmd.Context(), b, args[1], asJSON)
-			})
-		},
+// textDiff returns the difference of two values in the unified format, or nothing if they are equal.
+func textDiff(from, to kv.Entry) string {
+	name := func(e kv.Entry) string { return fmt.Sprintf("%s revision %d", e.Key, e.Revision) }
+	before, after := from.Value, to.Value
+	switch newline := []byte("\n"); {
+	case bytes.Equal(before, after):
+		return ""
+	case !ui.IsText(before) || !ui.IsText(after):
+		return fmt.Sprintf("%s: %d bytes and %s: %d bytes differ\n", name(from), len(before), name(to), len(after))
+	case !bytes.HasSuffix(before, newline) && !bytes.HasSuffix(after, newline):
+		// Most values do not end in a line feed, and the output need not say so each time.
+		before, after = slices.Concat(before, newline), slices.Concat(after, newline)
 	}
-	addJSON(cmd, &asJSON)
-	return cmd
-}
-
-// headerText returns headers in lines.
-func headerText(headers map[string][]string) string {
-	var lines []string
-	for _, name := range slices.Sorted(maps.Keys(headers)) {
-		lines = append(lines, name+": "+strings.Join(headers[name], ", "))
-	}
-	return strings.Join(lines, "\n")
-}
-
-func (a *app) showHistory(ctx context.Context, b place.Bucket, key string, asJSON bool) error {
-	entries, err := b.History(ctx, key)
-	if err != nil {
-		return err
-	}
-	if asJSON {
-		return a.ui.JSON(documentsOf(entries))
-	}
-	header := []any{"Key", "Revision", "Op", "Created", "Length", "Value"}
-	hasHeaders := slices.ContainsFunc(entries, func(e kv.Entry) bool { return len(e.Headers) > 0 })
-	if hasHeaders {
-		header = append(header, "Headers")
-	}
-	table := a.ui.NewTable("History for "+b.Name()+" > "+key, header...)
-	for _, e := range entries {
-		row := ui.Row{e.Key, e.Revision, e.Operation.String(), ui.Time(e.Created), len(e.Value), ui.Cell(e.Value)}
-		if hasHeaders {
-			row = append(row, headerText(e.Headers))
-		}
-		table.AppendRow(row)
-	}
-	a.ui.Printf("%s\n", table.Render())
-	return nil
+	_, out, _ := strings.Cut(string(diff.Diff(name(from), before, name(to), after)), "\n") // without "diff a b"
+	return out
 }

@@ -1,24 +1,25 @@
 package main
 
 import (
-	"context"
+	"cmp"
+	"errors"
+	"fmt"
 	"io"
-	"os"
-
-	"github.com/spf13/cobra"
+	"strings"
+	"time"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/load"
 	"github.com/revkv/kv/cmd/kv/internal/place"
-	"github.com/revkv/kv/cmd/kv/internal/ui"
+	"github.com/revkv/kv/internal/header"
+	"github.com/revkv/kv/internal/jsonl"
+	"github.com/revkv/kv/store"
 )
 
-func newImport(a *app) *cobra.Command {
-	var as, into string
-	var asJSON bool
-	cmd := &cobra.Command{
-		Use:   "import [<file>]",
-		Short: "Create a bucket from an export, or change one",
-		Long: `Create a bucket from the output of "kv export", in a file or on standard input. It
+func (a *app) importBucket(c *command) {
+	c.Use = "import [<file>]"
+	c.Short = "Create a bucket from an export, or change one"
+	c.Long = `Create a bucket from the output of "kv export", in a file or on standard input. It
 gets the same configuration, revisions and deadlines. Nothing is created if the
 input is incomplete. A file that was compressed with gzip is uncompressed. The file
 can also be a directory of "nats backup stream".
@@ -27,48 +28,173 @@ With --into, write the lines to a bucket that exists, as new revisions.
 
 An export can be edited. Remove and change lines, but keep the first and the last
 one. A line that you add at the end needs only a key and a value. With --into, any
-selection of lines will do, also without the first and the last one.`,
-		Example: "  kv import bucket1.jsonl --as Bucket2\n  kv import backup/KV_Bucket1\n  grep '\"key\":\"orders\\.' bucket1.jsonl | kv import --into Bucket2\n" +
-			"  echo '{\"key\":\"color\",\"value\":\"red\"}' | kv import --into Bucket2",
-		Args: cobra.MaximumNArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			name := argument(args, 0, stdio)
-			if dir, ok := serverBackup(name); ok {
-				if into == "" && a.url() == "" {
-					return a.importBackup(cmd.Context(), as, dir, asJSON)
-				}
-				export, err := a.exportBackup(dir)
-				if err != nil {
-					return err
-				}
-				defer os.Remove(export) // a temporary file
-				name = export
-			}
-			if into != "" {
-				return a.importInto(cmd.Context(), into, name, asJSON)
-			}
-			if a.url() != "" {
-				return a.importToServer(cmd.Context(), as, name, asJSON)
-			}
-			return a.readFile("import", name, func(r io.Reader, bar *ui.Progress) error {
-				return a.writeDirectory(true, func(db *kv.DB) error {
-					importBucket := db.Import
-					if cmd.Flags().Changed("as") {
-						importBucket = func(ctx context.Context, r io.Reader) (*kv.Bucket, error) { return db.ImportAs(ctx, as, r) }
-					}
-					b, err := importBucket(cmd.Context(), unmarked(r))
-					bar.Close()
-					if err != nil {
-						return importAdvice(err)
-					}
-					return a.showInfo(cmd.Context(), place.Local{Bucket: b}, asJSON)
-				})
-			})
-		},
+selection of lines will do, also without the first and the last one.`
+	c.Example = "  kv import bucket1.jsonl --as Bucket2\n  kv import backup/KV_Bucket1\n  grep '\"key\":\"orders\\.' bucket1.jsonl | kv import --into Bucket2\n" +
+		"  echo '{\"key\":\"color\",\"value\":\"red\"}' | kv import --into Bucket2"
+	as := option(c, "as", "give the bucket another `name`", notEmpty)
+	into := option(c, "into", "write the lines to this `bucket`, as new revisions", notEmpty)
+	c.MarkFlagsMutuallyExclusive("as", "into")
+	c.addJSON()
+	c.run = func(args []string) error {
+		name := argument(args, 0, stdio)
+		switch {
+		case into.given:
+			a.bucket = into.value
+			return importAdvice(a.importInto(name))
+		case a.url() != "":
+			return importAdvice(a.importToServer(as.value, name))
+		}
+		return importAdvice(a.importToDirectory(as.value, name))
 	}
-	cmd.Flags().StringVar(&as, "as", "", "give the bucket another `name`")
-	cmd.Flags().StringVar(&into, "into", "", "write the lines to this `bucket`, as new revisions")
-	cmd.MarkFlagsMutuallyExclusive("as", "into")
-	addJSON(cmd, &asJSON)
-	return cmd
+}
+
+// importToDirectory creates a bucket with the revisions of an export or a backup.
+func (a *app) importToDirectory(as, name string) (err error) {
+	var in io.Reader
+	backup, isBackup := serverBackup(name)
+	if !isBackup { // a file that is missing creates no directory
+		if in, err = a.open("import", name); err != nil {
+			return err
+		}
+	}
+	return a.withDB(creating, func(db *kv.DB) error {
+		var b *kv.Bucket
+		switch {
+		case isBackup:
+			b, err = a.importBackup(db, as, backup)
+		case as != "":
+			b, err = db.ImportAs(a.ctx, as, unmarked(in))
+		default:
+			b, err = db.Import(a.ctx, unmarked(in))
+		}
+		if err != nil {
+			return err
+		}
+		return a.showInfo(place.Local{Bucket: b})
+	})
+}
+
+// openExport opens an export that is read twice. Of the backup of a server, it makes one.
+func (a *app) openExport(name string) (io.ReadSeeker, error) {
+	if backup, ok := serverBackup(name); ok {
+		file, err := a.temporaryFile()
+		if err == nil {
+			_, err = a.unpack(backup, func(b *kv.Bucket) error { return b.Export(a.ctx, file) })
+		}
+		if err != nil {
+			return nil, err
+		}
+		name = file.Name()
+	}
+	return a.openTwice("import", name)
+}
+
+// importInto writes the lines of an export to a bucket as new revisions.
+func (a *app) importInto(name string) error {
+	limits, err := a.limits()
+	if err != nil {
+		return err
+	}
+	in, err := a.openExport(name)
+	if err != nil {
+		return err
+	}
+	if err := eachWrite(in, limits.Check); err != nil {
+		return inFile(name, err)
+	}
+	return a.write(func(b place.Bucket) error { return a.repeat(b, in) })
+}
+
+// importToServer creates a bucket on a server. Its revisions begin at 1, because a client cannot choose them.
+func (a *app) importToServer(as, name string) error {
+	in, err := a.openExport(name)
+	if err != nil {
+		return err
+	}
+	copied, err := kv.New().Import(a.ctx, unmarked(in)) // the same checks as for a directory
+	if err != nil {
+		return err
+	}
+	cfg := copied.Config()
+	cfg.Bucket = cmp.Or(as, cfg.Bucket)
+	return a.withPlace(creating, func(p place.Place) error {
+		if _, err := p.Bucket(a.ctx, cfg.Bucket); !errors.Is(err, kv.ErrBucketNotFound) {
+			return cmp.Or[error](err, &kv.BucketError{Op: "import", Bucket: cfg.Bucket, Err: kv.ErrBucketExists})
+		}
+		if err := eachWrite(in, p.Limits(cfg).Check); errors.Is(err, place.ErrNoTTL) { // whose usual advice needs a bucket
+			return fmt.Errorf("%v\nTo allow TTLs on a server, create the bucket first: %s\nThen use --into %s.", err, a.command("add", cfg.Bucket, "--marker-ttl", "1m"), cfg.Bucket)
+		} else if err != nil {
+			return err
+		}
+		b, err := p.CreateBucket(a.ctx, cfg)
+		if err != nil {
+			return err
+		}
+		return a.repeat(b, in)
+	})
+}
+
+// repeat writes the lines of an export to a bucket.
+func (a *app) repeat(b place.Bucket, in io.ReadSeeker) error {
+	written := 0
+	out := newBatch(func(writes []place.Write) error {
+		n, err := b.WriteAll(a.ctx, writes)
+		written += n
+		return err
+	})
+	if err := out.end(eachWrite(in, out.add)); err != nil {
+		return fmt.Errorf("%w%s%s", err, writtenBefore, count(written, "revision"))
+	}
+	a.ui.Remarkf("Wrote %s", count(written, "revision"))
+	return a.showInfo(b)
+}
+
+// eachWrite calls f with the write that repeats each line of an export. Lines that have expired are left out.
+func eachWrite(in io.ReadSeeker, f func(place.Write) error) error {
+	_, err := in.Seek(0, io.SeekStart)
+	for lines := jsonl.NewChangeReader(unmarked(in), kv.MaxValueLength); err == nil; {
+		var r store.Record
+		if r, err = lines.Next(); err == io.EOF {
+			return nil
+		}
+		if w := writeOf(r); err == nil && (!w.HasTTL || w.TTL > 0) {
+			err = f(w)
+		}
+	}
+	if e, ok := errors.AsType[*jsonl.LineError](err); ok {
+		return &load.LineError{Line: e.Line, Reason: e.Reason}
+	}
+	return err
+}
+
+// importAdvice adds to the error of an import what else is possible.
+func importAdvice(err error) error {
+	const other = "\"kv load\" reads tables, other JSON and .env files."
+	e, invalid := errors.AsType[*kv.ImportError](err)
+	change, inLine := errors.AsType[*load.LineError](err) // with --into
+	switch {
+	case errors.Is(err, kv.ErrBucketExists):
+		return hint(err, "--as gives the new bucket another name, and --into writes to a bucket that exists.")
+	case (invalid || inLine) && strings.Contains(err.Error(), "unexpected end of JSON"):
+		return hint(err, "Each JSON object is one line: jq needs -c.")
+	case inLine && change.Line == 1:
+		return hint(err, other)
+	case invalid && e.Line == 1:
+		return hint(err, "Lines without the first one can be written to a bucket that exists, with --into.\n"+other)
+	}
+	return err
+}
+
+// writeOf returns the write that repeats a revision.
+func writeOf(r store.Record) place.Write {
+	w := place.Write{Key: r.Key, Value: r.Value, AnyKey: r.Operation&store.ForeignKey != 0}
+	w.Method = map[store.Operation]place.Method{store.Put: place.Put, store.Delete: place.Delete, store.Purge: place.Purge}[r.Operation.Kind()]
+	if r.Operation&store.HasHeaders != 0 {
+		text, value, _ := header.Cut(r.Value)
+		w.Headers, w.Value = header.Decode(text), value
+	}
+	if r.Deadline != 0 {
+		w.TTL, w.HasTTL = time.Until(time.Unix(0, r.Deadline)), true
+	}
+	return w
 }

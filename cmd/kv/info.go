@@ -1,71 +1,57 @@
 package main
 
 import (
-	"context"
-	"fmt"
 	"maps"
 	"slices"
-	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/dustin/go-humanize"
-	"github.com/spf13/cobra"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/place"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
 )
 
-func newInfo(a *app) *cobra.Command {
-	var asJSON bool
-	cmd := &cobra.Command{
-		Use:               "info <bucket>",
-		Aliases:           []string{"view", "status"},
-		Short:             "Show the configuration and the size of a bucket",
-		Long:              "Show the configuration and the size of a bucket.",
-		Example:           "  kv info Bucket1",
-		Args:              cobra.ExactArgs(1),
-		ValidArgsFunction: a.completeBucket,
-		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.readBucket(cmd.Context(), args[0], func(b place.Bucket) error {
-				return a.showInfo(cmd.Context(), b, asJSON)
-			})
-		},
-	}
-	addJSON(cmd, &asJSON)
-	return cmd
+func (a *app) info(c *command) {
+	c.Use = "info <bucket>"
+	c.Aliases = []string{"view", "status"}
+	c.Short = "Show the configuration and the size of a bucket"
+	c.Example = "  kv info Bucket1"
+	c.addJSON()
+	c.run = func([]string) error { return a.read(a.showInfo) }
 }
 
-func (a *app) showInfo(ctx context.Context, b place.Bucket, asJSON bool) error {
-	st, err := b.Status(ctx)
+func (a *app) showInfo(b place.Bucket) error {
+	st, err := b.Status(a.ctx)
 	if err != nil {
 		return err
 	}
-	if asJSON {
+	if a.json {
 		return a.ui.JSON(infoOf(st))
 	}
+	const names = len("  Maximum Bucket Size")
+	row := func(name string, value any) { a.ui.Printf("%*s: %v\n", names, name, value) }
 	cfg := st.Config
-	var text strings.Builder
-	fmt.Fprintf(&text, "Information for Key-Value Store Bucket %s created %s\n\n", cfg.Bucket, timeOr("at an unknown time", st.Created))
-	w := tabwriter.NewWriter(&text, 0, 0, 2, ' ', tabwriter.AlignRight)
-	row := func(name string, value any) { fmt.Fprintf(w, "%s:\t %v\n", ui.Printable(name), value) }
-	if url := a.url(); url != "" {
-		row("Server", address(url))
-	} else if dir, err := a.dir(); err == nil {
-		row("Directory", dir)
+	a.ui.Printf("Information for Key-Value Store Bucket %s created %s\n\n", cfg.Bucket, timeOr("at an unknown time", st.Created))
+	if a.url() != "" {
+		row("Server", a.where())
+	} else {
+		row("Directory", a.where())
 	}
 	if cfg.Description != "" {
-		const names = len("  Maximum Bucket Size: ")
-		row("Description", strings.ReplaceAll(a.ui.Wrap(cfg.Description, names), "\n", "\n\t "))
+		row("Description", a.ui.Wrap(cfg.Description, names+len(": ")))
 	}
 	row("History Kept", cfg.History)
 	row("Values Stored", humanize.Comma(int64(st.Values)))
-	row("Bucket Size", humanize.IBytes(uint64(st.Bytes)))
-	row("Size on Disk", humanize.IBytes(uint64(st.DiskSize)))
-	row("Maximum Bucket Size", limitText(cfg.MaxBytes))
-	row("Maximum Value Size", limitText(int64(cfg.MaxValueSize)))
-	row("Maximum Age", ageText(cfg.TTL))
+	row("Bucket Size", sizeText(st.Bytes))
+	row("Size on Disk", sizeText(st.DiskSize))
+	row("Maximum Bucket Size", sizeText(cfg.MaxBytes))
+	row("Maximum Value Size", sizeText(int64(cfg.MaxValueSize)))
+	if cfg.TTL > 0 {
+		row("Maximum Age", cfg.TTL)
+	} else {
+		row("Maximum Age", "unlimited")
+	}
 	if cfg.LimitMarkerTTL > 0 {
 		row("Limit Marker TTL", cfg.LimitMarkerTTL)
 	}
@@ -75,23 +61,14 @@ func (a *app) showInfo(ctx context.Context, b place.Bucket, asJSON bool) error {
 	for _, name := range slices.Sorted(maps.Keys(cfg.Metadata)) {
 		row("Metadata "+name, cfg.Metadata[name])
 	}
-	_ = w.Flush() // a strings.Builder has no errors
-	a.ui.Printf("%s", text.String())
 	return nil
 }
 
-func limitText(bytes int64) string {
+func sizeText(bytes int64) string {
 	if bytes < 0 {
 		return "unlimited"
 	}
 	return humanize.IBytes(uint64(bytes))
-}
-
-func ageText(ttl time.Duration) string {
-	if ttl == 0 {
-		return "unlimited"
-	}
-	return ttl.String()
 }
 
 func timeOr(missing string, t time.Time) string {

@@ -2,12 +2,10 @@ package main
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"hash/maphash"
-	"slices"
-	"strings"
+	"io"
 	"sync"
 	"time"
 
@@ -19,47 +17,49 @@ import (
 
 // A loader checks a file, compares it with a bucket, and writes the differences.
 type loader struct {
-	*loadOptions
-	input  *counted
+	load.Options
+	ttl                  time.Duration
+	keep, remove, dryRun bool
+
+	app    *app
 	name   string
+	input  io.ReadSeeker
 	file   *load.File
 	limits place.Limits
-	seed   maphash.Seed
 
+	checked
+	result      loadDocument
+	differences *ui.Table // the first ones, in a dry run
+}
+
+// checked is what the first reading of a file has found.
+type checked struct {
 	last    map[uint64]position // the last pair of each key by its hash, which takes less memory than the key
-	count   int
+	pairs   int
 	twice   int
 	again   string          // about the first key that comes twice
 	invalid *load.LineError // about the first keys that are not valid
 	wrong   int             // how many there are
-
-	result  loadDocument
-	changes []change // the first ones, for a dry run
 }
 
 type position struct{ index, line int }
 
-// A change is a write with the value that it replaces.
-type change struct {
-	place.Write
-	what   string
-	before []byte
-}
+var seed = maphash.MakeSeed()
 
-// check reads the file, and rejects what the bucket would reject.
-func (l *loader) check() (err error) {
+// check reads the file with add, or with a function that calls it, and rejects what the bucket would reject.
+func (l *loader) check(add func(load.Pair) error) (err error) {
 	if l.file, err = load.Open(l.input, l.name, l.Options); err != nil {
 		return err
 	}
-	reset := func() { l.last, l.count, l.twice, l.wrong = map[uint64]position{}, 0, 0, 0 }
+	reset := func() { l.checked = checked{last: map[uint64]position{}} }
 	reset()
-	if err := l.file.Each(reset, l.add); err != nil || l.wrong == 0 {
+	if err := l.file.Each(reset, add); l.wrong == 0 || err != nil && err != errEnough {
 		return err
 	}
 	if more := l.wrong - mostInvalid; more > 0 {
-		l.invalid.Reason += "\nand " + countKeys(more) + " more"
+		l.invalid.Reason += "\nand " + count(more, "key") + " more"
 	}
-	l.invalid.Reason += "\nA key consists of a-z A-Z 0-9 - / _ = and of dots between its parts. --encode-keys replaces other characters, for example @ by =40"
+	l.invalid.Reason += "\n" + keyRule + " --encode-keys replaces other characters, for example @ by =40"
 	return l.invalid
 }
 
@@ -68,8 +68,7 @@ const mostInvalid = 5
 
 // add remembers a pair.
 func (l *loader) add(p load.Pair) error {
-	if err := kv.CheckKey(p.Key); err != nil {
-		e, _ := errors.AsType[*kv.KeyError](err)
+	if e, ok := errors.AsType[*kv.KeyError](kv.CheckKey(p.Key)); ok {
 		reason := fmt.Sprintf("key %q: %s", ui.Cell([]byte(p.Text)), e.Reason)
 		if l.wrong++; l.wrong == 1 {
 			l.invalid = &load.LineError{Line: p.Line, Reason: reason, Try: [][]string{{"--encode-keys"}}}
@@ -80,145 +79,122 @@ func (l *loader) add(p load.Pair) error {
 	if err := l.limits.Check(place.Write{Key: p.Key, Value: p.Value}); err != nil {
 		return &load.LineError{Line: p.Line, Reason: err.Error()}
 	}
-	hash := maphash.String(l.seed, p.Key)
-	before, again := l.last[hash]
-	switch {
-	case again && l.file.Guessed() != "":
-		return &load.LineError{Line: p.Line, Try: [][]string{{"--key"}}, Reason: fmt.Sprintf("%s repeats, and so is not taken for the key: %s is in line %d too",
-			l.file.Guessed(), quoted(p.Text), before.line)}
-	case again && l.file.Format != load.KV: // whose files have the history of keys
+	hash := maphash.String(seed, p.Key)
+	if before, again := l.last[hash]; again && l.file.Format != load.KV { // whose files have the history of keys
+		if err := l.file.Repeats(p, before.line); err != nil {
+			return err
+		}
 		if l.twice++; l.twice == 1 {
 			l.again = fmt.Sprintf("a key comes twice, and its last value counts: %s is in line %d and line %d", quoted(p.Text), before.line, p.Line)
 		}
 	}
-	if l.last[hash] = (position{l.count, p.Line}); p.Value == nil {
+	l.pairs++
+	if l.last[hash] = (position{l.pairs, p.Line}); p.Value == nil {
 		delete(l.last, hash)
 	}
-	l.count++
 	return nil
 }
 
 // sync writes the differences between the file and a bucket, or collects them for a dry run.
-func (l *loader) sync(ctx context.Context, b place.Bucket) error {
-	out := batch{write: func(writes []place.Write) error { return l.write(ctx, b, writes) }}
+func (l *loader) sync(b place.Bucket) error {
+	l.differences = l.app.ui.NewTable("Differences in bucket "+b.Name(), "", "Key", "Value", "Before")
+	out := newBatch(func(writes []place.Write) error { return l.write(b, writes, &l.result.Written) })
 	index := 0
-	err := l.file.Each(func() {}, func(p load.Pair) error {
-		last, ok := l.last[maphash.String(l.seed, p.Key)]
-		if index++; !ok || last.index != index-1 {
+	err := out.end(l.file.Each(func() {}, func(p load.Pair) error {
+		if index++; l.last[maphash.String(seed, p.Key)].index != index {
 			return nil
 		}
-		w := place.Write{Key: p.Key, Value: bytes.Clone(p.Value), TTL: time.Duration(l.ttl), HasTTL: l.ttl > 0}
+		w := place.Write{Key: p.Key, Value: p.Value, TTL: l.ttl, HasTTL: l.ttl > 0}
 		if l.keep {
 			w.Method = place.Create
 		}
 		return out.add(w)
-	})
-	if err = errors.Join(err, out.flush()); err != nil || !l.remove {
+	}))
+	if err != nil || !l.remove {
 		return err
 	}
-	for e, err := range b.Entries(ctx, ">", kv.MetaOnly()) {
+	out = newBatch(func(writes []place.Write) error { return l.write(b, writes, &l.result.Deleted) })
+	for e, err := range withPrefix(b.Entries(l.app.ctx, ">", kv.MetaOnly()), l.Prefix) {
+		if _, inFile := l.last[maphash.String(seed, e.Key)]; err == nil && !inFile {
+			err = out.add(place.Write{Method: place.Delete, Key: e.Key})
+		}
 		if err != nil {
 			return err
 		}
-		if _, ok := l.last[maphash.String(l.seed, e.Key)]; !ok && strings.HasPrefix(e.Key, l.Prefix) {
-			if err := out.add(place.Write{Method: place.Delete, Key: e.Key}); err != nil {
-				return err
-			}
-		}
 	}
-	return out.flush()
+	return out.end(nil)
 }
 
-// write makes those writes that change something. A key that expires is written again, which renews it.
-func (l *loader) write(ctx context.Context, b place.Bucket, writes []place.Write) error {
-	changes, errs := make([]change, len(writes)), make([]error, len(writes))
-	_, isLocal := b.(place.Local)
-	expires := b.Config().TTL > 0 || !isLocal && l.limits.TTL // a server does not tell when a key expires
-	var reads sync.WaitGroup
+// write makes those writes that change something, and adds their number to a total. A key that expires is written again,
+// which renews it.
+func (l *loader) write(b place.Bucket, writes []place.Write, total *int) error {
+	const mostShown = 20
+	entries, errs := make([]kv.Entry, len(writes)), make([]error, len(writes))
+	var reads sync.WaitGroup // a server answers them together
 	for i, w := range writes {
-		reads.Go(func() {
-			e, err := b.Get(ctx, w.Key)
-			changes[i] = change{w, "changed", e.Value}
-			switch {
-			case errors.Is(err, kv.ErrKeyNotFound):
-				changes[i].what = "new"
-			case err != nil:
-				errs[i] = err
-			case w.Method == place.Delete:
-				changes[i].what = "deleted"
-			case l.keep, bytes.Equal(e.Value, w.Value) && !w.HasTTL && !expires && e.Expires.IsZero():
-				changes[i].what = ""
-			}
-		})
+		reads.Go(func() { entries[i], errs[i] = b.Get(l.app.ctx, w.Key) })
 	}
 	reads.Wait()
-	if err := errors.Join(errs...); err != nil {
-		return err
-	}
-	changes = slices.DeleteFunc(changes, func(c change) bool { return c.what == "" })
-	l.result.Unchanged += len(writes) - len(changes)
-	total := &l.result.Written
-	if l.dryRun {
-		l.result.Differences += len(changes)
-		l.changes = append(l.changes, changes[:min(len(changes), mostShown-len(l.changes))]...)
-		return nil
-	}
-	writes = writes[:0]
-	for _, c := range changes {
-		if writes = append(writes, c.Write); c.Method == place.Delete {
-			total = &l.result.Deleted
+	_, isLocal := b.(place.Local)
+	expires := l.ttl > 0 || b.Config().TTL > 0 || !isLocal && l.limits.TTL // a server does not tell when a key expires
+	var changing []place.Write
+	for i, w := range writes {
+		e, what := entries[i], "changed"
+		switch {
+		case errors.Is(errs[i], kv.ErrKeyNotFound):
+			what = "new"
+		case errs[i] != nil:
+			return errs[i]
+		case w.Method == place.Delete:
+			what = "deleted"
+		case l.keep, bytes.Equal(e.Value, w.Value) && !expires && e.Expires.IsZero():
+			l.result.Unchanged++
+			continue
+		}
+		if !l.dryRun {
+			changing = append(changing, w)
+		} else if l.result.Differences++; l.result.Differences <= mostShown {
+			l.differences.Add(what, w.Key, ui.Cell(w.Value), ui.Cell(e.Value))
 		}
 	}
-	done, err := b.WriteAll(ctx, writes)
+	done, err := b.WriteAll(l.app.ctx, changing)
 	*total += done
 	return err
 }
 
-// mostShown is how many differences a dry run shows.
-const mostShown = 20
-
 // A loadDocument is the result of load as --json shows it.
 type loadDocument struct {
-	Bucket      string   `json:"bucket"`
-	Format      string   `json:"format"`
-	Keys        int      `json:"keys"`    // in the file
-	Written     int      `json:"written"` // none in a dry run
-	Deleted     int      `json:"deleted"`
-	Unchanged   int      `json:"unchanged"`
-	Differences int      `json:"differences,omitempty"` // to the bucket, in a dry run
-	Notes       []string `json:"notes,omitempty"`
+	Bucket      string      `json:"bucket"`
+	Format      load.Format `json:"format"`
+	Keys        int         `json:"keys"`    // in the file
+	Written     int         `json:"written"` // none in a dry run
+	Deleted     int         `json:"deleted"`
+	Unchanged   int         `json:"unchanged"`
+	Differences int         `json:"differences,omitempty"` // to the bucket, in a dry run
+	Notes       []string    `json:"notes,omitempty"`
 }
 
-// showLoaded shows what was loaded, and what was left out or guessed.
-func (a *app) showLoaded(l *loader) error {
-	r := &l.result
-	r.Format, r.Keys, r.Notes = string(l.file.Format), len(l.last), l.file.Notes()
+// show shows what was loaded, and what was left out or guessed.
+func (l *loader) show() error {
+	a, r := l.app, &l.result
+	r.Bucket, r.Format, r.Keys, r.Notes = a.bucket, l.file.Format, len(l.last), l.file.Notes()
 	if l.twice > 1 {
 		l.again += fmt.Sprintf(", and %d more", l.twice-1)
 	}
 	if l.twice > 0 {
 		r.Notes = append(r.Notes, l.again)
 	}
-	if len(l.last) == 0 {
+	if r.Keys == 0 {
 		r.Notes = append(r.Notes, "the file has no keys")
 	}
-	if l.asJSON {
+	if a.json {
 		return a.ui.JSON(r)
 	}
-	if len(l.changes) > 0 {
-		table := a.ui.NewTable("Differences in bucket "+r.Bucket, "", "Key", "Value", "Before")
-		for _, c := range l.changes {
-			table.AppendRow(ui.Row{c.what, c.Key, ui.Cell(c.Value), ui.Cell(c.before)})
-		}
-		a.ui.Printf("%s\n", table.Render())
-	}
-	if more := r.Differences - len(l.changes); more > 0 {
-		a.ui.Printf("and %s more\n", countKeys(more))
-	}
+	l.differences.ShowOf(r.Differences)
 	for _, note := range r.Notes {
 		a.ui.Remarkf("Note: %s", note)
 	}
-	text := fmt.Sprintf("Loaded %s into bucket %s", countKeys(r.Written), r.Bucket)
+	text := fmt.Sprintf("Loaded %s into bucket %s", count(r.Written, "key"), r.Bucket)
 	if r.Deleted > 0 {
 		text += fmt.Sprintf(", deleted %d", r.Deleted)
 	}
@@ -242,29 +218,24 @@ type batch struct {
 	bytes  int
 }
 
-func (b *batch) add(w place.Write) error {
-	const most = 1 << 20 // bytes, except for the last value
-	if b.keys[w.Key] || len(b.writes) == place.Batch || b.bytes > most {
-		if err := b.flush(); err != nil {
-			return err
-		}
-	}
-	if b.keys == nil {
-		b.keys = map[string]bool{}
-	}
-	b.keys[w.Key] = true
-	b.bytes += len(w.Value)
-	b.writes = append(b.writes, w)
-	return nil
+func newBatch(write func([]place.Write) error) *batch {
+	return &batch{write: write, keys: map[string]bool{}}
 }
 
-// flush writes the batch.
-func (b *batch) flush() error {
-	if len(b.writes) == 0 {
-		return nil
+func (b *batch) add(w place.Write) (err error) {
+	const most = 1 << 20 // bytes, except for the last value
+	if b.keys[w.Key] || len(b.writes) == place.Batch || b.bytes > most {
+		err = b.write(b.writes)
+		*b = *newBatch(b.write)
 	}
-	err := b.write(b.writes)
-	b.writes, b.bytes = b.writes[:0], 0
-	clear(b.keys)
+	b.writes, b.keys[w.Key], b.bytes = append(b.writes, w), true, b.bytes+len(w.Value)
 	return err
+}
+
+// end writes the rest, unless there was an error.
+func (b *batch) end(err error) error {
+	if err != nil {
+		return err
+	}
+	return b.write(b.writes)
 }

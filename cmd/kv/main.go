@@ -6,21 +6,21 @@
 //
 // The files of the program are:
 //
-//	root.go       the command line and exit statuses
-//	usage.go      the help, and arguments that are missing
-//	directory.go  finding and opening the directory
-//	place.go      the buckets of the directory or of a server
+//	root.go       a run of the program, and exit statuses
+//	command.go    what all commands share: arguments and completion; flags.go has their flags
+//	usage.go      the help, and what was meant by an invalid command line
 //	advice.go     errors, with what to do about them
-//	output.go     documents for --json, progress, files
-//	complete.go   completion of buckets and keys
-//	add.go        add, edit
+//	place.go      the buckets of the directory or of a server
+//	directory.go  finding and opening the directory; serverbackup.go reads backups of a server
+//	files.go      files that commands read and write
+//	add.go        add, edit, promote
 //	put.go        put, create, update
-//	get.go        get, history
+//	get.go        get, history, diff
 //	del.go        del, purge, compact
+//	revert.go     revert, undo
 //	verify.go     verify, repair
 //	backup.go     backup, restore
-//	import.go     import; into.go writes to a bucket that exists, and serverbackup.go reads backups of a server
-//	load.go       load; loader.go checks the pairs, and package load reads the files
+//	load.go       load; loader.go checks and writes the pairs, and package load reads the files
 //
 // Each other command has a file with its name.
 package main

@@ -108,6 +108,6 @@ func TestHelpFits(t *testing.T) {
 		for line := range strings.Lines(done(t, t.TempDir(), "", "help", cmd.Name())) {
 			require.LessOrEqual(t, len([]rune(strings.TrimRight(line, "\n"))), helpWidth, line)
 		}
-		require.Contains(t, groups, cmd.Name())
+		require.NotEmpty(t, cmd.GroupID)
 	}
 }

@@ -5,15 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"os/exec"
-	"regexp"
 	"runtime/debug"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
@@ -28,81 +25,82 @@ const (
 	statusConflict = 4 // the key or bucket exists, or has another revision
 )
 
-// An app is one run of the program.
+// An app is one run of the program, and so of one command.
 type app struct {
-	ctx         context.Context // of the run
-	ui          *ui.Screen
+	ctx      context.Context
+	ui       *ui.Screen
+	line     []string       // the command line
+	words    []string       // the command and its arguments, without flags; nil until the command runs
+	serving  bool           // the command is serve
+	cleanups []func() error // of open and temporary files
+
+	// What many commands have on their command line.
+	bucket      string        // the argument <bucket>
 	directory   string        // --dir
 	wait        time.Duration // --wait
 	server      string        // --server
 	credentials string        // --creds
-	valid       bool          // cobra has accepted the command line
-	words       []string      // the command and its arguments, without flags
-	line        []string      // the command line
+	prefix      string        // --prefix
+	json, force bool
 }
 
 // run runs a command line and returns the exit status.
 func run(ctx context.Context, args []string, screen *ui.Screen) int {
 	a := &app{ctx: ctx, ui: screen, line: args}
 	root := newRoot(a)
-	a.arrange(root)
 	rejectUnknownTopics(root)
-	root.SetArgs(markValues(args))
+	root.SetArgs(markValues(root, args))
 	if len(args) > 0 && len(args[0]) <= 2 { // otherwise all words of two letters are similar
 		root.SuggestionsMinimumDistance = 1
 	}
-	cmd, err := root.ExecuteContextC(ctx)
+	cmd, err := root.ExecuteC()
+	if err != nil && a.words == nil {
+		err = usageError{explainLine(cmd, args, err)}
+	}
+	if e, ok := errors.AsType[unchanged](err); ok {
+		screen.Remarkf("%v, and nothing was changed", e)
+		err = nil
+	}
+	for _, cleanup := range slices.Backward(a.cleanups) {
+		err = errors.Join(err, cleanup())
+	}
 	if flushed := screen.Flush(); !errors.Is(err, flushed) { // a command may have failed for the same reason
 		err = errors.Join(err, flushed)
 	}
 	if err == nil {
 		return statusDone
 	}
-	if strings.HasPrefix(err.Error(), "unknown command") {
-		err = unknownCommand(root, args, err)
-	}
 	if e, ok := errors.AsType[*exec.ExitError](err); ok && e.Exited() { // of lock, whose command has said why
 		return e.ExitCode()
 	}
 	screen.Remarkf("Error: %s", a.message(err))
-	if _, usage := errors.AsType[usageError](err); usage || !a.valid {
+	if _, usage := errors.AsType[usageError](err); usage {
 		screen.Remarkf("Usage: %s", cmd.UseLine())
 		return statusUsage
 	}
-	return statusOf(err)
-}
-
-// isValue marks an argument such as -----BEGIN, which pflag would take for an invalid flag. No argument of a program has
-// this character.
-const isValue = "\x00"
-
-func markValues(args []string) []string {
-	args = slices.Clone(args)
-	for i, arg := range args {
-		if arg == "--" {
-			break
-		}
-		if i > 0 && strings.HasPrefix(arg, "---") && !strings.HasPrefix(args[i-1], "-") {
-			args[i] = isValue + arg
-		}
-	}
-	return args
-}
-
-// statusOf returns the exit status for an error of a command.
-func statusOf(err error) int {
-	for status, causes := range map[int][]error{
-		statusNotFound: {kv.ErrKeyNotFound, kv.ErrFutureRevision, kv.ErrBucketNotFound, kv.ErrBucketDeleted, errNoDirectory},
-		statusConflict: {kv.ErrKeyExists, kv.ErrRevisionMismatch, kv.ErrBucketExists},
-	} {
-		if slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) }) {
-			return status
-		}
+	switch {
+	case isAny(err, kv.ErrKeyNotFound, kv.ErrFutureRevision, kv.ErrBucketNotFound, kv.ErrBucketDeleted, errNoDirectory):
+		return statusNotFound
+	case isAny(err, kv.ErrKeyExists, kv.ErrRevisionMismatch, kv.ErrBucketExists):
+		return statusConflict
 	}
 	return statusFailed
 }
 
-// A usageError is about an argument that cobra does not check.
+// isAny reports whether an error has one of some causes.
+func isAny(err error, causes ...error) bool {
+	return slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
+}
+
+// atEnd calls cleanup when the command has ended.
+func (a *app) atEnd(cleanup func() error) { a.cleanups = append(a.cleanups, cleanup) }
+
+// An unchanged ends a command that has found nothing to change. That is a success.
+type unchanged struct{ error }
+
+func unchangedf(format string, args ...any) error { return unchanged{fmt.Errorf(format, args...)} }
+
+// A usageError is about the command line.
 type usageError struct{ error }
 
 func usagef(format string, args ...any) error { return usageError{fmt.Errorf(format, args...)} }
@@ -125,153 +123,37 @@ error.`
 func newRoot(a *app) *cobra.Command {
 	root := &cobra.Command{
 		Use:           "kv <command>",
-		Long:          about,
+		Long:          wrapped(about),
 		Example:       "  kv add Bucket1\n  kv put Bucket1 Key1 Value1\n  kv get Bucket1 Key1",
-		Version:       version(),
+		Version:       "unknown",
 		SilenceErrors: true, // run shows them
 		SilenceUsage:  true,
-		PersistentPreRunE: func(cmd *cobra.Command, args []string) error {
-			for i := range args {
-				args[i] = strings.TrimPrefix(args[i], isValue)
-			}
-			a.words = append([]string{cmd.Name()}, args...)
-			err := cmd.ValidateFlagGroups()
-			if a.valid = err == nil; a.valid {
-				return nil
-			}
-			if names := together.FindStringSubmatch(err.Error()); names != nil {
-				err = fmt.Errorf("--%s cannot be used together", strings.Join(strings.Fields(names[1]), " and --"))
-			}
-			return err
-		},
+	}
+	if build, ok := debug.ReadBuildInfo(); ok {
+		root.Version = build.Main.Version
 	}
 	root.SetOut(a.ui.Out)
 	root.SetErr(a.ui.Err)
-	root.PersistentFlags().Func("dir", "the `directory` of the buckets", filled(&a.directory))
+	root.SetUsageTemplate(strings.ReplaceAll(root.UsageTemplate(), ".FlagUsages", fmt.Sprint(".FlagUsagesWrapped ", helpWidth)))
+	flags := root.PersistentFlags()
+	flags.Func("dir", "the `directory` of the buckets", parsed(&a.directory, notEmpty))
 	_ = root.MarkPersistentFlagDirname("dir") // the flag exists
-	root.PersistentFlags().DurationVar(&a.wait, "wait", 3*time.Second, "the `time` to wait for another program that has the directory open")
-	root.PersistentFlags().Func("server", "the `address` of a server with the buckets", filled(&a.server))
-	root.PersistentFlags().StringVar(&a.credentials, "creds", "", "a `file` with credentials for the server")
+	flags.DurationVar(&a.wait, "wait", 3*time.Second, "the `time` to wait for another program that has the directory open")
+	flags.Func("server", "the `address` of a server with the buckets", parsed(&a.server, notEmpty))
+	flags.StringVar(&a.credentials, "creds", "", "a `file` with credentials for the server")
 	root.MarkFlagsMutuallyExclusive("dir", "server")
-	root.SetFlagErrorFunc(flagError)
-	root.AddCommand(
-		newAdd(a), newEdit(a), newPut(a), newGet(a), newCreate(a), newUpdate(a), newDel(a), newPurge(a),
-		newHistory(a), newRevert(a), newUndo(a), newLock(a), newInfo(a), newWatch(a), newLs(a), newCompact(a),
-		newDiff(a), newVerify(a), newRepair(a), newBackup(a), newRestore(a), newExport(a), newImport(a),
-		newServe(a), newUI(a), newLoad(a), newPromote(a),
-	)
+	a.addGroup(root, "Keys:", a.put, a.get, a.create, a.update, a.del, a.purge, a.history, a.revert, a.undo, a.lock, a.diff, a.watch)
+	a.addGroup(root, "Buckets:", a.add, a.edit, a.ls, a.info, a.compact, a.promote)
+	a.addGroup(root, "Files:", a.load, a.export, a.importBucket, a.backup, a.restore, a.verify, a.repair)
+	a.addGroup(root, "Programs and browsers:", a.serve, a.page)
 	return root
 }
 
-// together matches the error of cobra for flags that exclude each other.
-var together = regexp.MustCompile(`\[([^\]]+)\] were all set$`)
-
-// flagError says which flags there are if one is unknown.
-func flagError(cmd *cobra.Command, err error) error {
-	switch text := err.Error(); {
-	case strings.HasPrefix(text, "unknown shorthand flag"), strings.HasPrefix(text, "bad flag syntax"):
-		return withFlags(cmd, fmt.Errorf("%w; put -- before an argument that begins with -", err))
-	case strings.HasPrefix(text, "unknown flag"):
-		return withFlags(cmd, err)
-	}
-	return err
-}
-
-// withFlags adds the flags of a command to an error, and other commands that have the unknown flag.
-func withFlags(cmd *cobra.Command, err error) error {
-	names := []string{}
-	cmd.LocalNonPersistentFlags().VisitAll(func(f *pflag.Flag) {
-		if f.Name != "help" {
-			names = append(names, "--"+f.Name)
-		}
-	})
-	switch {
-	case !cmd.HasParent():
-		return hint(err, "Flags of a command come behind it: kv ls --json")
-	case len(names) == 0:
-		return err
-	}
-	err = hint(err, "%s has %s.", cmd.CommandPath(), strings.Join(names, ", "))
-	_, flag, _ := strings.Cut(err.Error(), "--")
-	flag, _, _ = strings.Cut(flag, "\n")
-	var others []string
-	for _, other := range cmd.Parent().Commands() {
-		if other.LocalNonPersistentFlags().Lookup(flag) != nil {
-			others = append(others, other.Name())
-		}
-	}
-	if len(others) == 0 {
-		return err
-	}
-	return hint(err, "Commands with --%s: %s", flag, strings.Join(others, ", "))
-}
-
-// rejectUnknownTopics makes "kv help" and "kv completion" fail if they do not know their argument.
-func rejectUnknownTopics(root *cobra.Command) {
-	root.InitDefaultHelpCmd()
-	root.InitDefaultCompletionCmd()
-	for _, cmd := range root.Commands() {
-		switch cmd.Name() {
-		case "help":
-			cmd.Args = func(_ *cobra.Command, args []string) error {
-				_, _, err := root.Find(args)
-				return err
-			}
-		case "completion":
-			cmd.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
-		}
-	}
-}
-
-// version returns the version of the program.
-func version() string {
-	if build, ok := debug.ReadBuildInfo(); ok {
-		return build.Main.Version
-	}
-	return "unknown"
-}
-
-// addJSON adds the flag --json.
-func addJSON(cmd *cobra.Command, asJSON *bool) {
-	cmd.Flags().BoolVar(asJSON, "json", false, "write JSON")
-}
-
-// addForce adds the flag --force.
-func addForce(cmd *cobra.Command, force *bool) {
-	cmd.Flags().BoolVarP(force, "force", "f", false, "do not ask for confirmation")
-}
-
-// confirm asks a question unless force is set. It returns an error if the answer is no.
-func (a *app) confirm(ctx context.Context, force bool, question string, args ...any) error {
-	if force {
+// confirm asks a question, unless there is --force. It returns an error if the answer is no. Commands ask before they
+// lock the directory.
+func (a *app) confirm(question string, args ...any) error {
+	if a.force {
 		return nil
 	}
-	return a.ui.Confirm(ctx, fmt.Sprintf(question, args...))
-}
-
-// argument returns the i-th argument, or a default.
-func argument(args []string, i int, missing string) string {
-	if i < len(args) {
-		return args[i]
-	}
-	return missing
-}
-
-// parseRevision parses an argument.
-func parseRevision(text string) (uint64, error) {
-	revision, err := strconv.ParseUint(text, 10, 64)
-	if err != nil {
-		return 0, usagef("%q is not a revision, which is a number such as 7", text)
-	}
-	return revision, nil
-}
-
-// checkPattern rejects a pattern that cannot match because a wildcard is only a part of a token.
-func checkPattern(pattern string) error {
-	for token := range strings.SplitSeq(pattern, ".") {
-		if len(token) > 1 && strings.ContainsAny(token, "*>") {
-			return usagef("pattern %q matches no key: wildcards stand for whole tokens, as in \"orders.*\" or \"orders.>\"", pattern)
-		}
-	}
-	return nil
+	return a.ui.Confirm(a.ctx, fmt.Sprintf(question, args...))
 }

@@ -1,24 +1,18 @@
 package main
 
 import (
-	"context"
-	"errors"
 	"os/exec"
 	"runtime"
 
 	"github.com/nats-io/nats.go"
-	"github.com/spf13/cobra"
 
 	"github.com/revkv/kv/cmd/kv/internal/page"
 )
 
-func newUI(a *app) *cobra.Command {
-	var address string
-	var open bool
-	cmd := &cobra.Command{
-		Use:   "ui",
-		Short: "Show the buckets in a browser",
-		Long: `Serve a page that shows the buckets until the command is interrupted: keys,
+func (a *app) page(c *command) {
+	c.Use = "ui"
+	c.Short = "Show the buckets in a browser"
+	c.Long = `Serve a page that shows the buckets until the command is interrupted: keys,
 values, what has changed and from what, and the bucket as it was earlier. It can
 also edit, restore and delete values, and takes each change back with one click.
 
@@ -26,19 +20,14 @@ Other programs can use the directory in the meantime. If one has it open for
 writing, the page only shows it, and follows its changes.
 
 Only this computer can open the page, and only with the address that the command
-prints. Whoever has that address can read and change all buckets.`,
-		Example: "  kv ui --open\n  kv ui --listen 127.0.0.1:8080\n  kv ui --server 127.0.0.1:4222",
-		Args:    cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.servePage(cmd.Context(), address, open)
-		},
-	}
-	cmd.Flags().StringVar(&address, "listen", "127.0.0.1:0", "the `address`, which must be a loopback address; port 0 is any free one")
-	cmd.Flags().BoolVar(&open, "open", false, "open the page in the default browser")
-	return cmd
+prints. Whoever has that address can read and change all buckets.`
+	c.Example = "  kv ui --open\n  kv ui --listen 127.0.0.1:8080\n  kv ui --server 127.0.0.1:4222"
+	address := c.Flags().String("listen", "127.0.0.1:0", "the `address`, which must be a loopback address; port 0 is any free one")
+	open := c.Flags().Bool("open", false, "open the page in the default browser")
+	c.run = func([]string) error { return a.servePage(*address, *open) }
 }
 
-func (a *app) servePage(ctx context.Context, address string, open bool) (err error) {
+func (a *app) servePage(address string, open bool) error {
 	l, err := listen(address)
 	if err != nil {
 		return err
@@ -48,7 +37,7 @@ func (a *app) servePage(ctx context.Context, address string, open bool) (err err
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, source.Close()) }()
+	a.atEnd(source.Close)
 	s := page.NewServer(source, l)
 	s.Add = a.command("add", "Bucket1", "--history", "5")
 	if open {
@@ -61,7 +50,7 @@ func (a *app) servePage(ctx context.Context, address string, open bool) (err err
 	if err := a.ui.Flush(); err != nil {
 		return err
 	}
-	return s.Serve(ctx, l)
+	return s.Serve(a.ctx, l)
 }
 
 // openBrowser opens an address in the default browser, which can run longer than this program.
@@ -84,20 +73,20 @@ func openBrowser(url string) error {
 
 // pageSource returns the buckets of the page: those of --server, or of the directory.
 func (a *app) pageSource() (page.Source, error) {
-	if url := a.url(); url != "" {
-		server, err := a.dial(url, nats.MaxReconnects(-1))
+	if a.url() != "" {
+		server, err := a.dial(nats.MaxReconnects(-1))
 		if err != nil {
 			return nil, err
 		}
-		return page.OpenServer(server, address(url)), nil
+		return page.OpenServer(server, a.where()), nil
 	}
-	dir, err := a.dir()
+	dir, err := a.files(reading)
 	if err != nil {
 		return nil, err
 	}
-	if isServerBackup(dir) {
-		return a.openBackup(dir)
-	}
 	source, err := page.OpenDirectory(dir)
-	return source, a.missing(dir, err)
+	if isServerBackup(a.where()) {
+		source = &backupSource{source, a.where()}
+	}
+	return source, err
 }

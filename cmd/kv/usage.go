@@ -8,26 +8,8 @@ import (
 
 	"github.com/jedib0t/go-pretty/v6/text"
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 )
-
-// helpWidth is that of a usual terminal.
-const helpWidth = 80
-
-// The groups of commands in the help.
-const (
-	keyGroup    = "keys"
-	bucketGroup = "buckets"
-	fileGroup   = "files"
-	shareGroup  = "share"
-)
-
-var groups = map[string]string{
-	"put": keyGroup, "get": keyGroup, "create": keyGroup, "update": keyGroup, "del": keyGroup, "purge": keyGroup,
-	"history": keyGroup, "revert": keyGroup, "undo": keyGroup, "lock": keyGroup, "diff": keyGroup, "watch": keyGroup,
-	"add": bucketGroup, "edit": bucketGroup, "ls": bucketGroup, "info": bucketGroup, "compact": bucketGroup, "promote": bucketGroup,
-	"load": fileGroup, "export": fileGroup, "import": fileGroup, "backup": fileGroup, "restore": fileGroup,
-	"verify": fileGroup, "repair": fileGroup, "serve": shareGroup, "ui": shareGroup,
-}
 
 // otherWords are what people type for a command that has another name.
 var otherWords = map[string][]string{
@@ -37,97 +19,108 @@ var otherWords = map[string][]string{
 	"repair": {"fix", "recover"}, "verify": {"check", "fsck"}, "ui": {"web", "browse"}, "watch": {"subscribe", "tail"},
 }
 
-// arrange sorts the commands of the help into groups, wraps all texts, and explains missing arguments.
-func (a *app) arrange(root *cobra.Command) {
-	root.AddGroup(
-		&cobra.Group{ID: keyGroup, Title: "Keys:"}, &cobra.Group{ID: bucketGroup, Title: "Buckets:"},
-		&cobra.Group{ID: fileGroup, Title: "Files:"}, &cobra.Group{ID: shareGroup, Title: "Programs and browsers:"},
-	)
-	root.SetUsageTemplate(strings.ReplaceAll(root.UsageTemplate(), ".FlagUsages", fmt.Sprintf(".FlagUsagesWrapped %d", helpWidth)))
-	root.Long = wrapped(root.Long)
-	for _, cmd := range root.Commands() {
-		cmd.GroupID, cmd.SuggestFor, cmd.Long = groups[cmd.Name()], otherWords[cmd.Name()], wrapped(cmd.Long)
-		if check := cmd.Args; check != nil {
-			cmd.Args = func(cmd *cobra.Command, args []string) error {
-				if err := check(cmd, args); err != nil {
-					return a.argumentError(cmd, args, err)
-				}
-				return nil
-			}
-		}
+// together matches the error of cobra for flags that exclude each other.
+var together = regexp.MustCompile(`\[([^\]]+)\] were all set$`)
+
+// explainLine adds to an error of cobra what was probably meant.
+func explainLine(cmd *cobra.Command, args []string, err error) error {
+	switch text := err.Error(); {
+	case strings.HasPrefix(text, "unknown command"):
+		return unknownCommand(cmd.Root(), args, err)
+	case strings.HasPrefix(text, "unknown shorthand flag"), strings.HasPrefix(text, "bad flag syntax"):
+		return unknownFlag(cmd, "", fmt.Errorf("%w; put -- before an argument that begins with -", err))
+	case strings.HasPrefix(text, "unknown flag"):
+		return unknownFlag(cmd, strings.TrimPrefix(text, "unknown flag: --"), err)
+	case together.MatchString(text):
+		return fmt.Errorf("--%s cannot be used together", strings.ReplaceAll(together.FindStringSubmatch(text)[1], " ", " and --"))
 	}
+	return err
 }
 
-// argumentError says which argument is missing, or one too many.
-func (a *app) argumentError(cmd *cobra.Command, args []string, err error) error {
-	names := strings.Fields(cmd.Use)[1:]
-	switch {
-	case len(args) > len(names) && isDirectory(args[len(names)]):
-		return fmt.Errorf("%s is one argument too many; for the directory of the buckets: --dir %[1]s", quoted(args[len(names)]))
-	case len(args) > len(names) && cmd.Flags().Lookup("revision") != nil && cmd.Name() != "update":
-		return fmt.Errorf("%s is one argument too many; for a revision: --revision 7", quoted(args[len(names)]))
-	case len(args) > len(names) && cmd.Flags().Lookup("listen") != nil:
-		return fmt.Errorf("%s is one argument too many; for an address: --listen 127.0.0.1:8080", quoted(args[len(names)]))
-	case len(args) > len(names) && isFile(args[len(names)]):
-		return fmt.Errorf("%s is one argument too many; the command takes one file", quoted(args[len(names)]))
-	case len(args) > len(names):
-		return fmt.Errorf("%s is one argument too many; a text with spaces needs quotes", quoted(args[len(names)]))
-	case cmd.Name() == "create" && len(args) == 1:
-		return fmt.Errorf("<key> is missing; to create a bucket: %s", a.command("add", quoted(args[0])))
-	case len(args) < len(names) && !strings.HasPrefix(names[len(args)], "["):
-		return fmt.Errorf("%s is missing", names[len(args)])
+// unknownFlag adds the flags of a command to an error, and other commands that have the unknown flag.
+func unknownFlag(cmd *cobra.Command, flag string, err error) error {
+	if !cmd.HasParent() {
+		return hint(err, "Flags of a command come behind it: kv ls --json")
+	}
+	var names, others []string
+	cmd.LocalNonPersistentFlags().VisitAll(func(f *pflag.Flag) {
+		if f.Name != "help" {
+			names = append(names, "--"+f.Name)
+		}
+	})
+	if len(names) > 0 {
+		err = hint(err, "%s has %s.", cmd.CommandPath(), strings.Join(names, ", "))
+	}
+	for _, other := range cmd.Parent().Commands() {
+		if other.Flags().Lookup(flag) != nil {
+			others = append(others, other.Name())
+		}
+	}
+	if len(others) > 0 {
+		err = hint(err, "Commands with --%s: %s", flag, strings.Join(others, ", "))
 	}
 	return err
 }
 
 // unknownCommand adds the command that was probably meant to the error of an unknown one.
 func unknownCommand(root *cobra.Command, args []string, err error) error {
-	isCommand := func(word string) bool {
+	text, similar, _ := strings.Cut(err.Error(), "\n")
+	at := slices.IndexFunc(args, func(word string) bool {
 		cmd, _, err := root.Find([]string{word})
 		return err == nil && cmd != root
-	}
-	text, suggestions, _ := strings.Cut(err.Error(), "\n")
-	line := make([]string, len(args))
-	for i, arg := range args {
-		line[i] = quoted(arg)
-	}
-	at := slices.IndexFunc(args, isCommand)
+	})
 	above := at > 0 && !slices.ContainsFunc(args[:at], func(word string) bool {
 		return !slices.Contains([]string{"nats", "kv", "bucket", "buckets", "key", "keys"}, word)
 	})
-	switch {
-	case above: // as in other programs: "nats kv get", "bucket add"
-		return fmt.Errorf("%s\nThe command is the first word: kv %s", text, strings.Join(line[at:], " "))
-	case at == 1:
-		return fmt.Errorf("%s\nThe command comes first: kv %s", text, strings.Join(append([]string{line[1], line[0]}, line[2:]...), " "))
-	case args[0] == "version":
-		return fmt.Errorf("%s\nTo see the version: kv --version", text)
-	case suggestions == "":
-		return hint(err, `"kv help" lists all commands.`)
-	}
-	var names []string // those that are called like this elsewhere, or look similar
-	for name, others := range otherWords {
-		if slices.Contains(others, args[0]) {
-			names = append(names, "\t"+name)
+	var meant string // the commands that are called like this elsewhere
+	for _, cmd := range root.Commands() {
+		if slices.Contains(otherWords[cmd.Name()], strings.ToLower(args[0])) {
+			meant += "\t" + cmd.Name() + "\n"
 		}
 	}
-	if len(names) == 0 {
-		return err
+	switch {
+	case above: // as in other programs: "nats kv get", "bucket add"
+		return fmt.Errorf("%s\nThe command is the first word: kv %s", text, quoted(args[at:]...))
+	case at == 1:
+		return fmt.Errorf("%s\nThe command comes first: kv %s", text, quoted(append([]string{args[1], args[0]}, args[2:]...)...))
+	case args[0] == "version":
+		return fmt.Errorf("%s\nTo see the version: kv --version", text)
+	case meant != "":
+		return fmt.Errorf("%s\n\nDid you mean this?\n%s", text, meant)
+	case similar == "":
+		return hint(err, `"kv help" lists all commands.`)
 	}
-	slices.Sort(names)
-	return fmt.Errorf("%s\n\nDid you mean this?\n%s\n", text, strings.Join(names, "\n"))
+	return err
 }
+
+// rejectUnknownTopics makes "kv help" and "kv completion" fail if they do not know their argument.
+func rejectUnknownTopics(root *cobra.Command) {
+	root.InitDefaultHelpCmd()
+	root.InitDefaultCompletionCmd()
+	for _, cmd := range root.Commands() {
+		switch cmd.Name() {
+		case "help":
+			cmd.Args = func(_ *cobra.Command, args []string) error {
+				_, _, err := root.Find(args)
+				return err
+			}
+		case "completion":
+			cmd.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
+		}
+	}
+}
+
+// helpWidth is that of a usual terminal.
+const helpWidth = 80
 
 // spaces matches spaces at the end of a line.
 var spaces = regexp.MustCompile(`(?m) +$`)
 
-// wrapped fills the lines of a text up to helpWidth. Indented paragraphs stay the same.
+// wrapped fills the lines of a text up to helpWidth.
 func wrapped(long string) string {
 	paragraphs := strings.Split(long, "\n\n")
 	for i, paragraph := range paragraphs {
-		if !strings.HasPrefix(paragraph, " ") {
-			paragraphs[i] = spaces.ReplaceAllString(text.WrapSoft(strings.ReplaceAll(paragraph, "\n", " "), helpWidth), "")
-		}
+		paragraphs[i] = spaces.ReplaceAllString(text.WrapSoft(strings.ReplaceAll(paragraph, "\n", " "), helpWidth), "")
 	}
 	return strings.Join(paragraphs, "\n\n")
 }

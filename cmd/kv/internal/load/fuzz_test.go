@@ -34,7 +34,6 @@ func FuzzFile(f *testing.F) {
 			}))
 			require.Equal(t, first, again)
 		}
-		require.NotEmpty(t, file.Keys())
 		if e, ok := errors.AsType[*LineError](failed); ok {
 			require.Positive(t, e.Line)
 			require.LessOrEqual(t, e.Line, 2+bytes.Count(data, []byte("\n"))+bytes.Count(data, []byte("\r")), e.Reason)

@@ -2,7 +2,6 @@ package load
 
 import (
 	"encoding/json"
-	"hash/maphash"
 	"slices"
 	"strconv"
 	"strings"
@@ -76,17 +75,13 @@ func (f *File) record(line int, fields map[string]any, whole any) error {
 		}
 		return ""
 	}
-	if f.search != nil {
-		f.search.add(f.names, text)
-		return nil
-	}
 	var key []string
 	if f.Number {
 		key = []string{strconv.Itoa(f.number)}
 	}
 	for _, i := range f.key {
 		if key = append(key, text(f.names[i])); text(f.names[i]) == "" {
-			return lineErrorf(line, "the key is missing: %s has neither text nor a number", quote(f.names[i])).or("--key")
+			return f.orOtherKeys(lineErrorf(line, "the key is missing: %s has neither text nor a number", quote(f.names[i])))
 		}
 	}
 	if f.value >= 0 {
@@ -118,65 +113,23 @@ func (f *File) leaveOut(name string) {
 	}
 }
 
-// Guessed returns the column or field with the key, if nothing says which one it is.
-func (f *File) Guessed() string { return f.guessed }
-
-// A search finds keys without repeats: columns, and pairs of the first one with another.
-type search struct {
-	seed  maphash.Seed
-	found []candidate
-	size  int
+// Repeats returns the error for a key that an earlier line has too, if the column or field with the key was guessed.
+func (f *File) Repeats(p Pair, earlier int) error {
+	if f.guessed == "" {
+		return nil
+	}
+	return f.orOtherKeys(lineErrorf(p.Line, "%s repeats, and so is not taken for the key: %s is in line %d too", f.guessed, shorten(p.Text), earlier))
 }
 
-type candidate struct {
-	names []string
-	seen  map[uint64]bool
-}
-
-// Keys reads the file, and returns flags for keys without repeats.
-func (f *File) Keys() (flags [][]string) {
-	const some = 4
-	f.search = &search{seed: maphash.MakeSeed()}
-	err := f.Each(func() { f.search = &search{seed: f.search.seed} }, func(Pair) error { return nil })
-	alone := map[string]bool{}
-	for _, c := range f.search.found {
-		last := c.names[len(c.names)-1]
-		if err == nil && len(flags) < some && !alone[last] {
-			flags = append(flags, []string{"--key", strings.Join(c.names, ",")})
-			alone[last] = true
-		}
+// orOtherKeys adds what else can be the key to an error: a column, the first one with another, or the number of the row.
+func (f *File) orOtherKeys(e *LineError) *LineError {
+	const most = 50
+	names := f.names[:min(len(f.names), most)]
+	for _, name := range names {
+		e.or("--key", name)
 	}
-	f.search = nil
-	return append(flags, []string{"--number-rows"})
-}
-
-// add removes the candidates that a record contradicts.
-func (s *search) add(names []string, text func(name string) string) {
-	const most, memory = 50, 1 << 21
-	names = names[:min(len(names), most)]
-	if s.size == 0 {
-		for _, name := range names {
-			s.found = append(s.found, candidate{[]string{name}, map[uint64]bool{}})
-		}
-		for _, name := range names[min(1, len(names)):] { // a record can be empty
-			s.found = append(s.found, candidate{[]string{names[0], name}, map[uint64]bool{}})
-		}
+	for _, name := range names[1:] {
+		e.or("--key", names[0]+","+name)
 	}
-	s.found = slices.DeleteFunc(s.found, func(c candidate) bool {
-		key := ""
-		for _, name := range c.names {
-			if text(name) == "" || len(c.names) > 1 && strings.Contains(name, ",") {
-				return true
-			}
-			key += text(name) + "\x00"
-		}
-		hash := maphash.String(s.seed, key)
-		again := c.seen[hash]
-		c.seen[hash] = true
-		s.size++
-		return again
-	})
-	if s.size > memory && len(s.found) > 1 {
-		s.found, s.size = s.found[:1], len(s.found[0].seen)
-	}
+	return e.or("--number-rows")
 }

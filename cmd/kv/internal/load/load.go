@@ -82,7 +82,7 @@ type Options struct {
 type Pair struct {
 	Key   string
 	Text  string // the key as the file has it
-	Value []byte // valid until the next pair; nil if the key was deleted
+	Value []byte // nil if the key was deleted
 	Line  int
 }
 
@@ -99,7 +99,7 @@ func lineErrorf(line int, format string, args ...any) *LineError {
 	return &LineError{Line: line, Reason: fmt.Sprintf(format, args...)}
 }
 
-// or adds flags that may decide what the file means. The flag --key without a name stands for those of [File.Keys].
+// or adds flags that may decide what the file means.
 func (e *LineError) or(flags ...string) *LineError {
 	e.Try = append(e.Try, flags)
 	return e
@@ -123,7 +123,6 @@ type File struct {
 	encoded    int              // records whose key and value look like base64
 	leftOut    map[string]bool  // columns or fields that are neither key nor value
 	guessed    string           // the column or field with the key, if nothing says which one it is
-	search     *search          // if it is not nil, it gets the records
 
 	columns
 	layout  layout   // of a table
@@ -171,6 +170,9 @@ func (f *File) checkOptions() error {
 		if wrong {
 			return fmt.Errorf("%s cannot be used, because the format is %s", option, f.Format)
 		}
+	}
+	if f.Key != "" && f.Number {
+		return errors.New("--key and --number-rows cannot be used together")
 	}
 	if f.Flatten && (f.Key+f.Value != "" || f.Number) {
 		return errors.New("--flatten makes a key of each field, and so cannot be used with --key, --value or --number-rows")

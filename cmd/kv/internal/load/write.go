@@ -28,7 +28,8 @@ var (
 )
 
 // Write writes entries to a file from which [File.Each] reads the same keys and values. The format is CSV, JSON, JSONL or Env.
-func Write(w io.Writer, format Format, entries iter.Seq2[kv.Entry, error]) error {
+// It returns how many entries have headers or a deadline, which are left out.
+func Write(w io.Writer, format Format, entries iter.Seq2[kv.Entry, error]) (leftOut int, err error) {
 	table := csv.NewWriter(w)
 	if format == CSV {
 		_ = table.Write([]string{"key", "value"}) // Flush returns the error
@@ -36,7 +37,10 @@ func Write(w io.Writer, format Format, entries iter.Seq2[kv.Entry, error]) error
 	before := "{\n  "
 	for e, err := range entries {
 		if err != nil {
-			return err
+			return 0, err
+		}
+		if e.Headers != nil || !e.Expires.IsZero() {
+			leftOut++
 		}
 		value := textIn(format, e)
 		name, _ := jsonOf(e.Key) // a string has no error
@@ -45,7 +49,7 @@ func Write(w io.Writer, format Format, entries iter.Seq2[kv.Entry, error]) error
 			_ = table.Write([]string{protect(e.Key), protect(value)})
 		case format == JSONL:
 			_, err = fmt.Fprintf(w, "{\"key\":%s,\"value\":%s}\n", name, valueJSON(value))
-		case format == JSON && e.Key == "key":
+		case format == JSON && strings.EqualFold(e.Key, "key"):
 			err = fmt.Errorf("an object with the field \"key\" has another meaning: use --format jsonl")
 		case format == JSON:
 			_, err = fmt.Fprintf(w, "%s%s: %s", before, name, valueJSON(value))
@@ -58,15 +62,15 @@ func Write(w io.Writer, format Format, entries iter.Seq2[kv.Entry, error]) error
 			_, err = fmt.Fprintf(w, "%s=\"%s\"\n", e.Key, unescapes.Replace(value))
 		}
 		if err != nil {
-			return err
+			return 0, err
 		}
 	}
 	if format == JSON {
 		_, err := io.WriteString(w, strings.TrimSuffix(before, ",\n  ")+"\n}\n")
-		return err
+		return leftOut, err
 	}
 	table.Flush()
-	return table.Error()
+	return leftOut, table.Error()
 }
 
 // unescapes has the escapes in double quotes.

@@ -27,7 +27,7 @@ func entriesOf(pairs []string) iter.Seq2[kv.Entry, error] {
 // written returns pairs after they were written to a file and read again.
 func written(format Format, pairs []string) (string, []string, error) {
 	var file bytes.Buffer
-	if err := Write(&file, format, entriesOf(pairs)); err != nil {
+	if _, err := Write(&file, format, entriesOf(pairs)); err != nil {
 		return "", nil, err
 	}
 	f, err := Open(bytes.NewReader(file.Bytes()), "", Options{})
@@ -85,7 +85,14 @@ func TestWrittenFiles(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, []string{key, "value", "other", "value"}, read)
 	}
-	require.ErrorContains(t, Write(&bytes.Buffer{}, JSON, entriesOf([]string{"key", "1"})), "use --format jsonl")
-	require.ErrorContains(t, Write(&bytes.Buffer{}, Env, entriesOf([]string{"a=40b", "1"})), "use --format csv or json")
-	require.ErrorContains(t, Write(&bytes.Buffer{}, Env, entriesOf([]string{strings.Repeat("a/", 9), "1"})), "cannot be the name")
+	for _, c := range []struct {
+		format    Format
+		key, want string
+	}{
+		{JSON, "key", "use --format jsonl"}, {JSON, "KEY", "use --format jsonl"},
+		{Env, "a=40b", "use --format csv or json"}, {Env, strings.Repeat("a/", 9), "cannot be the name"},
+	} {
+		_, _, err := written(c.format, []string{c.key, "1"})
+		require.ErrorContains(t, err, c.want)
+	}
 }

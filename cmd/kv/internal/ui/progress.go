@@ -1,6 +1,7 @@
 package ui
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/schollz/progressbar/v3"
@@ -9,51 +10,43 @@ import (
 // A Progress is a progress bar on standard error, if that is a terminal.
 type Progress struct{ bar *progressbar.ProgressBar }
 
-// Progress shows a progress bar that counts bytes. With a total it also shows a percentage and the time that
-// is left.
-func (s *Screen) Progress(what string, total int64) *Progress {
-	if !s.ErrTerminal {
-		return &Progress{}
-	}
-	if total == 0 {
-		total = -1 // not known
-	}
-	return &Progress{progressbar.NewOptions64(total,
+// Progress shows a progress bar that counts bytes, until the screen shows something else. With a total it also shows a
+// percentage and the time that is left.
+func (s *Screen) Progress(what string, total int64) Progress {
+	s.endProgress()
+	s.progress = progressbar.NewOptions64(cmp.Or(total, -1),
+		progressbar.OptionSetVisibility(s.ErrTerminal),
 		progressbar.OptionSetDescription(what),
 		progressbar.OptionSetWriter(s.Err),
 		progressbar.OptionShowBytes(true),
 		progressbar.OptionSetRenderBlankState(true),
 		progressbar.OptionThrottle(100*time.Millisecond),
-		progressbar.OptionSetSpinnerChangeInterval(0), // its goroutine would still draw after Close
+		progressbar.OptionSetSpinnerChangeInterval(0), // its goroutine would still draw after the end
 		progressbar.OptionClearOnFinish(),
 		progressbar.OptionSetWidth(20),
-	)}
+	)
+	return Progress{s.progress}
+}
+
+// endProgress removes the bar, which is not worth an error.
+func (s *Screen) endProgress() {
+	if s.progress != nil && s.ErrTerminal {
+		_ = s.progress.Clear()
+		_ = s.progress.Exit()
+		s.progress = nil
+	}
 }
 
 // Set updates the bar.
-func (p *Progress) Set(done, total int64) {
-	if p.bar == nil {
-		return
-	}
+func (p Progress) Set(done, total int64) {
 	if total != p.bar.GetMax64() {
 		p.bar.ChangeMax64(total)
 	}
-	_ = p.bar.Set64(done) // the bar is not worth an error
+	_ = p.bar.Set64(done)
 }
 
-// Write counts bytes whose total is not known.
-func (p *Progress) Write(b []byte) (int, error) {
-	if p.bar != nil {
-		_ = p.bar.Add(len(b))
-	}
+// Write counts bytes. They can be more than the total.
+func (p Progress) Write(b []byte) (int, error) {
+	_ = p.bar.Add(len(b))
 	return len(b), nil
-}
-
-// Close removes the bar.
-func (p *Progress) Close() {
-	if p.bar != nil {
-		_ = p.bar.Clear()
-		_ = p.bar.Exit()
-		p.bar = nil
-	}
 }

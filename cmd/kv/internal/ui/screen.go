@@ -17,6 +17,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/schollz/progressbar/v3"
 	"golang.org/x/term"
 )
 
@@ -29,6 +30,8 @@ type Screen struct {
 	InTerminal, OutTerminal, ErrTerminal bool
 
 	Width int // of the terminal that shows Out, in characters; 0 if there is none
+
+	progress *progressbar.ProgressBar // the one that is shown, or nil
 }
 
 // New returns a screen for three files.
@@ -49,6 +52,7 @@ func New(in, out, err *os.File) *Screen {
 
 // Printf writes data.
 func (s *Screen) Printf(format string, args ...any) {
+	s.endProgress()
 	_, _ = s.Out.WriteString(Printable(fmt.Sprintf(format, args...))) // Flush returns the error
 }
 
@@ -59,7 +63,10 @@ func (s *Screen) Remarkf(format string, args ...any) {
 }
 
 // Flush writes buffered data, and returns the first error of Out.
-func (s *Screen) Flush() error { return s.Out.Flush() }
+func (s *Screen) Flush() error {
+	s.endProgress()
+	return s.Out.Flush()
+}
 
 // JSON writes an indented document.
 func (s *Screen) JSON(v any) error { return s.json(v, "  ") }
@@ -68,6 +75,7 @@ func (s *Screen) JSON(v any) error { return s.json(v, "  ") }
 func (s *Screen) JSONLine(v any) error { return s.json(v, "") }
 
 func (s *Screen) json(v any, indent string) error {
+	s.endProgress()
 	enc := json.NewEncoder(s.JSONWriter())
 	enc.SetEscapeHTML(false)
 	enc.SetIndent("", indent)
@@ -109,7 +117,7 @@ func (s *Screen) Confirm(ctx context.Context, question string) error {
 		return err
 	}
 	_, _ = fmt.Fprint(s.Err, Printable(question), " (y/N) ")
-	line, err := s.Wait(ctx, func() ([]byte, error) { return bufio.NewReader(s.In).ReadBytes('\n') })
+	line, err := bufio.NewReader(Interruptible(ctx, s.In)).ReadString('\n')
 	if err != nil {
 		_, _ = fmt.Fprintln(s.Err) // ends the line of the question
 		if err == io.EOF {
@@ -117,28 +125,32 @@ func (s *Screen) Confirm(ctx context.Context, question string) error {
 		}
 		return fmt.Errorf("no answer: %w", err)
 	}
-	if answer := strings.ToLower(strings.TrimSpace(string(line))); answer != "y" && answer != "yes" {
+	if answer := strings.ToLower(strings.TrimSpace(line)); answer != "y" && answer != "yes" {
 		return ErrDeclined
 	}
 	return nil
 }
 
-// Wait returns the result of read, or the error of ctx if that ends first. A read from a terminal or a
-// pipe cannot be canceled, so it continues in the background.
-func (s *Screen) Wait(ctx context.Context, read func() ([]byte, error)) ([]byte, error) {
-	type result struct {
-		data []byte
-		err  error
-	}
-	done := make(chan result, 1)
+// Interruptible returns a reader that fails when ctx ends. A read from a terminal or a pipe cannot be canceled, so it
+// continues in the background.
+func Interruptible(ctx context.Context, r io.Reader) io.Reader { return interruptible{ctx, r} }
+
+type interruptible struct {
+	ctx context.Context
+	r   io.Reader
+}
+
+func (i interruptible) Read(p []byte) (int, error) {
+	data, done := make([]byte, len(p)), make(chan error, 1)
 	go func() {
-		data, err := read()
-		done <- result{data, err}
+		n, err := i.r.Read(data)
+		data = data[:n]
+		done <- err
 	}()
 	select {
-	case r := <-done:
-		return r.data, r.err
-	case <-ctx.Done():
-		return nil, ctx.Err()
+	case err := <-done:
+		return copy(p, data), err
+	case <-i.ctx.Done():
+		return 0, i.ctx.Err()
 	}
 }

@@ -2,32 +2,64 @@ package ui
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
+	"github.com/dustin/go-humanize/english"
 	"github.com/jedib0t/go-pretty/v6/table"
 	"github.com/jedib0t/go-pretty/v6/text"
 	"github.com/mattn/go-runewidth"
 )
 
-// A Row is a row of a table.
-type Row = table.Row
-
 // A Table is as wide as its cells need, but not wider than the terminal: long cells are wrapped. If that would break
 // short words, each cell has a line of its own.
 type Table struct {
+	screen *Screen
 	title  string
-	header Row
-	rows   []Row
-	width  int // of the terminal, or 0
+	rows   []table.Row // the first one is the header; text is escaped, so that it can be measured
 }
 
 // NewTable returns an empty table.
 func (s *Screen) NewTable(title string, header ...any) *Table {
-	return &Table{title: title, header: header, width: s.Width}
+	t := &Table{screen: s, title: Printable(title)}
+	t.Add(header...)
+	return t
 }
 
-// AppendRow adds a row.
-func (t *Table) AppendRow(row Row) { t.rows = append(t.rows, row) }
+// Add adds a row. Numbers are aligned to the right.
+func (t *Table) Add(cells ...any) {
+	for i, cell := range cells {
+		switch cell.(type) {
+		case int, int64, uint64:
+		default:
+			cells[i] = Printable(fmt.Sprint(cell))
+		}
+	}
+	t.rows = append(t.rows, cells)
+}
+
+// OmitEmpty removes a column if no row has text in it.
+func (t *Table) OmitEmpty(name string) {
+	at := slices.Index(t.rows[0], any(name))
+	if !slices.ContainsFunc(t.rows[1:], func(row table.Row) bool { return row[at] != "" }) {
+		for i, row := range t.rows {
+			t.rows[i] = slices.Delete(row, at, at+1)
+		}
+	}
+}
+
+// Show writes the table.
+func (t *Table) Show() { t.screen.Printf("%s\n", t.Render()) }
+
+// ShowOf writes a table that has rows for the first of some keys, and says how many more there are. It writes no empty table.
+func (t *Table) ShowOf(keys int) {
+	if keys > 0 {
+		t.Show()
+	}
+	if more := keys - len(t.rows[1:]); more > 0 {
+		t.screen.Printf("and %s more\n", english.Plural(more, "key", "keys"))
+	}
+}
 
 // Render returns the text of the table.
 func (t *Table) Render() string {
@@ -39,58 +71,35 @@ func (t *Table) Render() string {
 	w.SetStyle(table.StyleRounded)
 	w.Style().Title.Align = text.AlignCenter
 	w.Style().Format.Header = text.FormatDefault
-	w.SetTitle("%s", Printable(t.title))
-	w.AppendHeader(t.header)
-	for _, row := range t.rows {
-		w.AppendRow(printableRow(row))
-	}
+	w.SetTitle("%s", t.title)
+	w.AppendHeader(t.rows[0])
+	w.AppendRows(t.rows[1:])
 	w.SetColumnConfigs(columns)
 	return w.Render()
 }
 
 // lines returns the text of a table with a line for each cell.
 func (t *Table) lines() string {
-	names := 0
-	for _, name := range t.header {
+	header, names := t.rows[0], 0
+	for _, name := range header {
 		names = max(names, len(fmt.Sprint(name)))
 	}
-	beside := names + len(": ")
 	var b strings.Builder
-	b.WriteString((&Screen{Width: t.width}).Wrap(Printable(t.title), 0))
-	for _, row := range t.rows {
+	b.WriteString(t.screen.Wrap(t.title, 0))
+	for _, row := range t.rows[1:] {
 		b.WriteString("\n")
-		for i, cell := range printableRow(row) {
-			text := (&Screen{Width: t.width}).Wrap(fmt.Sprint(cell), beside)
-			fmt.Fprintf(&b, "\n%*v: %s", names, t.header[i], strings.ReplaceAll(text, "\n", "\n"+strings.Repeat(" ", beside)))
+		for i, cell := range row {
+			fmt.Fprintf(&b, "\n%*v: %s", names, header[i], t.screen.Wrap(fmt.Sprint(cell), names+len(": ")))
 		}
 	}
 	return b.String()
 }
 
-// printableRow escapes the text of a row before it is measured.
-func printableRow(row Row) Row {
-	out := make(Row, len(row))
-	for i, cell := range row {
-		if out[i] = cell; !isNumber(cell) {
-			out[i] = Printable(fmt.Sprint(cell))
-		}
-	}
-	return out
-}
-
-// isNumber reports whether a cell is aligned to the right.
-func isNumber(cell any) bool {
-	switch cell.(type) {
-	case int, int64, uint64:
-		return true
-	}
-	return false
-}
-
 // wrap breaks lines at spaces if it can. WrapSoft alone lets wide characters stick out of a column.
 func wrap(cell string, width int) string { return runewidth.Wrap(text.WrapSoft(cell, width), width) }
 
-// Wrap breaks the lines of a text for the terminal, less the width of what stands beside it.
+// Wrap breaks the lines of a text for the terminal, less the width of what stands beside it. Further lines are
+// indented by that.
 func (s *Screen) Wrap(text string, beside int) string {
 	if s.Width == 0 {
 		return text
@@ -100,18 +109,18 @@ func (s *Screen) Wrap(text string, beside int) string {
 	for i, line := range lines {
 		lines[i] = strings.TrimRight(line, " ")
 	}
-	return strings.Join(lines, "\n")
+	return strings.Join(lines, "\n"+strings.Repeat(" ", beside))
 }
 
 // columns returns the widths of the columns. The widest ones are made narrower until the table fits, if it can. The
 // last one is made wider for a short title.
 func (t *Table) columns() (configs []table.ColumnConfig, fits bool) {
 	const border, short, shortTitle = 3, 20, 30
-	widths, least := make([]int, len(t.header)), make([]int, len(t.header)) // least is for the words of short cells
-	left := t.width - 1
-	for _, row := range append([]Row{t.header}, t.rows...) {
+	widths, least := make([]int, len(t.rows[0])), make([]int, len(t.rows[0])) // least is for the words of short cells
+	left := t.screen.Width - 1
+	for _, row := range t.rows {
 		for i, cell := range row {
-			shown := strings.ReplaceAll(Printable(fmt.Sprint(cell)), "\t", "    ")
+			shown := strings.ReplaceAll(fmt.Sprint(cell), "\t", "    ")
 			width := text.LongestLineLen(shown)
 			widths[i] = max(widths[i], width)
 			if width <= short {
@@ -119,17 +128,17 @@ func (t *Table) columns() (configs []table.ColumnConfig, fits bool) {
 			}
 		}
 	}
-	title := text.LongestLineLen(Printable(t.title)) + border
+	title := text.LongestLineLen(t.title) + border
 	for _, w := range widths {
 		left -= w + border
 		title -= w + border
 	}
 	last := len(widths) - 1
-	if title > 0 && title <= shortTitle && (t.width == 0 || title <= left) {
+	if title > 0 && title <= shortTitle && (t.screen.Width == 0 || title <= left) {
 		widths[last] += title
 		left -= title
 	}
-	for ; t.width > 0 && left < 0; left++ {
+	for ; t.screen.Width > 0 && left < 0; left++ {
 		widest := -1
 		for i, w := range widths {
 			if w > least[i] && (widest < 0 || w >= widths[widest]) {
@@ -143,7 +152,7 @@ func (t *Table) columns() (configs []table.ColumnConfig, fits bool) {
 	}
 	configs = make([]table.ColumnConfig, len(widths))
 	for i, w := range widths {
-		if configs[i].Number = i + 1; t.width > 0 {
+		if configs[i].Number = i + 1; t.screen.Width > 0 {
 			configs[i].WidthMax, configs[i].WidthMaxEnforcer = w, wrap
 		}
 	}

@@ -11,7 +11,7 @@ import (
 // A table fits the terminal, and loses nothing of its cells.
 func TestTableFits(t *testing.T) {
 	long := strings.Repeat("key.", 30) + "end"
-	rows := []Row{
+	rows := [][]any{
 		{"Key1", 1, "PUT", "2026-12-18 18:06:45", 6, "Value1"},
 		{long, 12345678, "PURGE", "2026-12-18 18:06:45", 123456, strings.Repeat("some words ", 4)},
 		{"größe", 3, "PUT", "2026-12-18 18:06:45", 6, "世界世界世界世界世界世界世界世界世界世界世界世界世界世界世界世界世界世界世界世界"},
@@ -19,7 +19,7 @@ func TestTableFits(t *testing.T) {
 	for _, width := range []int{40, 60, 80, 200, 0} {
 		table := (&Screen{Width: width}).NewTable("History for Bucket1 > "+long, "Key", "Revision", "Op", "Created", "Length", "Value")
 		for _, row := range rows {
-			table.AppendRow(row)
+			table.Add(row...)
 		}
 		rendered := table.Render()
 		if width > 0 {

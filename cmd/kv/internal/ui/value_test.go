@@ -58,7 +58,7 @@ func TestNothingControlsTheTerminal(t *testing.T) {
 	s.Remarkf("%s", hostile)
 	require.ErrorIs(t, s.Confirm(t.Context(), hostile), ErrDeclined)
 	table := s.NewTable(hostile, hostile)
-	table.AppendRow(Row{hostile})
+	table.Add(hostile)
 	s.Printf("%s\n", table.Render())
 	require.NoError(t, s.Flush())
 	shown := out.String() + err.String()
