@@ -87,7 +87,7 @@ func restoredConfig(s *jetstream.StreamConfig) (kv.Config, error) {
 	if s.RePublish != nil && checkRepublish(name, withSource(s.RePublish)) == nil {
 		c.RePublish = s.RePublish
 	}
-	return engineConfig(kv.Config{}, c, settingsFrom(s))
+	return engineConfig(kv.Config{}, c, settingsFrom(s)), nil
 }
 
 // subjectsOf returns what the subjects of a bucket's stream begin with. Those of a mirror belong to the original.

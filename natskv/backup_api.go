@@ -289,19 +289,13 @@ func (a *api) restoreStream(ctx context.Context, r *request) (any, error) {
 	if err == nil {
 		err = checkStored(client)
 	}
-	if err == nil {
-		err = checkReplicas(client)
-	}
 	if err != nil {
 		return nil, err
 	}
 	if _, err := a.bucket(ctx, r.stream); err == nil {
 		return nil, apiError(400, codeRestoreExists, "stream name already in use, cannot restore")
 	}
-	cfg, err := engineConfig(kv.Config{}, client, set)
-	if err != nil {
-		return nil, err
-	}
+	cfg := engineConfig(kv.Config{}, client, set)
 	file, err := os.CreateTemp("", "natskv-restore-*")
 	if err != nil {
 		return nil, restoreFailed(err)

@@ -1,9 +1,11 @@
 package natskv
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -40,7 +42,7 @@ const (
 
 // engineConfig changes the configuration of a bucket to that of the client. It keeps fields that
 // the client does not have. checkConfig must have accepted c.
-func engineConfig(cfg kv.Config, c *jetstream.KeyValueConfig, set streamSettings) (kv.Config, error) {
+func engineConfig(cfg kv.Config, c *jetstream.KeyValueConfig, set streamSettings) kv.Config {
 	cfg.Bucket = c.Bucket
 	cfg.Description = text(c.Description)
 	cfg.History = max(c.History, 1)
@@ -50,11 +52,7 @@ func engineConfig(cfg kv.Config, c *jetstream.KeyValueConfig, set streamSettings
 	cfg.LimitMarkerTTL = c.LimitMarkerTTL.Truncate(time.Second)
 	cfg.Metadata = userMetadata(c.Metadata)
 	if set != (streamSettings{}) {
-		settings, err := json.Marshal(set)
-		if err != nil {
-			return kv.Config{}, err
-		}
-		cfg.Metadata[settingsKey] = string(settings)
+		cfg.Metadata[settingsKey] = jsonText(set)
 	}
 	if c.Storage == jetstream.MemoryStorage {
 		cfg.Metadata[storageKey] = memoryStorage
@@ -66,20 +64,18 @@ func engineConfig(cfg kv.Config, c *jetstream.KeyValueConfig, set streamSettings
 		cfg.Metadata[limitTTLKey] = c.LimitMarkerTTL.String()
 	}
 	if p := c.Placement; p != nil && (p.Cluster != "" || len(p.Tags) > 0) {
-		placement, err := json.Marshal(p)
-		if err != nil {
-			return kv.Config{}, err
-		}
-		cfg.Metadata[placementKey] = string(placement)
+		cfg.Metadata[placementKey] = jsonText(p)
 	}
 	if c.RePublish != nil {
-		republish, err := json.Marshal(withSource(c.RePublish))
-		if err != nil {
-			return kv.Config{}, err
-		}
-		cfg.Metadata[republishKey] = string(republish)
+		cfg.Metadata[republishKey] = jsonText(withSource(c.RePublish))
 	}
-	return cfg, nil
+	return cfg
+}
+
+// jsonText returns a value as JSON. It must have only types that cannot fail.
+func jsonText(v any) string {
+	text, _ := json.Marshal(v)
+	return string(text)
 }
 
 // clientConfig returns a bucket's configuration as a server reports it.
@@ -95,18 +91,14 @@ func clientConfig(cfg *kv.Config) jetstream.KeyValueConfig {
 		Replicas:       1,
 		Compression:    cfg.Metadata[compressionKey] != "",
 		RePublish:      republishOf(cfg),
-		Metadata:       map[string]string{},
+		Metadata:       userMetadata(cfg.Metadata),
 	}
 	if cfg.Metadata[storageKey] == memoryStorage {
 		c.Storage = jetstream.MemoryStorage
 	}
-	if placement := cfg.Metadata[placementKey]; placement != "" {
-		c.Placement = &jetstream.Placement{}
-		if json.Unmarshal([]byte(placement), c.Placement) != nil {
-			c.Placement = nil
-		}
+	if placement := cfg.Metadata[placementKey]; placement != "" && json.Unmarshal([]byte(placement), &c.Placement) != nil {
+		c.Placement = nil
 	}
-	maps.Copy(c.Metadata, userMetadata(cfg.Metadata))
 	c.Metadata[neededMetadata] = "0"
 	if settingsOf(cfg).AllowAtomic {
 		c.Metadata[neededMetadata] = "2"
@@ -158,13 +150,36 @@ func text(s string) string {
 	return string([]rune(s))
 }
 
-// maxServerBytes is the MaxBytes from which on every server reports too little space.
-const maxServerBytes = 1 << 60
+// checkSpace rejects a MaxBytes for which every server has too little space.
+func checkSpace(c *jetstream.KeyValueConfig) error {
+	switch {
+	case c.MaxBytes < 1<<60:
+		return nil
+	case c.Storage == jetstream.MemoryStorage:
+		return apiError(500, codeInsufficientMemory, "insufficient memory resources available")
+	}
+	return apiError(500, codeInsufficientResources, "insufficient storage resources available")
+}
 
-// checkStored is checkConfig for a configuration as a server stores it, with the metadata that it
+// checkChange rejects changes that a server rejects.
+func checkChange(have *kv.Config, c *jetstream.KeyValueConfig) error {
+	switch now := clientConfig(have); {
+	case c.Storage != now.Storage:
+		return invalidStream("stream configuration update can not change storage type")
+	case c.LimitMarkerTTL == 0 && now.LimitMarkerTTL > 0:
+		return invalidStream("message TTL status can not be disabled")
+	}
+	return checkSpace(c)
+}
+
+// checkStored is checkConfig for a configuration as a single server stores it, with the metadata that it
 // adds.
 func checkStored(c *jetstream.KeyValueConfig) error {
-	return checkConfig(c, neededMetadataSize+metadataSize(userMetadata(c.Metadata)))
+	err := checkConfig(c, neededMetadataSize+metadataSize(userMetadata(c.Metadata)))
+	if err == nil && c.Replicas > 1 {
+		return apiError(500, codeReplicas, "replicas > 1 not supported in non-clustered mode")
+	}
+	return err
 }
 
 func metadataSize(metadata map[string]string) (n int) {
@@ -177,46 +192,32 @@ func metadataSize(metadata map[string]string) (n int) {
 // checkConfig returns the error of a single server for a configuration, and errors for features
 // that need a server. The checks have the order of a server. metadata is the size of the metadata.
 func checkConfig(c *jetstream.KeyValueConfig, metadata int) error {
-	invalid := func(format string, args ...any) error {
-		return apiError(500, codeInvalidConfig, fmt.Sprintf(format, args...))
-	}
 	switch {
 	case len(c.Bucket) > kv.MaxBucketNameLength:
-		return invalid("stream name is too long, maximum allowed is 255")
+		return invalidStream("stream name is too long, maximum allowed is 255")
 	case len(text(c.Description)) > kv.MaxDescriptionLength:
-		return invalid("stream description is too long, maximum allowed is %d", kv.MaxDescriptionLength)
+		return invalidStream("stream description is too long, maximum allowed is %d", kv.MaxDescriptionLength)
 	case metadata > kv.MaxMetadataLength:
-		return invalid("stream metadata exceeds maximum size of %d bytes", kv.MaxMetadataLength)
+		return invalidStream("stream metadata exceeds maximum size of %d bytes", kv.MaxMetadataLength)
 	case c.Replicas > 5:
-		return invalid("maximum replicas is 5")
+		return invalidStream("maximum replicas is 5")
 	case c.Replicas < 0:
 		return apiError(400, codeNegativeReplicas, "replicas count cannot be negative")
 	case c.TTL < 0:
-		return invalid("max age can not be negative")
+		return invalidStream("max age can not be negative")
 	case c.TTL != 0 && c.TTL < 100*time.Millisecond:
-		return invalid("max age needs to be >= 100ms")
+		return invalidStream("max age needs to be >= 100ms")
 	case c.LimitMarkerTTL > 0 && c.LimitMarkerTTL < time.Second:
-		return invalid("subject delete marker TTL must be at least 1 second")
+		return invalidStream("subject delete marker TTL must be at least 1 second")
 	case c.LimitMarkerTTL < 0:
-		return invalid("subject delete marker TTL must not be negative")
+		return invalidStream("subject delete marker TTL must not be negative")
 	}
 	return checkFeatures(c)
 }
 
-// checkReplicas rejects replicas, which need a cluster.
-func checkReplicas(c *jetstream.KeyValueConfig) error {
-	if c.Replicas > 1 {
-		return apiError(500, codeReplicas, "replicas > 1 not supported in non-clustered mode")
-	}
-	return nil
-}
-
 // checkFeatures rejects unknown fields and features that need a server.
 func checkFeatures(c *jetstream.KeyValueConfig) error {
-	if err := checkFields(c, unknownConfig); err != nil {
-		return err
-	}
-	if err := checkFields(c.Placement, unknownPlacement); err != nil {
+	if err := cmp.Or(checkFields(c, configFields), checkFields(c.Placement, placementFields)); err != nil {
 		return err
 	}
 	in := fmt.Sprintf(" of bucket %q", c.Bucket)
@@ -227,6 +228,28 @@ func checkFeatures(c *jetstream.KeyValueConfig) error {
 		return unsupported("Sources"+in, "buckets do not copy from each other")
 	case c.RePublish != nil:
 		return checkRepublish(c.Bucket, withSource(c.RePublish))
+	}
+	return nil
+}
+
+// The fields of the client's configurations that this module knows. A later client may have more.
+var (
+	configFields = []string{
+		"Bucket", "Description", "MaxValueSize", "History", "TTL", "MaxBytes", "Storage", "Replicas", "Placement", "RePublish",
+		"Mirror", "Sources", "Compression", "LimitMarkerTTL", "Metadata",
+	}
+	placementFields = []string{"Cluster", "Tags"}
+)
+
+// checkFields rejects a configuration that sets an unknown field.
+func checkFields[T any](cfg *T, known []string) error {
+	if cfg == nil {
+		return nil
+	}
+	for f, v := range reflect.ValueOf(cfg).Elem().Fields() {
+		if !v.IsZero() && !slices.Contains(known, f.Name) {
+			return unsupported(fmt.Sprintf("%s of %T", f.Name, *cfg), "this module does not know the field")
+		}
 	}
 	return nil
 }

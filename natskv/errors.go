@@ -1,6 +1,7 @@
 package natskv
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -112,77 +113,52 @@ func errorText(err error) string {
 	return apiErrorOf(writeError(err)).Description
 }
 
-// readError returns the NATS error for reads of a single key.
-func readError(key string, err error) error {
-	switch {
-	case errors.Is(err, kv.ErrInvalidKey):
-		return jetstream.ErrInvalidKey
-	case errors.Is(err, kv.ErrKeyNotFound):
-		if kv.CheckKey(key) != nil { // the bucket has had a key that clients reject
-			return jetstream.ErrInvalidKey
+// translations has pairs of errors that mean the same. The first match counts.
+var translations = []struct{ engine, client error }{
+	{kv.ErrKeyNotFound, jetstream.ErrKeyNotFound},
+	{kv.ErrInvalidKey, jetstream.ErrInvalidKey},
+	{kv.ErrInvalidPattern, errInvalidPattern},
+	{kv.ErrOverlappingPatterns, &nats.APIError{
+		Code: 400, ErrorCode: nats.ErrorCode(jetstream.JSErrCodeOverlappingFilterSubjects),
+		Description: "consumer subject filters cannot overlap",
+	}},
+	{kv.ErrValueTooLarge, published(jetstream.ErrStreamMessageExceedsMaximum.APIError())},
+	{kv.ErrBucketFull, published(apiError(503, codeStoreFailed, "maximum bytes exceeded"))},
+	{kv.ErrClosed, nats.ErrConnectionClosed},
+}
+
+// clientError returns the error of the client for one of the engine, which may be nil. Each call has its own for a missing
+// bucket. A name that is too long counts as missing.
+func clientError(err, missing error) error {
+	if err == nil {
+		return nil
+	}
+	for _, t := range translations {
+		if errors.Is(err, t.engine) {
+			return t.client
 		}
-		return jetstream.ErrKeyNotFound
-	case errors.Is(err, kv.ErrBucketDeleted):
-		return nats.ErrNoResponders
 	}
-	return anyError(err)
-}
-
-// writeError returns the NATS error for writes.
-func writeError(err error) error {
-	if stale, ok := errors.AsType[*kv.RevisionError](err); ok {
-		return staleError(stale)
-	}
-	switch {
-	case errors.Is(err, kv.ErrInvalidKey):
-		return jetstream.ErrInvalidKey
-	case errors.Is(err, kv.ErrValueTooLarge):
-		return published(jetstream.ErrStreamMessageExceedsMaximum.APIError())
-	case errors.Is(err, kv.ErrBucketFull):
-		return published(apiError(503, codeStoreFailed, "maximum bytes exceeded"))
-	case errors.Is(err, kv.ErrReadOnly):
-		return &foreignError{published(apiError(503, codeStoreFailed, err.Error())), err}
-	}
-	return anyError(err)
-}
-
-// staleError returns the NATS error for a write whose expected revision is not the newest.
-func staleError(e *kv.RevisionError) error {
-	err := published(apiError(400, jetstream.JSErrCodeStreamWrongLastSequence, fmt.Sprint("wrong last sequence: ", e.Newest)))
-	if errors.Is(e, kv.ErrKeyExists) {
-		return fmt.Errorf("%w: %s", err, "key exists")
-	}
-	return fmt.Errorf("%w: %w", err, jetstream.ErrKeyRevisionMismatch)
-}
-
-// watchError returns the NATS error for watches, and for calls that the client implements with one.
-func watchError(err error) error {
-	switch {
-	case errors.Is(err, kv.ErrInvalidPattern):
-		return errInvalidPattern
-	case errors.Is(err, kv.ErrOverlappingPatterns):
-		return &nats.APIError{
-			Code: 400, ErrorCode: nats.ErrorCode(jetstream.JSErrCodeOverlappingFilterSubjects),
-			Description: "consumer subject filters cannot overlap",
-		}
-	case errors.Is(err, kv.ErrBucketDeleted), errors.Is(err, kv.ErrBucketNotFound):
-		return nats.ErrStreamNotFound
-	}
-	return anyError(err)
-}
-
-// statusError returns the NATS error for Status.
-func statusError(err error) error {
-	if errors.Is(err, kv.ErrBucketNotFound) {
-		return jetstream.ErrStreamNotFound
-	}
-	return anyError(err)
-}
-
-// anyError returns the NATS error for all other calls.
-func anyError(err error) error {
-	if errors.Is(err, kv.ErrClosed) {
-		return nats.ErrConnectionClosed
+	if errors.Is(err, kv.ErrBucketNotFound) || errors.Is(err, kv.ErrBucketDeleted) || errors.Is(err, kv.ErrInvalidBucketName) {
+		return cmp.Or(missing, err)
 	}
 	return err
+}
+
+// watchError is clientError for watches, and for calls that the client implements with one.
+func watchError(err error) error { return clientError(err, nats.ErrStreamNotFound) }
+
+// writeError is clientError for writes.
+func writeError(err error) error {
+	if errors.Is(err, kv.ErrReadOnly) {
+		return &foreignError{published(apiError(503, codeStoreFailed, err.Error())), err}
+	}
+	stale, ok := errors.AsType[*kv.RevisionError](err)
+	if !ok {
+		return clientError(err, nil)
+	}
+	err = published(apiError(400, jetstream.JSErrCodeStreamWrongLastSequence, fmt.Sprint("wrong last sequence: ", stale.Newest)))
+	if errors.Is(stale, kv.ErrKeyExists) {
+		return fmt.Errorf("%w: key exists", err)
+	}
+	return fmt.Errorf("%w: %w", err, jetstream.ErrKeyRevisionMismatch)
 }

@@ -12,14 +12,21 @@ import (
 	"github.com/revkv/kv"
 )
 
-// A keyLister is a jetstream.KeyLister. Its channel is filled from the beginning, so it needs no
-// goroutine.
-type keyLister struct {
-	keys    chan string
-	stopped atomic.Bool
+// filled returns a closed channel with all items. So a lister needs no goroutine.
+func filled[T any](items []T) <-chan T {
+	c := make(chan T, len(items))
+	for _, item := range items {
+		c <- item
+	}
+	close(c)
+	return c
 }
 
-var _ jetstream.KeyLister = (*keyLister)(nil)
+// A keyLister is a jetstream.KeyLister.
+type keyLister struct {
+	keys    <-chan string
+	stopped atomic.Bool
+}
 
 func (l *keyLister) Keys() <-chan string { return l.keys }
 
@@ -32,120 +39,80 @@ func (l *keyLister) Stop() error {
 }
 
 func (b *bucket) ListKeys(ctx context.Context, opts ...jetstream.WatchOpt) (jetstream.KeyLister, error) {
-	o, err := readKeys(opts)
-	if err != nil {
-		return nil, err
-	}
-	return asLister(b.listKeys(ctx, nil, &o))
+	return newKeyLister(b.keysByRevision(ctx, nil, opts))
 }
 
 func (b *bucket) ListKeysFiltered(ctx context.Context, filters ...string) (jetstream.KeyLister, error) {
 	if err := checkPatterns(filters); err != nil {
 		return nil, err
 	}
-	return asLister(b.listKeys(ctx, b.takePatterns(filters), &watchOptions{ignoreDeletes: true, metaOnly: true}))
+	return newKeyLister(b.keysByRevision(ctx, b.takePatterns(filters), nil))
 }
 
-// asLister returns a nil interface if there is an error, like the client.
-func asLister(l *keyLister, err error) (jetstream.KeyLister, error) {
+func newKeyLister(keys []string, err error) (jetstream.KeyLister, error) {
 	if err != nil {
 		return nil, err
 	}
-	return l, nil
+	return &keyLister{keys: filled(keys)}, nil
 }
 
-// listKeys lists keys in order of their revisions. With UpdatesOnly the list is empty, unless there
+// keysByRevision returns the keys of the values that a watch begins with. With UpdatesOnly there are none, unless there
 // is a revision to resume from. The client would wait until the context ends.
-func (b *bucket) listKeys(ctx context.Context, patterns []string, o *watchOptions) (*keyLister, error) {
-	found, err := b.find(ctx, patterns, o)
+func (b *bucket) keysByRevision(ctx context.Context, patterns []string, opts []jetstream.WatchOpt) (keys []string, err error) {
+	o, err := readWatch(opts)
 	if err != nil {
 		return nil, err
 	}
-	l := &keyLister{keys: make(chan string, len(found))}
-	for _, f := range found {
-		l.keys <- f.key
-	}
-	close(l.keys)
-	return l, nil
+	o.ignoreDeletes, o.metaOnly, o.uncounted, o.skips = true, true, true, true
+	err = b.initial(ctx, patterns, o, func(e *kv.Entry) { keys = append(keys, e.Key) })
+	return keys, err
 }
 
-type foundKey struct {
-	revision uint64
-	key      string
+func (b *bucket) Keys(ctx context.Context, opts ...jetstream.WatchOpt) (keys []string, err error) {
+	if len(opts) == 0 {
+		keys, err = b.sortedKeys(ctx)
+	} else {
+		keys, err = b.keysByRevision(ctx, nil, opts)
+		slices.Sort(keys)
+		keys = slices.Compact(keys)
+	}
+	if err != nil || len(keys) == 0 {
+		return nil, cmp.Or(err, error(jetstream.ErrNoKeysFound))
+	}
+	return keys, nil
 }
 
-func (b *bucket) find(ctx context.Context, patterns []string, o *watchOptions) (found []foundKey, err error) {
-	if len(patterns) > 1 || o.includeHistory || o.updatesOnly || o.resume > 0 {
-		entries, err := b.collect(ctx, patterns, o)
-		for i := range entries {
-			found = append(found, foundKey{entries[i].Revision, entries[i].Key})
-		}
-		return found, err
-	}
-	pattern := ">"
-	if len(patterns) > 0 {
-		pattern = patterns[0]
-	}
+// sortedKeys returns the keys that have a value. The engine has them in order.
+func (b *bucket) sortedKeys(ctx context.Context) (keys []string, err error) {
 	err = b.use(ctx, func(b *kv.Bucket) error {
-		found = make([]foundKey, 0, 128)
-		for e, err := range b.Entries(ctx, pattern, kv.MetaOnly()) {
+		st, err := b.Status(ctx)
+		if err != nil {
+			return err
+		}
+		keys = make([]string, 0, st.Keys)
+		for key, err := range b.Keys(ctx, ">") {
 			if err != nil {
 				return err
 			}
-			found = append(found, foundKey{e.Revision, e.Key})
+			keys = append(keys, key)
 		}
 		return nil
 	})
-	slices.SortFunc(found, func(a, b foundKey) int { return cmp.Compare(a.revision, b.revision) })
-	if err != nil {
-		err = watchError(err)
-	}
-	return found, err
+	return keys, watchError(err)
 }
 
-// A storeLister lists buckets. Its channel is filled from the beginning, so it needs no goroutine.
-type storeLister[T any] struct {
-	found chan T
-	err   error
+// A storeLister lists the names of buckets, or their statuses.
+type storeLister struct {
+	names    <-chan string
+	statuses <-chan jetstream.KeyValueStatus
+	err      error
 }
 
-type (
-	namesLister    struct{ storeLister[string] }
-	statusesLister struct {
-		storeLister[jetstream.KeyValueStatus]
-	}
-)
-
-var (
-	_ jetstream.KeyValueNamesLister = (*namesLister)(nil)
-	_ jetstream.KeyValueLister      = (*statusesLister)(nil)
-)
-
-func (l *namesLister) Name() <-chan string                        { return l.found }
-func (l *statusesLister) Status() <-chan jetstream.KeyValueStatus { return l.found }
-func (l *storeLister[T]) Error() error                            { return l.err }
-
-func newStoreLister[T any](all []T, err error) storeLister[T] {
-	found := make(chan T, len(all))
-	for _, one := range all {
-		found <- one
-	}
-	close(found)
-	return storeLister[T]{found, err}
-}
+func (l *storeLister) Name() <-chan string                     { return l.names }
+func (l *storeLister) Status() <-chan jetstream.KeyValueStatus { return l.statuses }
+func (l *storeLister) Error() error                            { return l.err }
 
 func (m *manager) KeyValueStoreNames(ctx context.Context) jetstream.KeyValueNamesLister {
-	return &namesLister{newStoreLister(m.names(ctx))}
-}
-
-func (m *manager) names(ctx context.Context) ([]string, error) {
 	names, err := m.db.BucketNames(ctx)
-	if err != nil {
-		return nil, anyError(err)
-	}
-	return names, nil
-}
-
-func (m *manager) KeyValueStores(ctx context.Context) jetstream.KeyValueLister {
-	return &statusesLister{newStoreLister(m.statuses(ctx))}
+	return &storeLister{names: filled(names), err: clientError(err, nil)}
 }

@@ -57,10 +57,10 @@ func TestUnknownField(t *testing.T) {
 		Bucket string
 		Colour *string
 	}
-	unknown := unknownFields[later]([]string{"Bucket"})
-	require.NoError(t, checkFields(&later{Bucket: "B"}, unknown))
-	require.NoError(t, checkFields[later](nil, unknown))
-	err := checkFields(&later{Colour: new(string)}, unknown)
+	known := []string{"Bucket"}
+	require.NoError(t, checkFields(&later{Bucket: "B"}, known))
+	require.NoError(t, checkFields[later](nil, known))
+	err := checkFields(&later{Colour: new(string)}, known)
 	require.ErrorIs(t, err, errors.ErrUnsupported)
 	require.ErrorContains(t, err, "Colour")
 }
@@ -139,7 +139,7 @@ func TestReadWriteOptions(t *testing.T) {
 	assert.Equal(t, deleteOptions{revision: 9, ttl: time.Hour}, d)
 	c, err := readCreate([]jetstream.KVCreateOpt{jetstream.KeyTTL(time.Hour), jetstream.KeyTTL(time.Minute)})
 	require.NoError(t, err)
-	assert.Equal(t, createOptions{time.Minute}, c)
+	assert.Equal(t, time.Minute, c)
 	wrapped := olderThan{jetstream.DeleteMarkersOlderThan(time.Second)}
 	for _, opt := range []jetstream.KVPurgeOpt{wrapped.DeleteMarkersOlderThan, &wrapped.DeleteMarkersOlderThan, wrapped, &wrapped} {
 		age, err := readPurge([]jetstream.KVPurgeOpt{jetstream.DeleteMarkersOlderThan(1), opt})
@@ -249,5 +249,5 @@ func TestUnknownOption(t *testing.T) {
 	var set bool
 	err := readOptions("LaterOption", []LaterOption{meta}, nil, []field{{"metaOnly", &set}, {"gone", &set}})
 	require.ErrorIs(t, err, ErrUnknownOption)
-	require.ErrorContains(t, err, "have not got all of metaOnly, gone")
+	require.ErrorContains(t, err, "have no field gone")
 }

@@ -26,17 +26,24 @@ type pump struct {
 	event   kv.Event // the last one; a field because it escapes
 
 	feed *feed // nil until the pump joins one; guarded by feeds.mu
-	live bool  // the feed sends to out, otherwise start or run; guarded by feed.mu
+	live bool  // the feed sends to out, otherwise startPump or run; guarded by feed.mu
 	next *news // what run reads next of the feed; nil if it reads its own watch; guarded by feed.mu
 }
 
-var _ jetstream.KeyWatcher = (*pump)(nil)
-
-// newPump returns the pump of a watch that does not end with ctx.
-func newPump(ctx context.Context, w *watch) *pump {
+// startPump returns the pump of a watch that does not end with ctx. It fills the channel with initial entries. So a write
+// after the call cannot supersede them, as on a server that is not busy. If there are more, it starts a goroutine.
+func startPump(ctx context.Context, w *watch) *pump {
 	p := &pump{watch: w, caller: ctx, out: make(chan jetstream.KeyValueEntry, channelSize)}
 	p.ctx, p.cancel = context.WithCancel(ctx)
 	context.AfterFunc(p.ctx, p.leave)
+	for len(p.out) < cap(p.out) {
+		e, ok := p.read()
+		if !ok {
+			return p
+		}
+		p.out <- e
+	}
+	go p.run()
 	return p
 }
 
@@ -54,19 +61,6 @@ func (p *pump) Stop() error {
 		return nats.ErrBadSubscription
 	}
 	return nil
-}
-
-// start fills the channel with initial entries. So a write after the call cannot supersede them, as
-// on a server that is not busy. If there are more, it starts a goroutine.
-func (p *pump) start() {
-	for len(p.out) < cap(p.out) {
-		e, ok := p.read()
-		if !ok {
-			return
-		}
-		p.out <- e
-	}
-	go p.run()
 }
 
 // run sends entries until the feed does that or the watcher has ended.

@@ -1,6 +1,7 @@
 package natskv
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/nats-io/nats.go"
@@ -27,11 +28,8 @@ func ask(db *kv.DB, f func(jetstream.JetStream) error) error {
 }
 
 func (b *bucket) Status(ctx context.Context) (s jetstream.KeyValueStatus, err error) {
-	if err := ctx.Err(); err != nil {
-		return nil, err
-	}
-	if err := b.lost(ctx); err != nil {
-		return nil, statusError(err)
+	if err := cmp.Or(ctx.Err(), b.lost(ctx)); err != nil {
+		return nil, clientError(err, jetstream.ErrStreamNotFound)
 	}
 	err = ask(b.db, func(js jetstream.JetStream) error {
 		client, err := js.KeyValue(ctx, b.name)
@@ -43,17 +41,17 @@ func (b *bucket) Status(ctx context.Context) (s jetstream.KeyValueStatus, err er
 	return s, err
 }
 
-// statuses returns the statuses of all buckets, in ascending order of name.
-func (m *manager) statuses(ctx context.Context) (all []jetstream.KeyValueStatus, err error) {
-	if _, err := m.names(ctx); err != nil {
-		return nil, err
+func (m *manager) KeyValueStores(ctx context.Context) jetstream.KeyValueLister {
+	var all []jetstream.KeyValueStatus
+	_, err := m.db.BucketNames(ctx)
+	if err == nil {
+		err = ask(m.db, func(js jetstream.JetStream) error {
+			lister := js.KeyValueStores(ctx)
+			for s := range lister.Status() {
+				all = append(all, s)
+			}
+			return lister.Error()
+		})
 	}
-	err = ask(m.db, func(js jetstream.JetStream) error {
-		lister := js.KeyValueStores(ctx)
-		for s := range lister.Status() {
-			all = append(all, s)
-		}
-		return lister.Error()
-	})
-	return all, err
+	return &storeLister{statuses: filled(all), err: clientError(err, nil)}
 }

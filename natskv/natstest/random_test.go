@@ -39,8 +39,12 @@ func TestRandom(t *testing.T) {
 			t.Parallel()
 			ops := random(seed, 200)
 			if difference := compare(t, open, ops); difference != "" {
-				ops = proof.Shrink(ops, func(ops []kvtest.Op) bool { return compare(t, open, ops) != "" })
-				t.Fatal(cmp.Or(compare(t, open, ops), difference))
+				proof.Shrink(ops, func(ops []kvtest.Op) bool {
+					shorter := compare(t, open, ops)
+					difference = cmp.Or(shorter, difference) // it may not come again
+					return shorter != ""
+				})
+				t.Fatal(difference)
 			}
 		})
 	}
@@ -67,7 +71,9 @@ func adapt(op *kvtest.Op) bool {
 	return !gluedWildcard && len(op.Key) <= kv.MaxKeyLength
 }
 
-// compare returns the operations up to the first different answer, or nothing.
+// compare returns the operations up to the first different answer, or nothing. The answers of a server can depend on the
+// order of its goroutines, so a few servers get the operations, and one must give all answers of natskv. natskv has one
+// try: if it is wrong by chance, the test fails.
 func compare(t *testing.T, open func(testing.TB) jetstream.KeyValueManager, ops []kvtest.Op) (difference string) {
 	var answers []string
 	synctest.Test(t, func(t *testing.T) {
@@ -76,6 +82,16 @@ func compare(t *testing.T, open func(testing.TB) jetstream.KeyValueManager, ops 
 			answers = append(answers, p.Do(op))
 		}
 	})
+	for range 3 {
+		if difference = askServer(t, ops, answers); difference == "" {
+			break
+		}
+	}
+	return difference
+}
+
+// askServer returns the operations up to the first one that a new server answers differently, or nothing.
+func askServer(t *testing.T, ops []kvtest.Op, answers []string) (difference string) {
 	synctest.Test(t, func(t *testing.T) {
 		var text strings.Builder
 		p := newServerPlace(t)
