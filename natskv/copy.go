@@ -1,6 +1,7 @@
 package natskv
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -43,12 +44,15 @@ func Copy(ctx context.Context, target, source jetstream.KeyValue, opts ...CopyOp
 			opt(c)
 		}
 	}
-	if err := c.run(ctx); err != nil {
-		return c.progress, &CopyError{
-			Source: source.Bucket(), Target: target.Bucket(), Progress: c.progress, Key: c.key, Revision: c.revision, Err: err,
-		}
+	err := c.run(ctx)
+	if err == nil {
+		return c.progress, nil
 	}
-	return c.progress, nil
+	failed := &CopyError{Source: source.Bucket(), Target: target.Bucket(), Progress: c.progress, Err: err}
+	if c.current != nil {
+		failed.Key, failed.Revision = c.current.Key(), c.current.Revision()
+	}
+	return c.progress, failed
 }
 
 // A copier is one call of Copy.
@@ -59,38 +63,48 @@ type copier struct {
 	report              func(CopyProgress) // nil without OnCopied
 
 	progress CopyProgress
-	exact    bool   // progress.Target is the newest revision of the target
-	key      string // of the entry that is being copied
-	revision uint64
+	exact    bool                    // progress.Target is the newest revision of the target
+	current  jetstream.KeyValueEntry // of the source, while it is being copied
 }
 
 // entries are the initial entries of a watch.
 type entries = iter.Seq2[jetstream.KeyValueEntry, error]
 
 func (c *copier) run(ctx context.Context) error {
-	there, err := c.begin(ctx)
+	copied, err := c.begin(ctx)
 	if err != nil {
 		return err
 	}
 	c.progress.Complete = false
-	next, stop := iter.Pull2(there)
+	nextCopied, stop := iter.Pull2(copied)
 	defer stop()
 	for e, err := range watched(ctx, c.source, jetstream.ResumeFromRevision(c.progress.Source+1)) {
 		if err != nil {
 			return err
 		}
-		c.key, c.revision = e.Key(), e.Revision()
-		revision, err := c.have(e, next)
-		if revision == 0 && err == nil {
-			revision, err = c.write(ctx, e)
+		c.current = e
+		var revision uint64
+		switch there, err, ok := nextCopied(); {
+		case !ok:
+			if revision, err = c.write(ctx, e); err != nil {
+				return err
+			}
+		case err != nil || !sameEntry(e, there):
+			return cmp.Or[error](err, &DifferenceError{Source: e, Target: there})
+		default:
+			revision = there.Revision()
 		}
-		if err != nil {
-			return err
+		c.exact, c.current = true, nil
+		c.progress = CopyProgress{
+			Source: e.Revision(), Target: revision, Entries: c.progress.Entries + 1,
+			Bytes: c.progress.Bytes + int64(len(e.Value())), Remaining: e.Delta(),
 		}
-		c.copied(e, revision)
+		if c.report != nil {
+			c.report(c.progress)
+		}
 	}
-	if more, err, ok := next(); ok {
-		return either(err, &DifferenceError{Target: more})
+	if more, err, ok := nextCopied(); ok {
+		return cmp.Or[error](err, &DifferenceError{Target: more})
 	}
 	c.progress.Remaining, c.progress.Complete = 0, true
 	return nil
@@ -100,56 +114,28 @@ func (c *copier) run(ctx context.Context) error {
 // the recorded progress.
 func (c *copier) begin(ctx context.Context) (entries, error) {
 	none := func(func(jetstream.KeyValueEntry, error) bool) {}
+	if !c.resuming && !c.appending {
+		status, err := c.target.Status(ctx)
+		if err == nil && status.Values() > 0 {
+			err = ErrTargetNotEmpty
+		}
+		return none, err
+	}
 	if c.resuming {
-		if err := c.settle(ctx); err != nil {
+		// A write of a cancelled copy may still be on its way. The target answers in order, so wait for the
+		// rejection of an update: no key has that revision.
+		_, _ = c.target.Update(ctx, "settle", nil, 1<<62)
+		if !c.progress.Complete {
+			return watched(ctx, c.target, jetstream.ResumeFromRevision(c.progress.Target+1)), ctx.Err()
+		}
+	}
+	for e, err := range watched(ctx, c.target, jetstream.MetaOnly()) {
+		if err != nil {
 			return nil, err
 		}
-	}
-	switch {
-	case c.resuming && !c.progress.Complete:
-		return watched(ctx, c.target, jetstream.ResumeFromRevision(c.progress.Target+1)), nil
-	case c.resuming || c.appending:
-		for e, err := range watched(ctx, c.target, jetstream.MetaOnly()) {
-			if err != nil {
-				return nil, err
-			}
-			c.progress.Target = e.Revision()
-		}
-		return none, nil
-	}
-	status, err := c.target.Status(ctx)
-	switch {
-	case err != nil:
-		return nil, err
-	case status.Values() > 0:
-		return nil, ErrTargetNotEmpty
+		c.progress.Target = e.Revision()
 	}
 	return none, nil
-}
-
-// settle waits until the target has processed earlier writes: one of a cancelled copy may still be
-// on its way. It sends an update that is always rejected, because no key has that revision. The
-// target answers in order.
-func (c *copier) settle(ctx context.Context) error {
-	_, _ = c.target.Update(ctx, "settle", nil, 1<<62) // the error is expected
-	return ctx.Err()
-}
-
-// have returns the revision of e in the target, or 0 if the target does not have it yet. next
-// yields the next entry that the target already has.
-func (c *copier) have(
-	e jetstream.KeyValueEntry, next func() (jetstream.KeyValueEntry, error, bool),
-) (uint64, error) {
-	there, err, ok := next()
-	switch {
-	case !ok:
-		return 0, nil
-	case err != nil:
-		return 0, err
-	case !sameEntry(e, there):
-		return 0, &DifferenceError{Source: e, Target: there}
-	}
-	return there.Revision(), nil
 }
 
 // write writes an entry to the target and returns its new revision.
@@ -165,32 +151,16 @@ func (c *copier) write(ctx context.Context, e jetstream.KeyValueEntry) (uint64, 
 	default:
 		err = unsupported(fmt.Sprintf("operation %d", e.Operation()), "it is not known what to write for it")
 	}
-	switch {
-	case err != nil:
-		return 0, err
-	case c.exact:
-		return c.progress.Target + 1, nil
+	if err != nil || c.exact {
+		return c.progress.Target + 1, err
 	}
 	// The client does not return the revision of a marker. Look up the first one; the others can be
 	// counted from there.
 	history, err := c.target.History(ctx, e.Key())
-	if err := either(ctx.Err(), err); err != nil { // the client returns a partial history if ctx ends
+	if err := cmp.Or(ctx.Err(), err); err != nil { // the client returns a partial history if ctx ends
 		return 0, err
 	}
 	return history[len(history)-1].Revision(), nil
-}
-
-// copied records that an entry is in the target.
-func (c *copier) copied(e jetstream.KeyValueEntry, revision uint64) {
-	c.exact = true
-	c.progress.Source, c.progress.Target = e.Revision(), revision
-	c.progress.Entries++
-	c.progress.Bytes += int64(len(e.Value()))
-	c.progress.Remaining = e.Delta()
-	c.key, c.revision = "", 0
-	if c.report != nil {
-		c.report(c.progress)
-	}
 }
 
 // watched yields the initial entries of a watch of all keys.
@@ -205,11 +175,11 @@ func watched(ctx context.Context, b jetstream.KeyValue, opts ...jetstream.WatchO
 		for {
 			select {
 			case e, open := <-w.Updates():
-				switch {
-				case !open:
-					yield(nil, watchEnded(ctx, b))
-					return
-				case e == nil || !yield(e, nil):
+				if !open {
+					_, err := b.Status(ctx)
+					yield(nil, cmp.Or(ctx.Err(), err, errors.New("the watch has ended early")))
+				}
+				if e == nil || !yield(e, nil) {
 					return
 				}
 			case <-ctx.Done():
@@ -225,31 +195,11 @@ func watched(ctx context.Context, b jetstream.KeyValue, opts ...jetstream.WatchO
 // early.
 func stopWatch(w jetstream.KeyWatcher) {
 	_ = w.Stop() // it may have ended itself
-	for {
+	for open := true; open; {
 		select {
-		case _, open := <-w.Updates():
-			if !open {
-				return
-			}
+		case _, open = <-w.Updates():
 		default:
 			return
 		}
 	}
-}
-
-// watchEnded returns why a watch ended before it caught up.
-func watchEnded(ctx context.Context, b jetstream.KeyValue) error {
-	if err := ctx.Err(); err != nil {
-		return err
-	}
-	_, err := b.Status(ctx)
-	return either(err, errors.New("the watch has ended early"))
-}
-
-// either returns err, or other if err is nil.
-func either(err, other error) error {
-	if err != nil {
-		return err
-	}
-	return other
 }

@@ -3,8 +3,10 @@ package lease
 import (
 	"context"
 	"errors"
+	"fmt"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 )
 
@@ -19,52 +21,77 @@ type candidate struct {
 	clock   time.Time // what the clock of the server showed before the first try; zero if the candidate can wait
 }
 
-// try takes the lease if it is free or has expired.
-func (c *candidate) try(ctx context.Context) (taken bool, err error) {
+// run takes the lease. Without wait it tries once.
+func (c *candidate) run(ctx context.Context, wait bool) error {
+	for {
+		err := c.try(ctx)
+		if err == nil || !wait || permanent(err) {
+			return err
+		}
+		switch waitErr := c.wait(ctx); {
+		case waitErr != nil && err == ErrHeld:
+			return waitErr
+		case waitErr != nil:
+			return fmt.Errorf("%w, after %w", waitErr, err)
+		}
+	}
+}
+
+// permanent reports whether an error will not go away.
+func permanent(err error) bool {
+	return errors.Is(err, jetstream.ErrInvalidKey) || errors.Is(err, nats.ErrConnectionClosed) || errors.Is(err, errNoLease)
+}
+
+// try takes the lease if it is free or has expired. Otherwise, and if another candidate is faster, it returns ErrHeld.
+func (c *candidate) try(ctx context.Context) error {
 	if c.watcher == nil {
 		if w, err := c.b.Watch(ctx, c.key, jetstream.UpdatesOnly(), jetstream.MetaOnly()); err == nil {
 			c.watcher, c.changes = w, w.Updates()
 		}
 	}
 	e, err := c.b.Get(ctx, c.key)
-	now := time.Now()
+	begun := time.Now()
+	var revision uint64
 	switch {
 	case errors.Is(err, jetstream.ErrKeyNotFound):
-		return c.take(ctx, now, func() (uint64, error) { return c.b.Create(ctx, c.key, c.value) })
+		revision, err = c.b.Create(ctx, c.key, c.value)
 	case err != nil:
-		return false, err
+		return err
+	default:
+		if err := c.checkFree(e, begun); err != nil {
+			return err
+		}
+		revision, err = c.b.Update(ctx, c.key, c.value, e.Revision())
+	}
+	switch {
+	case err == nil && time.Since(begun) >= c.ttl:
+		return errSlow // another candidate may already have the lease
+	case err == nil:
+		c.start(revision, begun)
+	case errors.Is(err, jetstream.ErrKeyExists), ctx.Err() != nil:
+		return ErrHeld
+	}
+	return err
+}
+
+// checkFree returns an error unless the candidate may overwrite an entry.
+func (c *candidate) checkFree(e jetstream.KeyValueEntry, now time.Time) error {
+	switch {
 	case string(e.Value()) == string(c.value): // the answer to a write was lost: write again, to know since when
-		return c.take(ctx, now, func() (uint64, error) { return c.b.Update(ctx, c.key, c.value, e.Revision()) })
 	case e.Revision() != c.seen:
 		holder, err := parse(e)
 		if err != nil {
-			return false, err
+			return err
 		}
 		limit := holder.TTL + holder.TTL/10
 		c.seen, c.expires = e.Revision(), now.Add(limit)
 		if c.clock.Sub(e.Created()) < limit {
-			return false, nil
+			return ErrHeld
 		}
 	case now.Before(c.expires):
-		return false, nil
+		return ErrHeld
 	}
-	return c.take(ctx, now, func() (uint64, error) { return c.b.Update(ctx, c.key, c.value, c.seen) })
-}
-
-// take writes the key. Another candidate may be faster.
-func (c *candidate) take(ctx context.Context, begun time.Time, write func() (uint64, error)) (taken bool, err error) {
-	revision, err := write()
-	if err == nil && time.Since(begun) >= c.ttl {
-		return false, errSlow // another candidate may already have the lease
-	}
-	if err == nil {
-		c.start(revision, begun)
-		return true, nil
-	}
-	if errors.Is(err, jetstream.ErrKeyExists) || ctx.Err() != nil {
-		return false, nil
-	}
-	return false, err
+	return nil
 }
 
 // wait returns when the key may have become free.
@@ -76,10 +103,8 @@ func (c *candidate) wait(ctx context.Context) error {
 	if c.watcher == nil {
 		pause = min(pause, c.ttl/5)
 	}
-	timer := time.NewTimer(pause)
-	defer timer.Stop()
 	select {
-	case <-timer.C:
+	case <-time.After(pause):
 	case _, ok := <-c.changes:
 		if !ok {
 			c.stopWatching()

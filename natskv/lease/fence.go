@@ -15,21 +15,13 @@ type Fence struct {
 func (f *Fence) Do(token uint64, do func() error) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if !f.accept(token) {
+	if token < f.newest {
 		return ErrLost
 	}
+	f.newest = token
 	return do()
 }
 
 // Accept reports whether a token is the newest so far. It is for receivers with a lock of their own, which
 // they hold until the order is carried out: a newer one could overtake it otherwise.
-func (f *Fence) Accept(token uint64) bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	return f.accept(token)
-}
-
-func (f *Fence) accept(token uint64) bool {
-	f.newest = max(f.newest, token)
-	return token == f.newest
-}
+func (f *Fence) Accept(token uint64) bool { return f.Do(token, func() error { return nil }) == nil }

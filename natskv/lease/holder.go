@@ -1,6 +1,7 @@
 package lease
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -34,37 +35,33 @@ func Holder(ctx context.Context, b jetstream.KeyValue, key string) (string, erro
 // Renewals are no changes. The last pair has the error that ends the sequence.
 func Holders(ctx context.Context, b jetstream.KeyValue, key string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
-		fail := func(err error) { yield("", fmt.Errorf("lease: holders of %q: %w", key, err)) }
-		w, err := origin(b).Watch(ctx, key)
-		if err != nil {
-			fail(err)
-			return
+		if err := holders(ctx, origin(b), key, yield); err != nil {
+			yield("", fmt.Errorf("lease: holders of %q: %w", key, err))
 		}
-		defer func() { _ = w.Stop() }() // its error does not concern the entries
-		known, id := false, ""
-		for e := range w.Updates() {
-			if e == nil && known {
-				continue // the end of the initial entries
-			}
-			var newest record // none after a marker, and if there is no key
-			if e != nil && e.Operation() == jetstream.KeyValuePut {
-				if newest, err = parse(e); err != nil {
-					fail(err)
-					return
-				}
-			}
-			if known && newest.ID == id {
-				continue
-			}
-			known, id = true, newest.ID
-			if !yield(newest.Holder, nil) {
-				return
-			}
-		}
-		if err := ctx.Err(); err != nil {
-			fail(err)
-			return
-		}
-		fail(errors.New("the watch has ended"))
 	}
+}
+
+// holders returns nil if yield ends the sequence.
+func holders(ctx context.Context, b jetstream.KeyValue, key string, yield func(string, error) bool) error {
+	w, err := b.Watch(ctx, key)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = w.Stop() }() // its error does not concern the entries
+	var last *record
+	for e := range w.Updates() {
+		var newest record // none after a marker, and if there is no key
+		if e != nil && e.Operation() == jetstream.KeyValuePut {
+			if newest, err = parse(e); err != nil {
+				return err
+			}
+		}
+		if last != nil && (e == nil || newest.ID == last.ID) { // the end of the initial entries, or a renewal
+			continue
+		}
+		if last = &newest; !yield(newest.Holder, nil) {
+			return nil
+		}
+	}
+	return cmp.Or(ctx.Err(), errors.New("the watch has ended"))
 }

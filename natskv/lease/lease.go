@@ -44,6 +44,7 @@
 package lease
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
@@ -52,7 +53,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 )
 
@@ -124,10 +124,7 @@ func origin(b jetstream.KeyValue) jetstream.KeyValue {
 }
 
 func acquire(ctx context.Context, b jetstream.KeyValue, key string, o Options, wait bool) (*Lease, error) {
-	b = origin(b)
-	if o.TTL == 0 {
-		o.TTL = 15 * time.Second
-	}
+	b, o.TTL = origin(b), cmp.Or(o.TTL, 15*time.Second)
 	if o.TTL < time.Second {
 		return nil, fmt.Errorf("lease: the TTL is %v, the least is 1s", o.TTL)
 	}
@@ -140,34 +137,13 @@ func acquire(ctx context.Context, b jetstream.KeyValue, key string, o Options, w
 			clock = st.StreamInfo().TimeStamp
 		}
 	}
-	value, err := json.Marshal(record{o.Holder, o.TTL, rand.Text()})
-	if err != nil {
-		return nil, err
-	}
+	value, _ := json.Marshal(record{o.Holder, o.TTL, rand.Text()}) // it has no types that fail
 	c := candidate{Lease: Lease{b: b, key: key, value: value, ttl: o.TTL}, clock: clock}
 	defer c.stopWatching()
-	for {
-		taken, err := c.try(ctx)
-		switch {
-		case taken:
-			return &c.Lease, nil
-		case err != nil && (!wait || permanent(err)):
-			return nil, fmt.Errorf("lease: acquire %q: %w", key, err)
-		case !wait:
-			return nil, fmt.Errorf("lease: acquire %q: %w", key, ErrHeld)
-		}
-		switch waitErr := c.wait(ctx); {
-		case waitErr != nil && err != nil:
-			return nil, fmt.Errorf("lease: acquire %q: %w, after %w", key, waitErr, err)
-		case waitErr != nil:
-			return nil, fmt.Errorf("lease: acquire %q: %w", key, waitErr)
-		}
+	if err := c.run(ctx, wait); err != nil {
+		return nil, fmt.Errorf("lease: acquire %q: %w", key, err)
 	}
-}
-
-// permanent reports whether an error will not go away.
-func permanent(err error) bool {
-	return errors.Is(err, jetstream.ErrInvalidKey) || errors.Is(err, nats.ErrConnectionClosed) || errors.Is(err, errNoLease)
+	return &c.Lease, nil
 }
 
 // start begins to renew a lease whose last write was begun at a time.
@@ -233,7 +209,9 @@ func (l *Lease) renew() {
 			return
 		}
 		begun := time.Now()
-		revision, err := l.update()
+		ctx, cancel := context.WithTimeout(l.ctx, l.ttl/3) // a lost answer leaves time for another try
+		revision, err := l.b.Update(ctx, l.key, l.value, l.revision)
+		cancel()
 		if err == nil {
 			l.revision, pause = revision, l.ttl/3
 			if l.expiry.Stop() { // else it has just ended
@@ -251,13 +229,6 @@ func (l *Lease) renew() {
 			l.revision, pause = newest, 0
 		}
 	}
-}
-
-// update writes the key again. It waits only a part of the TTL, so a lost answer leaves time for another try.
-func (l *Lease) update() (uint64, error) {
-	ctx, cancel := context.WithTimeout(l.ctx, l.ttl/3)
-	defer cancel()
-	return l.b.Update(ctx, l.key, l.value, l.revision)
 }
 
 // current returns the newest revision of the key, and whether it belongs to this lease.

@@ -65,29 +65,17 @@ func (b *Bucket[T]) GetRevision(ctx context.Context, key string, revision uint64
 
 // Put writes a value and returns its revision.
 func (b *Bucket[T]) Put(ctx context.Context, key string, value T) (uint64, error) {
-	data, err := b.encode(key, value)
-	if err != nil {
-		return 0, err
-	}
-	return b.KeyValue.Put(ctx, key, data)
+	return b.write(key, value, func(data []byte) (uint64, error) { return b.KeyValue.Put(ctx, key, data) })
 }
 
 // Create writes a value if the key has none.
 func (b *Bucket[T]) Create(ctx context.Context, key string, value T, opts ...jetstream.KVCreateOpt) (uint64, error) {
-	data, err := b.encode(key, value)
-	if err != nil {
-		return 0, err
-	}
-	return b.KeyValue.Create(ctx, key, data, opts...)
+	return b.write(key, value, func(data []byte) (uint64, error) { return b.KeyValue.Create(ctx, key, data, opts...) })
 }
 
 // Update writes a value if revision is the newest one of the key.
 func (b *Bucket[T]) Update(ctx context.Context, key string, value T, revision uint64) (uint64, error) {
-	data, err := b.encode(key, value)
-	if err != nil {
-		return 0, err
-	}
-	return b.KeyValue.Update(ctx, key, data, revision)
+	return b.write(key, value, func(data []byte) (uint64, error) { return b.KeyValue.Update(ctx, key, data, revision) })
 }
 
 // Edit replaces the value of key by what edit returns for the old one, and returns the new revision. If
@@ -209,12 +197,13 @@ func (w *Watcher[T]) Events(ctx context.Context) iter.Seq2[Event[T], error] {
 	}
 }
 
-func (b *Bucket[T]) encode(key string, value T) ([]byte, error) {
+// write calls f with the bytes of a value.
+func (b *Bucket[T]) write(key string, value T, f func([]byte) (uint64, error)) (uint64, error) {
 	data, err := b.codec.Encode(value)
 	if err != nil {
-		return nil, &typed.ValueError{Bucket: b.Bucket(), Key: key, Err: err}
+		return 0, &typed.ValueError{Bucket: b.Bucket(), Key: key, Err: err}
 	}
-	return data, nil
+	return f(data)
 }
 
 // decodeWatched returns the typed form of an entry, which has no bytes if metaOnly is set.
