@@ -2,6 +2,7 @@ package natskv
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -11,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -75,17 +77,12 @@ func importBackup(ctx context.Context, db *kv.DB, name, dir string) (*kv.Bucket,
 
 // restoredConfig returns the configuration of a bucket whose stream was backed up.
 func restoredConfig(s *jetstream.StreamConfig) (kv.Config, error) {
-	name, isBucket := strings.CutPrefix(s.Name, streamPrefix)
-	if !isBucket || !validName(name) || s.MaxMsgsPerSubject < 1 || s.MaxMsgsPerSubject > jetstream.KeyValueMaxHistory {
+	c, err := keyValueConfig(s)
+	if err != nil {
 		return kv.Config{}, unsupported(fmt.Sprintf("stream %q", s.Name), "it is not a key-value bucket")
 	}
-	c := &jetstream.KeyValueConfig{
-		Bucket: name, Description: s.Description, MaxValueSize: s.MaxMsgSize, History: uint8(s.MaxMsgsPerSubject), TTL: s.MaxAge,
-		MaxBytes: s.MaxBytes, Storage: s.Storage, Placement: s.Placement, Compression: s.Compression != jetstream.NoCompression,
-		Metadata: s.Metadata, LimitMarkerTTL: s.SubjectDeleteMarkerTTL,
-	}
-	if s.RePublish != nil && checkRepublish(name, withSource(s.RePublish)) == nil {
-		c.RePublish = s.RePublish
+	if c.RePublish != nil && checkRepublish(c.Bucket, withSource(c.RePublish)) != nil {
+		c.RePublish = nil
 	}
 	return engineConfig(kv.Config{}, c, settingsFrom(s)), nil
 }
@@ -109,74 +106,69 @@ type streamSource struct {
 
 // importStream creates a bucket.
 func importStream(ctx context.Context, db *kv.DB, name string, s *streamSource) (*kv.Bucket, error) {
-	if name == "" {
-		name = s.config.Bucket
+	lines, stop := piped(s.export)
+	b, err := db.ImportAs(ctx, cmp.Or(name, s.config.Bucket), lines)
+	switch damaged := stop(); {
+	case err == nil:
+		databaseOf(db).republish(b)
+	case errors.Is(damaged, archive.ErrEncrypted), errors.Is(damaged, archive.ErrCompressed):
+		err = unsupported("backup", damaged.Error())
+	case damaged != nil && !errors.Is(damaged, io.ErrClosedPipe):
+		err = damaged
 	}
+	return b, err
+}
+
+// piped returns a reader of the output of write. stop ends write, and returns its error.
+func piped(write func(io.Writer) error) (output io.Reader, stop func() error) {
 	r, w := io.Pipe()
 	done := make(chan error, 1)
 	go func() {
-		err := s.export(w)
+		err := write(w)
 		_ = w.CloseWithError(err) // it never fails
 		done <- err
 	}()
-	b, err := db.ImportAs(ctx, name, r)
-	_ = r.Close() // ends export
-	if damaged := <-done; err != nil && damaged != nil && !errors.Is(damaged, io.ErrClosedPipe) {
-		return nil, damaged
-	}
-	if err == nil {
-		databaseOf(db).republish(b)
-	}
-	return b, err
+	return r, sync.OnceValue(func() error { return cmp.Or(r.Close(), <-done) })
 }
 
 // export writes the bucket as lines of JSON, which kv.DB.Import reads.
 func (s *streamSource) export(w io.Writer) error {
 	stream, err := archive.Open(s.name, s.file)
 	if err != nil {
-		return backupError(err)
+		return err
 	}
 	lines := jsonl.NewWriter(w)
 	if err := lines.Header(s.config, stream.Last(), true); err != nil {
 		return err
 	}
 	created := int64(0)
-	for m, err := range stream.Messages() {
-		if err != nil {
-			return backupError(err)
+	err = stream.Each(func(m *archive.Message) error {
+		r, never, err := recordOf(s.subjects, m)
+		if never && s.config.TTL > 0 {
+			err = unsupported(ttlHeader+": never", "the TTL of the bucket applies to every entry")
 		}
-		r, err := s.record(&m)
 		if err != nil {
 			return fmt.Errorf("%s: message %d: %w", s.name, m.Sequence, err)
 		}
 		r.Created = max(r.Created, created) // the clock of a server can be set back
 		created = r.Created
-		if err := lines.Record(r); err != nil {
-			return err
-		}
+		return lines.Record(r)
+	})
+	if err != nil {
+		return err
 	}
 	return lines.Close()
 }
 
-// backupError returns the error for a stream that cannot be read.
-func backupError(err error) error {
-	if errors.Is(err, archive.ErrEncrypted) || errors.Is(err, archive.ErrCompressed) {
-		return unsupported("backup", err.Error())
-	}
-	return err
-}
-
-// record returns the revision that a message is.
-func (s *streamSource) record(m *archive.Message) (r store.Record, err error) {
-	key, ok := strings.CutPrefix(m.Subject, s.subjects)
+// recordOf returns the revision that a message of a server is, and whether it is exempt from the TTL of the bucket. The
+// subjects of the bucket begin with a prefix.
+func recordOf(prefix string, m *archive.Message) (r store.Record, never bool, err error) {
+	key, ok := strings.CutPrefix(m.Subject, prefix)
 	if !ok {
-		return r, unsupported(fmt.Sprintf("subject %q", m.Subject), fmt.Sprintf("those of the bucket begin with %q", s.subjects))
+		return r, false, unsupported(fmt.Sprintf("subject %q", m.Subject), fmt.Sprintf("those of the bucket begin with %q", prefix))
 	}
 	w := write{value: m.Data}
 	h, _ := parseHeader(&broker.Message{Header: m.Header}, &w) // the server has accepted them
-	if h.never && s.config.TTL > 0 {
-		return r, unsupported(ttlHeader+": never", "the TTL of the bucket applies to every entry")
-	}
 	r = store.Record{Revision: m.Sequence, Operation: store.Operation(w.operation), Key: key, Created: m.Time}
 	if w.operation == kv.Put {
 		r.Value = m.Data
@@ -193,5 +185,5 @@ func (s *streamSource) record(m *archive.Message) (r store.Record, err error) {
 		}
 		r.Deadline = m.Time + int64(w.ttl)
 	}
-	return r, nil
+	return r, h.never, nil
 }

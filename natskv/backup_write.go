@@ -96,17 +96,8 @@ func openSnapshot(ctx context.Context, b *kv.Bucket) (*snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	r, w := io.Pipe()
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		_ = w.CloseWithError(b.Export(ctx, w)) // it never fails
-	}()
-	s := &snapshot{state: info.State, lines: jsonl.NewReader(r, kv.MaxValueLength)}
-	s.close = func() {
-		_ = r.Close() // ends Export
-		<-done
-	}
+	lines, stop := piped(func(w io.Writer) error { return b.Export(ctx, w) })
+	s := &snapshot{state: info.State, lines: jsonl.NewReader(lines, kv.MaxValueLength), close: func() { _ = stop() }}
 	last, err := s.lines.Header(&s.config)
 	if err == nil {
 		s.next, s.end = s.lines.Next()
@@ -133,13 +124,12 @@ func (s *snapshot) write(w io.Writer) (need needs, err error) {
 	if err != nil {
 		return need, err
 	}
-	for s.end == nil {
+	for ; s.end == nil; s.next, s.end = s.lines.Next() {
 		m := messageOf(s.config.Bucket, &s.next)
 		need.add(&m, len(m.Data), s.next.Deadline != 0)
 		if err := stream.Write(&m); err != nil {
 			return need, err
 		}
-		s.next, s.end = s.lines.Next()
 	}
 	if s.end != io.EOF {
 		return need, s.end
@@ -199,17 +189,16 @@ func (n *needs) fit(cfg *jetstream.StreamConfig) bool {
 // messageOf returns the message that a revision is on a server.
 func messageOf(bucket string, r *store.Record) archive.Message {
 	m := archive.Message{Subject: subjectOf(bucket, r.Key), Sequence: r.Revision, Time: r.Created, Data: r.Value}
-	var own []byte // headers of the entry
+	var own map[string][]string // headers of the entry
 	if r.Operation&store.HasHeaders != 0 {
-		own, m.Data, _ = header.Cut(r.Value)
-		headers := header.Decode(own)
-		m.Data = bodyOf(&kv.Entry{Operation: kv.Operation(r.Operation.Kind()), Value: m.Data, Headers: headers})
-		delete(headers, bodyHeader)
-		own = []byte(strings.TrimSuffix(header.Encode(headers), "\r\n"))
+		text, value, _ := header.Cut(r.Value)
+		own = header.Decode(text)
+		m.Data = bodyOf(&kv.Entry{Operation: kv.Operation(r.Operation.Kind()), Value: value, Headers: own})
+		delete(own, bodyHeader)
 	}
 	ttl := time.Duration(r.Deadline - r.Created)
-	var text strings.Builder
-	add := func(name, value string) { text.WriteString(name + ": " + value + "\r\n") }
+	var lines []byte
+	add := func(name, value string) { lines = append(lines, name+": "+value+"\r\n"...) }
 	switch r.Operation.Kind() {
 	case store.Delete:
 		add(operationHeader, "DEL")
@@ -221,12 +210,10 @@ func messageOf(bucket string, r *store.Record) archive.Message {
 		}
 		add(rollupHeader, jetstream.MsgRollupSubject)
 	}
-	text.Write(own)
+	lines = append(lines, strings.TrimSuffix(header.Encode(own), "\r\n")...)
 	if r.Deadline != 0 {
 		add(ttlHeader, max((ttl+time.Second-1).Truncate(time.Second), time.Second).String())
 	}
-	if text.Len() > 0 {
-		m.Header = []byte("NATS/1.0\r\n" + text.String() + "\r\n")
-	}
+	m.Header = wholeHeader(lines)
 	return m
 }

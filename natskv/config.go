@@ -78,6 +78,23 @@ func jsonText(v any) string {
 	return string(text)
 }
 
+// keyValueConfig returns the configuration of the bucket that a stream is. streamConfig does the opposite.
+func keyValueConfig(s *jetstream.StreamConfig) (*jetstream.KeyValueConfig, error) {
+	name, isBucket := strings.CutPrefix(s.Name, streamPrefix)
+	if !isBucket || !validName(name) {
+		return nil, invalidStream("stream %q is not a key-value bucket, and there are no others", s.Name)
+	}
+	if s.MaxMsgsPerSubject < 1 || s.MaxMsgsPerSubject > jetstream.KeyValueMaxHistory {
+		return nil, invalidStream("max_msgs_per_subject of a bucket must be 1 to %d", jetstream.KeyValueMaxHistory)
+	}
+	return &jetstream.KeyValueConfig{
+		Bucket: name, Description: s.Description, MaxValueSize: s.MaxMsgSize, History: uint8(s.MaxMsgsPerSubject), TTL: s.MaxAge,
+		MaxBytes: s.MaxBytes, Storage: s.Storage, Replicas: s.Replicas, Placement: s.Placement, RePublish: s.RePublish,
+		Mirror: s.Mirror, Sources: s.Sources, Compression: s.Compression != jetstream.NoCompression, Metadata: s.Metadata,
+		LimitMarkerTTL: s.SubjectDeleteMarkerTTL,
+	}, nil
+}
+
 // clientConfig returns a bucket's configuration as a server reports it.
 func clientConfig(cfg *kv.Config) jetstream.KeyValueConfig {
 	c := jetstream.KeyValueConfig{

@@ -19,37 +19,33 @@ func read[T any](ctx context.Context, r *Replica, keys []string, f func(jetstrea
 	if err == nil {
 		result, err = f(b)
 	}
-	if err != nil && local != nil && !isAnswer(err) {
+	if _, answer := errors.AsType[jetstream.JetStreamError](err); err != nil && local != nil && !answer {
 		err = fmt.Errorf("natskv: %q of bucket %q: %w: %w", keys, r.name, ErrNotCopied, err)
 	}
 	return result, err
 }
 
-// isAnswer reports whether an error is the answer of a server.
-func isAnswer(err error) bool {
-	_, ok := errors.AsType[jetstream.JetStreamError](err)
-	return ok || errors.Is(err, jetstream.ErrKeyExists)
-}
-
-// write calls f with the bucket on the server, and waits until the copy has the result.
-func (r *Replica) write(ctx context.Context, key string, f func(jetstream.KeyValue) (uint64, error)) (revision uint64, err error) {
+// write calls f with the bucket on the server, and waits until the copy has the result, if it has the key. A write without
+// a key concerns all.
+func (r *Replica) write(ctx context.Context, f func(jetstream.KeyValue) (uint64, error), key ...string) (revision uint64, err error) {
+	before := r.State().Revision
 	b, err := r.remote(ctx)
 	if err == nil {
 		revision, err = f(b)
 	}
-	if err != nil && !isAnswer(err) || !r.local.Load().has([]string{key}) {
+	conflict := errors.Is(err, jetstream.ErrKeyExists) || errors.Is(err, jetstream.ErrKeyRevisionMismatch)
+	if err != nil && !conflict || !r.almost.Load() && !r.local.Load().has(key) {
 		return revision, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, answerTime)
+	soon, cancel := context.WithTimeout(ctx, 5*arrivalTime) // the consumer may be lost
 	defer cancel()
-	var late error
-	if revision > 0 {
-		late = r.wait(ctx, func() bool { return r.state.Revision >= revision })
-	} else {
-		late = r.Refresh(ctx)
+	if revision > before && r.wait(soon, func() bool { return r.state.Revision >= revision }) == nil {
+		return revision, nil
 	}
-	if err == nil && late != nil {
-		err = fmt.Errorf("natskv: %q in bucket %q: %w: %w", key, r.name, ErrNotFollowed, late)
+	ctx, cancel = context.WithTimeout(ctx, answerTime) // the revision is unknown, late, or of a bucket that was created again
+	defer cancel()
+	if late := r.Refresh(ctx); err == nil && late != nil {
+		err = fmt.Errorf("natskv: %q in bucket %q: %w: %w", orAll(key)[0], r.name, ErrNotFollowed, late)
 	}
 	return revision, err
 }
@@ -57,7 +53,7 @@ func (r *Replica) write(ctx context.Context, key string, f func(jetstream.KeyVal
 func (r *Replica) Bucket() string { return r.name }
 
 func (r *Replica) Put(ctx context.Context, key string, value []byte) (uint64, error) {
-	return r.write(ctx, key, func(b jetstream.KeyValue) (uint64, error) { return b.Put(ctx, key, value) })
+	return r.write(ctx, func(b jetstream.KeyValue) (uint64, error) { return b.Put(ctx, key, value) }, key)
 }
 
 func (r *Replica) PutString(ctx context.Context, key, value string) (uint64, error) {
@@ -65,25 +61,25 @@ func (r *Replica) PutString(ctx context.Context, key, value string) (uint64, err
 }
 
 func (r *Replica) Create(ctx context.Context, key string, value []byte, opts ...jetstream.KVCreateOpt) (uint64, error) {
-	return r.write(ctx, key, func(b jetstream.KeyValue) (uint64, error) { return b.Create(ctx, key, value, opts...) })
+	return r.write(ctx, func(b jetstream.KeyValue) (uint64, error) { return b.Create(ctx, key, value, opts...) }, key)
 }
 
 func (r *Replica) Update(ctx context.Context, key string, value []byte, last uint64) (uint64, error) {
-	return r.write(ctx, key, func(b jetstream.KeyValue) (uint64, error) { return b.Update(ctx, key, value, last) })
+	return r.write(ctx, func(b jetstream.KeyValue) (uint64, error) { return b.Update(ctx, key, value, last) }, key)
 }
 
 func (r *Replica) Delete(ctx context.Context, key string, opts ...jetstream.KVDeleteOpt) error {
-	_, err := r.write(ctx, key, func(b jetstream.KeyValue) (uint64, error) { return 0, b.Delete(ctx, key, opts...) })
+	_, err := r.write(ctx, func(b jetstream.KeyValue) (uint64, error) { return 0, b.Delete(ctx, key, opts...) }, key)
 	return err
 }
 
 func (r *Replica) Purge(ctx context.Context, key string, opts ...jetstream.KVDeleteOpt) error {
-	_, err := r.write(ctx, key, func(b jetstream.KeyValue) (uint64, error) { return 0, b.Purge(ctx, key, opts...) })
+	_, err := r.write(ctx, func(b jetstream.KeyValue) (uint64, error) { return 0, b.Purge(ctx, key, opts...) }, key)
 	return err
 }
 
 func (r *Replica) PurgeDeletes(ctx context.Context, opts ...jetstream.KVPurgeOpt) error {
-	_, err := r.write(ctx, ">", func(b jetstream.KeyValue) (uint64, error) { return 0, b.PurgeDeletes(ctx, opts...) })
+	_, err := r.write(ctx, func(b jetstream.KeyValue) (uint64, error) { return 0, b.PurgeDeletes(ctx, opts...) })
 	return err
 }
 

@@ -1,10 +1,11 @@
 package natskv
 
 import (
+	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"sort"
@@ -38,7 +39,7 @@ type follower struct {
 	source    replicaSource
 	published bool // copy serves reads
 	stream    jetstream.Stream
-	reader    streamSource
+	prefix    string   // of the subjects of the bucket
 	filters   []string // the subjects of the keys that are copied
 
 	messages chan *nats.Msg
@@ -48,6 +49,7 @@ type follower struct {
 	received uint64           // all messages up to here have arrived, or vanished
 	pending  []store.Replayed // not in the copy
 	size     int              // bytes of pending
+	exempt   bool             // a message never expires, so the next copy needs replicaSource.TTL
 	behind   int              // how often in turn the stream ended before the copy
 }
 
@@ -55,12 +57,31 @@ type follower struct {
 type replicaSource struct {
 	Created time.Time `json:"created"` // the stream
 	Only    []string  `json:"only,omitempty"`
+
+	// TTL is that of the bucket if some messages are exempt from it. The copy has none then, and its other entries have
+	// it as their own.
+	TTL *time.Duration `json:"ttl,omitempty"`
+}
+
+// isOf reports whether the copy can follow a stream.
+func (s *replicaSource) isOf(info *jetstream.StreamInfo) bool {
+	return s.Created.Equal(info.Created) && (s.TTL == nil || *s.TTL == info.Config.MaxAge)
+}
+
+// config returns the configuration of the copy.
+func (s *replicaSource) config(info *jetstream.StreamInfo) (kv.Config, error) {
+	cfg, err := restoredConfig(&info.Config)
+	if s.TTL != nil {
+		cfg.TTL = 0
+	}
+	return cfg, err
 }
 
 const (
 	checkInterval = 10 * time.Second      // between looks for vanished messages if there are no new ones
 	answerTime    = 5 * time.Second       // for a request, which a server that starts or ends may drop
 	arrivalTime   = 20 * time.Millisecond // for a message, before the follower asks whether there is one
+	stallTime     = 2 * time.Second       // for a message that the stream has, until the consumer counts as lost
 	behindTime    = 3 * time.Second       // for a new leader, until a stream that lacks messages counts as another one
 	settleTime    = 5 * time.Millisecond  // for a write, during which a stream has already dropped older messages
 	maxPending    = 256 << 20             // bytes; if more has changed, a new copy is better
@@ -69,6 +90,7 @@ const (
 
 var (
 	errInterrupted = errors.New("the connection was interrupted")
+	errStalled     = errors.New("the consumer delivers nothing")
 	errBehind      = errors.New("the server is behind the copy")
 	errOtherStream = errors.New("the copy is not of this stream")
 )
@@ -79,18 +101,17 @@ func (f *follower) run(ctx context.Context) {
 	changed := nc.StatusChanged()
 	defer nc.RemoveStatusListener(changed)
 	for pause := time.Duration(0); ctx.Err() == nil; pause = min(2*pause+10*time.Millisecond, checkInterval) {
-		following, stop := context.WithCancelCause(ctx)
+		following, stop := context.WithCancel(ctx)
 		ended := make(chan error, 1)
 		go func() { ended <- f.follow(following) }()
-		var err error
+		err := errInterrupted
 		select {
 		case err = <-ended:
+			stop()
 		case <-changed: // a request would wait for an answer until it times out
-			stop(errInterrupted)
+			stop()
 			<-ended
-			err = errInterrupted
 		}
-		stop(nil)
 		if f.interrupted(err) {
 			pause = 0
 		}
@@ -117,15 +138,12 @@ func (f *follower) follow(ctx context.Context) (err error) {
 		return err
 	}
 	info := f.stream.CachedInfo()
-	if f.reader.config, err = restoredConfig(&info.Config); err != nil {
-		return err
-	}
-	f.reader.subjects, f.filters = subjectsOf(&info.Config), nil
+	f.prefix, f.filters = subjectsOf(&info.Config), nil
 	for _, pattern := range orAll(f.only) {
-		f.filters = append(f.filters, f.reader.subjects+pattern)
+		f.filters = append(f.filters, f.prefix+pattern)
 	}
 	if err = f.resume(asking, info); errors.Is(err, errOtherStream) {
-		err = f.begin(asking, info.Created)
+		err = f.begin(asking, info)
 	}
 	if err != nil {
 		return err
@@ -158,25 +176,29 @@ func (f *follower) follow(ctx context.Context) (err error) {
 }
 
 // begin begins a new copy. An older one serves reads until it is complete.
-func (f *follower) begin(ctx context.Context, created time.Time) (err error) {
-	if f.copy != nil {
-		if err := f.copy.Close(); err != nil {
-			return err
-		}
+func (f *follower) begin(ctx context.Context, info *jetstream.StreamInfo) error {
+	source := replicaSource{Created: info.Created, Only: f.only}
+	if f.exempt {
+		source.TTL = new(info.Config.MaxAge)
 	}
-	f.source = replicaSource{Created: created, Only: f.only}
-	source, _ := json.Marshal(f.source) // it has no types that fail
-	f.published, f.newest, f.received = false, 0, 0
+	cfg, err := source.config(info)
+	if err == nil && f.copy != nil {
+		err = f.copy.Close()
+	}
+	if err != nil {
+		return err
+	}
+	f.source, f.published, f.exempt, f.newest, f.received = source, false, false, 0, 0
 	f.log.Info("replica: copying the whole bucket", "bucket", f.name)
 	f.change(func(s *ReplicaState) { s.Copies++ })
-	f.copy, err = f.db.NewReplica(ctx, f.reader.config, source)
+	f.copy, err = f.db.NewReplica(ctx, cfg, []byte(jsonText(source)))
 	return err
 }
 
 // resume finds out where to continue. If the copy is not of the stream, the error is errOtherStream.
 func (f *follower) resume(ctx context.Context, info *jetstream.StreamInfo) error {
 	f.pending, f.size = nil, 0
-	if f.copy == nil || !f.source.Created.Equal(info.Created) || !slices.Equal(f.source.Only, f.only) {
+	if f.copy == nil || !f.source.isOf(info) || !slices.Equal(f.source.Only, f.only) {
 		return errOtherStream
 	}
 	st, err := f.copy.Bucket().Status(ctx)
@@ -292,11 +314,17 @@ func (f *follower) receive(m *nats.Msg) error {
 			header.WriteString("\r\n" + name + ": " + value)
 		}
 	}
-	r, err := f.reader.record(&archive.Message{
+	r, never, err := recordOf(f.prefix, &archive.Message{
 		Subject: m.Subject, Sequence: revision, Time: meta.Timestamp.UnixNano(), Header: []byte(header.String()), Data: m.Data,
 	})
-	if err != nil {
+	switch ttl := f.source.TTL; {
+	case err != nil:
 		return err
+	case never && ttl == nil:
+		f.exempt = true
+		return fmt.Errorf("%w: message %d never expires", errOtherStream, revision)
+	case !never && ttl != nil && *ttl > 0:
+		r.Deadline = min(cmp.Or(r.Deadline, math.MaxInt64), r.Created+int64(*ttl))
 	}
 	f.pending = append(f.pending, store.Replayed{Record: r})
 	f.size += r.Len() + 100
@@ -331,7 +359,7 @@ func (f *follower) advance(ctx context.Context, check bool) error {
 		}
 		asked, sent, before := f.asked.Load(), time.Now(), f.received
 		info, err := f.info(ctx, jetstream.WithDeletedDetails(gaps))
-		if err == nil && !info.Created.Equal(f.source.Created) {
+		if err == nil && !f.source.isOf(info) {
 			err = errOtherStream
 		}
 		if err != nil {
@@ -341,6 +369,7 @@ func (f *follower) advance(ctx context.Context, check bool) error {
 		steady := s.FirstSeq == last.FirstSeq && s.LastSeq == last.LastSeq && s.Msgs == last.Msgs
 		if last = *s; !steady {
 			changed = time.Now()
+			f.change(func(state *ReplicaState) { state.Newest = s.LastSeq })
 		}
 		if s.LastSeq >= f.received { // in a cluster, a server can have messages before the leader
 			if err := f.receiveUntil(ctx, s.LastSeq); err != nil {
@@ -384,23 +413,25 @@ func (f *follower) receiveUntil(ctx context.Context, last uint64) error {
 	if f.only != nil {
 		pause = 0 // most messages are of other keys
 	}
-	for ; f.received < last; pause = arrivalTime {
+	for arrived := time.Now(); f.received < last; pause = arrivalTime {
 		select {
 		case m := <-f.messages:
 			if err := errors.Join(f.receive(m), f.receiveAll()); err != nil {
 				return err
 			}
+			arrived = time.Now()
 			continue
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-time.After(pause):
 		}
-		next, err := f.next(ctx, f.received+1)
-		if err != nil {
+		switch next, err := f.next(ctx, f.received+1); {
+		case err != nil:
 			return err
-		}
-		if next == nil || next.Sequence > last {
+		case next == nil || next.Sequence > last:
 			f.received = last // the others have vanished
+		case time.Since(arrived) > stallTime && len(f.messages) == 0: // it was deleted, or its server has ended
+			return errStalled
 		}
 	}
 	return nil
@@ -433,7 +464,7 @@ func isAffordable(s *jetstream.StreamState) bool {
 
 // accept brings the copy to a state of the stream, if it has the same messages then.
 func (f *follower) accept(ctx context.Context, info *jetstream.StreamInfo, check bool) (same bool, err error) {
-	cfg, err := restoredConfig(&info.Config)
+	cfg, err := f.source.config(info)
 	if err != nil {
 		return false, err
 	}

@@ -132,27 +132,15 @@ func streamConfig(c *jetstream.KeyValueConfig, set streamSettings) jetstream.Str
 // bucketConfig returns the bucket that a client asks for as a stream. A setting that no bucket can
 // have is an error with its name.
 func bucketConfig(s *jetstream.StreamConfig) (*jetstream.KeyValueConfig, streamSettings, error) {
-	name, isBucket := strings.CutPrefix(s.Name, streamPrefix)
 	set := settingsFrom(s)
 	if s.MirrorDirect && s.Mirror == nil {
 		return nil, set, invalidStream("stream has no mirror but does have mirror direct")
 	}
-	if !isBucket || !validName(name) {
-		return nil, set, invalidStream("stream %q is not a key-value bucket, and there are no others", s.Name)
-	}
-	if s.MaxMsgsPerSubject < 1 || s.MaxMsgsPerSubject > jetstream.KeyValueMaxHistory {
-		return nil, set, invalidStream("max_msgs_per_subject of a bucket must be 1 to %d", jetstream.KeyValueMaxHistory)
-	}
-	c := &jetstream.KeyValueConfig{
-		Bucket: name, Description: s.Description, MaxValueSize: s.MaxMsgSize, History: uint8(s.MaxMsgsPerSubject), TTL: s.MaxAge,
-		MaxBytes: s.MaxBytes, Storage: s.Storage, Replicas: s.Replicas, Placement: s.Placement, RePublish: s.RePublish,
-		Mirror: s.Mirror, Sources: s.Sources, Compression: s.Compression != jetstream.NoCompression, Metadata: s.Metadata,
-		LimitMarkerTTL: s.SubjectDeleteMarkerTTL,
-	}
-	if err := checkFeatures(c); err != nil {
+	c, err := keyValueConfig(s)
+	if err != nil {
 		return nil, set, err
 	}
-	if err := set.check(s); err != nil {
+	if err := cmp.Or(checkFeatures(c), set.check(s)); err != nil {
 		return nil, set, err
 	}
 	wanted := *s

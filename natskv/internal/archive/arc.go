@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"cmp"
 	"encoding/binary"
 	"encoding/json"
 	"io"
@@ -24,18 +25,8 @@ const (
 	maxEntry  = 1 << 27 // more than the longest value
 )
 
-// An entry is an entry without its headers and data.
-type entry struct {
-	name         string
-	time         int64
-	sequence     uint64
-	header, data uint64 // their lengths
-}
-
-func (e *entry) isEnd() bool { return *e == entry{} }
-
-// entry reads an entry up to its name.
-func (in *input) entry() (e entry, err error) {
+// entry reads an entry. Its name is the Subject.
+func (in *input) entry() (m Message, err error) {
 	number := func() (n uint64) {
 		if err == nil {
 			n, err = binary.ReadUvarint(in)
@@ -44,18 +35,21 @@ func (in *input) entry() (e entry, err error) {
 	}
 	name := number()
 	if err == nil {
-		e.time, err = binary.ReadVarint(in)
+		m.Time, err = binary.ReadVarint(in)
 	}
-	e.sequence, e.header, e.data = number(), number(), number()
+	m.Sequence = number()
+	header, data := number(), number()
 	if err != nil {
-		return e, in.failed(err)
+		return m, in.failed(err)
 	}
-	if name > maxName || e.header > maxEntry || e.data > maxEntry {
-		return e, in.corrupt("expected a message, found other bytes")
+	if name > maxName || header > maxEntry || data > maxEntry {
+		return m, in.corrupt("expected a message, found other bytes")
 	}
-	text, err := in.bytes(name)
-	e.name = string(text)
-	return e, err
+	b, err := in.read(in, int(name+header+data))
+	if err == nil {
+		m.Subject, m.Header, m.Data = string(b[:name]), b[name:name+header], b[name+header:]
+	}
+	return m, err
 }
 
 // readState reads the first entry.
@@ -63,57 +57,44 @@ func (r *Reader) readState(in *input) error {
 	if _, err := in.Discard(len(magic)); err != nil {
 		return in.failed(err)
 	}
-	e, err := in.entry()
+	m, err := in.entry()
 	if err != nil {
 		return err
 	}
-	if e.name != stateName || e.sequence != 0 {
-		return in.corrupt("expected %s, found %.40q", stateName, e.name)
-	}
-	text, err := in.bytes(e.data)
-	if err != nil {
-		return err
+	if m.Subject != stateName || m.Sequence != 0 {
+		return in.corrupt("expected %s, found %.40q", stateName, m.Subject)
 	}
 	var state struct {
 		Last uint64 `json:"last_seq"`
 	}
-	if err := json.Unmarshal(text, &state); err != nil {
+	if err := json.Unmarshal(m.Data, &state); err != nil {
 		return in.corrupt("expected the state of the stream: %v", err)
 	}
 	r.last = state.Last
 	return nil
 }
 
-func (r *Reader) readArc(in *input, yield func(Message) (bool, error)) error {
-	if err := r.readState(in); err != nil {
-		return err
-	}
-	for {
-		e, err := in.entry()
-		if err != nil || e.isEnd() {
-			return err
-		}
-		payload, err := in.bytes(e.header + e.data)
-		if err != nil {
-			return err
-		}
-		if e.sequence == 0 { // a consumer
-			continue
-		}
-		if e.sequence > r.last {
-			return in.corrupt("expected a message up to %d, found %d", r.last, e.sequence)
-		}
-		m := Message{Subject: e.name, Sequence: e.sequence, Time: e.time, Header: payload[:e.header:e.header], Data: payload[e.header:]}
-		if more, err := yield(m); err != nil || !more {
-			return err
+func (r *Reader) readArc(in *input, f func(*Message) error) error {
+	err := r.readState(in)
+	for err == nil {
+		var m Message
+		switch m, err = in.entry(); {
+		case err != nil:
+		case m.Sequence > r.last:
+			return in.corrupt("expected a message up to %d, found %d", r.last, m.Sequence)
+		case m.Sequence > 0:
+			err = f(&m)
+		case m.Subject == "" && m.Time == 0 && len(m.Header)+len(m.Data) == 0: // the end; others are consumers
+			return nil
 		}
 	}
+	return err
 }
 
 // A Writer writes a backup.
 type Writer struct {
 	output *s2.Writer
-	buf    []byte
+	buf    []byte // not written yet
 }
 
 // NewWriter begins a backup. The state is written as JSON. It has at least the fields first_seq, the sequence of the
@@ -123,33 +104,22 @@ func NewWriter(output io.Writer, state any) (*Writer, error) {
 	if err != nil {
 		return nil, err
 	}
-	w := &Writer{output: s2.NewWriter(output, s2.WriterConcurrency(1))}
-	w.buf = append(appendEntry([]byte(magic), &entry{name: stateName, data: uint64(len(text))}), text...)
-	_, err = w.output.Write(w.buf)
-	return w, err
-}
-
-func appendEntry(buf []byte, e *entry) []byte {
-	buf = binary.AppendUvarint(buf, uint64(len(e.name)))
-	buf = binary.AppendVarint(buf, e.time)
-	buf = binary.AppendUvarint(buf, e.sequence)
-	buf = binary.AppendUvarint(buf, e.header)
-	buf = binary.AppendUvarint(buf, e.data)
-	return append(buf, e.name...)
+	w := &Writer{s2.NewWriter(output, s2.WriterConcurrency(1)), []byte(magic)}
+	return w, w.Write(&Message{Subject: stateName, Data: text})
 }
 
 // Write adds a message. Sequences rise.
 func (w *Writer) Write(m *Message) error {
-	w.buf = appendEntry(w.buf[:0], &entry{m.Subject, m.Time, m.Sequence, uint64(len(m.Header)), uint64(len(m.Data))})
-	w.buf = append(append(w.buf, m.Header...), m.Data...)
-	_, err := w.output.Write(w.buf)
+	b := binary.AppendUvarint(w.buf, uint64(len(m.Subject)))
+	b = binary.AppendVarint(b, m.Time)
+	b = binary.AppendUvarint(b, m.Sequence)
+	b = binary.AppendUvarint(b, uint64(len(m.Header)))
+	b = binary.AppendUvarint(b, uint64(len(m.Data)))
+	b = append(append(append(b, m.Subject...), m.Header...), m.Data...)
+	w.buf = b[:0]
+	_, err := w.output.Write(b)
 	return err
 }
 
 // Close ends the backup. It does not close the output.
-func (w *Writer) Close() error {
-	if _, err := w.output.Write(appendEntry(nil, &entry{})); err != nil {
-		return err
-	}
-	return w.output.Close()
-}
+func (w *Writer) Close() error { return cmp.Or(w.Write(&Message{}), w.output.Close()) }

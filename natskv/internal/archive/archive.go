@@ -15,7 +15,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"iter"
 
 	"github.com/klauspost/compress/s2"
 
@@ -43,8 +42,15 @@ type Reader struct {
 	input io.ReadSeeker
 	arc   bool
 
-	last uint64                                // the newest sequence, deleted or not
-	left func(block int, sequence uint64) bool // of a tar archive, whether a message was not deleted: see state.go
+	last uint64 // the newest sequence, deleted or not
+
+	// Of a tar archive:
+	stream struct {
+		Name  string `json:"name"`
+		Depth int    `json:"max_msgs_per_subject"`
+	}
+	block *block                                // the last one that was read
+	left  func(block int, sequence uint64) bool // the message was not deleted: see state.go
 }
 
 // Open reads what a backup says of itself. It reads the whole input if that is a tar archive. name is the
@@ -68,31 +74,24 @@ func Open(name string, input io.ReadSeeker) (*Reader, error) {
 // Last returns the newest sequence that the stream had, deleted or not.
 func (r *Reader) Last() uint64 { return r.last }
 
-// Messages yields the messages in ascending order. It ends after an error. A message is valid until the
-// next one.
-func (r *Reader) Messages() iter.Seq2[Message, error] {
-	return func(yield func(Message, error) bool) {
-		in, err := r.rewind()
-		if err != nil {
-			yield(Message{}, err)
-			return
-		}
-		read := r.readTar
-		if r.arc {
-			read = r.readArc
-		}
-		last := uint64(0)
-		err = read(in, func(m Message) (more bool, err error) {
-			if m.Sequence <= last {
-				return false, in.corrupt("expected a message after %d, found %d", last, m.Sequence)
-			}
-			last = m.Sequence
-			return yield(m, nil), nil
-		})
-		if err != nil {
-			yield(Message{}, err)
-		}
+// Each calls f with the messages in ascending order, until f returns an error.
+func (r *Reader) Each(f func(*Message) error) error {
+	in, err := r.rewind()
+	if err != nil {
+		return err
 	}
+	read := r.readTar
+	if r.arc {
+		read = r.readArc
+	}
+	last := uint64(0)
+	return read(in, func(m *Message) error {
+		if m.Sequence <= last {
+			return in.corrupt("expected a message after %d, found %d", last, m.Sequence)
+		}
+		last = m.Sequence
+		return f(m)
+	})
 }
 
 // An input is the uncompressed stream.
@@ -127,11 +126,9 @@ func (r *Reader) rewind() (*input, error) {
 	return &input{bufio.NewReaderSize(raw, 1<<16), r.name, raw}, nil
 }
 
-// at returns the offset in the uncompressed stream.
-func (in *input) at() int64 { return in.raw.n - int64(in.Buffered()) }
-
+// corrupt returns the error for damage at the current offset in the uncompressed stream.
 func (in *input) corrupt(format string, args ...any) error {
-	return &store.CorruptError{File: in.name, Offset: in.at(), Reason: fmt.Sprintf(format, args...)}
+	return &store.CorruptError{File: in.name, Offset: in.raw.n - int64(in.Buffered()), Reason: fmt.Sprintf(format, args...)}
 }
 
 // failed returns the error of a read. Everything but an error of the underlying file is damage.
@@ -147,21 +144,14 @@ func (in *input) failed(err error) error {
 	return fmt.Errorf("read %s: %w", in.name, err)
 }
 
-// bytes reads n bytes, which belong to the caller. A wrong length costs no more memory than the input has.
-func (in *input) bytes(n uint64) ([]byte, error) {
-	if n <= 1<<20 {
-		b := make([]byte, n)
-		if _, err := io.ReadFull(in, b); err != nil {
+// read reads n bytes of r, which is in or a part of it. A wrong length costs no more memory than the input has.
+func (in *input) read(r io.Reader, n int) (b []byte, err error) {
+	for len(b) < n {
+		more := min(n-len(b), 1<<20)
+		b = append(b, make([]byte, more)...)
+		if _, err := io.ReadFull(r, b[len(b)-more:]); err != nil {
 			return nil, in.failed(err)
 		}
-		return b, nil
-	}
-	b, err := io.ReadAll(io.LimitReader(in, int64(min(n, 1<<40))))
-	if err == nil && uint64(len(b)) < n {
-		err = io.ErrUnexpectedEOF
-	}
-	if err != nil {
-		return nil, in.failed(err)
 	}
 	return b, nil
 }

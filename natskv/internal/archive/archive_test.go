@@ -34,13 +34,11 @@ func FuzzReader(f *testing.F) {
 		r, err := Open("backup", bytes.NewReader(compressed.Bytes()))
 		if err == nil {
 			last := uint64(0)
-			for m, damage := range r.Messages() {
-				if err = damage; err != nil {
-					break
-				}
+			err = r.Each(func(m *Message) error {
 				require.Greater(t, m.Sequence, last)
 				last = m.Sequence
-			}
+				return nil
+			})
 		}
 		if err == nil {
 			return

@@ -47,91 +47,93 @@ func hashFor(key string) hash.Hash64 {
 
 // A block reads the messages of a file.
 type block struct {
-	io.Reader
-	name   string // for errors
-	number int
-	hash   hash.Hash64
-	at     int64
-	sum    [recordSum]byte // of the last record
+	in       *input
+	file     io.Reader
+	name     string
+	number   int
+	at, size int64
+	hash     hash.Hash64
+	sum      [recordSum]byte // of the last record
 }
 
 // A record is a message, or says that one is deleted.
 type record struct {
 	Message
+	block             int
 	erased, tombstone bool
 }
 
 // each calls f with every record.
-func (b *block) each(f func(*record)) error {
-	for {
-		r, err := b.next()
-		if err == io.EOF {
-			return nil
+func (b *block) each(f func(*record) error) (err error) {
+	for b.at < b.size && err == nil {
+		var r record
+		if r, err = b.next(); err == nil {
+			err = f(&r)
 		}
-		if err != nil {
-			return err
-		}
-		f(&r)
 	}
+	return err
 }
 
-// next returns the next record. It returns io.EOF at the end.
-func (b *block) next() (r record, err error) {
-	corrupt := func(format string, args ...any) (record, error) {
-		return r, &store.CorruptError{File: b.name, Offset: b.at, Reason: fmt.Sprintf(format, args...)}
+func (b *block) corrupt(format string, args ...any) error {
+	return &store.CorruptError{File: b.in.name + "/" + b.name, Offset: b.at, Reason: fmt.Sprintf(format, args...)}
+}
+
+// unreadable is corrupt, unless the first record is concerned: that is how an encrypted block looks.
+func (b *block) unreadable(reason string) error {
+	if b.at == 0 {
+		return fmt.Errorf("%s/%s at byte 0: %w, or damaged", b.in.name, b.name, ErrEncrypted)
 	}
-	var front [recordFront]byte
-	if n, err := io.ReadFull(b, front[:]); err == io.ErrUnexpectedEOF {
-		return corrupt("expected a message, found the last %d bytes", n)
-	} else if err != nil {
+	return b.corrupt("%s", reason)
+}
+
+// next returns the next record.
+func (b *block) next() (r record, err error) {
+	left := b.size - b.at
+	if left < recordFront {
+		return r, b.corrupt("expected a message, found the last %d bytes", left)
+	}
+	front, err := b.in.read(b.file, recordFront)
+	if err != nil {
 		return r, err
 	}
-	length := binary.LittleEndian.Uint32(front[:])
+	length := binary.LittleEndian.Uint32(front)
 	sequence := binary.LittleEndian.Uint64(front[4:])
-	subject := int64(binary.LittleEndian.Uint16(front[20:]))
-	rest := int64(length&^hasHeaders) - recordFront
-	headers := int64(0) // where they begin
-	if headers = subject; length&hasHeaders != 0 {
+	subject := int(binary.LittleEndian.Uint16(front[20:]))
+	rest := int(length&^hasHeaders) - recordFront
+	headers := subject // where they begin
+	if length&hasHeaders != 0 {
 		headers += 4
 	}
-	if b.at == 0 && string(front[:3]) == "cmp" {
-		return r, fmt.Errorf("%s: %w", b.name, ErrCompressed)
+	switch {
+	case b.at == 0 && string(front[:3]) == "cmp":
+		return r, fmt.Errorf("%s/%s: %w", b.in.name, b.name, ErrCompressed)
+	case rest < headers+recordSum || rest > maxRecord:
+		return r, b.unreadable("expected a message, found other bytes")
+	case int64(recordFront+rest) > left:
+		return r, b.corrupt("expected a message of %d bytes, found the end of the block", recordFront+rest)
 	}
-	if rest < headers+recordSum || rest > maxRecord {
-		if b.at == 0 {
-			return r, fmt.Errorf("%s at byte 0: %w, or damaged", b.name, ErrEncrypted)
-		}
-		return corrupt("expected a message, found other bytes")
-	}
-	body := make([]byte, rest)
-	if _, err := io.ReadFull(b, body); err == io.EOF || err == io.ErrUnexpectedEOF {
-		return corrupt("expected a message of %d bytes, found the end of the block", rest+recordFront)
-	} else if err != nil {
+	body, err := b.in.read(b.file, rest)
+	if err != nil {
 		return r, err
 	}
-	data := body[headers : rest-recordSum]
+	r.Subject, r.Data, b.sum = string(body[:subject]), body[headers:rest-recordSum], [recordSum]byte(body[rest-recordSum:])
 	b.hash.Reset()
-	for _, part := range [][]byte{front[4:20], body[:subject], data} {
+	for _, part := range [][]byte{front[4:20], body[:subject], r.Data} {
 		_, _ = b.hash.Write(part) // a hash never fails
 	}
-	copy(b.sum[:], body[rest-recordSum:])
 	if !bytes.Equal(b.hash.Sum(nil), b.sum[:]) {
-		if b.at == 0 {
-			return r, fmt.Errorf("%s at byte 0: %w, or damaged", b.name, ErrEncrypted)
-		}
-		return corrupt("the checksum of the message does not match")
+		return r, b.unreadable("the checksum of the message does not match")
 	}
-	r.Subject, r.Data = string(body[:subject]), data
-	r.Sequence = sequence &^ (erased | tombstone)
+	r.block, r.Sequence = b.number, sequence&^(erased|tombstone)
 	r.Time = int64(binary.LittleEndian.Uint64(front[12:]))
 	r.erased, r.tombstone = sequence&erased != 0 || r.Sequence == 0, sequence&tombstone != 0
 	if length&hasHeaders != 0 {
 		n := int64(binary.LittleEndian.Uint32(body[subject:]))
-		if n > int64(len(data)) {
-			return corrupt("expected headers of %d bytes, found %d", n, len(data))
+		if n > int64(len(r.Data)) {
+			return r, b.corrupt("expected headers of %d bytes, found %d", n, len(r.Data))
 		}
-		r.Header, r.Data = data[:n:n], data[n:]
+		r.Header, r.Data = r.Data[:n:n], r.Data[n:]
 	}
-	b.at += recordFront + rest
+	b.at += int64(recordFront + rest)
 	return r, nil
 }

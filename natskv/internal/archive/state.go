@@ -3,7 +3,6 @@ package archive
 import (
 	"bytes"
 	"encoding/binary"
-	"encoding/json"
 	"slices"
 )
 
@@ -13,47 +12,27 @@ import (
 
 // survey finds out which messages are left.
 func (r *Reader) survey(in *input) error {
-	var stream struct {
-		Name  string `json:"name"`
-		Depth int    `json:"max_msgs_per_subject"`
-	}
 	var x *index
-	var last *block
 	h := history{kept: map[string][]uint64{}, deleted: sequences{}, first: map[int]uint64{}}
-	files := tarReader{
-		meta: func(text []byte) error { return json.Unmarshal(text, &stream) },
-		index: func(name string, text []byte) {
-			if name == indexName {
-				x = parseIndex(stream.Name, text)
-			} else if s, ok := parseBlockIndex(text, h.deleted); ok {
-				block, _ := blockNumber(name, ".idx")
-				h.first[block], r.last = s.first, max(r.last, s.last)
-			}
-		},
-		block: func(b *block) error {
-			last = b
-			return b.each(func(rec *record) { r.last = max(r.last, rec.Sequence) })
-		},
+	readIndex := func(name string, text []byte) {
+		if name == indexName {
+			x = parseIndex(r.stream.Name, text)
+		} else if s, ok := parseBlockIndex(text, h.deleted); ok {
+			block, _ := blockNumber(name, ".idx")
+			h.first[block], r.last = s.first, max(r.last, s.last)
+		}
 	}
-	if err := files.read(in); err != nil {
-		return err
-	}
-	if x != nil && (last == nil || x.fits(last)) {
-		r.last, r.left = max(r.last, x.last), x.left
+	err := r.walk(in, readIndex, func(rec *record) error {
+		r.last = max(r.last, rec.Sequence)
+		h.add(rec, r.stream.Depth)
 		return nil
+	})
+	if x != nil && (r.block == nil || x.fits(r.block)) {
+		r.last, r.left = max(r.last, x.last), x.left
+	} else {
+		r.left = h.left()
 	}
-	in, err := r.rewind()
-	if err != nil {
-		return err
-	}
-	h.depth = stream.Depth
-	files = tarReader{block: func(b *block) error { return b.each(func(rec *record) { h.add(b, rec) }) }}
-	if err := files.read(in); err != nil {
-		return err
-	}
-	left := h.left()
-	r.left = func(_ int, sequence uint64) bool { return left.has(sequence) }
-	return nil
+	return err
 }
 
 // sequences is a set, with a bit for each of 64 sequences.
@@ -64,39 +43,37 @@ func (s sequences) has(sequence uint64) bool { return s[sequence/64]>>(sequence%
 
 // A history repeats what a stream has done.
 type history struct {
-	depth   int                 // how many messages of a subject are kept
 	kept    map[string][]uint64 // by subject
 	deleted sequences
 	first   map[int]uint64 // the first sequence that is left in a block, if it has an index
 }
 
-func (h *history) add(b *block, r *record) {
+// add adds a record of a stream that keeps depth messages of a subject.
+func (h *history) add(r *record, depth int) {
 	switch {
 	case r.tombstone:
 		h.deleted.add(r.Sequence)
-	case !r.erased && r.Sequence >= h.first[b.number]:
+	case !r.erased && r.Sequence >= h.first[r.block]:
 		kept := slices.DeleteFunc(h.kept[r.Subject], h.deleted.has)
 		if bytes.Contains(r.Header, []byte("\r\nNats-Rollup: sub\r\n")) {
 			kept = kept[:0]
 		}
-		if kept = append(kept, r.Sequence); h.depth > 0 && len(kept) > h.depth {
+		if kept = append(kept, r.Sequence); depth > 0 && len(kept) > depth {
 			kept = slices.Delete(kept, 0, 1)
 		}
 		h.kept[r.Subject] = kept
 	}
 }
 
-// left returns the messages that are left.
-func (h *history) left() sequences {
+// left returns a function that reports whether a message is left.
+func (h *history) left() func(block int, sequence uint64) bool {
 	all := sequences{}
 	for _, kept := range h.kept {
-		for _, sequence := range kept {
-			if !h.deleted.has(sequence) {
-				all.add(sequence)
-			}
+		for _, sequence := range slices.DeleteFunc(kept, h.deleted.has) {
+			all.add(sequence)
 		}
 	}
-	return all
+	return func(_ int, sequence uint64) bool { return all.has(sequence) }
 }
 
 // An index is what index.db says.

@@ -6,11 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"path"
 	"strconv"
 	"strings"
-
-	"github.com/revkv/kv/store"
 )
 
 // The older format is a tar archive with files of the server:
@@ -28,25 +27,18 @@ const (
 	minIndex   = 64 << 20 // an index is longer only if the blocks before it are
 )
 
-// A tarReader gives the files of an archive to those functions that are not nil.
-type tarReader struct {
-	meta  func([]byte) error
-	index func(name string, text []byte)
-	block func(*block) error
-}
-
-func (t *tarReader) read(in *input) error {
+// walk calls f with each record of a tar archive, and index with each index.
+func (r *Reader) walk(in *input, index func(name string, text []byte), f func(*record) error) error {
 	files := tar.NewReader(in)
-	stream, blocks, size := "", 0, int64(minIndex)
-	for {
+	r.stream.Name = ""
+	for blocks, maxIndex := 0, int64(minIndex); ; {
 		h, err := files.Next()
-		if err == io.EOF && stream != "" {
+		switch {
+		case err == io.EOF && r.stream.Name != "":
 			return nil
-		}
-		if errors.Is(err, tar.ErrHeader) || err == io.EOF {
+		case err == io.EOF, errors.Is(err, tar.ErrHeader):
 			return in.corrupt("expected the files of a stream, found other bytes")
-		}
-		if err != nil {
+		case err != nil:
 			return in.failed(err)
 		}
 		name := path.Clean(h.Name)
@@ -54,60 +46,37 @@ func (t *tarReader) read(in *input) error {
 			if h.Size > limit {
 				return nil, in.corrupt("%s has %d bytes, the limit is %d", name, h.Size, limit)
 			}
-			text, err := io.ReadAll(files)
-			if err != nil {
-				return nil, in.failed(err)
-			}
-			return text, nil
+			return in.read(files, int(h.Size))
 		}
 		number, isBlock := blockNumber(name, ".blk")
 		_, isIndex := blockNumber(name, ".idx")
+		var text []byte
 		switch {
 		case name == metaName:
-			text, err := whole(maxMeta)
-			if err != nil {
-				return err
-			}
-			var config struct {
-				Name string `json:"name"`
-			}
-			if json.Unmarshal(text, &config) != nil || config.Name == "" {
-				return in.corrupt("expected the configuration of a stream in %s", name)
-			}
-			stream = config.Name
-			if t.meta != nil {
-				if err := t.meta(text); err != nil {
-					return err
-				}
+			if text, err = whole(maxMeta); err == nil && (json.Unmarshal(text, &r.stream) != nil || r.stream.Name == "") {
+				err = in.corrupt("expected the configuration of a stream in %s", name)
 			}
 		case name == errorsName:
-			text, err := whole(maxMeta)
-			if err != nil {
-				return err
+			if text, err = whole(maxMeta); err == nil {
+				err = fmt.Errorf("%s is incomplete, because the server could not read its files: %s", in.name, text)
 			}
-			return fmt.Errorf("%s is incomplete, because the server could not read its files: %s", in.name, text)
 		case path.Ext(name) == ".key":
-			return fmt.Errorf("%s: %s: %w", in.name, name, ErrEncrypted)
-		case stream == "":
-			return in.corrupt("expected %s, found %.40q", metaName, name)
+			err = fmt.Errorf("%s: %s: %w", in.name, name, ErrEncrypted)
+		case r.stream.Name == "":
+			err = in.corrupt("expected %s, found %.40q", metaName, name)
+		case isBlock && number <= blocks:
+			err = in.corrupt("expected a block after %d, found %s", blocks, name)
 		case isBlock:
-			if number <= blocks {
-				return in.corrupt("expected a block after %d, found %s", blocks, name)
+			blocks, maxIndex = number, min(maxIndex+h.Size, math.MaxInt)
+			r.block = &block{in: in, file: files, name: name, number: number, size: h.Size, hash: hashFor(fmt.Sprint(r.stream.Name, "-", number))}
+			err = r.block.each(f)
+		case name == indexName || isIndex:
+			if text, err = whole(maxIndex); err == nil {
+				index(name, text)
 			}
-			blocks, size = number, size+h.Size
-			b := &block{Reader: files, name: in.name + "/" + name, number: number, hash: hashFor(fmt.Sprint(stream, "-", number))}
-			if err := t.block(b); err != nil {
-				if _, damaged := errors.AsType[*store.CorruptError](err); !damaged && in.raw.err != nil {
-					return in.failed(in.raw.err)
-				}
-				return err
-			}
-		case (name == indexName || isIndex) && t.index != nil:
-			text, err := whole(size)
-			if err != nil {
-				return err
-			}
-			t.index(name, text)
+		}
+		if err != nil {
+			return err
 		}
 	}
 }
@@ -120,29 +89,11 @@ func blockNumber(name, extension string) (number int, ok bool) {
 	return number, isBlock && isMessages && err == nil && number > 0
 }
 
-func (r *Reader) readTar(in *input, yield func(Message) (bool, error)) error {
-	errStop := errors.New("stop")
-	files := tarReader{block: func(b *block) error {
-		for {
-			rec, err := b.next()
-			if err == io.EOF {
-				return nil
-			}
-			if err != nil {
-				return err
-			}
-			if rec.erased || rec.tombstone || r.left != nil && !r.left(b.number, rec.Sequence) {
-				continue
-			}
-			if more, err := yield(rec.Message); err != nil {
-				return err
-			} else if !more {
-				return errStop
-			}
+func (r *Reader) readTar(in *input, f func(*Message) error) error {
+	return r.walk(in, func(string, []byte) {}, func(rec *record) error {
+		if rec.erased || rec.tombstone || !r.left(rec.block, rec.Sequence) {
+			return nil
 		}
-	}}
-	if err := files.read(in); err != errStop {
-		return err
-	}
-	return nil
+		return f(&rec.Message)
+	})
 }
