@@ -107,3 +107,21 @@ func BenchmarkStorm(b *testing.B) {
 		}
 	})
 }
+
+// BenchmarkFirstList reads the first key of a million after an opening, which sorts them.
+func BenchmarkFirstList(b *testing.B) {
+	t := openFiles(b, "kv", newDataset(size(1_000_000)))
+	b.Run("engine=kv", func(b *testing.B) {
+		for b.Loop() {
+			b.StopTimer()
+			require.NoError(b, t.reopen(t.options))
+			b.StartTimer()
+			for _, err := range t.engine.(*kvEngine).bucket.Keys(b.Context(), ">", kv.Limit(1)) {
+				require.NoError(b, err)
+			}
+			b.StopTimer()
+			require.NoError(b, t.close())
+			b.StartTimer()
+		}
+	})
+}

@@ -3,6 +3,7 @@ package mvcc
 import (
 	"hash/maphash"
 	"iter"
+	"runtime"
 	"sync/atomic"
 
 	"github.com/revkv/kv/internal/ordered"
@@ -91,6 +92,13 @@ func (t *table) loadAll(keys []ordered.Key, newest []*Version) {
 	for i := range keys {
 		newest[i] = t.first(keys[i].Hash)
 	}
+	var sum int
+	for _, v := range newest {
+		if v != nil {
+			sum += len(v.Key) + len(v.value) // both ends of the version
+		}
+	}
+	runtime.KeepAlive(sum)
 	for i, k := range keys {
 		if v := newest[i]; v != nil && v.Key != k.Name {
 			newest[i] = t.load(k.Hash, k.Name)

@@ -17,7 +17,7 @@ type Keys [][]Key
 // A Key is the name of a key, with what a listing of keys has to know about its newest revision.
 type Key struct {
 	Name  string
-	Hash  uint32 // for the caller
+	Hash  uint32 // of the name, for the caller
 	State State
 }
 
@@ -72,7 +72,7 @@ func merge(block, changes []Key) []Key {
 		if block = block[at:]; found {
 			block = block[1:]
 		}
-		if c.State != Absent && (i == len(changes)-1 || changes[i+1].Name != c.Name) {
+		if c.State != Absent && (i == len(changes)-1 || changes[i+1].Hash != c.Hash || changes[i+1].Name != c.Name) {
 			merged = append(merged, c)
 		}
 	}

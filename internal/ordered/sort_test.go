@@ -1,0 +1,49 @@
+package ordered
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func sortByName(keys []Key) {
+	slices.SortFunc(keys, func(a, b Key) int { return strings.Compare(a.Name, b.Name) })
+}
+
+// Names share long beginnings, repeat, and end anywhere.
+func TestSort(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 2))
+	for range 30 {
+		keys := make([]Key, rng.IntN(3000))
+		common := strings.Repeat("x", rng.IntN(20))
+		for i := range keys {
+			keys[i].Name = common
+			for range rng.IntN(6) {
+				keys[i].Name += []string{"\x00", "a", "aaaaaaa", "\xff"}[rng.IntN(4)]
+			}
+		}
+		want := slices.Clone(keys)
+		sortByName(want)
+		Sort(keys)
+		require.Equal(t, want, keys)
+	}
+}
+
+func BenchmarkSort(b *testing.B) {
+	keys := make([]Key, 1_000_000)
+	for i := range keys {
+		keys[i].Name = fmt.Sprintf("tenant.%03d.user.%011d", i%1000, i)
+	}
+	rand.Shuffle(len(keys), func(i, j int) { keys[i], keys[j] = keys[j], keys[i] })
+	for name, sort := range map[string]func([]Key){"Sort": Sort, "slices": sortByName} {
+		b.Run(name, func(b *testing.B) {
+			for b.Loop() {
+				sort(slices.Clone(keys))
+			}
+		})
+	}
+}
