@@ -91,16 +91,10 @@ func (l *loader) add(key string, value []byte) {
 
 // write writes the batch and begins the next one.
 func (l *loader) write(ctx context.Context) error {
-	if l.keep {
+	if l.keep || l.changes {
 		l.ops = slices.DeleteFunc(l.ops, func(op Op) bool {
-			versions := l.b.engine.History(op.key)
-			return len(versions) > 0 && Operation(versions[len(versions)-1].Op) == Put
-		})
-	}
-	if l.changes {
-		l.ops = slices.DeleteFunc(l.ops, func(op Op) bool {
-			e, err := l.b.Get(ctx, op.key)
-			return err == nil && e.Expires.IsZero() && bytes.Equal(e.Value, op.value)
+			e, err := l.b.newest(op.key, l.keep)
+			return err == nil && e.Operation == Put && (l.keep || e.Expires.IsZero() && bytes.Equal(e.Value, op.value))
 		})
 	}
 	for {

@@ -28,8 +28,8 @@ type selection struct {
 	limit   int // 0 if there is none
 	reverse bool
 
-	follow   mvcc.Follow // without the patterns
-	position string      // where a watch continues; empty if that is a revision or the beginning
+	watch    mvcc.WatchOptions // without the patterns
+	position string            // where a watch continues; empty if that is a revision or the beginning
 
 	fault *OptionError // of the first invalid option
 }
@@ -57,7 +57,7 @@ func (s *selection) reject(option, format string, args ...any) {
 
 // check returns the error of an invalid option, and narrows the bounds to the prefix.
 func (s *selection) check(op string) error {
-	if s.follow.History && s.follow.UpdatesOnly {
+	if s.watch.History && s.watch.UpdatesOnly {
 		s.reject("UpdatesOnly", "cannot be used with IncludeHistory")
 	}
 	if reason := subject.CheckPrefix(s.prefix); reason != "" && !s.anyKey {
@@ -127,18 +127,18 @@ func Reverse() ListOption {
 
 // IncludeHistory makes a watch begin with all kept revisions, not only with the newest of each key.
 func IncludeHistory() WatchOption {
-	return selector(func(s *selection) { s.follow.History = true })
+	return selector(func(s *selection) { s.watch.History = true })
 }
 
 // UpdatesOnly makes a watch begin with the next write. It has no event with CaughtUp, as in the NATS
 // client.
 func UpdatesOnly() WatchOption {
-	return selector(func(s *selection) { s.follow.UpdatesOnly = true })
+	return selector(func(s *selection) { s.watch.UpdatesOnly = true })
 }
 
 // IgnoreDeletes leaves markers out of a watch.
 func IgnoreDeletes() WatchOption {
-	return selector(func(s *selection) { s.follow.IgnoreDeletes = true })
+	return selector(func(s *selection) { s.watch.IgnoreDeletes = true })
 }
 
 // ResumeFromRevision makes a watch begin with revision r: it delivers every kept revision from r
@@ -147,7 +147,7 @@ func IgnoreDeletes() WatchOption {
 // written later.
 func ResumeFromRevision(r uint64) WatchOption {
 	return selector(func(s *selection) {
-		if s.follow.From, s.follow.Log = r, true; r == 0 {
+		if s.watch.From, s.watch.Log = r, true; r == 0 {
 			s.reject("ResumeFromRevision", "is 0, the first revision is 1")
 		}
 	})
@@ -161,7 +161,7 @@ func ResumeFromRevision(r uint64) WatchOption {
 // A revision is enough for a program that keeps it in the same database, with [Bucket.Attach]. Elsewhere, [Resume] is
 // safer.
 func ResumeAfter(revision uint64) WatchOption {
-	return selector(func(s *selection) { s.follow.From, s.follow.Seen = revision+1, revision })
+	return selector(func(s *selection) { s.watch.From, s.watch.Seen = revision+1, revision })
 }
 
 // Resume continues a watch behind a position that [Bucket.Position] has returned. It is [ResumeAfter] for programs that
@@ -181,7 +181,7 @@ func Resume(position string) WatchOption {
 // has. limit must be positive. Expired revisions are skipped all the same.
 func EveryRevision(limit int) WatchOption {
 	return selector(func(s *selection) {
-		if s.follow.Limit = limit; limit <= 0 {
+		if s.watch.Limit = limit; limit <= 0 {
 			s.reject("EveryRevision", "is %d, the least is 1", limit)
 		}
 	})

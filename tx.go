@@ -75,7 +75,8 @@ func (ended) Err() error { return &OptionError{Option: "the transaction", Reason
 // the state of the bucket when the function was called, together with the writes of the transaction.
 //
 // These get their revisions at the end. Until then an entry that the transaction has written has revision 0, which Update
-// expects for it. If a key is written several times, only the last write gets a revision.
+// expects for it. If a key is written several times, only the last write gets a revision, and
+// counts: a Purge that another write follows removes no history. History, GetRevision and GetAt have only revisions.
 //
 // A Tx belongs to the goroutine that runs the function, and can be used until that returns.
 type Tx struct {
@@ -115,7 +116,7 @@ func (tx *Tx) Revert(key string, revision uint64, opts ...PutOption) error {
 	return tx.Write(RevertOp(key, revision, opts...))
 }
 
-// Write is [Bucket.Write]. Transact returns the error if a value or the bucket would be too large.
+// Write is [Bucket.Write]. If the bucket would be too large, Transact returns the error.
 func (tx *Tx) Write(op Op) error {
 	if op.kind == opRevert && op.fault == nil {
 		old, err := tx.GetRevision(op.key, op.revision)

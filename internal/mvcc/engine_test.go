@@ -41,7 +41,7 @@ func put(t testing.TB, s *Engine, key string, ttl time.Duration) uint64 {
 	return r
 }
 
-func follow(t testing.TB, s *Engine, f Follow, pattern string) *Watcher {
+func follow(t testing.TB, s *Engine, f WatchOptions, pattern string) *Watcher {
 	t.Helper()
 	p, reason := subject.Parse(pattern)
 	require.Empty(t, reason)
@@ -478,7 +478,7 @@ func TestTimerAfterClockWasSetBack(t *testing.T) {
 		s := inMemory(Config{Depth: 1, MarkerTTL: time.Minute})
 		s.alarm.ran = time.Now().Add(time.Hour).UnixNano() // by the clock of that time
 		put(t, s, "a", time.Second)
-		w := follow(t, s, Follow{UpdatesOnly: true}, ">")
+		w := follow(t, s, WatchOptions{UpdatesOnly: true}, ">")
 		_, ok, _ := w.Next()
 		require.False(t, ok)
 		time.Sleep(2 * time.Second)

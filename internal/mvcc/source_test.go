@@ -71,7 +71,7 @@ func TestApply(t *testing.T) {
 			}
 			return nil
 		}
-		w := follow(t, e, Follow{}, ">")
+		w := follow(t, e, WatchOptions{}, ">")
 		last := map[string]uint64{}
 		for range 50 {
 			if l.IntN(5) == 0 {
@@ -162,7 +162,7 @@ func TestApply(t *testing.T) {
 func TestApplyToLimitedWatcher(t *testing.T) {
 	e := inMemory(Config{Depth: 1})
 	e.Follow(errClosed)
-	w := follow(t, e, Follow{Limit: 10}, ">")
+	w := follow(t, e, WatchOptions{Limit: 10}, ">")
 	apply := func(revisions ...uint64) (got string) {
 		var p Part
 		for _, revision := range revisions {

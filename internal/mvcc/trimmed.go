@@ -146,21 +146,20 @@ func (e *Engine) whatIsTrimmed() *Trimmed {
 	newest := e.published.Load()
 	reached := slices.Repeat([]uint64{math.MaxUint64}, e.depth+1) // the first revision at which a key has as many versions
 	last := uint64(0)                                             // the newest revision that can follow trimmed ones
-	for at := (cursor{}); !at.done(); {
-		e.visit(&at, func(v *Version) bool {
-			n := int(v.kept)
-			oldest := v.oldestKept()
-			if n >= e.depth || oldest.Op == store.Purge {
-				last = max(last, oldest.Revision)
+	for _, v := range e.index.all() {
+		if !v.exists() {
+			continue
+		}
+		n := int(v.kept)
+		if oldest := v.oldestKept(); n >= e.depth || oldest.Op == store.Purge {
+			last = max(last, oldest.Revision)
+		}
+		for ; v != nil && n > 0; v = v.older.Load() {
+			if v.dropped.Load() == 0 {
+				reached[n] = min(reached[n], v.Revision)
+				n--
 			}
-			for ; v != nil && n > 0; v = v.older.Load() {
-				if v.dropped.Load() == 0 {
-					reached[n] = min(reached[n], v.Revision)
-					n--
-				}
-			}
-			return false
-		})
+		}
 	}
 	t := new(Trimmed)
 	certain := uint64(e.revisions.keptAfter(last)) == newest-last

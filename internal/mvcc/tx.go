@@ -33,10 +33,15 @@ type Tx struct {
 	checked uint64 // no version up to here is a later one in a range
 	until   int64  // when the first version that was read expires
 
-	writes []Write        // of different keys, each with the version that the transaction sees
-	places map[string]int // from a key to its place in writes
+	writes   []Write        // of different keys, each with the version that the transaction sees
+	written  map[string]int // from a key to its index in writes; nil while these are few
+	unlisted []int          // indexes of the writes since the last listing
 
-	unlisted []string // keys that were written since the last listing
+	few struct { // the first memory of the lists: see BenchmarkTransact
+		reads    [4]read
+		writes   [2]Write
+		unlisted [2]int
+	}
 }
 
 // A read is the newest version of a key that a transaction has found, or nil.
@@ -49,7 +54,8 @@ type read struct {
 // Begin begins a transaction. The caller closes it. With patience, other writers wait until it has ended, and time stands
 // still for it. They wait no longer than that, because the transaction may itself wait for one of them.
 func (e *Engine) Begin(patience time.Duration) (tx *Tx, err error) {
-	tx = &Tx{until: never, places: map[string]int{}}
+	tx = &Tx{until: never}
+	tx.reads, tx.writes, tx.unlisted = tx.few.reads[:0], tx.few.writes[:0], tx.few.unlisted[:0]
 	if patience > 0 {
 		e.lock()
 		e.alone.Store(true)
@@ -118,10 +124,21 @@ func (tx *Tx) ReadAll() { tx.ranges = append(tx.ranges, subject.All) }
 
 // Newest returns the newest version of key, or nil. It can be a marker. One that the transaction has written has no revision.
 func (tx *Tx) Newest(key string) *Version {
-	if i, ok := tx.places[key]; ok && !tx.closed {
+	if i := tx.indexOf(key); i >= 0 && !tx.closed {
 		return tx.writes[i].version
 	}
 	return tx.At(key, tx.revision)
+}
+
+// indexOf returns the index of the write of a key, or -1.
+func (tx *Tx) indexOf(key string) int {
+	if tx.written == nil {
+		return slices.IndexFunc(tx.writes, func(w Write) bool { return w.Key == key })
+	}
+	if i, ok := tx.written[key]; ok {
+		return i
+	}
+	return -1
 }
 
 // At returns the version of key that was the newest one at a revision, or nil.
@@ -171,20 +188,19 @@ func (tx *Tx) listAll(r *ordered.Range) iter.Seq[*Version] {
 	for i := range own {
 		own[i] = tx.writes[i].version
 	}
-	var changed []ordered.Key
-	for _, key := range slices.Compact(slices.Sorted(slices.Values(tx.unlisted))) {
-		k := ordered.Key{Name: key, State: ordered.Valued}
-		if own[tx.places[key]].Op != store.Put {
-			k.State = ordered.Absent
+	changed := make([]ordered.Key, len(tx.unlisted))
+	for n, i := range tx.unlisted {
+		if changed[n].Name = own[i].Key; own[i].Op == store.Put {
+			changed[n].State = ordered.Valued
 		}
-		changed = append(changed, k)
 	}
+	ordered.Sort(changed)
 	tx.keys[valued], tx.unlisted = tx.sorted(valued).With(changed), nil
 	walk := tx.walk(r, false)
 	return func(yield func(*Version) bool) {
 		for k := walk.Next(); k != nil; k = walk.Next() {
 			v := (*Version)(nil)
-			if i, ok := tx.places[k.Name]; ok && i < len(own) {
+			if i := tx.indexOf(k.Name); i >= 0 && i < len(own) {
 				v = own[i]
 			} else {
 				v = tx.View.Newest(k.Name)
@@ -205,10 +221,14 @@ func part(r *ordered.Range, last string) subject.Pattern {
 	return r.Pattern.Within(behind(r.After), behind(last))
 }
 
-// Write adds a write, and copies its value. If its condition does not hold now, it returns a Rejection. Of several writes of a
+// Write adds a write, and copies its value. If that is too large, or its condition does not hold now, it returns a Rejection. Of several writes of a
 // key, the last one counts.
 func (tx *Tx) Write(w Write) *Rejection {
-	i, again := tx.places[w.Key]
+	if r := tx.config.checkSize(&w); r != nil {
+		return r
+	}
+	i := tx.indexOf(w.Key)
+	again := i >= 0
 	if again || w.If != Always {
 		var revision uint64
 		newest := tx.Newest(w.Key)
@@ -229,9 +249,16 @@ func (tx *Tx) Write(w Write) *Rejection {
 	w.version = &Version{Key: w.Key, Op: w.Op, Flags: w.Flags, Size: uint32(len(w.Value)), Created: tx.opened, value: string(w.Value)}
 	if !again {
 		i, tx.writes = len(tx.writes), append(tx.writes, w)
-		tx.places[w.Key] = i
 	}
-	tx.writes[i], tx.unlisted = w, append(tx.unlisted, w.Key)
+	tx.writes[i], tx.unlisted = w, append(tx.unlisted, i)
+	if len(tx.writes) > 8 {
+		if tx.written == nil {
+			tx.written = map[string]int{}
+		}
+		for i := len(tx.written); i < len(tx.writes); i++ {
+			tx.written[tx.writes[i].Key] = i
+		}
+	}
 	return nil
 }
 

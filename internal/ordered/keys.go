@@ -34,13 +34,13 @@ const (
 // keysPerBlock is how many keys a new block has. Others have at most twice as many.
 const keysPerBlock = 256
 
-// blockOf returns the place of the block that has a name, or would have it.
+// blockOf returns the index of the block that has a name, or would have it.
 func (l Keys) blockOf(name string) int {
 	return max(sort.Search(len(l), func(i int) bool { return l[i][0].Name > name })-1, 0)
 }
 
-// place returns the place of the first key in a block that is not less than a name.
-func place(block []Key, name string) (at int, found bool) {
+// search returns the index of the first key in a block that is not less than a name.
+func search(block []Key, name string) (at int, found bool) {
 	return slices.BinarySearchFunc(block, name, func(k Key, name string) int { return strings.Compare(k.Name, name) })
 }
 
@@ -55,7 +55,7 @@ func (l Keys) With(changes []Key) Keys {
 			old, l = l[0], l[1:]
 		}
 		if len(l) > 0 {
-			n, _ = place(changes, l[0][0].Name)
+			n, _ = search(changes, l[0][0].Name)
 		}
 		next = next.add(merge(old, changes[:n]))
 		changes = changes[n:]
@@ -67,7 +67,7 @@ func (l Keys) With(changes []Key) Keys {
 func merge(block, changes []Key) []Key {
 	merged := make([]Key, 0, len(block)+len(changes))
 	for i, c := range changes {
-		at, found := place(block, c.Name)
+		at, found := search(block, c.Name)
 		merged = append(merged, block[:at]...)
 		if block = block[at:]; found {
 			block = block[1:]

@@ -94,11 +94,11 @@ func (w *Walk) enter() {
 		w.block, w.blocks = w.blocks[0], w.blocks[1:]
 	}
 	if w.until != "" && w.block[len(w.block)-1].Name >= w.until {
-		end, _ := place(w.block, w.until)
+		end, _ := search(w.block, w.until)
 		w.block = w.block[:end]
 	}
 	if len(w.block) > 0 && w.block[0].Name < w.from {
-		begin, _ := place(w.block, w.from)
+		begin, _ := search(w.block, w.from)
 		w.block = w.block[begin:]
 	}
 }

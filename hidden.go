@@ -1,0 +1,134 @@
+package kv
+
+import (
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/revkv/kv/store"
+)
+
+// An import, or a new copy of a replica, fills a bucket that is hidden until it is complete. A crash leaves nothing of it.
+
+// An importedConfig is what the backend stores as the configuration of a bucket until its import is
+// complete.
+type importedConfig struct {
+	Config
+	Importing bool `json:"importing"`
+}
+
+// isImport reports whether a stored configuration is that of an import that was not completed.
+func isImport(config []byte) bool {
+	var mark struct {
+		Importing bool `json:"importing"`
+	}
+	return json.Unmarshal(config, &mark) == nil && mark.Importing
+}
+
+// removeImport removes what a crash has left of an import. A read-only database ignores it.
+func (db *DB) removeImport(name string) error {
+	if db.readOnly() != nil {
+		return nil
+	}
+	if err := db.backend.Delete(name); err != nil {
+		return fmt.Errorf("kv: remove incomplete import of bucket %q: %w", name, err)
+	}
+	return nil
+}
+
+// beginImport creates a bucket that is not visible. One with a source is a replica. If it will replace another one, the backend
+// has it under another name.
+func (db *DB) beginImport(op string, cfg Config, source *[]byte) (*Bucket, error) {
+	marked, err := json.Marshal(importedConfig{cfg, true})
+	if err != nil {
+		return nil, err
+	}
+	db.admin.Lock()
+	defer db.admin.Unlock()
+	exists, err := db.writableBucket(cfg.Bucket)
+	if err != nil {
+		return nil, err
+	}
+	b := newBucket(db, cfg, time.Now().UnixNano())
+	if exists != nil && exists.source.Load() != nil && source != nil {
+		b.stored = fmt.Sprintf("%.200s-%s", b.name, rand.Text()[:12])
+	} else if exists != nil || db.imports[cfg.Bucket] != nil {
+		return nil, &BucketError{Op: op, Bucket: cfg.Bucket, Err: ErrBucketExists}
+	}
+	log, err := db.createLog(b.logName(), marked)
+	if err != nil {
+		return nil, err
+	}
+	b.follow(source)
+	b.engine.SetTrimmed(nil, b.saveTrimmed)
+	b.engine.Init(log, cfg.engine(), health{b})
+	db.set(db.imports, b.logName(), b)
+	return b, nil
+}
+
+// endImport makes a complete bucket visible. It can replace an older replica.
+func (db *DB) endImport(b *Bucket) error {
+	db.admin.Lock()
+	defer db.admin.Unlock()
+	old, err := db.writableBucket(b.name)
+	if err == nil && old != nil && old.source.Load() == nil { // created after a replica was deleted
+		err = &BucketError{Op: "publish", Bucket: b.name, Err: ErrBucketExists}
+	}
+	if err == nil {
+		err = b.save(*b.cfg.Load(), nil)
+	}
+	if err != nil {
+		return err
+	}
+	db.set(db.imports, b.logName(), nil)
+	db.set(db.buckets, b.name, b)
+	if old != nil {
+		_ = db.deleteLog(old.logName()) // the next Open tries again
+		_ = old.engine.Close(old.deleted())
+	}
+	return nil
+}
+
+// abandonImport removes an incomplete bucket. If the store has failed, the next Open removes it.
+func (db *DB) abandonImport(b *Bucket) error {
+	db.admin.Lock()
+	defer db.admin.Unlock()
+	if b.engine.Err() != nil { // the database is closed
+		return nil
+	}
+	db.set(db.imports, b.logName(), nil)
+	err := b.engine.Close(ErrClosed)
+	if db.readOnly() != nil {
+		return err
+	}
+	return errors.Join(err, db.deleteLog(b.logName()))
+}
+
+// isRemains reports whether the backend has the remains of an import that failed, and could not be removed
+// then. db.backendMu is held.
+func (db *DB) isRemains(name string) bool {
+	stored, err := db.backend.Buckets()
+	return err == nil && slices.ContainsFunc(stored, func(b store.Bucket) bool { return b.Name == name && isImport(b.Config) })
+}
+
+// markReplaced marks copies that a newer one has replaced as incomplete, so that they are removed: a crash came first.
+func markReplaced(stored []store.Bucket) {
+	newest := map[string]*store.Bucket{}
+	for i := range stored {
+		b := &stored[i]
+		cfg, err := decodeConfig(b.Config)
+		if err != nil || isImport(b.Config) {
+			continue
+		}
+		if other := newest[cfg.Bucket]; other != nil {
+			if later, _ := decodeConfig(other.Config); later.Created > cfg.Created {
+				b, other = other, b
+			}
+			other.Config = []byte(`{"importing":true}`)
+		}
+		newest[cfg.Bucket] = b
+	}
+}

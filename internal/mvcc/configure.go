@@ -1,0 +1,103 @@
+package mvcc
+
+import "time"
+
+// A Config says what an Engine keeps. Zero means no limit and no TTL.
+type Config struct {
+	Depth     int           // versions of a key, markers included; at least 1
+	MaxValue  int64         // bytes of a value
+	MaxBytes  int64         // bytes of the keys and values of all versions
+	TTL       time.Duration // of every version
+	MarkerTTL time.Duration // if not 0, an expired key leaves a purge marker with this TTL
+	DeleteTTL time.Duration // of markers without one of their own
+}
+
+// Configure changes the configuration, and drops the versions that it does not allow. Save makes it
+// durable. Readers see a longer TTL from the beginning. A smaller depth reaches the keys in
+// portions. Everything else changes at the end, when changed is called.
+func (e *Engine) Configure(c Config, save func() error, changed func()) error {
+	e.lock()
+	defer e.unlock()
+	if err := e.writable(); err != nil {
+		return err
+	}
+	now := time.Now().UnixNano()
+	for ; e.expire(now); now = time.Now().UnixNano() {
+		if err := e.commit(nil, now); err != nil {
+			return err
+		}
+		e.yield()
+	}
+	old := e.config.Load()
+	if old.TTL > 0 && (c.TTL == 0 || c.TTL > old.TTL) { // nothing that has expired is left to come back
+		longer := *old
+		longer.TTL = c.TTL
+		e.config.Store(&longer)
+	}
+	before, trimmed := e.trimmed.Load(), e.whatIsTrimmed()
+	deepen := func() {
+		if e.follows == nil {
+			next := *trimmed.deeper(e.depth, c.Depth, e.published.Load())
+			if old.DeleteTTL > 0 && (c.DeleteTTL == 0 || c.DeleteTTL > old.DeleteTTL) {
+				next.Gone = e.published.Load() // markers may have expired earlier than the new configuration says
+			}
+			e.trimmed.Store(&next)
+		}
+	}
+	deepen()
+	saved := false
+	defer func() {
+		if !saved { // also after a panic
+			e.trimmed.Store(before)
+			e.config.Store(old)
+			e.schedule()
+		}
+	}()
+	err := e.commit(nil, now)
+	if err == nil && c.TTL != old.TTL { // who has seen an entry was told when it expires
+		e.outdate(e.published.Load() + 1)
+	}
+	if err == nil {
+		err = e.unlocked(func() error {
+			if err := e.Sync(); err != nil { // a power cut must not bring back dropped versions under the new configuration
+				return err
+			}
+			e.savePositions()
+			return save()
+		})
+	}
+	if err != nil {
+		return err
+	}
+	saved = true
+	deepen() // in memory, others have written since
+	if c.Depth < e.depth {
+		e.reduce(c.Depth)
+	}
+	if c.TTL != old.TTL {
+		e.retimed.Store(e.published.Load())
+	}
+	e.config.Store(&c)
+	e.depth = c.Depth
+	changed()
+	_ = e.expireAll() // if the log cannot trim them now, the timer tries again
+	return nil
+}
+
+// reduce drops the versions that a smaller depth does not allow.
+func (e *Engine) reduce(depth int) {
+	e.depth = depth // first: a key that is added in the meantime may be left out
+	for at := (cursor{}); !at.done(); {
+		n := 0
+		e.flip()
+		e.visit(&at, func(newest *Version) (enough bool) {
+			n += e.supersede(newest)
+			return n >= portion
+		})
+		e.flip()
+		_ = e.append(e.untrimmed) // if the log cannot trim them now, a later append does, or the next opening
+		if !at.done() {
+			e.yield()
+		}
+	}
+}
