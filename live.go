@@ -214,10 +214,13 @@ func (l *live) updateAll() {
 	pause := idlePause
 	buckets, err := l.db.sorted(context.Background())
 	for _, b := range buckets {
-		before := b.engine.Published()
-		_ = b.tail.update() // reads return the error, and the next look tries again
-		if b.engine.Watchers() > 0 && (b.engine.Published() > before || !l.told.Load() || !b.tail.log.IsTold()) {
+		behind := b.tail.behind.Load()
+		changed := !behind && b.engine.Err() == nil && b.tail.log.Changed()
+		if behind || b.engine.Watchers() > 0 && (changed || !l.told.Load() || !b.tail.log.IsTold()) {
 			pause = busyPause
+		}
+		if changed {
+			go b.tail.update() // other buckets do not wait for it; reads return its error, and the next look tries again
 		}
 	}
 	if err == nil { // otherwise the database is closed

@@ -355,3 +355,137 @@ func valueOfA(t *testing.T, b *kv.Bucket) string {
 	require.NoError(t, err)
 	return string(e.Value)
 }
+
+// readLive opens a bucket of the directory db for live reading.
+func readLive(t *testing.T, disk vfs.FS, bucket string) (*kv.Bucket, error) {
+	db, err := kv.OpenReadOnly("db", kv.FileSystem(disk), kv.Live())
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, db.Close()) })
+	return db.Bucket(t.Context(), bucket)
+}
+
+// Damage to the active segment is an error, as for other readers, and not the end of the log.
+func TestLiveReportsDamage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := crashfs.New()
+		db, b := writeOnce(t, disk)
+		defer db.Close()
+		for _, value := range []string{"damaged", "3"} {
+			_, err := b.PutString(t.Context(), "a", value)
+			require.NoError(t, err)
+		}
+		const segment = "db/1-b/00000001.seg"
+		damaged := disk.Everything()
+		data, err := damaged.ReadFile(segment)
+		require.NoError(t, err)
+		require.NoError(t, damaged.WriteFile(segment, []byte(strings.Replace(string(data), "damaged", "dAmaged", 1))))
+		_, err = readLive(t, damaged, "B")
+		require.ErrorIs(t, err, kv.ErrCorrupt)
+	})
+}
+
+// A restored directory has no progress file, nor has one of an earlier release. Its reader misses nothing of the first writer.
+func TestLiveBeforeTheProgressFile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := crashfs.New()
+		db, _ := writeOnce(t, disk)
+		require.NoError(t, db.Close())
+		require.NoError(t, disk.Remove("db/.progress"))
+		live, err := readLive(t, disk, "B")
+		require.NoError(t, err)
+		db, b := writeOnce(t, disk, kv.SegmentSize(4096))
+		defer db.Close()
+		for i := range 100 {
+			_, err := b.PutString(t.Context(), "a", fmt.Sprint(i))
+			require.NoError(t, err)
+			require.Equal(t, fmt.Sprint(i), valueOfA(t, live))
+		}
+	})
+}
+
+// A watcher does not wait while the changes of another bucket are read.
+func TestLiveBesideSlowBucket(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, disk := t.Context(), crashfs.New()
+		db, slow := writeOnce(t, disk)
+		defer db.Close()
+		b, err := db.CreateBucket(ctx, kv.Config{Bucket: "C"})
+		require.NoError(t, err)
+		reader, err := kv.OpenReadOnly("db", kv.FileSystem(disk), kv.Live())
+		require.NoError(t, err)
+		defer reader.Close()
+		_, err = reader.Bucket(ctx, "B")
+		require.NoError(t, err)
+		live, err := reader.Bucket(ctx, "C")
+		require.NoError(t, err)
+		w, err := live.Watch(ctx, ">", kv.UpdatesOnly())
+		require.NoError(t, err)
+
+		_, err = slow.PutString(ctx, "a", "2")
+		require.NoError(t, err)
+		resume := make(chan bool)
+		defer close(resume)
+		disk.Before(func(c crashfs.Call) {
+			if strings.Contains(c.Name, "1-b") {
+				<-resume
+			}
+		})
+		for range 3 {
+			_, err = b.PutString(ctx, "a", "1")
+			require.NoError(t, err)
+			time.Sleep(11 * time.Millisecond)
+			_, ok, err := w.Poll()
+			require.NoError(t, err)
+			require.True(t, ok)
+		}
+	})
+}
+
+// A readOnlyMount is the file system of a reader that cannot open files for writing, and so cannot lock them.
+type readOnlyMount struct{ vfs.OS }
+
+func (readOnlyMount) Lock(string) (io.Closer, error) { return nil, syscall.EROFS }
+
+// A syncWatcher calls a function before each sync of a file.
+type syncWatcher struct {
+	vfs.OS
+	before func()
+}
+
+func (w *syncWatcher) Create(name string) (vfs.File, error) {
+	f, err := w.OS.Create(name)
+	return watchedFile{f, w}, err
+}
+
+type watchedFile struct {
+	vfs.File
+	*syncWatcher
+}
+
+func (f watchedFile) Sync() error {
+	if f.before != nil {
+		f.before()
+	}
+	return f.File.Sync()
+}
+
+// A reader without the right to write does not see a write in progress either.
+func TestLiveOnReadOnlyMount(t *testing.T) {
+	t.Chdir(t.TempDir())
+	synctest.Test(t, func(t *testing.T) {
+		var disk syncWatcher
+		db, b := writeOnce(t, &disk)
+		defer db.Close()
+		synctest.Wait()
+		var during string
+		disk.before = func() {
+			live, err := readLive(t, readOnlyMount{}, "B")
+			require.NoError(t, err)
+			during = valueOfA(t, live)
+		}
+		_, err := b.PutString(t.Context(), "a", "2")
+		disk.before = nil
+		require.NoError(t, err)
+		require.Equal(t, "1", during)
+	})
+}

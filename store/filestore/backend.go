@@ -47,9 +47,8 @@ type Backend struct {
 	opts Options
 	lock *claim // nil if the backend is read-only, or creates a copy
 
-	mu     sync.Mutex        // guards the fields below
-	dirs   map[string]string // of the buckets, by name
-	number uint64            // greatest number of a bucket directory
+	mu     sync.Mutex // guards the fields below
+	number uint64     // greatest number of a bucket directory
 	logs   map[string]*log
 	ready  bool  // all logs that were loaded are recovered
 	err    error // why no more buckets can be created, or nil
@@ -77,7 +76,7 @@ func Open(dir string, opts Options) (*Backend, error) {
 	if l, ok := opts.FS.(vfs.Limiter); ok { // half of a segment can be its index
 		opts.SegmentSize = max(min(opts.SegmentSize, l.MaxFile()/2), MinSegmentSize)
 	}
-	b := &Backend{fsys: opts.FS, dir: dir, opts: opts, dirs: map[string]string{}, logs: map[string]*log{}}
+	b := &Backend{fsys: opts.FS, dir: dir, opts: opts, logs: map[string]*log{}}
 	if opts.ReadOnly {
 		if err := checkMarker(b.fsys, dir); err != nil {
 			return nil, err
@@ -102,26 +101,17 @@ func Open(dir string, opts Options) (*Backend, error) {
 
 // load loads all buckets. If none is damaged, it removes the directories of deleted buckets.
 func (b *Backend) load() error {
-	names, err := b.fsys.List(b.dir)
+	dirs, err := bucketDirs(b.fsys, b.dir)
 	if err != nil {
 		return err
 	}
 	var deleted []string
-	for _, name := range names {
-		number, ok := format.DirNumber(name)
-		if !ok {
-			continue
-		}
-		dir := filepath.Join(b.dir, name)
-		l, err := b.loadBucket(dir)
-		switch {
-		case err != nil:
-			return err
-		case l == nil:
-			deleted = append(deleted, dir)
-		default:
-			b.dirs[l.manifest.Bucket], b.logs[l.manifest.Bucket] = dir, l
-			b.number = max(b.number, number)
+	for _, dir := range dirs {
+		if err := b.loadBucket(dir); err != nil {
+			if none, _ := noBucket(b.fsys, dir); !none && err != store.ErrNotFound {
+				return err
+			}
+			deleted = append(deleted, dir) // or its creation was interrupted
 		}
 	}
 	for _, dir := range deleted {
@@ -132,28 +122,22 @@ func (b *Backend) load() error {
 	return nil
 }
 
-// loadBucket loads the bucket in a directory. It returns nil if the bucket was deleted or its
-// creation was interrupted.
-func (b *Backend) loadBucket(dir string) (*log, error) {
+// loadBucket loads the bucket in a directory.
+func (b *Backend) loadBucket(dir string) error {
 	l, torn, err := loadLog(b.fsys, dir, &b.opts, b.lock)
-	for try := 0; err != nil; try++ {
-		if none, listErr := noBucket(b.fsys, dir); none || listErr != nil {
-			return nil, listErr
-		}
-		if !b.opts.ReadOnly || try == 3 {
-			return nil, err
-		}
-		l, torn, err = loadLog(b.fsys, dir, &b.opts, b.lock) // another process may have just created the bucket
+	if err != nil {
+		return err
 	}
-	m := l.manifest
-	if b.dirs[m.Bucket] != "" {
+	name := l.manifest.Bucket
+	if b.logs[name] != nil {
 		_ = l.releaseAll() // a failed close loses no data
-		return nil, errTwice(dir, m.Bucket)
+		return errTwice(dir, name)
 	}
 	if torn != nil {
-		b.opts.Log.Warn("the log ends in an incomplete write, which is ignored", "bucket", torn.Bucket, "file", torn.File, "offset", torn.Offset, "bytes", torn.Bytes)
+		b.opts.Log.Warn("the log ends in an incomplete write, which is ignored", "bucket", name, "file", torn.File, "offset", torn.Offset, "bytes", torn.Bytes)
 	}
-	return l, nil
+	b.logs[name], b.number = l, max(b.number, dirNumber(dir))
+	return nil
 }
 
 // errTwice is the error for a bucket that has two directories.
@@ -214,7 +198,7 @@ func (b *Backend) Create(name string, config []byte) (store.Log, error) {
 		return nil, fmt.Errorf("%w: %q", store.ErrExists, name)
 	}
 	if b.lock != nil { // without a marker, another process can initialize the directory
-		if _, err := readFile(b.fsys, filepath.Join(b.dir, format.MarkerName), maxMarker); err != nil {
+		if _, err := readFile(b.fsys, markerPath(b.dir), maxMarker); err != nil {
 			return nil, missing(err)
 		}
 		if err := b.lock.checkText(); err != nil {
@@ -231,7 +215,7 @@ func (b *Backend) Create(name string, config []byte) (store.Log, error) {
 	}
 	l := newLog(b.fsys, dir, &b.opts, b.lock, m)
 	l.recovered, l.opened = true, true
-	b.dirs[name], b.logs[name] = dir, l
+	b.logs[name] = l
 	l.reserve().fill()
 	return l, nil
 }
@@ -311,7 +295,7 @@ func (b *Backend) Open(name string) (store.Log, error) {
 		b.recoverAll()
 	}
 	if l.closed.Load() {
-		if l, _, err = loadLog(b.fsys, b.dirs[name], &b.opts, b.lock); err != nil {
+		if l, _, err = loadLog(b.fsys, l.dir, &b.opts, b.lock); err != nil {
 			return nil, err
 		}
 		b.logs[name] = l
@@ -367,7 +351,6 @@ func (b *Backend) Delete(name string) error {
 		_ = l.Close()
 	}
 	delete(b.logs, name)
-	delete(b.dirs, name)
 	return nil
 }
 

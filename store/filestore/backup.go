@@ -1,6 +1,7 @@
 package filestore
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -37,16 +38,17 @@ func (b *Backend) Backup(ctx context.Context, w io.Writer) error {
 	if err != nil {
 		return err
 	}
-	archive := &tarWriter{w: &backupWriter{ctx, b, w}}
+	archive := &backupWriter{ctx, b, w}
 	for i, s := range buckets {
 		if err := s.write(archive, format.DirName(uint64(i+1), s.manifest.Bucket)); err != nil {
 			return err
 		}
 	}
-	if err := writeMember(archive, format.MarkerName, format.Marker(0)); err != nil {
+	marker := bytes.NewReader(format.Marker(0))
+	if err := writeTar(archive, format.MarkerName, marker, marker.Size()); err != nil {
 		return err
 	}
-	return archive.Close()
+	return endTar(archive)
 }
 
 // A snapshot is the state of a bucket at one moment. Its files stay until release.
@@ -72,7 +74,7 @@ func (b *Backend) snapshot() (buckets []*snapshot, err error) {
 	for _, name := range slices.Sorted(maps.Keys(b.logs)) {
 		s := b.logs[name].snapshot()
 		if s == nil { // the log is closed, for example because the bucket is about to be deleted
-			l, _, err := loadLog(b.fsys, b.dirs[name], &Options{FS: b.fsys, ReadOnly: true, Log: b.opts.Log}, b.lock)
+			l, _, err := loadLog(b.fsys, b.logs[name].dir, &Options{FS: b.fsys, ReadOnly: true, Log: b.opts.Log}, b.lock)
 			if err != nil {
 				return buckets, err
 			}
@@ -94,18 +96,13 @@ func (l *log) snapshot() *snapshot {
 		return nil
 	}
 	s := &snapshot{manifest: *l.manifest}
-	for _, seg := range l.segments {
+	for _, seg := range l.all() {
 		size := seg.size
-		if seg == l.unsealed {
+		if seg == l.unsealed { // its index is not in the file
 			size = seg.end
 		}
+		seg.use()
 		s.files = append(s.files, snapshotFile{seg, seg.end, size})
-	}
-	if l.active != nil {
-		s.files = append(s.files, snapshotFile{l.active, l.active.end, l.active.end})
-	}
-	for _, f := range s.files {
-		f.use()
 	}
 	s.release = func() {
 		l.mu.RLock()
@@ -126,22 +123,19 @@ func (l *log) snapshot() *snapshot {
 }
 
 // write adds the files of a bucket to an archive.
-func (s *snapshot) write(archive *tarWriter, dir string) error {
+func (s *snapshot) write(archive io.Writer, dir string) error {
 	text, err := s.manifest.Encode()
 	if err != nil {
 		return err
 	}
-	if err := writeMember(archive, dir+"/"+format.ManifestName, text); err != nil {
+	if err := writeTar(archive, dir+"/"+format.ManifestName, bytes.NewReader(text), int64(len(text))); err != nil {
 		return err
 	}
 	for _, f := range s.files {
 		if err := f.check(); err != nil {
 			return err
 		}
-		if err := archive.Next(dir+"/"+format.SegmentName(f.number), f.size); err != nil {
-			return err
-		}
-		if _, err := io.Copy(archive, io.NewSectionReader(f.file, 0, f.size)); err != nil {
+		if err := writeTar(archive, dir+"/"+format.SegmentName(f.number), io.NewSectionReader(f.file, 0, f.size), f.size); err != nil {
 			return fmt.Errorf("back up %s: %w", f.name, err)
 		}
 	}
@@ -156,26 +150,15 @@ func (f *snapshotFile) check() error {
 	}
 	frames := format.Scanner{Reader: r, Salt: f.salt, At: f.start}
 	for frames.At < f.end {
-		if _, err := frames.Next(); err == io.EOF {
-			return r.Corrupt(frames.At, "expected a frame, found other bytes")
-		} else if err != nil {
-			return err
+		if _, err := frames.NextSealed(); err != nil {
+			return unexpected(err)
 		}
 	}
 	if f.end == f.size {
 		return nil
 	}
 	r.Reset(f.size)
-	_, err := format.ReadIndex(r, f.salt, f.end)
-	return err
-}
-
-func writeMember(archive *tarWriter, name string, text []byte) error {
-	if err := archive.Next(name, int64(len(text))); err != nil {
-		return err
-	}
-	_, err := archive.Write(text)
-	return err
+	return format.CheckIndex(r, f.salt, f.end)
 }
 
 // A backupWriter writes until the context ends or the backend is closed.
@@ -217,7 +200,7 @@ func Restore(ctx context.Context, r io.Reader, dir string, opts ToolOptions) err
 	if err != nil {
 		return err
 	}
-	x := &restorer{t, in, &tarReader{r: in}}
+	x := &restorer{t, in, &tarReader{LimitedReader: io.LimitedReader{R: in}}}
 	t.dir = "" // there is no other directory that must not contain this one
 	return t.create(dir, "restore", func(to *Backend) error { return x.restore(to.dir) })
 }
@@ -331,7 +314,7 @@ func (x *restorer) restoreBucket(parent string, number uint64, h *tarHeader) err
 		if want := name + "/" + format.SegmentName(s.Number); h.Name != want || s.Size > 0 && h.Size != s.Size {
 			return x.corrupt("expected %s of %d bytes, found %.200q of %d", want, s.Size, h.Name, h.Size)
 		}
-		if err := x.restoreFile(segmentPath(dir, s.Number)); err != nil {
+		if err := x.restoreFile(segmentPath(dir, s.Number), h.Size); err != nil {
 			return err
 		}
 	}
@@ -348,21 +331,16 @@ func (x *restorer) restoreBucket(parent string, number uint64, h *tarHeader) err
 }
 
 // restoreFile creates the current file of the archive.
-func (x *restorer) restoreFile(name string) error {
+func (x *restorer) restoreFile(name string, size int64) error {
 	f, err := x.fsys.Create(name)
 	if err != nil {
 		return err
 	}
-	_, err = io.Copy(io.NewOffsetWriter(f, 0), x.archive)
-	if x.in.err != nil {
-		err = x.in.err
-	} else if errors.Is(err, io.ErrUnexpectedEOF) {
-		err = x.readError(err)
+	_, err = io.CopyN(io.NewOffsetWriter(f, 0), x.archive, size)
+	if x.in.err != nil || err == io.EOF {
+		err = x.readError(unexpected(err))
 	}
-	if err == nil {
-		err = f.Sync()
-	}
-	return errors.Join(err, f.Close())
+	return closeSynced(f, err)
 }
 
 // A restoreReader reads until the context ends.

@@ -8,7 +8,6 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -55,7 +54,7 @@ func newClaim(dir string, opts *Options, lock io.Closer) (*claim, error) {
 	token := process + fmt.Sprintf("%0*d", openingLen, openings.Add(1)%1e6)
 	c := &claim{fsys: fsys, dir: dir, lock: lock, token: token, text: format.OpenMarker(os.Getpid(), token)}
 	c.reserve = newReserve(claimedFS{fsys, c}, dir, opts)
-	last, err := readFile(fsys, filepath.Join(dir, format.MarkerName), maxMarker)
+	last, err := readFile(fsys, markerPath(dir), maxMarker)
 	if err != nil {
 		return nil, err
 	}
@@ -89,7 +88,7 @@ func (c *claim) check() error {
 	if err := c.checkText(); err != nil {
 		return err
 	}
-	if _, err := readFile(c.fsys, filepath.Join(c.dir, format.MarkerName), maxMarker); err == nil {
+	if _, err := readFile(c.fsys, markerPath(c.dir), maxMarker); err == nil {
 		return failed(fmt.Errorf("%w: now there is a copy of %s", store.ErrDirectoryLost, c.dir))
 	}
 	return nil
@@ -102,7 +101,7 @@ func (c *claim) checkText() error {
 	if c == nil {
 		return nil
 	}
-	text, err := readFile(c.fsys, filepath.Join(c.dir, format.MarkerName), maxMarker)
+	text, err := readFile(c.fsys, markerPath(c.dir), maxMarker)
 	if err != nil || bytes.HasPrefix(text, c.text) {
 		return nil
 	}

@@ -192,7 +192,7 @@ func (l *log) rewriteOnce(c *compactor, run []*segment) error {
 	if err != nil {
 		return err
 	}
-	c.run, c.next, c.sealed, c.trimmed = run, next, nil, c.trimmed[:0]
+	c.run, c.next, c.trimmed = run, next, c.trimmed[:0]
 	// An omitted record may have been replaced by an append that is not durable yet. Sync that
 	// append, or a power cut could lose both.
 	err = together(func() error { return l.fail(l.syncActive()) }, c.copy)
@@ -202,7 +202,7 @@ func (l *log) rewriteOnce(c *compactor, run []*segment) error {
 	if err != nil && l.err.Load() != nil {
 		return errors.Join(err, next.release()) // a manifest may list it
 	}
-	if err != nil || c.sealed == nil {
+	if err != nil || next.isEmpty() {
 		next.remove()
 	}
 	return err
@@ -223,8 +223,8 @@ func (l *log) replace(c *compactor) error {
 	m.Newest = max(m.Newest, run[len(run)-1].newest)
 	var sealed []format.Segment
 	var copied []*segment
-	if c.sealed != nil {
-		sealed, copied = []format.Segment{*c.sealed}, []*segment{c.next}
+	if !c.next.isEmpty() {
+		sealed, copied = []format.Segment{c.next.sealed(c.next.size)}, []*segment{c.next}
 	}
 	at := slices.IndexFunc(m.Segments, func(s format.Segment) bool { return s.Number == run[0].number })
 	m.Segments = slices.Replace(slices.Clone(m.Segments), at, at+len(run), sealed...)

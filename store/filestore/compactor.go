@@ -11,11 +11,10 @@ import (
 // A compactor copies the live records of adjacent segments to a new one. Several steps share it and
 // its buffers.
 type compactor struct {
-	log    *log
-	run    []*segment
-	next   *segment
-	sealed *format.Segment // next in the manifest; nil if it is empty
-	alone  bool            // there are no appends that a large sync would delay
+	log   *log
+	run   []*segment
+	next  *segment // not sealed if it is empty
+	alone bool     // there are no appends that a large sync would delay
 
 	frame   format.FrameWriter
 	index   format.IndexWriter
@@ -48,7 +47,7 @@ func (c *compactor) copy() error {
 	}
 	next := c.next
 	next.newest = c.run[len(c.run)-1].newest
-	if next.end == next.start {
+	if next.isEmpty() {
 		return nil
 	}
 	if c.extended {
@@ -63,41 +62,37 @@ func (c *compactor) copy() error {
 	}
 	next.seal(size, c.index.TrimmedLen())
 	next.kept = next.waste
-	next.detach()
-	c.sealed = &format.Segment{Number: next.number, Salt: next.salt, Size: size, Index: next.end, Extended: next.extended}
+	detach(next.file)
 	return nil
 }
 
 // copySegment copies the live records of a segment and collects its tombstones.
 func (c *compactor) copySegment(seg *segment) error {
-	r := seg.reader()
-	index, err := format.ReadIndex(r, seg.salt, seg.end)
-	for i := 0; err == nil; i++ {
-		e, ok := index.Next()
-		if !ok {
-			break
-		}
-		if !seg.locations[i].dead() { // only compaction marks records as dead
-			err = c.copyRecord(r, e)
-		}
-		if err == nil && c.frame.Len() >= compactedFrame {
-			if err := c.flush(); err != nil {
-				return err
-			}
-		}
-	}
+	var trimmed []uint64
+	var writeErr error
+	index, err := seg.readIndex()
 	if err == nil {
-		trimmed, ok := index.Trimmed()
-		if c.trimmed = append(c.trimmed, trimmed...); !ok {
-			err = r.Corrupt(seg.end, "expected an index, found other bytes")
-		}
+		r, locations := seg.reader(), seg.locations
+		trimmed, err = index.Each(func(e *format.Entry) error {
+			at := locations[0]
+			if locations = locations[1:]; at.dead() { // only compaction marks records as dead
+				return nil
+			}
+			if c.frame.Len() >= compactedFrame {
+				if writeErr = c.flush(); writeErr != nil {
+					return writeErr
+				}
+			}
+			return c.copyRecord(r, *e)
+		})
 	}
-	if err != nil { // it is damaged, or the disk cannot read it
+	if err != nil && writeErr == nil { // it is damaged, or the disk cannot read it
 		c.log.opts.Log.Error("segment is damaged, compaction leaves it alone", "file", seg.name, "error", err)
 		c.log.mu.Lock()
 		seg.damaged = true
 		c.log.mu.Unlock()
 	}
+	c.trimmed = append(c.trimmed, trimmed...)
 	return err
 }
 

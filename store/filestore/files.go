@@ -1,11 +1,13 @@
 package filestore
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"syscall"
@@ -40,10 +42,18 @@ func readFile(fsys vfs.FS, name string, limit int64) (data []byte, err error) {
 	return data[:n], nil
 }
 
-// readManifest returns the manifest of a bucket.
+// readManifest returns the manifest of a bucket. If the directory has no bucket, the error is store.ErrNotFound.
 func readManifest(fsys vfs.FS, dir string) (*format.Manifest, error) {
 	name := filepath.Join(dir, format.ManifestName)
 	text, err := readFile(fsys, name, format.MaxManifest)
+	if err != nil {
+		if none, listErr := noBucket(fsys, dir); none || listErr != nil {
+			return nil, cmp.Or(listErr, store.ErrNotFound)
+		}
+	}
+	if errors.Is(err, fs.ErrNotExist) { // another process may have just created the bucket
+		text, err = readFile(fsys, name, format.MaxManifest)
+	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, &store.CorruptError{File: name, Reason: "expected a manifest, found no file", Err: fs.ErrNotExist}
 	}
@@ -55,11 +65,57 @@ func readManifest(fsys vfs.FS, dir string) (*format.Manifest, error) {
 		return nil, err
 	}
 	// Without this check, swapping two manifests would hide the segments of both buckets.
-	number, _ := format.DirNumber(filepath.Base(dir))
-	if want := format.DirName(number, m.Bucket); filepath.Base(dir) != want {
+	if want := format.DirName(dirNumber(dir), m.Bucket); filepath.Base(dir) != want {
 		return nil, &store.CorruptError{File: name, Reason: fmt.Sprintf("expected the manifest of %s, found that of %s", filepath.Base(dir), want)}
 	}
 	return m, nil
+}
+
+// maxTries limits how often a reader starts again because another process has replaced a manifest.
+const maxTries = 100
+
+// withManifest calls read with the manifest of a bucket. If that fails, it tries again with a newer one: another process
+// may have compacted a segment since.
+func withManifest(fsys vfs.FS, dir string, read func(*format.Manifest) error) (failure error) {
+	var last *format.Manifest
+	for range maxTries {
+		m, err := readManifest(fsys, dir)
+		if err != nil || reflect.DeepEqual(m, last) {
+			return cmp.Or(failure, err)
+		}
+		if last, failure = m, read(m); failure == nil {
+			break
+		}
+	}
+	return failure
+}
+
+// bucketDirs returns the paths in a directory that have the name of a bucket's directory.
+func bucketDirs(fsys vfs.FS, dir string) (dirs []string, err error) {
+	names, err := fsys.List(dir)
+	for _, name := range names {
+		if _, ok := format.DirNumber(name); ok {
+			dirs = append(dirs, filepath.Join(dir, name))
+		}
+	}
+	return dirs, err
+}
+
+// dirNumber returns the number of a bucket's directory.
+func dirNumber(dir string) uint64 {
+	number, _ := format.DirNumber(filepath.Base(dir))
+	return number
+}
+
+// fileSize returns the size of a file, and whether it can be opened.
+func fileSize(fsys vfs.FS, name string) (size int64, ok bool) {
+	f, err := fsys.Open(name)
+	if err != nil {
+		return 0, false
+	}
+	size, _ = f.Size()
+	_ = f.Close() // a failed close loses no data
+	return size, true
 }
 
 // writeManifest replaces the manifest of a bucket atomically and durably. If before is not nil, it
@@ -169,9 +225,8 @@ func list(fsys vfs.FS, dir string) ([]string, error) {
 		if at < 0 || slices.Contains(names, ours) {
 			continue
 		}
-		if f, err := fsys.Open(filepath.Join(dir, ours)); err == nil { // otherwise it is another file
+		if _, ok := fileSize(fsys, filepath.Join(dir, ours)); ok { // otherwise it is another file
 			names[at] = ours
-			_ = f.Close() // a failed close loses no data
 		}
 	}
 	return names, err
@@ -184,6 +239,11 @@ func writeFile(fsys vfs.FS, name string, data []byte) error {
 		return err
 	}
 	_, err = f.WriteAt(data, 0)
+	return closeSynced(f, err)
+}
+
+// closeSynced closes a file. It syncs it first, unless writing has failed with err.
+func closeSynced(f vfs.File, err error) error {
 	if err == nil {
 		err = f.Sync()
 	}

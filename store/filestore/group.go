@@ -21,7 +21,7 @@ func withGroup(fsys vfs.FS, dir string) vfs.FS {
 	if !ok {
 		return fsys
 	}
-	if info, err := os.Lstat(filepath.Join(dir, format.MarkerName)); err == nil && info.Mode()&groupAccess == groupAccess {
+	if info, err := os.Lstat(markerPath(dir)); err == nil && info.Mode()&groupAccess == groupAccess {
 		files.Group = true
 	}
 	return files
@@ -34,7 +34,7 @@ func admitGroup(fsys vfs.FS, dir string) {
 	if files, ok := fsys.(vfs.OS); !ok || !files.Group {
 		return
 	}
-	marker := filepath.Join(dir, format.MarkerName)
+	marker := markerPath(dir)
 	if info, err := os.Lstat(marker); err != nil || info.Mode()&groupAccess == groupAccess {
 		return
 	}

@@ -1,11 +1,11 @@
 package filestore
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
-	"reflect"
 	"runtime"
 	"strings"
 	"sync/atomic"
@@ -37,7 +37,7 @@ func (v *Live) Notify() (wait func() error) {
 	if err != nil {
 		return nil
 	}
-	if err := n.add(filepath.Join(v.dir, progressName)); err != nil {
+	if err := n.add(v.path(progressName)); err != nil {
 		_ = n.Close()
 		return nil
 	}
@@ -68,6 +68,9 @@ type foreignFS struct{ vfs.FS }
 // Remove implements vfs.FS.
 func (foreignFS) Remove(string) error { return store.ErrReadOnly }
 
+// path returns the path of a file next to the marker.
+func (v *Live) path(name string) string { return filepath.Join(v.dir, name) }
+
 // Snapshot opens the present state of all buckets.
 func (v *Live) Snapshot() (*Backend, error) { return Open(v.dir, v.opts) }
 
@@ -81,63 +84,58 @@ func (v *Live) Buckets(prefix string) (buckets []store.Bucket, err error) {
 
 // each calls found with the directory and the manifest of these buckets.
 func (v *Live) each(prefix string, found func(dir string, m *format.Manifest)) error {
-	names, err := v.opts.FS.List(v.dir)
-	if err != nil {
-		return err
-	}
-	for _, base := range names {
-		number, ok := format.DirNumber(base)
-		if !ok || !strings.HasPrefix(base, format.DirName(number, prefix)) {
+	dirs, err := bucketDirs(v.opts.FS, v.dir)
+	for _, dir := range dirs {
+		if !strings.HasPrefix(filepath.Base(dir), format.DirName(dirNumber(dir), prefix)) {
 			continue
 		}
-		dir := filepath.Join(v.dir, base)
-		m, err := readManifest(v.opts.FS, dir)
-		if err == nil {
+		if m, err := readManifest(v.opts.FS, dir); err == nil {
 			found(dir, m)
-		} else if !isDeleted(v.opts.FS, dir, err) {
+		} else if !isDeleted(err) {
 			return err
 		}
 	}
-	return nil
+	return err
 }
 
-// isDeleted reports whether the manifest of a bucket cannot be read because the bucket was deleted. Windows lists its files
-// until readers have closed them.
-func isDeleted(fsys vfs.FS, dir string, err error) bool {
-	none, _ := noBucket(fsys, dir)
-	return none || runtime.GOOS == "windows" && errors.Is(err, fs.ErrNotExist)
+// isDeleted reports whether readManifest has failed because the bucket was deleted. Windows lists its segments until readers have
+// closed them.
+func isDeleted(err error) bool {
+	return errors.Is(err, store.ErrNotFound) || runtime.GOOS == "windows" && errors.Is(err, fs.ErrNotExist)
 }
 
 // Open opens the log of a bucket. If there is none, the error matches store.ErrNotFound.
 func (v *Live) Open(name string) (*Tail, error) {
-	for try := 0; ; try++ {
-		var dir string
-		var m *format.Manifest
-		err := v.each(name, func(d string, found *format.Manifest) {
-			if found.Bucket == name {
-				dir, m = d, found
-			}
-		})
-		if err == nil && dir == "" {
+	var dir string
+	err := v.each(name, func(d string, m *format.Manifest) {
+		if m.Bucket == name {
+			dir = d
+		}
+	})
+	if err != nil || dir == "" {
+		return nil, cmp.Or(err, store.ErrNotFound)
+	}
+	t := &Tail{log: newLog(v.opts.FS, dir, &v.opts, nil, &format.Manifest{}), live: v, bucket: dirNumber(dir)}
+	if err := withManifest(t.fsys, dir, func(*format.Manifest) error { return t.look(nil, 0) }); err != nil {
+		if _, again := readManifest(t.fsys, dir); isDeleted(again) {
 			err = store.ErrNotFound
 		}
-		if err != nil {
-			return nil, err
-		}
-		t := &Tail{log: newLog(v.opts.FS, dir, &v.opts, nil, &format.Manifest{}), progress: openProgress(v.opts.FS, v.dir, false)}
-		t.bucket, _ = format.DirNumber(filepath.Base(dir))
-		if n := v.notifier.Load(); n != nil {
-			_ = n.add(filepath.Join(v.dir, progressName)) // it may be another file now
-		}
-		if err = t.look(nil, 0); err == nil {
-			return t, nil
-		}
-		_ = t.Close() // files that were only read
-		newer, again := readManifest(v.opts.FS, dir)
-		if try == 100 || again == nil && reflect.DeepEqual(m, newer) { // else compaction has removed files, or somebody the bucket
-			return nil, err
-		}
+		return nil, err
 	}
+	return t, nil
+}
+
+// hasWriter reports whether a process has a directory open for writing.
+func (v *Live) hasWriter() bool {
+	fsys, marker := v.opts.FS.(foreignFS).FS, markerPath(v.dir)
+	if p, ok := fsys.(vfs.Prober); ok {
+		return p.IsLocked(marker+lockSuffix) || p.IsLocked(marker)
+	}
+	lock, err := lockMarker(fsys, marker)
+	if err == nil {
+		_ = lock.Close() // nothing was written
+	}
+	return errors.Is(err, vfs.ErrLocked)
 }
 
 // Close ends Notify. Logs are closed by their owners.

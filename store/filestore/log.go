@@ -63,13 +63,12 @@ type log struct {
 	limit       int64 // size at which the active segment is sealed
 	countAt     int64 // size at which the reserve learns of the active segment
 
-	recorded   []recorded  // consumed by Records
-	tombstones []uint64    // of the segments in recorded, while the others are read
-	unread     atomic.Bool // all segments are sealed, and their indexes were not read yet
-	recovered  bool        // its names are durable
-	unusable   error       // of recover
-	opened     bool        // by Open or Create of the backend
-	complete   bool        // closed, and everything is durable
+	recorded  []recorded  // consumed by Records
+	unread    atomic.Bool // the indexes were not read yet
+	recovered bool        // its names are durable
+	unusable  error       // of recover
+	opened    bool        // by Open or Create of the backend
+	complete  bool        // closed, and everything is durable
 
 	written   atomic.Bool // since the last visit of the patrol
 	patrolled bool        // guarded by the patrol
@@ -361,21 +360,28 @@ func (l *log) Records() iter.Seq2[store.Replayed, error] {
 		segments := l.recorded
 		l.recorded = nil
 		for _, s := range segments {
-			for i := 0; ; i++ {
-				e, ok := s.next()
-				if !ok {
-					break
-				}
-				if s.seg.locations[i].dead() {
-					continue
-				}
-				e.Key = strings.Clone(e.Key)
-				if !yield(store.Replayed{Record: e.Record, Size: e.ValueSize}, nil) {
+			for i := range s.index.Len {
+				if e, _ := s.index.Next(); !s.seg.locations[i].dead() && !yield(replayed(&e), nil) {
 					return
 				}
 			}
 		}
 	}
+}
+
+// replayed returns the record of an entry, with a key of its own.
+func replayed(e *format.Entry) store.Replayed {
+	rec := store.Replayed{Record: e.Record, Size: e.ValueSize}
+	rec.Key = strings.Clone(rec.Key)
+	return rec
+}
+
+// all returns the segments, with the active one. l.mu or l.changing is held.
+func (l *log) all() []*segment {
+	if l.active == nil {
+		return l.segments
+	}
+	return append(slices.Clip(l.segments), l.active)
 }
 
 // Close implements store.Log. It seals the active segment, so the next opening reads only
@@ -418,11 +424,8 @@ func (l *log) Close() error {
 func (l *log) releaseAll() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.active != nil {
-		l.segments = append(l.segments, l.active)
-	}
 	var errs []error
-	for _, seg := range l.segments {
+	for _, seg := range l.all() {
 		errs = append(errs, seg.release())
 	}
 	for _, seg := range l.retired {

@@ -21,6 +21,9 @@ import (
 // The marker file identifies a directory of buckets, and is also the lock file. Removing it does
 // not admit a second writer, because a directory without a marker cannot be opened.
 
+// markerPath returns the path of the marker of a directory.
+func markerPath(dir string) string { return filepath.Join(dir, format.MarkerName) }
+
 // openMarker locks a directory of buckets. It initializes an empty or missing directory.
 func openMarker(dir string, opts *Options) (c *claim, err error) {
 	fsys := opts.FS
@@ -53,7 +56,7 @@ func openMarker(dir string, opts *Options) (c *claim, err error) {
 // lockDir locks the marker, and creates it if necessary. It gives up after LockTimeout, unless others
 // have opened the directory in the meantime: that changes the text of the marker.
 func lockDir(dir string, opts *Options) (io.Closer, error) {
-	name := filepath.Join(dir, format.MarkerName)
+	name := markerPath(dir)
 	began := time.Now()
 	since, holder := began, []byte(nil)
 	for {
@@ -69,7 +72,7 @@ func lockDir(dir string, opts *Options) (io.Closer, error) {
 		}
 		late := time.Since(since) >= opts.LockTimeout
 		if late || holder == nil {
-			text, _ := readMarker(opts.FS, name) // only for the message, and to compare
+			text, _ := readMarker(opts.FS, dir) // only for the message, and to compare
 			if late && (holder == nil || bytes.Equal(text, holder)) {
 				return nil, lockedError(dir, text)
 			}
@@ -133,9 +136,9 @@ func isLocked(err error) bool {
 }
 
 // readMarker returns the text of the marker. It waits for the end of a concurrent lockMarker.
-func readMarker(fsys vfs.FS, name string) ([]byte, error) {
+func readMarker(fsys vfs.FS, dir string) ([]byte, error) {
 	for try := 0; ; try++ {
-		text, err := readFile(fsys, name, maxMarker)
+		text, err := readFile(fsys, markerPath(dir), maxMarker)
 		if !isLocked(err) || try == 10 {
 			return text, err
 		}
@@ -152,8 +155,8 @@ var errEmpty = errors.New("empty")
 // checkMarker returns an error if a directory has no valid marker. The marker is empty during
 // Restore and Repair.
 func checkMarker(fsys vfs.FS, dir string) error {
-	name := filepath.Join(dir, format.MarkerName)
-	text, err := readMarker(fsys, name)
+	name := markerPath(dir)
+	text, err := readMarker(fsys, dir)
 	if err == nil {
 		err = format.CheckMarker(name, text)
 	}
@@ -198,7 +201,7 @@ var addedBySystems = []string{
 // old one may be lost: see package vfs. newMarker returns the lock of the new one instead of the old
 // lock. It returns nil if another process was faster.
 func newMarker(dir string, opts *Options, old io.Closer) (io.Closer, error) {
-	name, temp := filepath.Join(dir, format.MarkerName), filepath.Join(dir, "."+format.MarkerName+tempSuffix)
+	name, temp := markerPath(dir), filepath.Join(dir, "."+format.MarkerName+tempSuffix)
 	err := writeFile(opts.FS, temp, format.Marker(0))
 	if err == nil {
 		err = opts.FS.Rename(temp, name)
@@ -219,7 +222,7 @@ func newMarker(dir string, opts *Options, old io.Closer) (io.Closer, error) {
 // writeMarker writes to the existing marker of a locked directory. Only the token and the process
 // number change, which matter while the system runs. So it does no harm if the write is torn or lost.
 func writeMarker(fsys vfs.FS, dir string, text []byte) error {
-	f, err := fsys.OpenWrite(filepath.Join(dir, format.MarkerName))
+	f, err := fsys.OpenWrite(markerPath(dir))
 	if err != nil {
 		return err
 	}

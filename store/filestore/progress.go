@@ -9,7 +9,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/revkv/kv/store/filestore/format"
 	"github.com/revkv/kv/store/filestore/vfs"
 )
 
@@ -47,6 +46,12 @@ func (p position) isOf(seg *segment) bool {
 	return p != 0 && (seg == nil && uint16(p>>32) == 0 || seg != nil && uint16(p>>32) == uint16(seg.salt))
 }
 
+// limits reports whether the position says where the published frames of a segment end.
+func (p position) limits(seg *segment) bool { return p.isOf(seg) && p.end() != allFrames }
+
+// unlimited returns a position with the same count that publishes every complete frame.
+func (p position) unlimited() position { return newPosition(p.count(), 0, allFrames) }
+
 // openProgress returns nil if the file cannot be used. Readers then look at the files of the buckets.
 func openProgress(fsys vfs.FS, dir string, write bool) *progress {
 	name := filepath.Join(dir, progressName)
@@ -66,8 +71,8 @@ func openProgress(fsys vfs.FS, dir string, write bool) *progress {
 		}
 		return nil
 	}
-	if m, ok := f.(vfs.Mapper); ok && !write && m.Map(maxTold, false) == nil {
-		_ = m.Detach() // optional
+	if !write {
+		mapAll(f, maxTold)
 	}
 	return &progress{f}
 }
@@ -117,7 +122,7 @@ func (l *log) tell(replaced bool) {
 	l.teller.Lock()
 	defer l.teller.Unlock()
 	if l.teller.bucket == 0 {
-		l.teller.bucket, _ = format.DirNumber(filepath.Base(l.dir))
+		l.teller.bucket = dirNumber(l.dir)
 		l.teller.count = uint16(rand.Uint32())
 	}
 	if replaced {

@@ -1,11 +1,12 @@
 package filestore
 
 import (
+	"cmp"
 	"errors"
 	"io"
 	"io/fs"
+	"math"
 	"path/filepath"
-	"reflect"
 	"slices"
 
 	"github.com/revkv/kv/internal/atonce"
@@ -25,29 +26,20 @@ type TornTail struct {
 
 // A recorded has the records of a segment for log.Records.
 type recorded struct {
-	seg  *segment
-	next func() (format.Entry, bool)
+	seg   *segment
+	index format.Index
 }
 
 // loadLog reads the log of a bucket without changing it. The log is read-only until recover.
-func loadLog(fsys vfs.FS, dir string, opts *Options, lock *claim) (*log, *TornTail, error) {
-	for try := 0; ; try++ {
-		m, err := readManifest(fsys, dir)
-		if err != nil {
-			return nil, nil, err
+func loadLog(fsys vfs.FS, dir string, opts *Options, lock *claim) (l *log, torn *TornTail, err error) {
+	err = withManifest(fsys, dir, func(m *format.Manifest) (err error) {
+		l = newLog(fsys, dir, opts, lock, m)
+		if torn, err = l.load(); err != nil {
+			_ = l.releaseAll() // the files were only read
 		}
-		l := newLog(fsys, dir, opts, lock, m)
-		torn, err := l.load()
-		if err == nil {
-			return l, torn, nil
-		}
-		_ = l.releaseAll() // the files were only read
-		// Another process may have compacted a segment since the manifest was read.
-		newer, again := readManifest(fsys, dir)
-		if !opts.ReadOnly || again != nil || try == 100 || reflect.DeepEqual(m, newer) {
-			return nil, nil, err
-		}
-	}
+		return err
+	})
+	return l, torn, err
 }
 
 func newLog(fsys vfs.FS, dir string, opts *Options, lock *claim, m *format.Manifest) *log {
@@ -59,48 +51,102 @@ func newLog(fsys vfs.FS, dir string, opts *Options, lock *claim, m *format.Manif
 	return l
 }
 
-// load opens all segments. If one is active, after a crash or while another process writes, load reads the frames of that
-// and the index of each other one. Else it only compares the checksums of the indexes, and Records reads them.
+// load opens all segments, and compares the checksums of their indexes. Decoding these waits for the first use of the log. If a
+// segment is active, after a crash or while another process writes, load reads its frames.
 func (l *log) load() (torn *TornTail, err error) {
-	// First open all segments, because another process may remove some while their indexes are read.
-	var opened []*segment
-	defer func() {
-		for _, seg := range opened { // after an error
-			_ = seg.release()
-		}
-	}()
-	for _, s := range l.manifest.Segments {
-		seg, err := openSegment(l.fsys, l.dir, l.manifest.Bucket, s)
+	if err := l.openSegments(nil); err != nil {
+		return nil, err
+	}
+	errs := make([]error, len(l.segments))
+	atonce.Do(len(errs), func(i int) {
+		seg := l.segments[i]
+		errs[i] = format.CheckIndex(seg.reader(), seg.salt, seg.end)
+	})
+	if err := cmp.Or(errs...); err != nil {
+		return nil, err
+	}
+	if seg := l.active; seg != nil {
+		mapAll(seg.file, seg.size)
+		frames := &format.Scanner{Reader: seg.reader(), Salt: seg.salt, At: seg.start, Newest: l.manifest.Newest}
+		isTorn, err := seg.scan(frames, math.MaxInt64, func(f *format.Frame) bool {
+			for i := range f.Entries {
+				l.index.Add(&f.Entries[i])
+			}
+			for _, revision := range f.Trimmed {
+				l.index.Trim(revision)
+			}
+			return true
+		})
 		if err != nil {
 			return nil, err
 		}
-		opened = append(opened, seg)
-		if size, err := seg.file.Size(); err == nil {
-			seg.mapFile(size, false)
-			seg.detach()
+		if seg.end = frames.At; isTorn {
+			torn = &TornTail{l.manifest.Bucket, seg.name, seg.end, frames.Size - seg.end}
 		}
+		l.freeze()
 	}
-	unread := true
-	for i, s := range l.manifest.Segments {
-		l.number = max(l.number, s.Number)
-		unread = unread && s.Size > 0
-		opened[i].end = s.Index
-	}
-	l.segments, opened = opened, nil
-	if l.unread.Store(unread); unread {
-		errs := make([]error, len(l.segments))
-		atonce.Do(len(errs), func(i int) { errs[i] = l.segments[i].checkIndex(&l.manifest.Segments[i]) })
-		if i := slices.IndexFunc(errs, func(err error) bool { return err != nil }); i >= 0 {
-			return nil, errs[i]
-		}
-	} else if torn, err = l.read(); err != nil {
-		return nil, err
-	}
+	l.unread.Store(true)
 	l.grown(l.Size())
 	return torn, nil
 }
 
-// readLate reads the indexes before the first use of the log, unless load has. After an error, the next call continues.
+// openSegments opens all segments before they are read, because another process may remove some during the reads. Those that
+// are known are shared with another log. The caller releases them, even after an error.
+func (l *log) openSegments(known []*segment) (err error) {
+	for _, s := range l.manifest.Segments {
+		var seg *segment
+		if i := slices.IndexFunc(known, func(seg *segment) bool { return seg.listed == s }); i >= 0 {
+			seg = known[i]
+			seg.use()
+		} else if seg, err = openSegment(l.fsys, l.dir, l.manifest.Bucket, s); err != nil {
+			return err
+		}
+		if l.number = max(l.number, s.Number); s.Size == 0 {
+			l.active = seg
+		} else {
+			l.segments = append(l.segments, seg)
+		}
+	}
+	return nil
+}
+
+// scan passes the next frames of an active segment to found, until that returns false. It reads no further than limit, and
+// reports whether it has ended at a torn tail.
+func (s *segment) scan(frames *format.Scanner, limit int64, found func(*format.Frame) bool) (torn bool, err error) {
+	// Another process may write a frame after it was read here, but before a later one is read. So damage is read twice.
+	for damaged := int64(-1); ; damaged = frames.At {
+		size, err := s.file.Size()
+		if err != nil {
+			return false, err
+		}
+		frames.Reset(min(size, limit))
+		f, err := frames.NextActive()
+		for err == nil && found(f) {
+			f, err = frames.NextActive()
+		}
+		if err == nil || err == io.EOF || err == format.ErrTorn {
+			return err == format.ErrTorn, nil
+		}
+		if !errors.Is(err, store.ErrCorrupt) || damaged == frames.At {
+			return false, err
+		}
+	}
+}
+
+// freeze ends appends to the active segment without writing to it. It gets an index in memory, and is like a sealed one until
+// renew has copied it.
+func (l *log) freeze() {
+	seg := l.active
+	index, size := l.index.Index(seg.name, seg.end)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	seg.index = index
+	seg.seal(seg.end+size, l.index.TrimmedLen())
+	l.segments = append(slices.Clip(l.segments), seg)
+	l.unsealed, l.active, l.trimsPast = seg, nil, false
+}
+
+// readLate reads the indexes before the first use of the log. After an error, the next call tries again.
 func (l *log) readLate() error {
 	if !l.unread.Load() {
 		return nil
@@ -112,143 +158,54 @@ func (l *log) readLate() error {
 	if !l.unread.Load() || l.closed.Load() {
 		return nil
 	}
-	_, err := l.read()
-	if err == nil {
-		l.unread.Store(false)
+	trimmed, err := l.readIndexes(nil)
+	if err != nil {
+		return err
 	}
-	return err
-}
-
-// read reads all segments.
-func (l *log) read() (torn *TornTail, err error) {
-	for i := len(l.recorded); i < len(l.segments); i++ {
-		seg, sealed := l.segments[i], &l.manifest.Segments[i]
-		if sealed.Size == 0 {
-			l.newest = max(l.newest, l.manifest.Newest)
-			l.unsealed = seg
-			if sealed, torn, err = l.loadActive(seg); err != nil {
-				return nil, err
-			}
-		}
-		seg.first, seg.newest = l.newest+1, l.newest
-		if err := l.loadSealed(seg, sealed, &l.tombstones); err != nil {
-			return nil, err
-		}
-	}
-	l.newest = max(l.newest, l.manifest.Newest)
-	for _, revision := range l.tombstones {
-		l.kill(revision)
-	}
-	l.tombstones = nil
+	l.kill(trimmed...)
 	l.compaction.look()
-	return torn, nil
-}
-
-// loadSealed reads the index of a segment.
-func (l *log) loadSealed(seg *segment, s *format.Segment, trimmed *[]uint64) error {
-	r, err := seg.sealed(s)
-	if err != nil {
-		return err
-	}
-	index, err := format.ReadIndex(r, seg.salt, s.Index)
-	if err != nil {
-		return err
-	}
-	records := *index
-	seg.end = s.Index
-	seg.locations = make([]location, 0, index.Len)
-	for {
-		e, ok := index.Next()
-		if !ok {
-			break
-		}
-		if e.Revision <= l.newest || e.Offset < seg.start {
-			return r.Corrupt(seg.end, "expected a revision above %d, found %d", l.newest, e.Revision)
-		}
-		seg.add(location{e.Revision, uint32(e.Offset), uint32(e.Size())})
-	}
-	revisions, ok := index.Trimmed()
-	if !ok {
-		return r.Corrupt(seg.end, "expected an index, found other bytes")
-	}
-	*trimmed = append(*trimmed, revisions...)
-	seg.synced.Store(seg.end)
-	seg.seal(s.Size, len(revisions))
-	l.newest = seg.newest
-	l.recorded = append(l.recorded, recorded{seg, records.Next})
+	l.unread.Store(false)
 	return nil
 }
 
-// loadActive reads the frames of the active segment, after a crash or while another process writes
-// to it. The segment gets an index in memory, and is like a sealed one from then on.
-func (l *log) loadActive(seg *segment) (sealed *format.Segment, torn *TornTail, err error) {
-	s := format.Scanner{Reader: seg.reader(), Salt: seg.salt, At: seg.start, Newest: l.newest}
-	for checked := int64(-1); ; {
-		seg.end = s.At
-		frame, err := s.Next()
-		if errors.Is(err, store.ErrCorrupt) {
-			var isTorn bool
-			if isTorn, err = tornTail(&s, err); isTorn {
-				torn = &TornTail{l.manifest.Bucket, seg.name, s.At, s.Size - s.At}
-				err = io.EOF
+// readIndexes finds the records of all segments that are not active and not known. It returns the revisions that these trim.
+func (l *log) readIndexes(known []*segment) (trimmed []uint64, err error) {
+	l.recorded, l.newest = nil, 0
+	for _, seg := range l.segments {
+		if seg == l.unsealed {
+			l.newest = max(l.newest, l.manifest.Newest)
+		}
+		if !slices.Contains(known, seg) {
+			index, err := seg.readIndex()
+			if err != nil {
+				return nil, err
 			}
-		}
-		if err == io.EOF {
-			break
-		}
-		if err != nil {
-			// Another process may have written this frame after it was read here, but before a
-			// later frame was read. So read it again before reporting damage.
-			size, sizeErr := seg.file.Size()
-			if !l.opts.ReadOnly || sizeErr != nil || checked == s.At {
-				return nil, nil, err
+			more, err := seg.load(index, l.newest)
+			if err != nil {
+				return nil, err
 			}
-			checked = s.At
-			s.Reset(size)
-			continue
+			trimmed, l.recorded = append(trimmed, more...), append(l.recorded, recorded{seg, *index})
 		}
-		for _, e := range frame.Entries {
-			l.index.Add(&e)
-		}
-		for _, revision := range frame.Trimmed {
-			l.index.Trim(revision)
-		}
+		l.newest = max(l.newest, seg.newest)
 	}
-	index := l.index.Finish(seg.salt, seg.end, 0)
-	seg.index = index
-	seg.size = seg.end + int64(len(index))
-	return &format.Segment{Size: seg.size, Index: seg.end}, torn, nil
+	l.newest = max(l.newest, l.manifest.Newest)
+	return trimmed, nil
 }
 
-// An indexedFile is a file whose bytes from an offset on are in memory.
-type indexedFile struct {
-	io.ReaderAt
-	end   int64
-	index []byte
-}
-
-// ReadAt implements io.ReaderAt.
-func (f indexedFile) ReadAt(p []byte, off int64) (n int, err error) {
-	if off < f.end {
-		n, err = f.ReaderAt.ReadAt(p[:min(int64(len(p)), f.end-off)], off)
-		if off += int64(n); off < f.end {
-			return n, err
+// load sets the locations of a segment whose revisions follow after another one, and returns its tombstones.
+func (s *segment) load(index *format.Index, after uint64) ([]uint64, error) {
+	s.first, s.newest = after+1, after
+	s.locations, s.live, s.bytes = make([]location, 0, index.Len), 0, 0
+	trimmed, err := index.Each(func(e *format.Entry) error {
+		if e.Revision <= after || e.Offset < s.start {
+			return s.reader().Corrupt(s.end, "expected a revision above %d, found %d", after, e.Revision)
 		}
-	}
-	n += copy(p[n:], f.index[min(off-f.end, int64(len(f.index))):])
-	if n < len(p) {
-		return n, io.EOF
-	}
-	return n, nil
-}
-
-// tornTail reports whether the damage at the scanner is a torn tail. If not, it returns the damage.
-func tornTail(s *format.Scanner, damage error) (bool, error) {
-	torn, err := s.Torn()
-	if err == nil && !torn {
-		err = damage
-	}
-	return torn, err
+		s.add(locate(e))
+		return nil
+	})
+	s.synced.Store(s.end)
+	s.seal(s.size, len(trimmed))
+	return trimmed, err
 }
 
 // recover prepares a loaded log for appends. It removes files that the manifest does not list, and
@@ -256,6 +213,11 @@ func tornTail(s *format.Scanner, damage error) (bool, error) {
 func (l *log) recover(clean bool) error {
 	if l.opts.ReadOnly {
 		return nil
+	}
+	if l.unsealed != nil { // its copy omits trimmed records
+		if err := l.readLate(); err != nil {
+			return err
+		}
 	}
 	// The process that wrote the manifest may have ended before a successful sync. Then a power cut
 	// could bring back an older manifest, which lists other files.

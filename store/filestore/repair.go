@@ -79,7 +79,7 @@ func (t *tool) lockSource() (io.Closer, error) {
 	if err != nil {
 		return nil, err
 	}
-	_, err = readFile(t.fsys, filepath.Join(t.dir, format.MarkerName), maxMarker)
+	_, err = readFile(t.fsys, markerPath(t.dir), maxMarker)
 	if errors.Is(err, fs.ErrNotExist) {
 		return io.NopCloser(nil), nil
 	}
@@ -117,7 +117,7 @@ func (t *tool) create(dir, op string, fill func(to *Backend) error) error {
 	if err := t.checkEmpty(dir); err != nil { // another process may have created it first
 		return errors.Join(fmt.Errorf("%s into %s: %w", op, dir, err), lock.Close())
 	}
-	to := &Backend{fsys: t.fsys, dir: dir, opts: opts, dirs: map[string]string{}, logs: map[string]*log{}}
+	to := &Backend{fsys: t.fsys, dir: dir, opts: opts, logs: map[string]*log{}}
 	err = fill(to)
 	if err = errors.Join(err, to.Close()); err == nil {
 		if lock, err = newMarker(dir, &opts, lock); lock == nil {
@@ -145,7 +145,7 @@ func (t *tool) checkEmpty(dir string) error {
 // empty removes everything that create has written. First it empties the marker, so that the rest
 // cannot be opened. It removes the marker last: from then on another process can use the directory.
 func (t *tool) empty(dir string) error {
-	marker := filepath.Join(dir, format.MarkerName)
+	marker := markerPath(dir)
 	f, err := t.fsys.Create(marker) // the same file, which is locked
 	if err == nil {
 		err = errors.Join(f.Sync(), f.Close())
@@ -153,11 +153,9 @@ func (t *tool) empty(dir string) error {
 	if err != nil {
 		return err
 	}
-	names, err := t.fsys.List(dir)
-	for _, name := range names {
-		if _, ok := format.DirNumber(name); ok {
-			err = errors.Join(err, removeBucket(t.fsys, filepath.Join(dir, name)))
-		}
+	buckets, err := bucketDirs(t.fsys, dir)
+	for _, bucket := range buckets {
+		err = errors.Join(err, removeBucket(t.fsys, bucket))
 	}
 	_ = removeIfExists(t.fsys, filepath.Join(dir, settleName)) // readers ignore it
 	return errors.Join(err, t.fsys.Remove(marker))
@@ -219,7 +217,7 @@ func (t *tool) copyRecords(records []found, l *log, report *BucketReport) error 
 			batch = append(batch, rec)
 			size += rec.Len()
 			report.Revisions++
-			report.Bytes += r.size
+			report.Bytes += r.bytes()
 		}
 		if size >= compactedFrame || i == len(records)-1 {
 			if err := l.Append(batch, nil); err != nil {

@@ -23,7 +23,7 @@ func (l *log) rotate(size int64, extended bool) error {
 	}
 	seg := l.active
 	fits := seg != nil && (seg.extended || !extended)
-	if fits && (seg.end == seg.start || seg.end+size <= l.limit) {
+	if fits && (seg.isEmpty() || seg.end+size <= l.limit) {
 		return nil
 	}
 	if seg == nil {
@@ -57,18 +57,9 @@ func (l *log) rotate(size int64, extended bool) error {
 func (l *log) abandon() {
 	l.changing.Lock()
 	defer l.changing.Unlock()
-	seg := l.active
-	if seg == nil || !seg.lossy.Load() || l.changeable() != nil {
-		return
+	if l.active != nil && l.active.lossy.Load() && l.changeable() == nil {
+		l.freeze()
 	}
-	index := l.index.Finish(seg.salt, seg.end, 0)
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	seg.index = index
-	seg.seal(seg.end+int64(len(index)), l.index.TrimmedLen())
-	l.segments = append(l.segments[:len(l.segments):len(l.segments)], seg)
-	l.unsealed, l.active = seg, nil
-	l.trimsPast = false
 }
 
 // abandonIdle is abandon for Sync. It reports false during an append.
@@ -238,7 +229,7 @@ func (l *log) create() (*segment, error) {
 	}
 	// With SyncAlways, writing to a mapping is slower, because each sync write-protects the pages.
 	always := l.opts.Sync == SyncAlways()
-	switch mapped := seg.mapFile(2*l.opts.SegmentSize, !always); {
+	switch mapped := mapFile(file, 2*l.opts.SegmentSize, !always); {
 	case always:
 		seg.allocate = allocateSynced
 	case mapped:
@@ -284,7 +275,7 @@ func (l *log) seal(next *segment) error {
 	if needed {
 		index := l.index.Finish(seg.salt, seg.end, seg.unsynced())
 		size = seg.end + int64(len(index))
-		m.Segments = append(m.Segments, format.Segment{Number: seg.number, Salt: seg.salt, Size: size, Index: seg.end, Extended: seg.extended})
+		m.Segments = append(m.Segments, seg.sealed(size))
 		finish = func() error { return seg.finish(index) }
 	}
 	if next != nil {
@@ -315,7 +306,7 @@ func (l *log) seal(next *segment) error {
 	l.index.Reset()
 	l.trimsPast = false
 	if needed {
-		seg.detach()
+		detach(seg.file)
 	} else if seg != nil {
 		seg.remove()
 	}

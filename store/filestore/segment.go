@@ -4,7 +4,6 @@ import (
 	"errors"
 	"io/fs"
 	"math"
-	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -25,7 +24,8 @@ type segment struct {
 	number uint64
 	salt   uint32
 	file   vfs.File
-	index  []byte // of an active segment that is to be copied: the file has none
+	index  *format.Index  // of an active segment that is to be copied: the file has none
+	listed format.Segment // in the manifest when the file was opened
 
 	extended bool // it can have extended records
 
@@ -69,8 +69,8 @@ func (l *location) dead() bool   { return l.size&dead != 0 }
 func (l *location) bytes() int64 { return int64(l.size &^ dead) }
 
 // openSegment opens a segment that a manifest lists, for reading.
-func openSegment(fsys vfs.FS, dir, bucket string, s format.Segment) (seg *segment, err error) {
-	name := filepath.Join(dir, format.SegmentName(s.Number))
+func openSegment(fsys vfs.FS, dir, bucket string, s format.Segment) (*segment, error) {
+	name := segmentPath(dir, s.Number)
 	file, err := fsys.Open(name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, &store.CorruptError{File: name, Reason: "expected a segment, found no file; a copy of an open directory can lack some, a backup does not", Err: fs.ErrNotExist}
@@ -78,26 +78,25 @@ func openSegment(fsys vfs.FS, dir, bucket string, s format.Segment) (seg *segmen
 	if err != nil {
 		return nil, err
 	}
-	defer func() {
-		if err != nil {
-			_ = file.Close()
-		}
-	}()
-	size, err := file.Size()
-	if err != nil {
-		return nil, err
-	}
-	r := &format.Reader{Name: name, File: file, Size: size}
-	h, start, err := format.ReadHeader(r)
-	if err != nil {
-		return nil, err
-	}
-	if h.Number != s.Number || h.Bucket != bucket || h.Salt != s.Salt || h.Extended != s.Extended {
-		return nil, r.Corrupt(0, "expected segment %d of bucket %q, found segment %d of bucket %q", s.Number, bucket, h.Number, h.Bucket)
-	}
-	seg = &segment{fsys: fsys, name: name, number: s.Number, salt: s.Salt, extended: s.Extended, file: file, start: start, end: start, size: size}
+	seg := &segment{fsys: fsys, name: name, number: s.Number, salt: s.Salt, extended: s.Extended, file: file, listed: s}
 	seg.use()
+	if seg.size, err = file.Size(); err == nil {
+		_, seg.start, err = format.CheckHeader(seg.reader(), bucket, s)
+	}
+	if seg.end = seg.start; err == nil && s.Size > 0 {
+		seg.end, err = s.Index, seg.reader().CheckSize(s.Size)
+		mapAll(file, seg.size)
+	}
+	if err != nil {
+		_ = seg.release() // it was only read
+		return nil, err
+	}
 	return seg, nil
+}
+
+// sealed returns the segment as a manifest lists it, with an index that ends at size.
+func (s *segment) sealed(size int64) format.Segment {
+	return format.Segment{Number: s.number, Salt: s.salt, Size: size, Index: s.end, Extended: s.extended}
 }
 
 // extend changes the header of a segment that no manifest lists, so that it can have extended records.
@@ -117,29 +116,19 @@ func (s *segment) extend() error {
 
 // reader returns a reader of the file.
 func (s *segment) reader() *format.Reader {
-	if s.index != nil {
-		return &format.Reader{Name: s.name, File: indexedFile{s.file, s.end, s.index}, Size: s.size}
-	}
 	return &format.Reader{Name: s.name, File: s.file, Size: s.size}
 }
 
-// sealed returns a reader of the segment, if that has the size which a manifest says.
-func (s *segment) sealed(m *format.Segment) (*format.Reader, error) {
-	r := s.reader()
-	if r.Size != m.Size {
-		return nil, r.Corrupt(min(r.Size, m.Size), "expected a file of %d bytes, found %d", m.Size, r.Size)
+// readIndex returns the index of a segment that is not appended to.
+func (s *segment) readIndex() (*format.Index, error) {
+	if s.index != nil {
+		return s.index, nil
 	}
-	return r, nil
+	return format.ReadIndex(s.reader(), s.salt, s.end)
 }
 
-// checkIndex compares the checksum of the index.
-func (s *segment) checkIndex(m *format.Segment) error {
-	r, err := s.sealed(m)
-	if err != nil {
-		return err
-	}
-	return format.CheckIndex(r, s.salt, m.Index)
-}
+// isEmpty reports whether the segment has no frames.
+func (s *segment) isEmpty() bool { return s.end == s.start }
 
 // use keeps the file open until the matching release.
 func (s *segment) use() { s.users.Add(1) }
@@ -164,17 +153,28 @@ func (s *segment) remove() {
 	_ = s.release()
 }
 
-// mapFile maps the file into memory if that is supported.
-func (s *segment) mapFile(size int64, write bool) bool {
-	m, ok := s.file.(vfs.Mapper)
+// mapFile maps a file into memory if that is supported.
+func mapFile(f vfs.File, size int64, write bool) bool {
+	m, ok := f.(vfs.Mapper)
 	return ok && m.Map(size, write) == nil
 }
 
-// detach closes the descriptor of a sealed, mapped segment.
-func (s *segment) detach() {
-	if m, ok := s.file.(vfs.Mapper); ok {
+// mapAll maps a file for reading, so that it needs no descriptor: there may be thousands.
+func mapAll(f vfs.File, size int64) {
+	mapFile(f, size, false)
+	detach(f)
+}
+
+// detach closes the descriptor of a mapped file that does not grow any more.
+func detach(f vfs.File) {
+	if m, ok := f.(vfs.Mapper); ok {
 		_ = m.Detach() // optional
 	}
+}
+
+// locate returns the location of a record.
+func locate(e *format.Entry) location {
+	return location{e.Revision, uint32(e.Offset), uint32(e.Size())}
 }
 
 // add adds the location of a record.
@@ -218,16 +218,8 @@ func (s *segment) find(revision uint64) (at int, ok bool) {
 }
 
 // read returns a record. The value belongs to the caller.
-func (s *segment) read(l location) (rec store.Record, err error) {
-	buf := make([]byte, l.bytes())
-	if n, err := s.file.ReadAt(buf, int64(l.offset)); n < len(buf) {
-		return rec, format.ReadError(s.name, int64(l.offset)+int64(n), err)
-	}
-	rec, err = format.ParseRecord(buf, l.revision)
-	if err != nil {
-		err = &store.CorruptError{File: s.name, Offset: int64(l.offset), Reason: err.Error()}
-	}
-	return rec, err
+func (s *segment) read(l location) (store.Record, error) {
+	return format.ReadRecord(s.name, s.file, int64(l.offset), l.bytes(), l.revision)
 }
 
 // unsynced returns how many bytes of the frames may not be durable.

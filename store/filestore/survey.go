@@ -12,7 +12,6 @@ import (
 
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore/format"
-	"github.com/revkv/kv/store/filestore/vfs"
 )
 
 // A survey is all readable data of a bucket.
@@ -33,9 +32,8 @@ type survey struct {
 
 // A found is the position of an intact record.
 type found struct {
-	revision     uint64
-	offset, size int64
-	file         *toolFile
+	location
+	file *toolFile
 }
 
 // A loss is the effect of a damage: some lost revisions, or all from one to the next intact one.
@@ -53,12 +51,8 @@ func (t *tool) survey(dir string) (s *survey, err error) {
 		t.report = before
 		s = &survey{tool: t, dir: dir}
 		m, err := readManifest(toolFS{t.fsys, t}, dir)
-		none := false
-		if err != nil {
-			none, _ = noBucket(t.fsys, dir)
-		}
 		switch {
-		case none, err == nil && t.opts.Absent != nil && t.opts.Absent(m.Config):
+		case err == store.ErrNotFound, err == nil && t.opts.Absent != nil && t.opts.Absent(m.Config):
 			s.gone = true
 			return s, nil
 		case err == nil:
@@ -69,7 +63,7 @@ func (t *tool) survey(dir string) (s *survey, err error) {
 		}
 		s.finish()
 		damage := t.report.Damage[len(before.Damage):]
-		if err != nil || len(damage) == 0 || try == 100 {
+		if err != nil || len(damage) == 0 || try == maxTries {
 			return s, err
 		}
 		// Another process may have replaced files since the manifest was read, or written to the
@@ -120,8 +114,8 @@ func (s *survey) readSegments(segments []format.Segment) error {
 	for i, segment := range segments {
 		if files[i], errs[i] = s.tool.openFile(segmentPath(s.dir, segment.Number)); errs[i] == nil {
 			s.files = append(s.files, files[i])
-			if m, ok := files[i].File.(vfs.Mapper); ok && segment.Size > 0 && m.Map(files[i].size, false) == nil {
-				_ = m.Detach() // optional; there may be thousands
+			if segment.Size > 0 {
+				mapAll(files[i].File, files[i].size)
 			}
 		}
 	}
@@ -177,7 +171,7 @@ func (s *survey) finish() {
 			continue
 		}
 		last := uint64(math.MaxUint64)
-		if next, _ := slices.BinarySearchFunc(s.found, found{revision: l.after + 1}, byRevision); next < len(s.found) {
+		if next, _ := slices.BinarySearchFunc(s.found, found{location: location{revision: l.after + 1}}, byRevision); next < len(s.found) {
 			last = s.found[next].revision - 1
 		} else if s.manifest != nil && s.manifest.Active() == nil {
 			last = s.manifest.Newest
@@ -205,10 +199,7 @@ func (s *survey) readSegment(segment format.Segment, f *toolFile, err error) err
 	}
 	r := f.reader()
 	frames := &format.Scanner{Reader: r, Salt: segment.Salt, Newest: s.last()}
-	h, start, err := format.ReadHeader(r)
-	if err == nil && (h.Number != segment.Number || h.Salt != segment.Salt || h.Bucket != s.bucket) {
-		err = r.Corrupt(0, "expected segment %d of bucket %q, found segment %d of bucket %q", segment.Number, s.bucket, h.Number, h.Bucket)
-	}
+	h, start, err := format.CheckHeader(r, s.bucket, segment)
 	switch {
 	case err == nil:
 		s.config, s.configFrom, frames.At = h.Config, name, start
@@ -224,8 +215,15 @@ func (s *survey) readSegment(segment format.Segment, f *toolFile, err error) err
 			s.lose(err)
 		}
 	}
+	if s.manifest == nil { // a sealed segment has no torn tail, and this may be one
+		return s.readFrames(f, frames, frames.Next)
+	}
 	if segment.Size == 0 {
-		return s.readFrames(f, frames, false)
+		if err = s.readFrames(f, frames, frames.NextActive); err != format.ErrTorn {
+			return err
+		}
+		s.tool.report.TornTails = append(s.tool.report.TornTails, TornTail{s.bucket, name, frames.At, f.size - frames.At})
+		return nil
 	}
 	indexed, err := s.readIndex(f, segment)
 	if err != nil && !isDamage(err) {
@@ -233,10 +231,10 @@ func (s *survey) readSegment(segment format.Segment, f *toolFile, err error) err
 	}
 	r.Size = min(r.Size, segment.Index)
 	if err == nil {
-		return s.readIndexed(f, frames, indexed)
+		return s.readIndexed(frames, indexed)
 	}
 	s.tool.damaged(s.bucket, err)
-	if err := s.readFrames(f, frames, true); err != nil {
+	if err := s.readFrames(f, frames, frames.NextSealed); err != nil {
 		return err
 	}
 	if r.Size < segment.Index {
@@ -248,62 +246,59 @@ func (s *survey) readSegment(segment format.Segment, f *toolFile, err error) err
 // readIndex returns the records that the index of a segment lists.
 func (s *survey) readIndex(f *toolFile, segment format.Segment) (indexed []found, err error) {
 	r := f.reader()
-	if r.Size != segment.Size {
-		return nil, r.Corrupt(min(r.Size, segment.Size), "expected a file of %d bytes, found %d", segment.Size, r.Size)
+	if err := r.CheckSize(segment.Size); err != nil {
+		return nil, err
 	}
 	index, err := format.ReadIndex(r, segment.Salt, segment.Index)
 	if err != nil {
 		return nil, err
 	}
-	for {
-		e, ok := index.Next()
-		if !ok {
-			break
+	trimmed, err := index.Each(func(e *format.Entry) error {
+		if e.Revision <= s.last() {
+			return r.Corrupt(segment.Index, "expected a revision above %d, found %d", s.last(), e.Revision)
 		}
-		if err := s.tool.checkKey(r, &e); err != nil {
-			return nil, err
-		}
-		indexed = append(indexed, found{e.Revision, e.Offset, e.Size(), f})
-	}
-	trimmed, ok := index.Trimmed()
-	if !ok || len(indexed) > 0 && indexed[0].revision <= s.last() {
-		return nil, r.Corrupt(segment.Index, "expected an index, found other bytes")
-	}
+		indexed = append(indexed, found{locate(e), f})
+		return s.tool.checkKey(r, e)
+	})
 	s.trimmed = append(s.trimmed, trimmed...)
-	return indexed, nil
+	return indexed, err
 }
 
-// readIndexed reads the frames of a segment with an intact index. Only damaged records are lost.
-func (s *survey) readIndexed(f *toolFile, frames *format.Scanner, indexed []found) error {
-	for frames.At < frames.Size {
+// eachFrame calls use with each frame that next returns, and with each damage. The scanner has passed them by then.
+func eachFrame(frames *format.Scanner, next func() (*format.Frame, error), use func(at int64, f *format.Frame, damage error) error) error {
+	for {
 		at := frames.At
-		frame, damage := frames.Next()
-		if damage == io.EOF {
-			damage = frames.Corrupt(at, "expected a frame, found other bytes")
+		frame, damage := next()
+		err := damage
+		if isDamage(damage) {
+			err = frames.Skip()
 		}
-		if damage != nil && !isDamage(damage) {
-			return damage
+		if err == nil {
+			err = use(at, frame, damage)
 		}
-		if damage != nil {
-			if err := frames.Skip(); err != nil {
-				return err
-			}
-		}
-		n, _ := slices.BinarySearchFunc(indexed, frames.At, func(r found, end int64) int { return cmp.Compare(r.offset, end) })
-		records := indexed[:n]
-		indexed = indexed[n:]
-		if damage == nil && !slices.EqualFunc(records, frame.Entries, func(r found, e format.Entry) bool {
-			return r.revision == e.Revision && r.offset == e.Offset && r.size == e.Size()
-		}) {
-			damage = frames.Corrupt(at, "expected the records that the index lists")
-		}
-		if damage == nil {
-			s.found = append(s.found, records...)
-		} else if err := s.readRecords(records, damage); err != nil {
+		if err == io.EOF {
+			return nil
+		} else if err != nil {
 			return err
 		}
 	}
-	return nil
+}
+
+// readIndexed reads the frames of a segment with an intact index. Only damaged records are lost.
+func (s *survey) readIndexed(frames *format.Scanner, indexed []found) error {
+	return eachFrame(frames, frames.NextSealed, func(at int64, frame *format.Frame, damage error) error {
+		n, _ := slices.BinarySearchFunc(indexed, frames.At, func(r found, end int64) int { return cmp.Compare(int64(r.offset), end) })
+		records := indexed[:n]
+		indexed = indexed[n:]
+		if damage == nil && !slices.EqualFunc(records, frame.Entries, func(r found, e format.Entry) bool { return r.location == locate(&e) }) {
+			damage = frames.Corrupt(at, "expected the records that the index lists")
+		}
+		if damage != nil {
+			return s.readRecords(records, damage)
+		}
+		s.found = append(s.found, records...)
+		return nil
+	})
 }
 
 // readRecords reads the records in a damaged part of a segment.
@@ -327,44 +322,23 @@ func (s *survey) readRecords(records []found, damage error) error {
 }
 
 // readFrames reads the frames of a segment without an intact index.
-func (s *survey) readFrames(f *toolFile, frames *format.Scanner, sealed bool) error {
-	for {
-		at := frames.At
-		frame, err := frames.Next()
-		if err == io.EOF && (!sealed || at >= frames.Size) {
-			return nil
-		}
-		if err == io.EOF {
-			err = frames.Corrupt(at, "expected a frame, found other bytes")
-		}
-		if err != nil && !isDamage(err) {
-			return err
-		}
-		if err != nil && !sealed && s.manifest != nil {
-			if torn, err := frames.Torn(); err != nil {
-				return err
-			} else if torn {
-				s.tool.report.TornTails = append(s.tool.report.TornTails, TornTail{s.bucket, f.name, at, f.size - at})
-				return nil
-			}
-		}
+func (s *survey) readFrames(f *toolFile, frames *format.Scanner, next func() (*format.Frame, error)) error {
+	return eachFrame(frames, next, func(_ int64, frame *format.Frame, damage error) error {
 		if frame != nil { // a damaged frame returns the records before the damage
 			for _, e := range frame.Entries {
 				if err := s.tool.checkKey(frames.Reader, &e); err != nil {
 					s.lose(err, e.Revision)
-					continue
+				} else {
+					s.found = append(s.found, found{locate(&e), f})
 				}
-				s.found = append(s.found, found{e.Revision, e.Offset, e.Size(), f})
 			}
 			s.trimmed = append(s.trimmed, frame.Trimmed...)
 		}
-		if err != nil {
-			s.lose(err)
-			if err := frames.Skip(); err != nil {
-				return err
-			}
+		if damage != nil {
+			s.lose(damage)
 		}
-	}
+		return nil
+	})
 }
 
 func (s *survey) close() {
@@ -374,13 +348,6 @@ func (s *survey) close() {
 }
 
 // read reads a record.
-func (r found) read() (rec store.Record, err error) {
-	buf := make([]byte, r.size)
-	if n, err := r.file.ReadAt(buf, r.offset); n < len(buf) {
-		return rec, format.ReadError(r.file.name, r.offset+int64(n), err)
-	}
-	if rec, err = format.ParseRecord(buf, r.revision); err != nil {
-		err = &store.CorruptError{File: r.file.name, Offset: r.offset, Reason: err.Error()}
-	}
-	return rec, err
+func (r found) read() (store.Record, error) {
+	return format.ReadRecord(r.file.name, r.file, int64(r.offset), r.bytes(), r.revision)
 }

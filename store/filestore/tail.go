@@ -1,18 +1,15 @@
 package filestore
 
 import (
+	"cmp"
 	"errors"
-	"io"
-	"path/filepath"
 	"reflect"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore/format"
-	"github.com/revkv/kv/store/filestore/vfs"
 )
 
 // A Tail is the log of a bucket that another process writes. It reads the frames that are appended to the active
@@ -30,11 +27,12 @@ import (
 // The log does not append, and log.changing is held by Next.
 type Tail struct {
 	*log
-	progress *progress
-	bucket   uint64 // the number of its directory
-	token    string // of the process that had the directory open when the manifest was read
-	frames   format.Scanner
-	created  int64 // when the newest record of the active segment was created
+	live     *Live
+	progress *progress     // guarded by log.mu; nil while the file is missing
+	bucket   uint64        // the number of its directory
+	token    string        // of the process that had the directory open when the manifest was read
+	reader   format.Reader // of the active segment
+	created  int64         // when the newest record of the active segment was created
 
 	seen atomic.Uint64 // the position up to which everything was read
 	due  atomic.Int64  // when to look at the files without a sign of a change, in nanoseconds since 1970
@@ -72,38 +70,26 @@ func (t *Tail) IsTold() bool {
 // other methods.
 func (t *Tail) Changed() bool {
 	t.mu.RLock()
+	defer t.mu.RUnlock()
 	at := t.progress.ask(t.bucket)
 	if uint64(at) != t.seen.Load() || time.Now().UnixNano() >= t.due.Load() {
-		t.mu.RUnlock()
 		return true
 	}
-	seg := t.active
-	if seg == nil || at.isOf(seg) && at.end() != allFrames {
-		t.mu.RUnlock()
-		return false
+	if t.progress == nil { // the first writer after a restore creates it
+		if _, ok := fileSize(t.fsys, t.live.path(progressName)); ok {
+			return true
+		}
 	}
-	end := seg.end
-	seg.use()
-	t.mu.RUnlock()
-	defer func() { _ = seg.release() }() // it was only read
-	return hasMore(seg, end)
+	return !at.limits(t.active) && t.hasMore()
 }
 
-// hasMore reports whether a segment has bytes behind the frames that were read.
-func hasMore(seg *segment, end int64) bool {
+// hasMore reports whether the active segment has bytes behind the frames that were read.
+func (t *Tail) hasMore() bool {
 	var head [8]byte
-	n, _ := seg.file.ReadAt(head[:], end)
-	return n > 0 && head != [8]byte{}
-}
-
-// isAbandoned reports whether no writer has the directory open. Then every complete frame counts, as for the next opening: after
-// a power cut, or in a copy, the position can be much older than the frames.
-func (t *Tail) isAbandoned() bool {
-	lock, err := lockMarker(t.fsys, filepath.Join(filepath.Dir(t.dir), format.MarkerName))
-	if err == nil {
-		_ = lock.Close() // nothing was written
+	if t.active != nil {
+		_, _ = t.active.file.ReadAt(head[:], t.active.end) // Next returns an error
 	}
-	return !errors.Is(err, vfs.ErrLocked)
+	return head != [8]byte{}
 }
 
 // An Appended is what Next returns.
@@ -120,24 +106,33 @@ type Appended struct {
 func (t *Tail) Next() (a Appended, err error) {
 	t.changing.Lock()
 	defer t.changing.Unlock()
+	if t.closed.Load() {
+		return a, store.ErrClosed
+	}
+	if t.progress == nil {
+		t.openProgress()
+	}
 	for try := 0; ; try++ {
-		if t.closed.Load() {
-			return Appended{}, store.ErrClosed
-		}
-		at := t.progress.ask(t.bucket)
+		at, token := t.progress.ask(t.bucket), t.token
 		onlyFrames := at.isOf(t.active) && at.count() == position(t.seen.Load()).count() && time.Now().UnixNano() < t.due.Load()
-		if !onlyFrames {
+		if err = nil; !onlyFrames {
 			err = t.look(&a, at)
+		}
+		if t.token != token { // the directory may be another one, with another progress file
+			t.openProgress()
+			continue
 		}
 		if err == nil {
 			err = t.read(&a, at)
 		}
-		if seg := t.active; err == nil && seg != nil && at.isOf(seg) && at.end() != allFrames && hasMore(seg, seg.end) && t.isAbandoned() {
-			err = t.read(&a, newPosition(at.count(), 0, allFrames))
+		// Without a writer every complete frame counts, as for the next opening. After a power cut, or in a copy, the
+		// position can be much older than the frames.
+		if err == nil && at.limits(t.active) && t.hasMore() && !t.live.hasWriter() {
+			err = t.read(&a, at.unlimited())
 		}
 		changed := t.progress.ask(t.bucket).count() != at.count()
 		switch {
-		case errors.Is(err, ErrSetBack), errors.Is(err, store.ErrNotFound), err != nil && (try == 100 || !changed && !t.replaced()):
+		case errors.Is(err, ErrSetBack), errors.Is(err, store.ErrNotFound), err != nil && (try >= maxTries || !changed && !t.replaced()):
 			return a, err
 		case err == nil && !changed:
 			pause := lookInterval
@@ -153,6 +148,21 @@ func (t *Tail) Next() (a Appended, err error) {
 	}
 }
 
+// openProgress continues with the progress file that the directory has now.
+func (t *Tail) openProgress() {
+	if n := t.live.notifier.Load(); n != nil {
+		_ = n.add(t.live.path(progressName)) // without it, watchers learn of changes at the next look
+	}
+	t.setProgress(openProgress(t.fsys, t.live.dir, false))
+}
+
+func (t *Tail) setProgress(p *progress) {
+	t.mu.Lock() // Changed may be using the old one
+	defer t.mu.Unlock()
+	t.progress.close()
+	t.progress = p
+}
+
 // replaced reports whether the manifest is not the one that the tail has read.
 func (t *Tail) replaced() bool {
 	m, err := readManifest(t.fsys, t.dir)
@@ -162,27 +172,22 @@ func (t *Tail) replaced() bool {
 // look reads the manifest, and moves to the segments that it lists.
 func (t *Tail) look(a *Appended, at position) error {
 	m, err := readManifest(t.fsys, t.dir)
+	if isDeleted(err) {
+		return store.ErrNotFound
+	}
 	if err != nil {
-		if isDeleted(t.fsys, t.dir, err) {
-			return store.ErrNotFound
-		}
 		return err
 	}
-	marker, err := readMarker(t.fsys, filepath.Join(filepath.Dir(t.dir), format.MarkerName))
+	marker, err := readMarker(t.fsys, t.live.dir)
 	if err != nil {
 		return err
 	}
 	token := format.MarkerToken(marker)
 	if reflect.DeepEqual(m, t.manifest) {
-		t.token = token
-		return t.checkLast(at)
+		err = t.checkLast(at)
+	} else {
+		err = t.move(m, a, at, token == t.token && token != format.NoToken)
 	}
-	if t.active != nil && !slices.ContainsFunc(m.Segments, func(s format.Segment) bool { return s.Size == 0 && t.is(t.active, &s) }) {
-		if err := t.read(a, newPosition(at.count(), 0, allFrames)); err != nil { // the rest: it was sealed
-			return err
-		}
-	}
-	err = t.move(m, a, token == t.token && token != format.NoToken || t.continues(m))
 	if err == nil {
 		t.token = token
 	}
@@ -202,85 +207,45 @@ func (t *Tail) checkLast(at position) error {
 	return err
 }
 
-// is reports whether a segment is the one in a manifest, in the same state.
-func (t *Tail) is(seg *segment, s *format.Segment) bool {
-	return seg.number == s.Number && seg.salt == s.Salt && (seg == t.active) == (s.Size == 0)
-}
-
 // continues reports whether a manifest has all segments of the tail, with all of their frames. Then nothing was lost.
 func (t *Tail) continues(m *format.Manifest) bool {
-	has := func(seg *segment) bool {
-		return slices.ContainsFunc(m.Segments, func(s format.Segment) bool {
-			return seg.number == s.Number && seg.salt == s.Salt && seg.end == s.Index
-		})
-	}
-	return !slices.ContainsFunc(t.segments, func(seg *segment) bool { return !has(seg) }) && (t.active == nil || has(t.active))
+	return !slices.ContainsFunc(t.all(), func(seg *segment) bool {
+		return !slices.ContainsFunc(m.Segments, func(s format.Segment) bool { return s == seg.sealed(s.Size) })
+	})
 }
 
-// load opens the segments of a manifest, and reads the indexes of the sealed ones. If the past is the same, it takes those that
-// the tail has. It returns the others, and the revisions that these trim.
-func (t *Tail) load(m *format.Manifest, same bool) (next *log, fresh []*segment, trimmed []uint64, err error) {
-	next = newLog(t.fsys, t.dir, t.opts, nil, m)
-	defer func() {
-		for i := 0; err != nil && i < len(fresh); i++ {
-			_ = fresh[i].release() // it was only read
-		}
-	}()
-	for i := range m.Segments { // first, because another process may remove some while their indexes are read
-		s := &m.Segments[i]
-		var seg *segment
-		for _, known := range append(t.segments[:len(t.segments):len(t.segments)], t.active) {
-			if known != nil && same && t.is(known, s) {
-				seg = known
-			}
-		}
-		if seg == nil {
-			if seg, err = openSegment(t.fsys, t.dir, m.Bucket, *s); err != nil {
-				return nil, fresh, nil, err
-			}
-			fresh = append(fresh, seg)
-			if s.Size > 0 && seg.mapFile(s.Size, false) {
-				seg.detach()
-			}
-		}
-		next.segments = append(next.segments, seg)
-	}
-	for i, seg := range next.segments {
-		s := &m.Segments[i]
-		if !slices.Contains(fresh, seg) {
-			next.newest = max(next.newest, seg.newest)
-		} else if s.Size > 0 {
-			seg.first, seg.newest = next.newest+1, next.newest
-			if err = next.loadSealed(seg, s, &trimmed); err != nil {
-				return nil, fresh, nil, err
-			}
-		}
-		if s.Size == 0 {
-			next.active, next.segments = seg, next.segments[:i]
+// move continues with the segments of a newer manifest. If the same process has written it, the past is the same, and only
+// new segments are read. At the opening a is nil, and Records yields the records.
+func (t *Tail) move(m *format.Manifest, a *Appended, at position, sameProcess bool) error {
+	if t.active != nil && !slices.Contains(m.Segments, t.active.listed) { // it was sealed: read the rest
+		if err := t.read(a, at.unlimited()); err != nil {
+			return err
 		}
 	}
-	next.newest = max(next.newest, m.Newest)
-	if seg := next.active; seg != nil && slices.Contains(fresh, seg) {
-		seg.first, seg.newest = next.newest+1, next.newest
+	same := sameProcess || t.continues(m)
+	var known []*segment
+	if same {
+		known = t.all()
 	}
-	return next, fresh, trimmed, nil
-}
-
-// move continues with the segments of a newer manifest. At the opening a is nil, and Records yields the records.
-func (t *Tail) move(m *format.Manifest, a *Appended, same bool) error {
-	next, fresh, trimmed, err := t.load(m, same)
+	next := newLog(t.fsys, t.dir, t.opts, nil, m)
+	defer func() { _ = next.releaseAll() }() // on success, only the second use of shared segments
+	if err := next.openSegments(known); err != nil {
+		return err
+	}
+	trimmed, err := next.readIndexes(known)
 	if err != nil {
 		return err
 	}
+	fresh := slices.DeleteFunc(slices.Clone(next.all()), func(seg *segment) bool { return slices.Contains(known, seg) })
+	if seg := next.active; slices.Contains(fresh, seg) {
+		seg.first, seg.newest = next.newest+1, next.newest
+	} else if seg != nil {
+		next.newest = max(next.newest, seg.newest)
+	}
 	if !same || a == nil {
-		for _, revision := range trimmed {
-			next.kill(revision)
-		}
+		next.kill(trimmed...)
 	}
 	if next.newest < t.newest || !t.agrees(fresh, same) {
-		for _, seg := range fresh {
-			_ = seg.release()
-		}
 		return ErrSetBack
 	}
 	if a != nil {
@@ -290,18 +255,17 @@ func (t *Tail) move(m *format.Manifest, a *Appended, same bool) error {
 			}
 		}
 	}
-	old := t.segments
-	if t.active != nil {
-		old = append(old[:len(old):len(old)], t.active)
-	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, seg := range fresh {
 		seg.created = t.pinned
 	}
+	old := t.all()
 	t.segments, t.active, t.recorded, t.newest, t.manifest = next.segments, next.active, next.recorded, next.newest, m
+	next.segments, next.active = nil, nil
 	for _, seg := range old {
-		if slices.Contains(t.segments, seg) || seg == t.active {
+		if seg == t.active || slices.Contains(t.segments, seg) {
+			next.segments = append(next.segments, seg)
 			continue
 		}
 		t.retired = append(t.retired, seg)
@@ -311,9 +275,6 @@ func (t *Tail) move(m *format.Manifest, a *Appended, same bool) error {
 			}
 		}
 	}
-	if seg := t.active; seg != nil && slices.Contains(fresh, seg) {
-		t.frames = format.Scanner{Reader: &format.Reader{Name: seg.name, File: seg.file}, Salt: seg.salt}
-	}
 	if a != nil {
 		t.trim(a, trimmed)
 	}
@@ -322,12 +283,8 @@ func (t *Tail) move(m *format.Manifest, a *Appended, same bool) error {
 
 // Close implements store.Log.
 func (t *Tail) Close() error {
-	err := t.log.Close()
-	t.mu.Lock() // Changed may be using it
-	defer t.mu.Unlock()
-	t.progress.close()
-	t.progress = nil
-	return err
+	defer t.setProgress(nil)
+	return t.log.Close()
 }
 
 // agrees reports whether fresh segments have the same past as the tail, and marks records as dead that the tail knows to be
@@ -363,41 +320,34 @@ func (t *Tail) read(a *Appended, at position) error {
 	if seg == nil {
 		return nil
 	}
-	end, err := seg.file.Size()
-	if err != nil {
-		return err
+	if !at.isOf(seg) {
+		at = at.unlimited()
 	}
-	if at.isOf(seg) {
-		end = min(end, at.end())
-	}
-	t.frames.At, t.frames.Newest = seg.end, t.newest
-	for t.frames.Reset(end); ; {
-		f, err := t.frames.Try()
-		if errors.Is(err, io.EOF) || errors.Is(err, store.ErrCorrupt) { // no complete frame yet
-			return nil
-		}
-		if err != nil || t.progress.ask(t.bucket).count() != at.count() { // perhaps a position in this segment is told now
-			return err
+	t.reader.Name, t.reader.File = seg.name, seg.file
+	frames := &format.Scanner{Reader: &t.reader, Salt: seg.salt, At: seg.end, Newest: t.newest}
+	_, err := seg.scan(frames, at.end(), func(f *format.Frame) bool {
+		if t.progress.ask(t.bucket).count() != at.count() { // perhaps a position in this segment is told now
+			return false
 		}
 		t.mu.Lock()
-		for i := range f.Entries {
-			e := &f.Entries[i]
-			e.Key = strings.Clone(e.Key)
-			a.Records = append(a.Records, store.Replayed{Record: e.Record, Size: e.ValueSize})
-			seg.add(location{e.Revision, uint32(e.Offset), uint32(e.Size())})
+		defer t.mu.Unlock()
+		for _, e := range f.Entries {
+			a.Records = append(a.Records, replayed(&e))
+			seg.add(locate(&e))
 			t.newest, t.created = e.Revision, e.Created
 		}
-		seg.end = t.frames.At
-		seg.size = seg.end
+		seg.end, seg.size = frames.At, frames.At
 		t.trim(a, f.Trimmed)
-		t.mu.Unlock()
+		return true
+	})
+	if errors.Is(err, store.ErrCorrupt) { // other frames may have replaced the last one, and end elsewhere
+		return cmp.Or(t.checkLast(0), err)
 	}
+	return err
 }
 
 // trim marks revisions as dead. Their values stay readable until the caller of Next releases its pin. t.mu is held.
 func (t *Tail) trim(a *Appended, revisions []uint64) {
 	a.Trimmed = append(a.Trimmed, revisions...)
-	for _, revision := range revisions {
-		t.kill(revision)
-	}
+	t.kill(revisions...)
 }

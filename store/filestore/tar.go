@@ -28,18 +28,8 @@ type tarHeader struct {
 	Size int64
 }
 
-// A tarWriter writes an archive of regular files.
-type tarWriter struct {
-	w    io.Writer
-	left int64 // bytes of the current file that are missing
-	pad  int64 // bytes behind them
-}
-
-// Next begins a file. The name has up to 100 bytes, or a directory of up to 155.
-func (t *tarWriter) Next(name string, size int64) error {
-	if err := t.end(); err != nil {
-		return err
-	}
+// writeTar adds a regular file to an archive. The name has up to 100 bytes, or a directory of up to 155.
+func writeTar(w io.Writer, name string, file io.Reader, size int64) error {
 	dir := ""
 	if len(name) > 100 {
 		dir, name, _ = strings.Cut(name, "/")
@@ -55,59 +45,38 @@ func (t *tarWriter) Next(name string, size int64) error {
 	copy(h[329:], "0000000\x000000000\x00")
 	copy(h[345:], dir)
 	copy(h[148:], fmt.Sprintf("%06o\x00 ", tarSum(&h)))
-	t.left, t.pad = size, -size&(tarBlock-1)
-	_, err := t.w.Write(h[:])
+	padding := make([]byte, tarPadding(size))
+	member := io.MultiReader(bytes.NewReader(h[:]), io.LimitReader(file, size), bytes.NewReader(padding))
+	_, err := io.CopyN(w, member, tarBlock+size+tarPadding(size))
+	return unexpected(err)
+}
+
+// endTar ends an archive.
+func endTar(w io.Writer) error {
+	_, err := w.Write(make([]byte, 2*tarBlock))
 	return err
 }
 
-// Write adds bytes to the current file.
-func (t *tarWriter) Write(p []byte) (int, error) {
-	if int64(len(p)) > t.left {
-		return 0, errors.New("filestore: a file has grown during the backup")
-	}
-	n, err := t.w.Write(p)
-	t.left -= int64(n)
-	return n, err
-}
+// tarPadding returns the number of zeros behind a file.
+func tarPadding(size int64) int64 { return -size & (tarBlock - 1) }
 
-// end completes the current file.
-func (t *tarWriter) end() error {
-	if t.left > 0 {
-		return fmt.Errorf("filestore: a file lacks %d bytes: %w", t.left, io.ErrUnexpectedEOF)
-	}
-	_, err := t.w.Write(make([]byte, t.pad))
-	t.pad = 0
-	return err
-}
-
-// Close ends the archive.
-func (t *tarWriter) Close() error {
-	if err := t.end(); err != nil {
-		return err
-	}
-	_, err := t.w.Write(make([]byte, 2*tarBlock))
-	return err
-}
-
-// A tarReader reads an archive. It reads nothing behind its end.
+// A tarReader reads an archive from R, and nothing behind its end. Read reads from the current file.
 type tarReader struct {
-	r         io.Reader
-	left, pad int64 // as in a tarWriter
+	io.LimitedReader
+	padding int64
 }
 
 // Next returns the header of the next file, or io.EOF.
 func (t *tarReader) Next() (*tarHeader, error) {
-	if n, err := io.CopyN(io.Discard, t.r, t.left+t.pad); err != nil {
-		t.left = max(t.left-n, 0)
+	if _, err := io.CopyN(io.Discard, t.R, t.N+t.padding); err != nil {
 		return nil, unexpected(err)
 	}
-	t.left, t.pad = 0, 0
 	var h [tarBlock]byte
-	if _, err := io.ReadFull(t.r, h[:]); err != nil {
+	if _, err := io.ReadFull(t.R, h[:]); err != nil {
 		return nil, err
 	}
 	if h == [tarBlock]byte{} {
-		if _, err := io.ReadFull(t.r, h[:]); err != nil {
+		if _, err := io.ReadFull(t.R, h[:]); err != nil {
 			return nil, err
 		}
 		if h == [tarBlock]byte{} {
@@ -124,20 +93,8 @@ func (t *tarReader) Next() (*tarHeader, error) {
 	if dir := tarText(h[345:500]); dir != "" {
 		name = dir + "/" + name
 	}
-	t.left, t.pad = size, -size&(tarBlock-1)
+	t.N, t.padding = size, tarPadding(size)
 	return &tarHeader{Name: name, Type: h[156], Size: size}, nil
-}
-
-// Read reads from the current file.
-func (t *tarReader) Read(p []byte) (int, error) {
-	if t.left == 0 {
-		return 0, io.EOF
-	}
-	n, err := t.r.Read(p[:min(int64(len(p)), t.left)])
-	if t.left -= int64(n); t.left > 0 {
-		err = unexpected(err)
-	}
-	return n, err
 }
 
 // unexpected returns the error for an archive that ends too early.

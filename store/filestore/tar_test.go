@@ -18,20 +18,20 @@ func TestTar(t *testing.T) {
 	}
 	for name, text := range files {
 		var got, want bytes.Buffer
-		w, theirs := &tarWriter{w: &got}, tar.NewWriter(&want)
-		require.NoError(t, w.Next(name, int64(len(text))))
+		require.NoError(t, writeTar(&got, name, strings.NewReader(text), int64(len(text))))
+		require.NoError(t, endTar(&got))
+		require.ErrorIs(t, writeTar(io.Discard, name, strings.NewReader(text), int64(len(text)+1)), io.ErrUnexpectedEOF)
+		theirs := tar.NewWriter(&want)
 		require.NoError(t, theirs.WriteHeader(&tar.Header{
 			Typeflag: tar.TypeReg, Name: name, Size: int64(len(text)), Mode: 0o600, ModTime: time.Unix(0, 0), Format: tar.FormatUSTAR,
 		}))
-		for _, w := range []io.Writer{w, theirs} {
-			_, err := io.WriteString(w, text)
-			require.NoError(t, err)
-			require.NoError(t, w.(io.Closer).Close())
-		}
+		_, err := io.WriteString(theirs, text)
+		require.NoError(t, err)
+		require.NoError(t, theirs.Close())
 		require.Equal(t, want.Bytes(), got.Bytes())
 
 		got.WriteString("more")
-		r := &tarReader{r: &got}
+		r := &tarReader{LimitedReader: io.LimitedReader{R: &got}}
 		h, err := r.Next()
 		require.NoError(t, err)
 		require.Equal(t, tarHeader{name, '0', int64(len(text))}, *h)

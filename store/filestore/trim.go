@@ -27,22 +27,22 @@ func (l *log) trim(revision uint64) {
 		l.trimsPast = true
 		l.trimmed = append(l.trimmed, revision)
 		l.trimmedMax += int64(seg.largest)
-	} else if l.kill(revision) == 0 {
+	} else if !l.kill(revision) {
 		return
 	}
 	l.index.Trim(revision)
 }
 
-// kill marks a revision as dead and returns its size, or 0 if there is no such live record. l.mu is
-// held.
-func (l *log) kill(revision uint64) int64 {
-	seg, at, ok := l.find(revision)
-	if !ok {
-		return 0
+// kill marks revisions as dead, and reports whether any was live. l.mu is held.
+func (l *log) kill(revisions ...uint64) bool {
+	freed := int64(0)
+	for _, revision := range revisions {
+		if seg, at, ok := l.find(revision); ok {
+			freed += seg.kill(at)
+		}
 	}
-	freed := seg.kill(at)
 	l.compaction.freed += freed
-	return freed
+	return freed > 0
 }
 
 // mark marks all trimmed revisions as dead. Only compaction calls it.

@@ -116,7 +116,7 @@ func (t *tool) verifyBucket(dir string) error {
 	}
 	report := BucketReport{Bucket: s.bucket, Segments: len(s.files), Revisions: len(s.found), Newest: s.newest}
 	for _, f := range s.found {
-		report.Bytes += f.size
+		report.Bytes += f.bytes()
 	}
 	t.report.Buckets = append(t.report.Buckets, report)
 	return nil
@@ -174,28 +174,18 @@ func isDamage(err error) bool {
 }
 
 // bucketDirs returns the directories of the buckets, and adds up the sizes of their segments.
-func (t *tool) bucketDirs() (dirs []string, err error) {
-	names, err := t.fsys.List(t.dir)
-	if err != nil {
-		return nil, err
-	}
-	for _, name := range names {
-		dir := filepath.Join(t.dir, name)
-		if _, ok := format.DirNumber(name); !ok {
-			continue
-		}
-		if none, _ := noBucket(t.fsys, dir); none {
-			continue
-		}
-		dirs = append(dirs, dir)
+func (t *tool) bucketDirs() ([]string, error) {
+	dirs, err := bucketDirs(t.fsys, t.dir)
+	dirs = slices.DeleteFunc(dirs, func(dir string) bool {
+		none, _ := noBucket(t.fsys, dir)
+		return none
+	})
+	for _, dir := range dirs {
 		files, _ := t.fsys.List(dir) // survey returns the error
 		for _, file := range files {
-			if f, err := t.fsys.Open(filepath.Join(dir, file)); err == nil {
-				size, _ := f.Size()
-				t.total += size
-				_ = f.Close() // a failed close loses no data
-			}
+			size, _ := fileSize(t.fsys, filepath.Join(dir, file))
+			t.total += size
 		}
 	}
-	return dirs, nil
+	return dirs, err
 }

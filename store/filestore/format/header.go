@@ -69,3 +69,12 @@ func ReadHeader(r *Reader) (h Header, length int64, err error) {
 	h.Config = append([]byte(nil), body[config:]...)
 	return h, length, nil
 }
+
+// CheckHeader is ReadHeader for a segment that the manifest of a bucket lists. The header of another one is damage.
+func CheckHeader(r *Reader, bucket string, s Segment) (h Header, length int64, err error) {
+	h, length, err = ReadHeader(r)
+	if err == nil && (h.Number != s.Number || h.Bucket != bucket || h.Salt != s.Salt || h.Extended != s.Extended) {
+		err = r.Corrupt(0, "expected segment %d of bucket %q, found segment %d of bucket %q", s.Number, bucket, h.Number, h.Bucket)
+	}
+	return h, length, err
+}

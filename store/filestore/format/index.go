@@ -3,6 +3,7 @@ package format
 import (
 	"encoding/binary"
 	"hash/crc32"
+	"math"
 	"slices"
 
 	"github.com/revkv/kv/store"
@@ -82,74 +83,86 @@ const minEntry = 6
 // An Index reads the index of a segment: first the entries, then the tombstones.
 type Index struct {
 	decoder
-	Len   int   // entries that are left
-	limit int64 // where the records of the segment end
+	Len   int    // entries that are left
+	name  string // of the segment
+	limit int64  // where the records of the segment end
 
 	revision uint64 // of the last record, like the next two
 	created  int64
 	end      int64
 }
 
-// indexLen returns the length of the index at an offset of a segment, with its checksum but without its head.
-func indexLen(r *Reader, salt uint32, at int64) (int64, error) {
-	front, err := r.Bytes(at, headLen)
+// sumIndex reads the index at an offset of a segment in parts of a maximum size, and compares its checksum. It returns
+// the last part.
+func sumIndex(r *Reader, salt uint32, at, partSize int64) (part []byte, err error) {
+	front, err := r.Bytes(at, headLen+checksumLen)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
 	h, ok := parseHead(front, salt, at)
 	if !ok || h.kind != kindIndex || h.length < checksumLen {
-		return 0, r.Corrupt(at, "expected an index, found other bytes")
+		return nil, r.Corrupt(at, "expected an index, found other bytes")
 	}
-	return h.length, nil
+	at += headLen
+	want, got := binary.LittleEndian.Uint32(front[headLen:]), uint32(0)
+	for next, end := at+checksumLen, at+h.length; next < end; next += int64(len(part)) {
+		if part, err = r.Bytes(next, min(end-next, partSize)); err != nil {
+			return nil, err
+		}
+		got = crc32.Update(got, castagnoli, part)
+	}
+	if got ^= sum(salt, at, nil); got != want {
+		return nil, r.Corrupt(at, "expected an index with checksum %08x, found %08x", want, got)
+	}
+	return part, nil
 }
 
 // CheckIndex compares the checksum of the index at an offset of a segment. It reads a part at a time.
 func CheckIndex(r *Reader, salt uint32, at int64) error {
-	length, err := indexLen(r, salt, at)
-	if err != nil {
-		return err
-	}
-	at += headLen
-	want, err := r.Bytes(at, checksumLen)
-	if err != nil {
-		return err
-	}
-	expected, got, end := binary.LittleEndian.Uint32(want), uint32(0), at+length
-	for next := at + checksumLen; next < end; {
-		part, err := r.Bytes(next, min(end-next, readAhead))
-		if err != nil {
-			return err
-		}
-		got = crc32.Update(got, castagnoli, part)
-		next += int64(len(part))
-	}
-	if got ^= sum(salt, at, nil); got != expected {
-		return r.Corrupt(at, "expected an index with checksum %08x, found %08x", expected, got)
-	}
-	return nil
+	_, err := sumIndex(r, salt, at, readAhead)
+	return err
 }
 
 // ReadIndex reads the index at an offset of a segment.
 func ReadIndex(r *Reader, salt uint32, at int64) (*Index, error) {
-	length, err := indexLen(r, salt, at)
+	body, err := sumIndex(r, salt, at, math.MaxInt64)
 	if err != nil {
 		return nil, err
 	}
-	rest, err := r.Take(at+headLen, length)
-	if err != nil {
-		return nil, err
-	}
-	body := rest[checksumLen:]
-	if want, got := binary.LittleEndian.Uint32(rest), sum(salt, at+headLen, body); want != got {
-		return nil, r.Corrupt(at+headLen, "expected an index with checksum %08x, found %08x", want, got)
-	}
-	x := &Index{decoder: decoder{buf: body}, limit: at}
+	r.buf = nil // it belongs to the index
+	return newIndex(r.Name, body, at), nil
+}
+
+// Index returns the index so far of a segment whose frames end at an offset, and the bytes that it would take in the file.
+func (w *IndexWriter) Index(name string, at int64) (x *Index, size int64) {
+	index := w.Finish(0, at, 0)
+	return newIndex(name, slices.Clone(index[headLen+checksumLen:]), at), int64(len(index))
+}
+
+func newIndex(name string, body []byte, at int64) *Index {
+	x := &Index{decoder: decoder{buf: body}, name: name, limit: at}
 	if n := x.uvarint(); n <= uint64(len(x.buf)/minEntry) {
 		x.Len = int(n)
 	} else {
 		x.fail()
 	}
-	return x, nil
+	return x
+}
+
+// Each calls found with each entry, and returns the tombstones. The index does not move, so it can be read again.
+func (x Index) Each(found func(e *Entry) error) (trimmed []uint64, err error) {
+	e := new(Entry)
+	var ok bool
+	for *e, ok = x.Next(); ok; *e, ok = x.Next() {
+		if err := found(e); err != nil {
+			return nil, err
+		}
+	}
+	trimmed, ok = x.Trimmed()
+	if !ok {
+		return nil, &store.CorruptError{File: x.name, Offset: x.limit, Reason: "expected an index, found other bytes"}
+	}
+	return trimmed, nil
 }
 
 // Next returns the next entry. ok is false after the last one, and if the index is invalid. Trimmed

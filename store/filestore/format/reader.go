@@ -1,10 +1,10 @@
 package format
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 
 	"github.com/revkv/kv/store"
 )
@@ -77,12 +77,32 @@ func (r *Reader) zerosFrom(at int64) (bool, error) {
 			return false, err
 		}
 		ahead := r.buf[at-r.at:]
-		if slices.ContainsFunc(ahead, func(b byte) bool { return b != 0 }) {
+		if bytes.Count(ahead, []byte{0}) < len(ahead) {
 			return false, nil
 		}
 		at += int64(len(ahead))
 	}
 	return true, nil
+}
+
+// CheckSize returns an error unless the file has the size that a manifest lists.
+func (r *Reader) CheckSize(size int64) error {
+	if r.Size != size {
+		return r.Corrupt(min(r.Size, size), "expected a file of %d bytes, found %d", size, r.Size)
+	}
+	return nil
+}
+
+// ReadRecord reads the record of a revision from a segment, into memory that belongs to the caller.
+func ReadRecord(name string, file io.ReaderAt, at, size int64, revision uint64) (rec store.Record, err error) {
+	buf := make([]byte, size)
+	if n, err := file.ReadAt(buf, at); n < len(buf) {
+		return rec, ReadError(name, at+int64(n), err)
+	}
+	if rec, err = ParseRecord(buf, revision); err != nil {
+		err = &store.CorruptError{File: name, Offset: at, Reason: err.Error()}
+	}
+	return rec, err
 }
 
 // Corrupt returns an error that matches store.ErrCorrupt.

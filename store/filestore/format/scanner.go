@@ -1,6 +1,7 @@
 package format
 
 import (
+	"cmp"
 	"errors"
 	"io"
 
@@ -40,8 +41,30 @@ func (s *Scanner) Next() (*Frame, error) {
 	return f, err
 }
 
-// Try is Next for a segment that another process appends to. It reads less, and where only zeros follow, the error
-// matches store.ErrCorrupt.
+// NextSealed is Next where frames fill the reader: only its end is that of the frames.
+func (s *Scanner) NextSealed() (*Frame, error) {
+	f, err := s.Next()
+	if err == io.EOF && s.At < s.Size {
+		err = s.Corrupt(s.At, "expected a frame, found other bytes")
+	}
+	return f, err
+}
+
+// ErrTorn is the error of NextActive at a torn tail.
+var ErrTorn = errors.New("format: torn tail")
+
+// NextActive is Next for an active segment, which can end with [ErrTorn].
+func (s *Scanner) NextActive() (*Frame, error) {
+	f, err := s.Next()
+	if errors.Is(err, store.ErrCorrupt) {
+		if torn, readErr := s.Torn(); torn || readErr != nil {
+			return nil, cmp.Or(readErr, ErrTorn)
+		}
+	}
+	return f, err
+}
+
+// Try is like Next, but reads less: where only zeros follow, the error matches store.ErrCorrupt.
 func (s *Scanner) Try() (*Frame, error) {
 	h, err := s.head()
 	if err != nil {
@@ -54,6 +77,7 @@ func (s *Scanner) Try() (*Frame, error) {
 	f := &s.frame
 	f.Entries, f.Trimmed, f.Unsynced = f.Entries[:0], f.Trimmed[:0], h.unsynced
 	if err := s.parse(f, buf); err != nil {
+		s.buf = nil // the keys of f stay valid while the damage is examined
 		return f, err
 	}
 	s.At += headLen + h.length

@@ -5,8 +5,16 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"runtime"
+	"time"
 
 	"github.com/gofrs/flock"
+)
+
+var (
+	_ Prober        = OS{}
+	_ HeldLock      = heldLock{}
+	_ MandatoryLock = heldLock{}
 )
 
 // Lock implements FS.
@@ -22,7 +30,12 @@ func (o OS) Lock(name string) (io.Closer, error) {
 	}
 	reserveStandard()
 	lock := flock.New(name, flock.SetFlag(os.O_CREATE|os.O_RDWR), flock.SetPermissions(0o600))
-	switch held, err := lock.TryLock(); {
+	held, err := lock.TryLock()
+	for pause := time.Millisecond; !held && err == nil && pause < time.Second && !o.IsLocked(name); pause *= 2 {
+		time.Sleep(pause) // for the end of IsLocked in a reader
+		held, err = lock.TryLock()
+	}
+	switch {
 	case err != nil:
 		return nil, err
 	case !held:
@@ -35,3 +48,60 @@ func (o OS) Lock(name string) (io.Closer, error) {
 	}
 	return l, nil
 }
+
+// A Prober is an FS that can tell whether a file is locked, without the right to write to it. It is optional.
+type Prober interface {
+	// IsLocked reports whether Lock has locked a file. It does not make a concurrent Lock fail.
+	IsLocked(name string) bool
+}
+
+// IsLocked implements Prober. It holds a shared lock for a moment.
+func (OS) IsLocked(name string) bool {
+	lock := flock.New(name, flock.SetFlag(os.O_RDONLY))
+	defer lock.Close()
+	if mustBe(name, 0) != nil {
+		return false
+	}
+	shared, err := lock.TryRLock()
+	return err == nil && !shared
+}
+
+// A HeldLock is the result of Lock that can tell whether the locked file still has its name. The
+// locks of OS are HeldLocks. They are optional.
+type HeldLock interface {
+	io.Closer
+	// Held reports whether the name still belongs to the locked file. If not, the file was removed
+	// or replaced, and another process can lock the name.
+	Held() (bool, error)
+}
+
+// A heldLock is a lock of OS.
+type heldLock struct {
+	*flock.Flock
+	name string
+}
+
+// Held implements HeldLock.
+func (l heldLock) Held() (bool, error) {
+	locked, err := l.Stat()
+	if err != nil {
+		return false, err
+	}
+	now, err := os.Lstat(l.name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	return err == nil && os.SameFile(locked, now), err
+}
+
+// A MandatoryLock is the result of Lock that can tell whether the system denies access to the locked
+// file. Some file systems show that only when the file is read. The locks of OS are MandatoryLocks.
+// They are optional.
+type MandatoryLock interface {
+	io.Closer
+	// Mandatory reports whether the file certainly cannot be read or written during the lock.
+	Mandatory() bool
+}
+
+// Mandatory implements MandatoryLock.
+func (heldLock) Mandatory() bool { return runtime.GOOS == "windows" }

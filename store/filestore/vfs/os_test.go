@@ -6,7 +6,10 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
+	"time"
 
+	"github.com/gofrs/flock"
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv/store/filestore/vfs"
@@ -56,4 +59,21 @@ func lockUntilKilled(t *testing.T, name string) {
 	_, _ = os.Stdin.Read(make([]byte, 1))
 	_ = lock.Close()
 	os.Exit(0)
+}
+
+// A reader that looks whether a file is locked does not make Lock fail.
+func TestLockWaitsForProbe(t *testing.T) {
+	name := filepath.Join(t.TempDir(), "lock")
+	require.False(t, vfs.OS{}.IsLocked(name))
+	require.NoFileExists(t, name)
+	synctest.Test(t, func(t *testing.T) {
+		probe := flock.New(name)
+		require.NoError(t, probe.RLock())
+		require.False(t, vfs.OS{}.IsLocked(name), "another reader is no writer")
+		time.AfterFunc(100*time.Millisecond, func() { _ = probe.Close() })
+		lock, err := vfs.OS{}.Lock(name)
+		require.NoError(t, err)
+		require.True(t, vfs.OS{}.IsLocked(name))
+		require.NoError(t, lock.Close())
+	})
 }
