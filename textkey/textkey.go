@@ -23,27 +23,18 @@
 package textkey
 
 import (
-	"encoding/hex"
 	"fmt"
+	"net/url"
 	"strings"
 )
+
+// empty is the token of an empty text.
+const empty = "="
 
 // Encode returns the key for a text. Different texts have different keys. A key has at most
 // kv.MaxKeyLength bytes, and each character that is not allowed in keys takes three for each of its
 // bytes.
-func Encode(text string) string {
-	if !needsEncoding(text) {
-		return text
-	}
-	var b strings.Builder
-	for i, token := range strings.Split(text, ".") {
-		if i > 0 {
-			b.WriteByte('.')
-		}
-		encodeToken(&b, token)
-	}
-	return b.String()
-}
+func Encode(text string) string { return Join(strings.Split(text, ".")...) }
 
 // Pattern returns the pattern of keys for a pattern of texts. A token "*", and ">" as the last one,
 // are wildcards. All other tokens are encoded.
@@ -52,12 +43,9 @@ func Encode(text string) string {
 func Pattern(pattern string) string {
 	tokens := strings.Split(pattern, ".")
 	for i, token := range tokens {
-		if token == "*" || token == ">" && i == len(tokens)-1 {
-			continue
+		if wildcard := token == "*" || token == ">" && i == len(tokens)-1; !wildcard {
+			tokens[i] = Join(token)
 		}
-		var b strings.Builder
-		encodeToken(&b, token)
-		tokens[i] = b.String()
 	}
 	return strings.Join(tokens, ".")
 }
@@ -66,20 +54,7 @@ func Pattern(pattern string) string {
 // does not take the end of the prefix for the end of a token.
 //
 //	b.Keys(ctx, ">", kv.Prefix(textkey.Prefix("user:")))    finds user:1, whose key is user=3A1
-func Prefix(text string) string {
-	end := strings.LastIndexByte(text, '.') + 1
-	var b strings.Builder
-	for token := range strings.SplitAfterSeq(text[:end], ".") {
-		if token != "" {
-			encodeToken(&b, token[:len(token)-1])
-			b.WriteByte('.')
-		}
-	}
-	if end < len(text) {
-		encodeToken(&b, text[end:])
-	}
-	return b.String()
-}
+func Prefix(text string) string { return strings.TrimSuffix(Encode(text), empty) }
 
 // Join returns the key that has a token for each text. Different lists of texts have different keys.
 func Join(texts ...string) string {
@@ -88,7 +63,16 @@ func Join(texts ...string) string {
 		if i > 0 {
 			b.WriteByte('.')
 		}
-		encodeToken(&b, text)
+		if text == "" {
+			b.WriteString(empty)
+		}
+		for _, c := range []byte(text) {
+			if plain(c) {
+				b.WriteByte(c)
+			} else {
+				fmt.Fprintf(&b, "=%02X", c)
+			}
+		}
 	}
 	return b.String()
 }
@@ -114,61 +98,18 @@ func Split(key string) ([]string, error) {
 		return texts, nil
 	}
 	for i, token := range texts {
-		text, err := decodeToken(token)
-		if err != nil {
-			return nil, fmt.Errorf("textkey: key %q: %w", key, err)
+		if token == empty {
+			token = ""
 		}
-		texts[i] = text
+		var err error
+		if texts[i], err = url.PathUnescape(strings.ReplaceAll(token, "=", "%")); err != nil { // the same escapes with another sign
+			return nil, fmt.Errorf("textkey: key %q: %q has a = that is no escape", key, token)
+		}
 	}
 	if Join(texts...) != key {
 		return nil, fmt.Errorf("textkey: key %q escapes a character that needs no escape", key)
 	}
 	return texts, nil
-}
-
-func decodeToken(token string) (string, error) {
-	if token == "=" {
-		return "", nil
-	}
-	text := make([]byte, 0, len(token))
-	for i := 0; i < len(token); i++ {
-		if token[i] != '=' {
-			text = append(text, token[i])
-			continue
-		}
-		var err error
-		if text, err = hex.AppendDecode(text, []byte(token[i+1:min(i+3, len(token))])); err != nil || i+2 >= len(token) {
-			return "", fmt.Errorf("%q is no escape", token[i:min(i+3, len(token))])
-		}
-		i += 2
-	}
-	return string(text), nil
-}
-
-func encodeToken(b *strings.Builder, token string) {
-	if token == "" {
-		b.WriteByte('=')
-		return
-	}
-	for i := range len(token) {
-		if c := token[i]; plain(c) {
-			b.WriteByte(c)
-		} else {
-			fmt.Fprintf(b, "=%02X", c)
-		}
-	}
-}
-
-func needsEncoding(text string) bool {
-	previous := byte('.')
-	for i := range len(text) {
-		c := text[i]
-		if c == '.' && previous == '.' || c != '.' && !plain(c) {
-			return true
-		}
-		previous = c
-	}
-	return previous == '.'
 }
 
 // plain reports whether a character of a token stands for itself.
