@@ -28,6 +28,7 @@ func TestConditions(t *testing.T) {
 		{"If-Match: OLD, TAG", 200, 204, 204, 412},
 		{`If-Match: "a,*", "other"`, 412, 412, 412, 412},
 		{"If-Match: OLD|If-Match: TAG", 200, 204, 204, 412},
+		{"If-Match: ", 412, 412, 412, 412}, // from a variable that was not set
 		{"If-Match: W/TAG", 412, 412, 412, 412},
 		{"If-None-Match: *", 304, 412, 412, 204},
 		{"If-None-Match: TAG", 304, 412, 412, 204},
@@ -105,4 +106,18 @@ func TestHead(t *testing.T) {
 	w = c.send("HEAD", "/", "", "Accept: text/event-stream")
 	require.Equal(t, 200, w.Code)
 	require.Equal(t, "text/event-stream", w.Header().Get("Content-Type"))
+}
+
+// The rules for new keys do not apply to those that the bucket has.
+func TestKeysOfOtherClients(t *testing.T) {
+	b := newBucket(t, kv.New(), kv.Config{History: 5})
+	_, err := b.PutString(t.Context(), "user:1", "ann", kv.AnyKey())
+	require.NoError(t, err)
+	c := client{t, &kvhttp.Handler{Bucket: b}}
+	w := c.send("PUT", "/user:1", "bob")
+	require.Equal(t, 204, w.Code, w.Body)
+	require.Equal(t, 204, c.send("POST", "/user:1?undo", "", "If-Match: "+w.Header().Get("ETag")).Code)
+	require.Equal(t, "ann", c.send("GET", "/user:1", "").Body.String())
+	require.Equal(t, 204, c.send("DELETE", "/user:1", "").Code)
+	require.Equal(t, 400, c.send("PUT", "/user:2", "eve").Code)
 }

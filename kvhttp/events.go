@@ -2,14 +2,12 @@ package kvhttp
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
 	"time"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/kvjson"
 )
 
 // heartbeat is how often a quiet stream has a comment, so that proxies keep it, and a client that is gone
@@ -63,11 +61,7 @@ func (h *Handler) events(w http.ResponseWriter, r *http.Request) error {
 		case event.CaughtUp:
 			fmt.Fprint(w, "event: ready\ndata:\n\n")
 		default:
-			data, err := json.Marshal(kvjson.New(event.Entry))
-			if err != nil {
-				return nil
-			}
-			fmt.Fprintf(w, "id: %s\ndata: %s\n\n", h.Bucket.Position(event.Revision), data)
+			fmt.Fprintf(w, "id: %s\ndata: %s\n\n", h.Bucket.Position(event.Revision), entryJSON(event.Entry))
 		}
 	}
 }

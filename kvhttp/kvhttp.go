@@ -38,6 +38,8 @@
 // more, for example after a restore, or if the browser would miss a change, it gets an event "reset" and all entries. The event "ready" comes when it has the present
 // state.
 //
+// A key that expires has no event unless the bucket has limit markers. Its entry says when it "expires".
+//
 // The ID of an event is the ETag of its entry without the quotes. So a page can send it as the condition of a
 // change, and overwrites nothing that it has not shown:
 //
@@ -57,8 +59,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -88,12 +92,16 @@ type Handler struct {
 // key such as /etc/hosts is written as %2F.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Cache-Control", "no-cache") // which means: ask whether the ETag is still right
-	if err := h.serve(w, r); err != nil {
-		h.fail(w, err)
+	err := h.serve(w, r)
+	if large, ok := errors.AsType[*http.MaxBytesError](err); ok {
+		err = fmt.Errorf("kv: %w: the limit is %d bytes", kv.ErrValueTooLarge, large.Limit)
+	}
+	if err == errNotModified {
+		w.WriteHeader(http.StatusNotModified)
+	} else if err != nil {
+		http.Error(w, err.Error(), Status(err))
 	}
 }
-
-var errMethod = errors.New("method not allowed")
 
 func (h *Handler) serve(w http.ResponseWriter, r *http.Request) error {
 	key, err := url.PathUnescape(strings.TrimPrefix(r.URL.EscapedPath(), "/"))
@@ -101,37 +109,41 @@ func (h *Handler) serve(w http.ResponseWriter, r *http.Request) error {
 		return &kv.KeyError{Op: "serve", Bucket: h.Bucket.Name(), Key: r.URL.Path, Err: kv.ErrInvalidKey}
 	}
 	query := r.URL.Query()
-	isRead := r.Method == http.MethodGet || r.Method == http.MethodHead
 	switch {
-	case key == "" && isRead && strings.Contains(r.Header.Get("Accept"), "text/event-stream"):
+	case key == "" && isRead(r) && strings.Contains(r.Header.Get("Accept"), "text/event-stream"):
 		return h.events(w, r)
-	case key == "" && isRead:
+	case key == "" && isRead(r):
 		return h.list(w, r)
 	case key == "":
-	case isRead && query.Has("history"):
+	case isRead(r) && query.Has("history"):
 		return h.history(w, r, key)
-	case isRead:
+	case isRead(r):
 		return h.get(w, r, key)
 	case r.Method == http.MethodPut:
 		return h.put(w, r, key)
 	case r.Method == http.MethodDelete:
-		return h.write(w, r, "delete", kv.DeleteOp(key), key)
+		return h.write(w, r, "delete", key, func(tx *kv.Tx, _ uint64) error { return tx.Delete(key) })
+	case r.Method == http.MethodPost && query.Has("undo") && r.Header.Get("If-Match") == "":
+		return errNoCondition
 	case r.Method == http.MethodPost && query.Has("undo"):
-		return h.undo(w, r, key)
+		return h.write(w, r, "undo", key, func(tx *kv.Tx, newest uint64) error { return tx.Undo(key, newest) })
 	}
+	w.Header().Set("Allow", "GET, HEAD, PUT, DELETE, POST")
 	return errMethod
 }
 
+func isRead(r *http.Request) bool { return r.Method == http.MethodGet || r.Method == http.MethodHead }
+
 func (h *Handler) get(w http.ResponseWriter, r *http.Request, key string) error {
 	var e kv.Entry
-	var err error
-	if at := r.FormValue("revision"); at == "" {
+	revision, given, err := number(r, "revision")
+	if !given {
 		e, err = h.Bucket.Get(r.Context(), key)
-	} else {
-		var revision uint64
-		if revision, err = number("revision", at); err == nil {
-			e, err = h.Bucket.GetAt(r.Context(), key, revision)
-		}
+	} else if err == nil {
+		e, err = h.Bucket.GetAt(r.Context(), key, revision)
+	}
+	if err == nil {
+		err = h.evaluate(w, r, "get", &e)
 	}
 	if err != nil {
 		return err
@@ -140,12 +152,8 @@ func (h *Handler) get(w http.ResponseWriter, r *http.Request, key string) error 
 	if utf8.Valid(e.Value) {
 		kind = "text/plain; charset=utf-8"
 	}
-	if err := h.evaluate(w, r, "get", &e); err != nil {
-		return err
-	}
 	w.Header().Set("Content-Type", kind)
 	w.Header().Set("X-Content-Type-Options", "nosniff") // a value is never a page
-	w.Header().Set("ETag", h.etag(e.Revision))
 	changed := modified(&e)
 	if changed.After(time.Now()) {
 		changed = time.Time{} // the value can still change within its second
@@ -163,72 +171,44 @@ func (h *Handler) history(w http.ResponseWriter, r *http.Request, key string) er
 	if err != nil {
 		return err
 	}
-	w.Header().Set("ETag", h.etag(history[len(history)-1].Revision))
-	list := newList(w)
-	for _, e := range history {
-		list.add(e)
-	}
-	return list.end()
+	h.setETag(w, history[len(history)-1].Revision)
+	return sendList(w, func(yield func(kv.Entry, error) bool) {
+		for i := 0; i < len(history) && yield(history[i], nil); i++ {
+		}
+	})
 }
 
 func (h *Handler) list(w http.ResponseWriter, r *http.Request) error {
 	opts := []kv.ListOption{kv.Prefix(r.FormValue("prefix")), kv.After(r.FormValue("after"))}
-	if limit := r.FormValue("limit"); limit != "" {
-		n, err := number("limit", limit)
+	if limit, given, err := number(r, "limit"); err != nil {
+		return err
+	} else if given {
+		opts = append(opts, kv.Limit(int(min(limit, 1<<30))))
+	}
+	return sendList(w, h.Bucket.Entries(r.Context(), ">", opts...))
+}
+
+// sendList writes entries as a JSON array, one at a time.
+func sendList(w http.ResponseWriter, entries iter.Seq2[kv.Entry, error]) error {
+	w.Header().Set("Content-Type", "application/json")
+	separator, end := "[\n", "[]\n"
+	for e, err := range entries {
+		if err != nil && separator == "[\n" {
+			return err
+		}
 		if err != nil {
-			return err
-		}
-		opts = append(opts, kv.Limit(int(min(n, 1<<30))))
-	}
-	list := newList(w)
-	for e, err := range h.Bucket.Entries(r.Context(), ">", opts...) {
-		switch {
-		case err != nil && list.n > 0:
 			panic(http.ErrAbortHandler) // so that the client does not take the list for complete
-		case err != nil:
-			return err
 		}
-		list.add(e)
+		fmt.Fprintf(w, "%s%s", separator, entryJSON(e)) // if the client is gone, the context ends the listing
+		separator, end = ",\n", "\n]\n"
 	}
-	return list.end()
-}
-
-// A list writes entries as a JSON array, one at a time.
-type list struct {
-	w   http.ResponseWriter
-	n   int
-	err error
-}
-
-func newList(w http.ResponseWriter) *list { return &list{w: w} }
-
-func (l *list) add(e kv.Entry) {
-	if l.err != nil {
-		return
-	}
-	separator := ",\n"
-	if l.n == 0 {
-		l.w.Header().Set("Content-Type", "application/json")
-		separator = "[\n"
-	}
-	l.n++
-	line, err := json.Marshal(kvjson.New(e))
-	if err == nil {
-		_, err = l.w.Write(append([]byte(separator), line...))
-	}
-	l.err = err
-}
-
-func (l *list) end() error {
-	end := "\n]\n"
-	if l.n == 0 {
-		l.w.Header().Set("Content-Type", "application/json")
-		end = "[]\n"
-	}
-	if l.err == nil {
-		_, _ = io.WriteString(l.w, end) // a client that is gone needs no answer
-	}
+	fmt.Fprint(w, end)
 	return nil
+}
+
+func entryJSON(e kv.Entry) []byte {
+	data, _ := json.Marshal(kvjson.New(e)) // it has no types or times that fail
+	return data
 }
 
 func (h *Handler) put(w http.ResponseWriter, r *http.Request, key string) error {
@@ -243,23 +223,26 @@ func (h *Handler) put(w http.ResponseWriter, r *http.Request, key string) error 
 	if err != nil {
 		return err
 	}
-	return h.write(w, r, "update", kv.PutOp(key, value), key)
+	conditional := h.Conditional || r.Header["If-Match"] != nil || r.Header["If-None-Match"] != nil || r.Header["If-Unmodified-Since"] != nil
+	if !conditional && kv.CheckKey(key) == nil {
+		revision, err := h.Bucket.Put(r.Context(), key, value) // shares a sync with others
+		return h.written(w, revision, err)
+	}
+	return h.write(w, r, "update", key, func(tx *kv.Tx, newest uint64) error {
+		if newest > 0 { // the rules for new keys do not apply
+			return tx.Put(key, value, kv.AnyKey())
+		}
+		return tx.Put(key, value)
+	})
 }
 
-func (h *Handler) undo(w http.ResponseWriter, r *http.Request, key string) error {
-	if r.Header.Get("If-Match") == "" {
-		return errNoCondition
+// number returns a parameter that is a number.
+func number(r *http.Request, name string) (n uint64, given bool, err error) {
+	text := r.FormValue(name)
+	if n, err = strconv.ParseUint(text, 10, 64); err != nil && text != "" {
+		return 0, true, &kv.OptionError{Op: "serve", Option: name, Reason: "is no positive number"}
 	}
-	newest, err := h.Bucket.Newest(r.Context(), key)
-	if err != nil && !errors.Is(err, kv.ErrKeyNotFound) {
-		return err
-	}
-	newest.Key = key
-	if err := h.evaluate(w, r, "undo", &newest); err != nil {
-		return err
-	}
-	revision, err := h.Bucket.Undo(r.Context(), key, newest.Revision)
-	return h.written(w, revision, err)
+	return n, text != "", nil
 }
 
 // Status returns the HTTP status for an error of package kv, and 200 for none.
@@ -276,80 +259,47 @@ func Status(err error) int {
 	if err == nil {
 		return http.StatusOK
 	}
-	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
-		return http.StatusRequestEntityTooLarge
+	if e, ok := errors.AsType[*requestError](err); ok {
+		return e.status
 	}
-	for _, s := range statuses {
-		if errors.Is(err, s.err) {
-			return s.status
-		}
+	_, tooLong := errors.AsType[*http.MaxBytesError](err)
+	is := func(targets ...error) bool {
+		return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
+	}
+	switch {
+	case is(kv.ErrInvalidKey, kv.ErrInvalidPattern, kv.ErrInvalidOption, kv.ErrInvalidConfig, kv.ErrInvalidBucketName, kv.ErrHistoryTooLarge),
+		is(io.ErrUnexpectedEOF): // of a body
+		return http.StatusBadRequest
+	case is(kv.ErrKeyExists, kv.ErrRevisionMismatch):
+		return http.StatusPreconditionFailed
+	case is(kv.ErrKeyNotFound, kv.ErrBucketNotFound, kv.ErrBucketDeleted):
+		return http.StatusNotFound
+	case is(kv.ErrHistoryTrimmed, kv.ErrFutureRevision):
+		return http.StatusConflict
+	case is(kv.ErrValueTooLarge, kv.ErrBucketFull), tooLong:
+		return http.StatusRequestEntityTooLarge
+	case is(kv.ErrReplica):
+		return http.StatusForbidden
+	case is(kv.ErrNotWritten, kv.ErrReadOnly, kv.ErrClosed, context.Canceled, context.DeadlineExceeded):
+		return http.StatusServiceUnavailable
 	}
 	return http.StatusInternalServerError
 }
 
-var errPart = errors.New("Content-Range is not supported, since a PUT replaces the whole value")
-
-var statuses = []struct {
-	err    error
+// A requestError is about HTTP, and not about the bucket.
+type requestError struct {
 	status int
-}{
-	{errMethod, http.StatusMethodNotAllowed},
-	{errNoCondition, http.StatusPreconditionRequired},
-	{errNoValue, http.StatusPreconditionFailed},
-	{errModified, http.StatusPreconditionFailed},
-	{errNotModified, http.StatusNotModified},
-	{errPart, http.StatusBadRequest},
-	{io.ErrUnexpectedEOF, http.StatusBadRequest}, // of a body
-	{kv.ErrInvalidKey, http.StatusBadRequest},
-	{kv.ErrInvalidPattern, http.StatusBadRequest},
-	{kv.ErrInvalidOption, http.StatusBadRequest},
-	{kv.ErrInvalidConfig, http.StatusBadRequest},
-	{kv.ErrInvalidBucketName, http.StatusBadRequest},
-	{kv.ErrHistoryTooLarge, http.StatusBadRequest},
-	{kv.ErrKeyExists, http.StatusPreconditionFailed},
-	{kv.ErrRevisionMismatch, http.StatusPreconditionFailed},
-	{kv.ErrKeyNotFound, http.StatusNotFound},
-	{kv.ErrBucketNotFound, http.StatusNotFound},
-	{kv.ErrBucketDeleted, http.StatusNotFound},
-	{kv.ErrHistoryTrimmed, http.StatusConflict},
-	{kv.ErrFutureRevision, http.StatusConflict},
-	{kv.ErrValueTooLarge, http.StatusRequestEntityTooLarge},
-	{kv.ErrBucketFull, http.StatusRequestEntityTooLarge},
-	{kv.ErrNotWritten, http.StatusServiceUnavailable},
-	{kv.ErrReplica, http.StatusForbidden},
-	{kv.ErrReadOnly, http.StatusServiceUnavailable},
-	{kv.ErrClosed, http.StatusServiceUnavailable},
-	{context.Canceled, http.StatusServiceUnavailable},
-	{context.DeadlineExceeded, http.StatusServiceUnavailable},
+	text   string
 }
 
-func (h *Handler) fail(w http.ResponseWriter, err error) {
-	status, message := Status(err), err.Error()
-	if large, ok := errors.AsType[*http.MaxBytesError](err); ok {
-		message = fmt.Sprintf("kv: value too large: the limit is %d bytes", large.Limit)
-	}
-	if conflict, ok := errors.AsType[*kv.RevisionError](err); ok && status == http.StatusPreconditionFailed {
-		if conflict.Newest > 0 {
-			w.Header().Set("ETag", h.etag(conflict.Newest))
-		}
-		if conflict.Wanted == unknown {
-			message = "If-Match is not an ETag of this bucket"
-		}
-	}
-	if status == http.StatusNotModified {
-		w.WriteHeader(status)
-		return
-	}
-	if status == http.StatusMethodNotAllowed {
-		w.Header().Set("Allow", "GET, HEAD, PUT, DELETE, POST")
-	}
-	http.Error(w, message, status)
-}
+func (e *requestError) Error() string { return e.text }
 
-func number(name, text string) (uint64, error) {
-	n, err := strconv.ParseUint(text, 10, 64)
-	if err != nil {
-		return 0, &kv.OptionError{Op: "serve", Option: name, Reason: "is no positive number"}
-	}
-	return n, nil
-}
+var (
+	errMethod      = &requestError{http.StatusMethodNotAllowed, "method not allowed"}
+	errPart        = &requestError{http.StatusBadRequest, "Content-Range is not supported, since a PUT replaces the whole value"}
+	errNotModified = &requestError{http.StatusNotModified, "not modified"}
+	errModified    = &requestError{http.StatusPreconditionFailed, "the value was modified after the date of If-Unmodified-Since"}
+	errNoValue     = &requestError{http.StatusPreconditionFailed, "If-Match: * is for a key that has a value"}
+	errOtherTag    = &requestError{http.StatusPreconditionFailed, "If-Match is not an ETag of this bucket"}
+	errNoCondition = &requestError{http.StatusPreconditionRequired, "If-Match is required, or for a new key If-None-Match: *"}
+)
