@@ -1,6 +1,7 @@
 package place
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -25,8 +26,8 @@ func (b *Remote) keyError(op, key string, revision uint64, err error) error {
 		return e
 	case errors.Is(err, jetstream.ErrKeyNotFound), errors.Is(err, jetstream.ErrKeyDeleted), errors.Is(err, jetstream.ErrMsgNotFound):
 		return &kv.KeyError{Op: op, Bucket: b.Name(), Key: key, Err: kv.ErrKeyNotFound}
-	case kv.CheckKey(key) != nil:
-		return kv.CheckKey(key)
+	case errors.Is(err, jetstream.ErrInvalidKey):
+		return cmp.Or(kv.CheckKey(key), err)
 	case errors.Is(err, nats.ErrMaxPayload):
 		return fmt.Errorf("%s %q in bucket %q: %w: the server accepts no message of that size", op, key, b.Name(), kv.ErrValueTooLarge)
 	}

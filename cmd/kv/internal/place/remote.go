@@ -1,6 +1,7 @@
 package place
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -64,60 +65,64 @@ func (b *Remote) subject(key string) string {
 	return "$KV." + name + "." + key
 }
 
-// get returns the value of a key with its headers, at a revision unless that is 0.
-func (b *Remote) get(ctx context.Context, op, key string, revision uint64) (_ kv.Entry, err error) {
+// get returns the value of a key, at a revision unless that is 0.
+func (b *Remote) get(ctx context.Context, op, key string, revision uint64) (kv.Entry, error) {
+	e, err := b.message(ctx, op, key, revision)
+	if err == nil && e.Operation != kv.Put {
+		return kv.Entry{}, b.keyError(op, key, revision, jetstream.ErrKeyNotFound)
+	}
+	return e, err
+}
+
+// History implements [Bucket]. It asks for one revision after the other, because a watch has no headers.
+func (b *Remote) History(ctx context.Context, key string) (list []kv.Entry, _ error) {
+	for from := uint64(1); len(list) < max(1, int(b.cfg.History)); {
+		e, err := b.message(ctx, "history", key, from, jetstream.WithGetMsgSubject(b.subject(key)))
+		if errors.Is(err, kv.ErrKeyNotFound) && len(list) > 0 {
+			break
+		}
+		if err != nil {
+			return nil, err
+		}
+		list, from = append(list, e), e.Revision+1
+	}
+	for i := range list {
+		list[i].Delta = uint64(len(list) - 1 - i)
+	}
+	return list, nil
+}
+
+// operationHeader says that a message is a marker, and reasonHeader that the server has written one.
+const operationHeader, reasonHeader = "KV-Operation", "Nats-Marker-Reason"
+
+// message returns a revision of a key with its headers, or for 0 the newest one.
+func (b *Remote) message(ctx context.Context, op, key string, revision uint64, opts ...jetstream.GetMsgOpt) (_ kv.Entry, err error) {
 	if reason := subject.CheckForeignKey(key); reason != "" {
 		return kv.Entry{}, &kv.KeyError{Op: op, Bucket: b.Name(), Key: key, Reason: reason, Err: kv.ErrInvalidKey}
 	}
 	var msg *jetstream.RawStreamMsg
 	if revision == 0 {
 		msg, err = b.stream.GetLastMsgForSubject(ctx, b.subject(key))
-	} else {
-		msg, err = b.stream.GetMsg(ctx, revision)
-	}
-	isPut := err == nil && msg.Subject == b.subject(key) && msg.Header.Get(operationHeader) == "" && msg.Header.Get("Nats-Marker-Reason") == ""
-	if err == nil && !isPut {
+	} else if msg, err = b.stream.GetMsg(ctx, revision, opts...); err == nil && msg.Subject != b.subject(key) {
 		err = jetstream.ErrKeyNotFound
 	}
 	if err != nil {
 		return kv.Entry{}, b.keyError(op, key, revision, err)
 	}
-	e := kv.Entry{Bucket: b.Name(), Key: key, Value: msg.Data, Size: len(msg.Data), Revision: msg.Sequence, Created: msg.Time.UTC(), Operation: kv.Put}
-	for name, values := range msg.Header {
-		if !strings.HasPrefix(name, "Nats-") { // those are for the server
-			if e.Headers == nil {
-				e.Headers = map[string][]string{}
-			}
-			e.Headers[name] = values
-		}
+	e := kv.Entry{Bucket: b.Name(), Key: key, Value: msg.Data, Size: len(msg.Data), Revision: msg.Sequence, Created: msg.Time.UTC()}
+	switch cmp.Or(msg.Header.Get(operationHeader), msg.Header.Get(reasonHeader)) {
+	case "":
+		e.Operation = kv.Put
+	case "DEL", "Remove":
+		e.Operation = kv.Delete
+	default:
+		e.Operation = kv.Purge
+	}
+	maps.DeleteFunc(msg.Header, func(name string, _ []string) bool { return strings.HasPrefix(name, "Nats-") || name == operationHeader })
+	if len(msg.Header) > 0 { // the others were for the server
+		e.Headers = msg.Header
 	}
 	return e, nil
-}
-
-// operationHeader says that a message is a marker.
-const operationHeader = "KV-Operation"
-
-// History implements [Bucket].
-func (b *Remote) History(ctx context.Context, key string) (list []kv.Entry, err error) {
-	for e, err := range b.Changes(ctx, key, false, jetstream.IncludeHistory()) {
-		if err != nil {
-			return nil, err
-		}
-		list = append(list, e)
-	}
-	if len(list) == 0 {
-		return nil, b.keyError("history", key, 0, jetstream.ErrKeyNotFound)
-	}
-	_, err = each(len(list), func(i int) (bool, error) { // a watch has no headers
-		e := &list[i]
-		full, err := b.GetRevision(ctx, key, e.Revision)
-		e.Headers, e.Delta = full.Headers, uint64(len(list)-1-i)
-		if errors.Is(err, kv.ErrKeyNotFound) { // a marker, or removed in the meantime
-			return false, nil
-		}
-		return true, err
-	})
-	return list, err
 }
 
 // Entries implements [Bucket]. It holds all of them in memory, to bring them in order.

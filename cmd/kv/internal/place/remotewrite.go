@@ -75,15 +75,25 @@ func (b *Remote) publish(ctx context.Context, w Write) (uint64, error) {
 	return ack.Sequence, nil
 }
 
-// WriteAll implements [Bucket].
+// WriteAll implements [Bucket]. It stops after an error.
 func (b *Remote) WriteAll(ctx context.Context, writes []Write) (int, error) {
-	return each(len(writes), func(i int) (bool, error) {
-		_, err := b.Write(ctx, writes[i])
-		if writes[i].Method == Create && errors.Is(err, kv.ErrKeyExists) {
-			return false, nil
-		}
-		return err == nil, err
-	})
+	const inFlight = 128 // writes that are sent before the first is answered
+	var done atomic.Int64
+	calls, failed := errgroup.WithContext(context.Background()) // writes in flight are completed, and counted
+	calls.SetLimit(inFlight)
+	for i := 0; i < len(writes) && failed.Err() == nil; i++ {
+		calls.Go(func() error {
+			_, err := b.Write(ctx, writes[i])
+			if err == nil {
+				done.Add(1)
+			} else if writes[i].Method == Create && errors.Is(err, kv.ErrKeyExists) {
+				return nil
+			}
+			return err
+		})
+	}
+	err := calls.Wait()
+	return int(done.Load()), err
 }
 
 // TakeBack implements [Bucket].
@@ -94,25 +104,6 @@ func (b *Remote) TakeBack(ctx context.Context, changes []kv.Change) (int, error)
 		writes[i].TTL = max(writes[i].TTL, time.Second) // the least that a server accepts
 	}
 	return b.WriteAll(ctx, writes)
-}
-
-// each calls do with 0 to n-1, several at a time, and stops after an error. It returns how often do was true.
-func each(n int, do func(i int) (bool, error)) (int, error) {
-	const inFlight = 128 // requests that are sent before the first is answered
-	var done atomic.Int64
-	calls, failed := errgroup.WithContext(context.Background())
-	calls.SetLimit(inFlight)
-	for i := 0; i < n && failed.Err() == nil; i++ {
-		calls.Go(func() error {
-			ok, err := do(i)
-			if ok {
-				done.Add(1)
-			}
-			return err
-		})
-	}
-	err := calls.Wait()
-	return int(done.Load()), err
 }
 
 // PurgeDeletes implements [Bucket].

@@ -1,0 +1,97 @@
+package place
+
+import (
+	"bytes"
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/natskv"
+)
+
+// served returns a bucket, and the same one on a server. It has a key that only other clients accept, with headers, a
+// deadline and a marker.
+func served(t *testing.T) (*kv.Bucket, *Remote) {
+	t.Helper()
+	ctx, db := t.Context(), kv.New()
+	t.Cleanup(func() { _ = db.Close() })
+	b, err := db.CreateBucket(ctx, kv.Config{Bucket: "b", History: 5, MaxValueSize: 200, LimitMarkerTTL: time.Minute})
+	require.NoError(t, err)
+	_, err = b.PutString(ctx, "user:1", "ann", kv.AnyKey(), kv.KeyTTL(time.Hour), kv.Headers(map[string][]string{"By": {"ann"}}))
+	require.NoError(t, err)
+	_, err = b.Delete(ctx, "user:1", kv.Headers(map[string][]string{"By": {"bob"}}))
+	require.NoError(t, err)
+	conn, err := natskv.Connect(db)
+	require.NoError(t, err)
+	t.Cleanup(conn.Close)
+	js, err := jetstream.New(conn)
+	require.NoError(t, err)
+	remote, err := (&Server{conn, js}).Bucket(ctx, "b")
+	require.NoError(t, err)
+	return b, remote.(*Remote)
+}
+
+func TestServerHasHeadersAndDeadlines(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		b, remote := served(t)
+		var want, got bytes.Buffer
+		require.NoError(t, b.Export(ctx, &want))
+		require.NoError(t, remote.Export(ctx, &got))
+		require.Equal(t, want.String(), got.String())
+
+		history, err := remote.History(ctx, "user:1")
+		require.NoError(t, err)
+		require.Len(t, history, 2)
+		require.Equal(t, kv.Delete, history[1].Operation)
+		require.Equal(t, map[string][]string{"By": {"bob"}}, history[1].Headers)
+
+		var changes []kv.Change
+		require.NoError(t, Past(ctx, remote, func(copied *kv.Bucket) (err error) {
+			changes, err = copied.ChangesSince(ctx, ">", 1)
+			return err
+		}))
+		_, err = remote.TakeBack(ctx, changes)
+		require.NoError(t, err)
+		e, err := b.Get(ctx, "user:1")
+		require.NoError(t, err)
+		require.Equal(t, history[0].Headers, e.Headers)
+		require.WithinDuration(t, time.Now().Add(time.Hour), e.Expires, time.Second)
+	})
+}
+
+// An error names its cause, also for a key that the client would not accept.
+func TestErrorsOfForeignKeys(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, remote := served(t)
+		_, err := remote.Write(t.Context(), Write{Key: "user:1", Value: make([]byte, 300), AnyKey: true})
+		require.ErrorContains(t, err, "exceeds maximum")
+		_, err = remote.History(t.Context(), "*")
+		require.ErrorIs(t, err, kv.ErrInvalidKey)
+	})
+}
+
+// A copy that cannot become current says so.
+func TestCopyDoesNotWaitForEver(t *testing.T) {
+	for name, end := range map[string]func(*Server) error{
+		"the connection": (*Server).Close,
+		"the bucket":     func(s *Server) error { return s.DeleteBucket(context.Background(), "b") },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			_, remote := served(t)
+			c, err := remote.server.Copy(t.Context(), "b")
+			require.NoError(t, err)
+			defer c.Close()
+			_, err = c.Bucket(t.Context())
+			require.NoError(t, err)
+			require.NoError(t, end(remote.server))
+			_, err = c.Bucket(t.Context())
+			require.Error(t, err, name)
+		})
+	}
+}
