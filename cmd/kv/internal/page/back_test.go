@@ -4,11 +4,14 @@ import (
 	"net"
 	"net/http"
 	"strconv"
+	"strings"
 	"testing"
 
+	"github.com/nats-io/nats.go/jetstream"
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/natskv"
 )
 
 // A page brings back exactly what its preview has shown.
@@ -50,6 +53,59 @@ func TestUnknownIsNotNew(t *testing.T) {
 		require.Equal(t, http.StatusOK, s.ask("GET", "back", "", &p, "bucket", "b", "at", "1"))
 		require.Contains(t, p.Unknown, "color")
 		require.Equal(t, "PUT", s.revisions("b", "color")[0].Operation)
+	})
+}
+
+// The state of a time includes the revisions of that time that are lost. Without them, their keys would count as new.
+func TestMomentOfLostRevisions(t *testing.T) {
+	everywhere(t, func(t *testing.T, newSite siteFunc) {
+		s := newSite(t, func(db *kv.DB) {
+			_, err := db.Import(t.Context(), strings.NewReader(`{"format":"revkv-export","version":1,"config":{"bucket":"b"},"newest":3}
+				{"revision":1,"key":"size","operation":"PUT","created":"2020-01-01","value":"small"}
+				{"revision":3,"key":"color","operation":"PUT","created":"2020-01-05","value":"blue"}
+				{"records":2}`))
+			require.NoError(t, err)
+		})
+		var w written
+		require.Equal(t, http.StatusOK, s.ask("GET", "moment", "", &w, "bucket", "b", "text", "2020-01-03"))
+		var p preview
+		require.Equal(t, http.StatusOK, s.ask("GET", "back", "", &p, "bucket", "b", "at", strconv.FormatUint(w.Revision, 10)))
+		require.Equal(t, []string{"color"}, p.Unknown)
+		require.Zero(t, p.Count)
+	})
+}
+
+// The page shows the directory of a replica, and says why it cannot write to it.
+func TestReplicaDirectory(t *testing.T) {
+	origin := kv.New()
+	bucket(t, origin, "b", 5, "color", "red", "color", "blue")
+	s := newSite(t, func(db *kv.DB) {
+		conn, err := natskv.Connect(origin)
+		require.NoError(t, err)
+		defer conn.Close()
+		js, err := jetstream.New(conn)
+		require.NoError(t, err)
+		r, err := natskv.OpenReplica(t.Context(), db, js, "b")
+		require.NoError(t, err)
+		defer r.Close()
+		require.NoError(t, r.Refresh(t.Context()))
+	})
+	require.Equal(t, "red -> blue", text(s.revisions("b", "color")[0].Changes))
+	var f failure
+	require.Equal(t, http.StatusForbidden, s.ask("POST", "revert", "", &f, "bucket", "b", "key", "color", "last", "2"))
+	require.Contains(t, f.Error, "replica")
+}
+
+// A bucket that is created again has nothing of the one before.
+func TestBucketIsCreatedAgain(t *testing.T) {
+	everywhere(t, func(t *testing.T, newSite siteFunc) {
+		s := newSite(t, func(db *kv.DB) { bucket(t, db, "b", 5, "color", "red", "color", "blue") })
+		require.Len(t, s.revisions("b", "color"), 2)
+		s.change(func(db *kv.DB) {
+			require.NoError(t, db.DeleteBucket(t.Context(), "b"))
+			bucket(t, db, "b", 5, "color", "green")
+		})
+		require.Equal(t, "none -> green", text(s.revisions("b", "color")[0].Changes))
 	})
 }
 

@@ -191,6 +191,15 @@ func TestBrowser(t *testing.T) {
 		w.shows("cart. 2 keys")
 	})
 
+	t.Run("a bucket without history promises no way back", func(t *testing.T) {
+		s := newSite(t, func(db *kv.DB) { bucket(t, db, "shop", 1, "cart.1", "apple", "cart.2", "pear") })
+		w := open(t, browser, s.URL()+"#bucket=shop")
+		w.press("Delete all keys that begin with cart.")
+		w.shows("The bucket keeps no older values")
+		w.press("Delete 2 keys")
+		w.shows("Deleted 2 keys. ×") // without Undo all
+	})
+
 	t.Run("an edit can name another author, and save what is not JSON", func(t *testing.T) {
 		s := newSite(t, func(db *kv.DB) {
 			b := bucket(t, db, "b", 5)
@@ -206,6 +215,7 @@ func TestBrowser(t *testing.T) {
 		w.press("Save")
 		w.shows("This is not JSON.")
 		w.press("Save as text")
+		w.shows(`{"a":1}→a: 1`)
 		w.shows("Author: bob")
 		e, err := s.get(t.Context(), "b", "k", 2)
 		require.NoError(t, err)

@@ -29,38 +29,38 @@ const (
 
 // differences summarizes how a value changed. A nil value is none. There can be one more than summaryLimit.
 func differences(before, after []byte) []difference {
+	var list []difference
 	if isDocument(before) && isDocument(after) {
-		if list := compare(nil, "", parseJSON(before), parseJSON(after)); len(list) > 0 {
-			return list[:min(len(list), summaryLimit+1)]
-		}
+		list = compare(nil, "", parseJSON(before), parseJSON(after))
 	}
-	return []difference{lineDifference(before, after)}
+	if len(list) == 0 && isLines(before) && isLines(after) {
+		list = lineDifferences(before, after)
+	}
+	if len(list) == 0 {
+		return []difference{differenceOf("", before, after)}
+	}
+	return list[:min(len(list), summaryLimit+1)]
 }
 
-// lineDifference leaves out the lines that two texts begin and end with, if there are any.
-func lineDifference(before, after []byte) difference {
-	from, to := bytes.SplitAfter(before, []byte("\n")), bytes.SplitAfter(after, []byte("\n"))
-	if len(from) < 2 || len(to) < 2 {
-		return differenceOf("", before, after)
-	}
-	same := 0
-	for same < min(len(from), len(to)) && bytes.Equal(from[same], to[same]) {
-		same++
-	}
-	from, to = from[same:], to[same:]
-	for len(from) > 0 && len(to) > 0 && bytes.Equal(from[len(from)-1], to[len(to)-1]) {
-		from, to = from[:len(from)-1], to[:len(to)-1]
-	}
-	text := func(lines [][]byte) []byte { // nil if there are none
-		if len(lines) == 0 {
-			return nil
+func isLines(value []byte) bool { return bytes.ContainsRune(value, '\n') && isText(value) }
+
+// lineDifferences returns a difference for each run of changed lines.
+func lineDifferences(before, after []byte) (list []difference) {
+	newline := []byte("\n")
+	var first int
+	run := map[string][]byte{} // lines by their sign, each behind a line feed
+	for _, l := range append(diffLines(slices.Concat(before, newline), slices.Concat(after, newline)), line{}) {
+		if len(run) == 0 {
+			first = l.number
 		}
-		return append([]byte{}, bytes.TrimSuffix(bytes.Join(lines, nil), []byte("\n"))...)
+		if l.Sign == "-" || l.Sign == "+" {
+			run[l.Sign] = append(run[l.Sign], "\n"+l.Text...)
+		} else if len(run) > 0 {
+			list = append(list, differenceOf(fmt.Sprint("line ", first), bytes.TrimPrefix(run["-"], newline), bytes.TrimPrefix(run["+"], newline)))
+			clear(run)
+		}
 	}
-	if len(from)+len(to) == 0 {
-		return differenceOf("", before, after)
-	}
-	return differenceOf(fmt.Sprintf("line %d", same+1), text(from), text(to))
+	return list
 }
 
 // differenceOf shortens two values so that the beginning of their difference can be seen.

@@ -136,7 +136,7 @@ func (s *site) revisions(bucket, key string) (list []revision) {
 
 // get returns a key at a revision.
 func (s *site) get(ctx context.Context, bucket, key string, revision uint64) (kv.Entry, error) {
-	b, err := s.source.Read(ctx, bucket)
+	b, err := s.source.Bucket(ctx, bucket)
 	if err != nil {
 		return kv.Entry{}, err
 	}

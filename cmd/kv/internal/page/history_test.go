@@ -96,18 +96,21 @@ func TestUndoWithoutHistory(t *testing.T) {
 
 // An edit does not make a value permanent that would have expired.
 // It keeps headers too. The key is one that only other clients accept.
-func TestWritesKeepDeadlineAndHeaders(t *testing.T) {
+func TestWritesKeepDeadlineAndHeaders(t *testing.T) { everywhere(t, writesKeepDeadlineAndHeaders) }
+
+func writesKeepDeadlineAndHeaders(t *testing.T, newSite siteFunc) {
 	headers := map[string][]string{"Content-Type": {"text/plain"}}
 	s := newSite(t, func(db *kv.DB) {
-		b := bucket(t, db, "b", 5)
-		_, err := b.PutString(t.Context(), "ann@example.com", "ann", kv.KeyTTL(time.Hour), kv.Headers(headers), kv.AnyKey())
+		b, err := db.CreateBucket(t.Context(), kv.Config{Bucket: "b", History: 5, LimitMarkerTTL: time.Minute})
+		require.NoError(t, err)
+		_, err = b.PutString(t.Context(), "ann@example.com", "ann", kv.KeyTTL(time.Hour), kv.Headers(headers), kv.AnyKey())
 		require.NoError(t, err)
 	})
 	require.Equal(t, http.StatusOK, s.ask("POST", "write", "bob", nil, "bucket", "b", "key", "ann@example.com", "last", "1"))
 	require.Equal(t, http.StatusOK, s.ask("POST", "revert", "", nil, "bucket", "b", "key", "ann@example.com", "last", "2"))
 	list := s.revisions("b", "ann@example.com")
 	for i, want := range []string{"ann", "bob", "ann"} {
-		require.WithinDuration(t, list[2].Expires, list[i].Expires, time.Minute)
+		require.WithinDuration(t, list[2].Created.Add(time.Hour), list[i].Expires, time.Minute)
 		e, err := s.get(t.Context(), "b", "ann@example.com", list[i].Revision)
 		require.NoError(t, err)
 		require.Equal(t, headers, e.Headers)

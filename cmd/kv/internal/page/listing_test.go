@@ -55,11 +55,13 @@ func TestTree(t *testing.T) {
 }
 
 func TestSearch(t *testing.T) {
-	const keys = "Orders.1.state orders.12.state orders.12.state.old users.1 ann=40example.com"
+	const keys = "Orders.1.state orders.12.state orders.12.state.old users.1 ann=40example.com to.bob=40example=2Ecom"
 	for search, want := range map[string]string{
 		"STATE":            "Orders.1.state orders.12.state orders.12.state.old",
 		"users":            "users.1",
 		"ann@":             "ann=40example.com", // as package textkey encodes it
+		"bob@example.com":  "to.bob=40example=2Ecom",
+		"*@example.com":    "ann=40example.com",
 		"orders.*.state":   "Orders.1.state orders.12.state",
 		"orders.1*.>":      "Orders.1.state orders.12.state orders.12.state.old",
 		"*.1":              "users.1",
@@ -107,6 +109,7 @@ func TestDifferences(t *testing.T) {
 		{"\x00\xff", "", "2 bytes -> "},
 		{"a\nb\nc\n", "a\nB\nc\n", "line 2: b -> B"},
 		{"a\nc", "a\nb\nc", "line 2: none -> b"},
+		{"a\nb\nc\nd\ne\nf\ng\nh\ni\nj", "A\nb\nc\nd\ne\nf\ng\nh\ni", "line 1: a -> A, line 10: j -> none"},
 		{"a\nb", "a\n", "line 2: b -> "},
 		{long + "red" + long, long + "blue" + long, "…" + long[:40] + "red" + long[:77] + "… -> …" + long[:40] + "blue" + long[:76] + "…"},
 	} {

@@ -52,7 +52,7 @@ func (m *memory) follow(ctx context.Context, src Source, st *kv.Status) {
 
 // read adds the revisions after the newest one.
 func (s *seen) read(ctx context.Context, src Source, bucket string) error {
-	b, err := src.Read(ctx, bucket)
+	b, err := src.Bucket(ctx, bucket)
 	if err != nil {
 		return err
 	}

@@ -25,7 +25,7 @@ type remote struct {
 
 type usedCopy struct {
 	*place.Copy
-	waiting int       // calls of Read
+	waiting int       // calls of Bucket
 	used    time.Time // when the last one returned
 }
 
@@ -67,7 +67,7 @@ func (s *remote) IsCheap(st *kv.Status) bool {
 	return st.Bytes <= seenSize/2 || s.copies[st.Config.Bucket] != nil
 }
 
-func (s *remote) Read(ctx context.Context, name string) (*kv.Bucket, error) {
+func (s *remote) Bucket(ctx context.Context, name string) (*kv.Bucket, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	c := s.copies[name]

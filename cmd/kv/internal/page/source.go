@@ -15,8 +15,8 @@ type Source interface {
 	Locked() error
 	// Buckets returns the statuses of all buckets in ascending order of name.
 	Buckets(ctx context.Context) ([]kv.Status, error)
-	// Read returns a bucket that has all writes that have returned. It accepts none itself.
-	Read(ctx context.Context, name string) (*kv.Bucket, error)
+	// Bucket returns a bucket that has all writes that have returned. It accepts none itself.
+	Bucket(ctx context.Context, name string) (*kv.Bucket, error)
 	// IsCheap reports whether reading a bucket costs little, so that it can be read before the page shows it.
 	IsCheap(st *kv.Status) bool
 	// Write calls f with the buckets, which it can change.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/hex"
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -121,6 +122,8 @@ func imageType(value []byte) string {
 type line struct {
 	Sign string `json:"sign"`
 	Text string `json:"text"`
+
+	number int // in the older text, from 1
 }
 
 // A comparison is the difference of two values.
@@ -156,19 +159,30 @@ func compareValues(from, to []byte) comparison {
 	if newline := []byte("\n"); !bytes.HasSuffix(from, newline) && !bytes.HasSuffix(to, newline) {
 		from, to = slices.Concat(from, newline), slices.Concat(to, newline)
 	}
-	_, text, _ := bytes.Cut(diff.Diff("", from, "", to), []byte("\n@@"))
-	first, rest, _ := strings.Cut(strings.TrimSuffix(string(text), "\n"), "\n")
-	if !strings.HasPrefix(first, " -1,") { // lines are left out at the beginning
-		rest = "@\n" + rest
-	}
-	for l := range strings.SplitSeq(rest, "\n") {
-		if len(c.Lines) == lineLimit {
-			c.Cut = true
-			break
+	for _, l := range diffLines(from, to) {
+		short, long := cut([]byte(l.Text), viewLimit)
+		if c.Cut = c.Cut || long || len(c.Lines) == lineLimit; len(c.Lines) < lineLimit {
+			c.Lines = append(c.Lines, line{Sign: l.Sign, Text: string(short)})
 		}
-		short, long := cut([]byte(l[min(1, len(l)):]), viewLimit)
-		c.Lines = append(c.Lines, line{l[:min(1, len(l))], string(short)})
-		c.Cut = c.Cut || long
 	}
 	return c
+}
+
+// diffLines returns the lines in which two texts differ, and a few around them.
+func diffLines(from, to []byte) (lines []line) {
+	_, hunks, _ := strings.Cut(string(diff.Diff("", from, "", to)), "+++ \n")
+	number := 1
+	for text := range strings.Lines(hunks) {
+		l := line{text[:1], strings.TrimSuffix(text[1:], "\n"), number}
+		switch l.Sign {
+		case " ", "-":
+			number++
+		case "@":
+			if fmt.Sscanf(text, "@@ -%d", &number); number <= 1 {
+				continue // nothing is left out at the beginning
+			}
+		}
+		lines = append(lines, l)
+	}
+	return lines
 }

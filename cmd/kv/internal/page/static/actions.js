@@ -1,7 +1,7 @@
 // What a person can do. Each write names the revision that it replaces, so it never overwrites another one.
 
 import * as api from './api.js'
-import { link, load, set, shown, state } from './state.js'
+import { bucket as chosenBucket, link, load, set, shown, state } from './state.js'
 
 /** @param {string} bucket @param {string} key */
 export const draftName = (bucket, key) => bucket + '/' + key
@@ -49,22 +49,22 @@ const checkLock = error => error.status === 423 && dispatchEvent(new Event('reco
 
 /** restore writes the value of an older revision again. @param {api.Revision} old @param {api.Revision} newest */
 export const restore = (old, newest) => attempt(async () => {
-  const { bucket, key } = state.place
+  const { bucket, key } = state.route
   await api.revert({ bucket, key, to: old.revision, last: newest.revision })
   await done(bucket, key, `Restored revision ${old.revision} of`)
-  if (state.place.at) location.hash = link({ at: 0 })
+  if (state.route.at) location.hash = link({ at: 0 })
 })
 
 /** remove deletes the chosen key. @param {api.Revision} newest */
 export const remove = newest => attempt(async () => {
-  const { bucket, key } = state.place
+  const { bucket, key } = state.route
   await api.write({ bucket, key, last: newest.revision, delete: '' })
   await done(bucket, key, 'Deleted')
 })
 
 /** bringBack makes the bucket as it was, after a preview. */
 export const bringBack = () => attempt(async () => {
-  const { place: { bucket, at }, preview } = state
+  const { route: { bucket, at }, preview } = state
   if (!preview) return
   const { newest, count } = await api.bringBack({ bucket, at, newest: preview.newest })
   location.hash = link({ at: 0, key: '' })
@@ -74,27 +74,33 @@ export const bringBack = () => attempt(async () => {
 /** @param {number} n */
 const keys = n => `${n.toLocaleString('en')} ${n === 1 ? 'key' : 'keys'}`
 
-/** offer says what was done to several keys, and offers to take it back. @param {string} text @param {api.Parameters} back */
+/** keepsOlder reports whether the chosen bucket keeps the state before a change. */
+export const keepsOlder = () => (chosenBucket()?.history ?? 1) > 1
+
+/** offer says what was done to several keys, and offers to take it back if that can work. @param {string} text @param {api.Parameters} back */
 function offer(text, back) {
-  set({ notice: { text, action: 'Undo all', act: () => attempt(async () => {
-    await api.bringBack(back)
-    set({ notice: null })
-  }) } })
+  const act = () => attempt(async () => {
+    const { unknown } = await api.bringBack(back)
+    set({ notice: unknown.length > 0 ? { text: `The bucket has not kept the earlier state of ${keys(unknown.length)}, which stay as they are.` } : null })
+  })
+  set({ notice: keepsOlder() ? { text, action: 'Undo all', act } : { text } })
 }
 
 /** askToDelete asks whether all keys of a folder are to be deleted. @param {string} prefix */
 export const askToDelete = prefix => attempt(async () => {
-  const { bucket } = state.place
+  const { bucket } = state.route
   const { count, newest } = await api.previewBack(bucket, 0, prefix)
-  set({ notice: { text: `Delete ${keys(count)} that begin with ${prefix}?`, action: `Delete ${keys(count)}`, act: () => attempt(async () => {
+  const text = `Delete ${keys(count)} that begin with ${prefix}?` + (keepsOlder() ? '' : ' The bucket keeps no older values, so they cannot all come back.')
+  set({ notice: { text, action: `Delete ${keys(count)}`, act: () => attempt(async () => {
     const after = await api.bringBack({ bucket, at: 0, newest, prefix })
-    offer(`Deleted ${keys(count)}.`, { bucket, at: newest, newest: after.newest, prefix })
+    offer(`Deleted ${keys(after.count)}.`, { bucket, at: newest, newest: after.newest, prefix })
   }) } })
 })
 
 /** goTo shows the bucket as it was at a time that a person has typed. @param {string} text */
 export const goTo = text => attempt(async () => {
-  const { revision } = await api.readMoment(state.place.bucket, text)
+  const { revision } = await api.readMoment(state.route.bucket, text)
+  set({ notice: revision ? null : { text: 'Nothing was written since then.' } })
   location.hash = link({ at: revision })
 })
 
@@ -116,7 +122,7 @@ async function done(bucket, key, what) {
 
 /** edit begins to edit the value that the page shows. */
 export async function edit() {
-  const { bucket, key } = state.place
+  const { bucket, key } = state.route
   const revision = shown()
   if (!revision || !state.value) return
   let value = state.value
@@ -147,7 +153,7 @@ export function saveAsText(draft) {
 
 /** create begins a new key. */
 export function create() {
-  const { bucket } = state.place
+  const { bucket } = state.route
   const name = draftName(bucket, '')
   if (!state.drafts.has(name)) {
     state.drafts.set(name, {
@@ -218,7 +224,7 @@ export function saveOver(draft) {
 
 /** upload replaces the value by a file. @param {File} file @param {api.Revision} newest */
 export const upload = (file, newest) => attempt(async () => {
-  const { bucket, key } = state.place
+  const { bucket, key } = state.route
   await api.write({ bucket, key, last: newest.revision }, file)
   await done(bucket, key, 'Replaced')
 })

@@ -3,23 +3,23 @@
 import { focus } from './actions.js'
 import { morph } from './dom.js'
 import { page } from './frame.js'
-import { bucket, link, listener, load, readPlace, set, state } from './state.js'
+import { bucket, link, listener, load, readRoute, set, state } from './state.js'
 
 listener.changed = () => {
   const focused = document.activeElement
   morph(document.body, page())
   if (focused !== document.body && !focused?.checkVisibility()) focus('.detail') // what had the focus has gone
-  document.title = [state.place.key, state.place.bucket, 'kv'].filter(Boolean).join(' · ')
+  document.title = [state.route.key, state.route.bucket, 'kv'].filter(Boolean).join(' · ')
 }
 
 function follow() {
-  const next = readPlace()
-  const { place } = state
-  if (next.bucket !== place.bucket) Object.assign(state, { open: new Map([['', 200]]), unfolded: false, listing: null, revisions: null })
-  if (next.bucket !== place.bucket || next.key !== place.key || next.at !== place.at) {
+  const next = readRoute()
+  const { route } = state
+  if (next.bucket !== route.bucket) Object.assign(state, { open: new Map([['', 200]]), unfolded: false, listing: null, revisions: null })
+  if (next.bucket !== route.bucket || next.key !== route.key || next.at !== route.at) {
     Object.assign(state, { value: null, view: '', full: false, compared: null, comparison: null })
   }
-  if (next.key !== place.key) {
+  if (next.key !== route.key) {
     state.revisions = null
     // The tree shows where the key is.
     for (let dot = next.key.indexOf('.'); dot >= 0; dot = next.key.indexOf('.', dot + 1)) {
@@ -27,7 +27,7 @@ function follow() {
       if (!state.open.has(folder)) state.open.set(folder, 200)
     }
   }
-  set({ place: next })
+  set({ route: next })
   choose()
   void load()
 }
@@ -77,7 +77,7 @@ function connect() {
 /** choose shows the bucket that has changed last, if there is room for more than the list of buckets. */
 function choose() {
   const [first] = (state.server?.buckets ?? []).toSorted((a, b) => (b.updated ?? '').localeCompare(a.updated ?? ''))
-  if (!state.place.bucket && first && matchMedia('(min-width: 60rem)').matches) location.replace(link({ bucket: first.name }))
+  if (!state.route.bucket && first && matchMedia('(min-width: 60rem)').matches) location.replace(link({ bucket: first.name }))
 }
 
 /** heard notes that the server is there. If it is silent for long, the page connects again. */

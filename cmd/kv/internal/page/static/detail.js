@@ -11,26 +11,27 @@ import { count, fullTime, left, size, visible } from './text.js'
 /** @typedef {import('./state.js').Draft} Draft */
 
 export function detail() {
-  const { place, drafts, revisions, problem, preview } = state
-  if (place.pane === 'bucket') return bucketForm()
-  if (!place.bucket) return welcome()
+  const { route, drafts, revisions, problem, preview } = state
+  if (route.pane === 'bucket') return bucketForm()
+  if (!route.bucket) return welcome()
   if (!bucket() && state.server) return h('p', { class: 'empty' }, 'There is no bucket of this name.')
-  if (place.pane === 'new') {
-    const draft = drafts.get(actions.draftName(place.bucket, ''))
+  if (route.pane === 'new') {
+    const draft = drafts.get(actions.draftName(route.bucket, ''))
     if (draft) return editor(draft)
   }
   if (problem) return h('p', { class: 'problem', role: 'alert' }, visible(problem))
   if (!revisions) return h('p', { class: 'empty' }, 'Loading…')
-  if (place.pane === 'back' && place.at) return preview ? backPane(preview) : h('p', { class: 'empty' }, 'Comparing…')
-  return place.key ? keyPane(revisions) : changesPane(revisions)
+  if (route.pane === 'back' && route.at) return preview ? backPane(preview) : h('p', { class: 'empty' }, 'Comparing…')
+  return route.key ? keyPane(revisions) : changesPane(revisions)
 }
 
 /** backPane shows what changes if the bucket becomes as it was. @param {import('./api.js').Preview} preview */
 function backPane({ changes, count: all, unknown, gone }) {
   const reason = writable() ? undefined : state.server?.locked
   return h('section', { 'data-id': 'back', 'aria-label': 'Bring it back' },
-    h('h2', {}, `Back to revision ${state.place.at}`),
-    h('p', {}, all === 0 ? 'Nothing is different now.' : 'This changes as follows. Each key gets a new revision, so you can take it back.'),
+    h('h2', {}, `Back to revision ${state.route.at}`),
+    h('p', {}, all === 0 ? (unknown.length > 0 || gone ? 'Nothing can be brought back.' : 'Nothing is different now.') : 'This changes as follows. ' +
+      (actions.keepsOlder() ? 'Each key gets a new revision, so you can take it back.' : 'The bucket keeps no older values, so the present ones are lost.')),
     unknown.length > 0 && h('p', { class: 'conflict' }, `The bucket has not kept the state of ${count(unknown.length, 'key')} from that time, which stay as they are: `,
       visible(unknown.slice(0, 20).join(', ')), unknown.length > 20 && ' and others'),
     gone && h('p', { class: 'conflict' }, 'Keys that were deleted since, and removed with their history, cannot come back.'),
@@ -67,7 +68,7 @@ function welcome() {
 function changesPane(list) {
   const newest = new Set()
   return h('section', { 'data-id': 'changes', 'aria-label': 'Recent changes' },
-    h('div', { class: 'line' }, h('h2', {}, state.place.at ? 'Changes until then' : 'Recent changes'),
+    h('div', { class: 'line' }, h('h2', {}, state.route.at ? 'Changes until then' : 'Recent changes'),
       state.newer && button('Show newer changes', () => load(), { class: 'newer' })),
     list.length === 0 && h('p', { class: 'empty' }, 'Nothing was written yet.'),
     h('ol', { class: 'changes' }, ...list.map(r => {
@@ -93,18 +94,18 @@ const moment = r => h('a', { href: link({ at: r.revision }), class: 'moment', ti
 
 /** @param {Revision[]} revisions */
 function keyPane(revisions) {
-  const { place, drafts } = state
+  const { route, drafts } = state
   const now = shown()
   const newest = revisions[0]
-  const draft = drafts.get(actions.draftName(place.bucket, place.key))
-  return h('section', { 'data-id': 'key ' + place.key, 'aria-label': 'Key' },
+  const draft = drafts.get(actions.draftName(route.bucket, route.key))
+  return h('section', { 'data-id': 'key ' + route.key, 'aria-label': 'Key' },
     h('a', { href: link({ key: '', pane: 'changes' }), class: 'back' }, '‹ Recent changes'),
-    h('h2', { class: 'key' }, visible(place.key)),
-    !now && h('p', { class: 'empty' }, place.at ? 'The bucket has no revision of this key from that time.' : 'This key has no value and no history.'),
+    h('h2', { class: 'key' }, visible(route.key)),
+    !now && h('p', { class: 'empty' }, route.at ? 'The bucket has no revision of this key from that time.' : 'This key has no value and no history.'),
     now && h('div', { class: 'headline ' + (fresh(now) ?? ''), 'data-id': `headline ${now.revision}` },
       h('div', { class: 'line' }, h('strong', {}, verb(now), ' ', when(now.created)),
         now.expires && h('span', { class: 'quiet', title: fullTime(now.expires) }, `expires in ${left(now.expires)}`),
-        !place.at && undoButton(now)),
+        !route.at && undoButton(now)),
       summary(now),
       now.before !== null && now.before > 0 && (now.changes.length === 0 || now.changes.length > 4) && !state.compared && button('Show the difference', () => {
         set({ compared: { from: now.before ?? 0, to: now.revision } })
@@ -119,9 +120,9 @@ const viewNames = /** @type {Record<string, string>} */ ({ json: 'JSON', text: '
 
 /** @param {Revision} now @param {Revision} newest */
 function valuePane(now, newest) {
-  const { value, place } = state
+  const { value, route } = state
   if (!value) return h('p', { class: 'quiet' }, 'Loading…')
-  const raw = address('raw', { bucket: place.bucket, key: place.key, revision: now.revision })
+  const raw = address('raw', { bucket: route.bucket, key: route.key, revision: now.revision })
   const reason = writable() ? undefined : state.server?.locked
   const write = { disabled: reason ? true : undefined, title: reason }
   return h('section', { 'data-id': 'value', 'aria-label': 'Value' },
@@ -129,14 +130,14 @@ function valuePane(now, newest) {
       h('div', { class: 'tabs', role: 'group', 'aria-label': 'Show the value as' }, ...value.views.map(view =>
         button(viewNames[view], () => { set({ view }); return load() }, { 'aria-pressed': String(view === value.view) }))),
       h('span', { class: 'quiet' }, size(value.size)),
-      place.at > 0 && now !== newest && button('Restore this value', () => actions.restore(now, newest), write),
-      !place.at && value.views.includes('text') && button('Edit', actions.edit, { ...write, accesskey: 'e' }),
-      !place.at && !value.views.includes('text') && fileButton(newest, write),
-      !place.at && button('Delete', () => actions.remove(newest), write),
-      h('a', { href: raw, download: place.key, class: 'button' }, 'Save as file')),
+      route.at > 0 && now !== newest && button('Restore this value', () => actions.restore(now, newest), write),
+      !route.at && value.views.includes('text') && button('Edit', actions.edit, { ...write, accesskey: 'e' }),
+      !route.at && !value.views.includes('text') && fileButton(newest, write),
+      !route.at && button('Delete', () => actions.remove(newest), write),
+      h('a', { href: raw, download: route.key, class: 'button' }, 'Save as file')),
     value.headers && h('ul', { class: 'quiet', 'aria-label': 'Headers' }, ...Object.entries(value.headers).map(([name, all]) => h('li', {}, visible(`${name}: ${all.join(', ')}`)))),
     value.view === 'image'
-      ? h('img', { src: raw, alt: `The value of ${place.key}` })
+      ? h('img', { src: raw, alt: `The value of ${route.key}` })
       : h('pre', { tabindex: 0, dir: value.view === 'bytes' ? 'ltr' : 'auto', 'aria-label': 'Value' }, value.size === 0 ? h('i', {}, 'empty') : visible(value.text)),
     value.cut && h('p', { class: 'quiet' }, 'This is the beginning. ', value.view !== 'bytes' && !state.full && button('Show more', () => { set({ full: true }); return load() })))
 }
@@ -171,7 +172,7 @@ function editor(draft) {
       'data-id': 'text', spellcheck: 'false', dir: 'auto', rows: Math.min(24, Math.max(4, draft.saved.split('\n').length + 1)),
       oninput: /** @param {Event} event */ event => { draft.text = /** @type {HTMLTextAreaElement} */ (event.target).value },
     }, draft.text)),
-    h('details', {}, h('summary', {}, 'Headers'), h('textarea', {
+    h('details', {}, h('summary', {}, draft.headers ? `Headers: ${visible(draft.headers.replaceAll('\n', ', '))}` : 'Headers'), h('textarea', {
       'data-id': 'headers', 'aria-label': 'Headers', spellcheck: 'false', rows: 3, placeholder: 'Author: ann',
       oninput: /** @param {Event} event */ event => { draft.headers = /** @type {HTMLTextAreaElement} */ (event.target).value },
     }, draft.headers)),

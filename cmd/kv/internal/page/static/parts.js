@@ -59,8 +59,8 @@ export function verb({ operation, before, changes }) {
 export function undoButton(revision) {
   const { operation, before, changes } = revision
   const possible = before !== null && (operation === 'PUT' || operation === 'DELETE' && before > 0 && !nothing(changes))
-  return possible && !state.place.at && button('Undo', () => actions.undo(state.place.bucket, revision), {
-    class: 'undo',     disabled: writable() ? undefined : true, title: writable() ? `Write the state before as a new revision of ${revision.key}` : state.server?.locked,
+  return possible && !state.route.at && button('Undo', () => actions.undo(state.route.bucket, revision), {
+    class: 'undo', disabled: writable() ? undefined : true, title: writable() ? `Write the state before as a new revision of ${revision.key}` : state.server?.locked,
     'aria-label': `Undo the last change of ${revision.key}`,
   })
 }
@@ -72,4 +72,4 @@ const nothing = changes => changes.length === 1 && changes[0].from === null && c
 export const writable = () => !state.server?.locked && !state.lost
 
 /** keyLink returns a link to a key. @param {string} key @param {string} [text] */
-export const keyLink = (key, text = key) => h('a', { href: link({ key, search: state.place.search }), class: 'key' }, visible(text))
+export const keyLink = (key, text = key) => h('a', { href: link({ key, search: state.route.search }), class: 'key' }, visible(text))

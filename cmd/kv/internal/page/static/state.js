@@ -3,8 +3,8 @@
 import * as api from './api.js'
 
 /**
- * A Place is the part of the address behind "#": what a person has chosen.
- * @typedef {{bucket: string, key: string, at: number, search: string, pane: string}} Place
+ * A Route is the part of the address behind "#": what a person has chosen.
+ * @typedef {{bucket: string, key: string, at: number, search: string, pane: string}} Route
  */
 /**
  * A Draft is a text that is not saved yet.
@@ -17,7 +17,7 @@ import * as api from './api.js'
 export const state = {
   /** @type {api.State | null} */ server: null,
   lost: false, // the connection
-  place: /** @type {Place} */ ({ bucket: '', key: '', at: 0, search: '', pane: '' }),
+  route: /** @type {Route} */ ({ bucket: '', key: '', at: 0, search: '', pane: '' }),
   /** Open folders with the number of rows that they show. @type {Map<string, number>} */ open: new Map([['', 200]]),
   unfolded: false, // folders that are the only one of their level were opened
   /** @type {api.Listing | null} */ listing: null,
@@ -47,22 +47,22 @@ export function set(changes) {
 }
 
 /** bucket returns the chosen bucket. */
-export const bucket = () => state.server?.buckets.find(b => b.name === state.place.bucket)
+export const bucket = () => state.server?.buckets.find(b => b.name === state.route.bucket)
 
 /** shown returns the revision of the chosen key that the page shows, or undefined if it had none at that time. */
-export const shown = () => state.revisions?.find(r => !state.place.at || r.revision <= state.place.at)
+export const shown = () => state.revisions?.find(r => !state.route.at || r.revision <= state.route.at)
 
-/** @returns {Place} */
-export function readPlace() {
+/** @returns {Route} */
+export function readRoute() {
   const p = new URLSearchParams(location.hash.slice(1))
   const text = /** @param {string} name */ name => p.get(name) ?? ''
   return { bucket: text('bucket'), key: text('key'), at: Number(p.get('at')) || 0, search: text('search'), pane: text('pane') }
 }
 
-/** link returns the address of a place that differs from the present one. @param {Partial<Place>} changes */
+/** link returns the address of a route that differs from the present one. @param {Partial<Route>} changes */
 export function link(changes) {
   const p = new URLSearchParams()
-  for (const [name, value] of Object.entries({ ...state.place, pane: '', ...changes })) if (value) p.set(name, String(value))
+  for (const [name, value] of Object.entries({ ...state.route, pane: '', ...changes })) if (value) p.set(name, String(value))
   return '#' + p
 }
 
@@ -79,7 +79,7 @@ const held = () => document.querySelector(matchMedia('(hover: hover)').matches ?
  */
 export async function load(hold = false) {
   const mine = ++generation
-  const { bucket: name, key, at, search, pane } = state.place
+  const { bucket: name, key, at, search, pane } = state.route
   if (!name) return set({ listing: null, revisions: null, value: null, problem: '', loading: false })
   state.loading = true
   try {
@@ -110,7 +110,7 @@ export async function load(hold = false) {
 
 /** loadValue reads the value and the comparison, unless the page has them. @param {number} mine */
 async function loadValue(mine) {
-  const { bucket: name, key } = state.place
+  const { bucket: name, key } = state.route
   const revision = key ? shown() : undefined
   const wanted = revision?.operation === 'PUT' ? { bucket: name, key, revision: revision.revision, view: state.view, full: state.full ? '' : undefined } : null
   if (!wanted) state.value = null

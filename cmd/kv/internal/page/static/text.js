@@ -42,7 +42,7 @@ export function left(time) {
  * @param {string} text
  */
 export const visible = text => text.replace(
-  /[\0-\x08\x0b-\x1f\x7f-\x9f\u061c\u2028-\u202e\u2060-\u206f\ufeff]/g,
+  /[\0-\x08\x0b-\x1f\x7f-\x9f\xad\u061c\u200b\u200e\u200f\u2028-\u202e\u2060-\u206f\ufeff]/g,
   character => {
     const code = character.charCodeAt(0)
     if (character === '\r') return '␍'
