@@ -1,6 +1,7 @@
 package jsonl
 
 import (
+	"cmp"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -92,119 +93,85 @@ func (l *line) record(maxValue int, extended bool) (r store.Record, err error) {
 	case l.Created == nil:
 		return r, missing("created")
 	}
-	var flags store.Operation
-	if r.Key, flags, err = l.key(extended); err != nil {
+	key, keyErr := bytesOf("keys", "key_base64", l.Key, l.KeyBase64)
+	value, valueErr := bytesOf("values", "base64", l.Value, l.Base64)
+	headers, headersErr := l.headers(extended)
+	created, createdErr := l.Created.nanoseconds("created")
+	deadline, deadlineErr := l.Deadline.nanoseconds("deadline")
+	if err := cmp.Or(keyErr, createdErr, deadlineErr, valueErr, headersErr); err != nil {
 		return r, err
 	}
-	r.Revision = *l.Revision
-	if r.Created, err = nanoseconds("created", l.Created.Time); err != nil {
-		return r, err
+	kind := store.Operation(max(slices.Index(operations, *l.Operation), 0))
+	r = store.Record{Revision: *l.Revision, Operation: kind, Key: string(key), Value: value, Created: created, Deadline: deadline}
+	invalid := subject.CheckKey(r.Key)
+	if invalid != "" && extended {
+		invalid, r.Operation = subject.CheckForeignKey(r.Key), kind|store.ForeignKey
 	}
-	if r.Created == math.MaxInt64 {
+	switch {
+	case invalid != "":
+		return r, fmt.Errorf("the key is not valid: %s", invalid)
+	case created == math.MaxInt64:
 		return r, errors.New("it was created at the end of time")
-	}
-	if l.Deadline != nil {
-		if r.Deadline, err = nanoseconds("deadline", l.Deadline.Time); err != nil {
-			return r, err
-		}
-		if r.Deadline <= 0 { // 0 means that there is none
-			return r, errors.New("the deadline is not after 1970")
-		}
-	}
-	switch {
-	case l.Value != nil && l.Base64 != nil:
-		return r, errors.New("there are two values")
-	case l.Value != nil:
-		r.Value = []byte(*l.Value)
-	case l.Base64 != nil:
-		if r.Value, err = decode("base64", *l.Base64); err != nil {
-			return r, err
-		}
-	}
-	headers, err := l.headers(extended)
-	if err != nil {
-		return r, err
-	}
-	r.Operation = store.Operation(max(slices.Index(operations, *l.Operation), 0))
-	switch {
-	case len(headers)+len(r.Value) > maxValue:
-		return r, fmt.Errorf("the value has %d bytes, the most is %d", len(headers)+len(r.Value), maxValue)
-	case r.Operation == 0:
+	case l.Deadline != nil && deadline <= 0: // 0 means that there is none
+		return r, errors.New("the deadline is not after 1970")
+	case len(headers)+len(value) > maxValue:
+		return r, fmt.Errorf("the value has %d bytes, the most is %d", len(headers)+len(value), maxValue)
+	case kind == 0:
 		return r, fmt.Errorf("operation %q is none of PUT, DELETE and PURGE", *l.Operation)
-	case r.Operation == store.Put && r.Value == nil:
+	case kind == store.Put && value == nil:
 		return r, errors.New("a put without a value")
-	case r.Operation != store.Put && r.Value != nil:
+	case kind != store.Put && value != nil:
 		return r, errors.New("a marker with a value")
+	case len(headers) > 0:
+		r.Value, r.Operation = append(headers, value...), r.Operation|store.HasHeaders
 	}
-	if headers != "" {
-		r.Value, flags = append([]byte(headers), r.Value...), flags|store.HasHeaders
-	}
-	r.Operation |= flags
 	return r, nil
 }
 
-// key returns the key of a revision, and store.ForeignKey if only a server accepts it.
-func (l *line) key(extended bool) (key string, flags store.Operation, err error) {
-	switch {
-	case l.KeyBase64 == nil:
-		key = *l.Key
-	case l.Key != nil:
-		return "", 0, errors.New("there are two keys")
-	default:
-		decoded, err := decode("key_base64", *l.KeyBase64)
-		if err != nil {
-			return "", 0, err
-		}
-		key = string(decoded)
+// headers returns the headers of a revision as text, which is empty if it has none.
+func (l *line) headers(extended bool) ([]byte, error) {
+	if !extended && (l.Headers != nil || l.HeadersBase64 != nil) {
+		return nil, errors.New("headers need version 2")
 	}
-	reason := subject.CheckKey(key)
-	if reason != "" && extended {
-		reason, flags = subject.CheckForeignKey(key), store.ForeignKey
-	}
-	if reason != "" {
-		return "", 0, fmt.Errorf("the key is not valid: %s", reason)
-	}
-	return key, flags, nil
-}
-
-// headers returns the headers of a revision as text, or "".
-func (l *line) headers(extended bool) (string, error) {
-	switch {
-	case l.Headers == nil && l.HeadersBase64 == nil:
-		return "", nil
-	case !extended:
-		return "", errors.New("headers need version 2")
-	case l.HeadersBase64 == nil:
+	var plain *string
+	if l.Headers != nil {
 		if reason := header.Check(*l.Headers); reason != "" {
-			return "", fmt.Errorf("field \"headers\": %s", reason)
+			return nil, fmt.Errorf("field \"headers\": %s", reason)
 		}
-		return header.Encode(*l.Headers), nil
-	case l.Headers != nil:
-		return "", errors.New("there are two lists of headers")
+		plain = new(header.Encode(*l.Headers))
 	}
-	text, err := decode("headers_base64", *l.HeadersBase64)
-	if err != nil {
-		return "", err
+	text, err := bytesOf("lists of headers", "headers_base64", plain, l.HeadersBase64)
+	if err == nil && l.HeadersBase64 != nil && header.Encode(header.Decode(text)) != string(text) {
+		return nil, errors.New("field \"headers_base64\": it is not a list of headers")
 	}
-	if header.Encode(header.Decode(text)) != string(text) {
-		return "", errors.New("field \"headers_base64\": it is not a list of headers")
-	}
-	return string(text), nil
+	return text, err
 }
 
-func decode(field, text string) ([]byte, error) {
-	decoded, err := base64.StdEncoding.Strict().DecodeString(text)
+// bytesOf is the reverse of textOr64. It returns nil if both are missing. What and the name of the encoded field are for
+// errors.
+func bytesOf(what, field string, text, encoded *string) ([]byte, error) {
+	switch {
+	case text != nil && encoded != nil:
+		return nil, fmt.Errorf("there are two %s", what)
+	case text != nil:
+		return []byte(*text), nil
+	case encoded == nil:
+		return nil, nil
+	}
+	decoded, err := base64.StdEncoding.Strict().DecodeString(*encoded)
 	if err != nil {
 		return nil, fmt.Errorf("field %q: %w", field, err)
 	}
 	return decoded, nil
 }
 
-// nanoseconds returns a time as nanoseconds since 1970.
-func nanoseconds(field string, t time.Time) (int64, error) {
-	n := t.UnixNano()
-	if !time.Unix(0, n).Equal(t) {
-		return 0, fmt.Errorf("field %q: %s does not fit into 64 bits of nanoseconds", field, t.Format(time.RFC3339))
+// nanoseconds returns a time as nanoseconds since 1970, and 0 if it is missing.
+func (m *moment) nanoseconds(field string) (int64, error) {
+	if m == nil {
+		return 0, nil
 	}
-	return n, nil
+	if !time.Unix(0, m.UnixNano()).Equal(m.Time) {
+		return 0, fmt.Errorf("field %q: %s does not fit into 64 bits of nanoseconds", field, m.Format(time.RFC3339))
+	}
+	return m.UnixNano(), nil
 }

@@ -119,8 +119,7 @@ func (r *Reader) Next() (store.Record, error) {
 		}
 	}
 	if l.Records != nil {
-		switch {
-		case l != line{Records: l.Records}:
+		if l != (line{Records: l.Records}) {
 			return store.Record{}, r.Errorf("it has a field beside records")
 		}
 		r.complete = true
@@ -145,7 +144,7 @@ func (r *Reader) Next() (store.Record, error) {
 }
 
 // unedited parses a line as a [Writer] has written it: writing it again gives the same bytes. That is
-// several times as fast as parse, which judges all other lines.
+// several times as fast as parse (BenchmarkReader), which judges all other lines.
 func (r *Reader) unedited(text []byte) (l line, ok bool) {
 	if len(text) < longLine && json.Unmarshal(text, &l) == nil {
 		r.again.Reset()

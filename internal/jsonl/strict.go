@@ -67,28 +67,23 @@ func parseObject(d *json.Decoder, object reflect.Value) error {
 }
 
 func parseField(d *json.Decoder, field reflect.Value) error {
-	switch field.Kind() {
-	case reflect.Interface: // it holds a pointer to a struct
+	if field.Kind() == reflect.Interface { // it holds a pointer to a struct
 		return parseObject(d, field.Elem().Elem())
-	case reflect.Pointer:
-		err := d.Decode(field.Addr().Interface())
-		if e, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-			if e.Type.Kind() == reflect.String {
-				return fmt.Errorf("it is a JSON %s, and not a text in quotes", e.Value)
-			}
-			return fmt.Errorf("it cannot be a JSON %s", e.Value)
-		}
-		if err != nil || !field.IsNil() {
-			return err
-		}
+	}
+	pointer := reflect.New(reflect.PointerTo(field.Type())).Elem() // null leaves it nil
+	err := d.Decode(pointer.Addr().Interface())
+	switch e, wrongType := errors.AsType[*json.UnmarshalTypeError](err); {
+	case wrongType && e.Type.Kind() == reflect.String:
+		return fmt.Errorf("it is a JSON %s, and not a text in quotes", e.Value)
+	case wrongType:
+		return fmt.Errorf("it cannot be a JSON %s", e.Value)
+	case err != nil:
+		return err
+	case pointer.IsNil():
 		return errors.New("it is null")
 	}
-	pointer := reflect.New(reflect.PointerTo(field.Type())).Elem()
-	err := parseField(d, pointer)
-	if err == nil {
-		field.Set(pointer.Elem())
-	}
-	return err
+	field.Set(pointer.Elem())
+	return nil
 }
 
 var (
