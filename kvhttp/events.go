@@ -72,18 +72,12 @@ func (h *Handler) shutdown(r *http.Request) context.Context {
 	if !ok {
 		return context.Background()
 	}
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	running, ok := h.running[server]
-	if !ok {
-		var cancel context.CancelFunc
-		running, cancel = context.WithCancel(context.Background())
-		server.RegisterOnShutdown(cancel)
-		if h.running == nil {
-			h.running = map[*http.Server]context.Context{}
-		}
-		h.running[server] = running
+	running, cancel := context.WithCancel(context.Background())
+	if earlier, ok := h.running.LoadOrStore(server, running); ok {
+		cancel()
+		return earlier.(context.Context)
 	}
+	server.RegisterOnShutdown(cancel)
 	return running
 }
 

@@ -84,8 +84,7 @@ type Handler struct {
 	// that it has not seen.
 	Conditional bool
 
-	mu      sync.Mutex
-	running map[*http.Server]context.Context // ends with the Shutdown of the server
+	running sync.Map // has a context for each *http.Server, which ends with its Shutdown
 }
 
 // ServeHTTP answers a request. The path is a key, with or without a slash in front of it. The first slash of a
@@ -173,8 +172,7 @@ func (h *Handler) history(w http.ResponseWriter, r *http.Request, key string) er
 	}
 	h.setETag(w, history[len(history)-1].Revision)
 	return sendList(w, func(yield func(kv.Entry, error) bool) {
-		for i := 0; i < len(history) && yield(history[i], nil); i++ {
-		}
+		slices.Values(history)(func(e kv.Entry) bool { return yield(e, nil) })
 	})
 }
 

@@ -24,14 +24,14 @@ type Remote struct {
 	client jetstream.KeyValue
 	server *Server
 	stream jetstream.Stream // has the headers of revisions, and keys that the client rejects
-	cfg    kv.Config
+	opened jetstream.KeyValueStatus
 }
 
 // Name implements [Bucket].
 func (b *Remote) Name() string { return b.client.Bucket() }
 
 // Config implements [Bucket]. The configuration is that of the moment when the bucket was opened.
-func (b *Remote) Config() kv.Config { return b.cfg }
+func (b *Remote) Config() kv.Config { return statusOf(b.opened).Config }
 
 // Status implements [Bucket].
 func (b *Remote) Status(ctx context.Context) (kv.Status, error) {
@@ -76,7 +76,7 @@ func (b *Remote) get(ctx context.Context, op, key string, revision uint64) (kv.E
 
 // History implements [Bucket]. It asks for one revision after the other, because a watch has no headers.
 func (b *Remote) History(ctx context.Context, key string) (list []kv.Entry, _ error) {
-	for from := uint64(1); len(list) < max(1, int(b.cfg.History)); {
+	for from := uint64(1); len(list) < int(b.opened.History()); {
 		e, err := b.message(ctx, "history", key, from, jetstream.WithGetMsgSubject(b.subject(key)))
 		if errors.Is(err, kv.ErrKeyNotFound) && len(list) > 0 {
 			break

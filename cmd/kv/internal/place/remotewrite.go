@@ -98,9 +98,9 @@ func (b *Remote) WriteAll(ctx context.Context, writes []Write) (int, error) {
 
 // TakeBack implements [Bucket].
 func (b *Remote) TakeBack(ctx context.Context, changes []kv.Change) (int, error) {
-	writes := make([]Write, len(changes))
+	cfg, writes := b.Config(), make([]Write, len(changes))
 	for i, c := range changes {
-		writes[i] = Rewrite(b.cfg, c.Now.Key, c.Before, c.Now.Revision)
+		writes[i] = Rewrite(cfg, c.Now.Key, c.Before, c.Now.Revision)
 		writes[i].TTL = max(writes[i].TTL, time.Second) // the least that a server accepts
 	}
 	return b.WriteAll(ctx, writes)

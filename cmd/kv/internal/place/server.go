@@ -66,20 +66,18 @@ func (s *Server) Buckets(ctx context.Context) (all []kv.Status, err error) {
 }
 
 // Bucket implements [Place].
-func (s *Server) Bucket(ctx context.Context, name string) (Bucket, error) {
-	b, err := s.js.KeyValue(ctx, name)
+func (s *Server) Bucket(ctx context.Context, name string) (_ Bucket, err error) {
+	b := &Remote{server: s}
+	if b.client, err = s.js.KeyValue(ctx, name); err == nil {
+		b.opened, err = b.client.Status(ctx)
+	}
+	if err == nil {
+		b.stream, err = s.js.Stream(ctx, "KV_"+name)
+	}
 	if err != nil {
 		return nil, bucketError("open bucket", name, err)
 	}
-	st, err := b.Status(ctx)
-	if err != nil {
-		return nil, bucketError("open bucket", name, err)
-	}
-	stream, err := s.js.Stream(ctx, "KV_"+name)
-	if err != nil {
-		return nil, bucketError("open bucket", name, err)
-	}
-	return &Remote{b, s, stream, statusOf(st).Config}, nil
+	return b, nil
 }
 
 // CreateBucket implements [Place].
@@ -90,16 +88,11 @@ func (s *Server) CreateBucket(ctx context.Context, cfg kv.Config) (Bucket, error
 // UpdateBucket implements [Place]. What a server knows of the bucket beyond a [kv.Config], such as
 // replicas, stays as it is.
 func (s *Server) UpdateBucket(ctx context.Context, cfg kv.Config) (Bucket, error) {
-	const op = "update bucket"
-	b, err := s.js.KeyValue(ctx, cfg.Bucket)
+	b, err := s.Bucket(ctx, cfg.Bucket)
 	if err != nil {
-		return nil, bucketError(op, cfg.Bucket, err)
+		return nil, err
 	}
-	st, err := b.Status(ctx)
-	if err != nil {
-		return nil, bucketError(op, cfg.Bucket, err)
-	}
-	return s.configure(ctx, op, s.js.UpdateKeyValue, st.Config(), cfg)
+	return s.configure(ctx, "update bucket", s.js.UpdateKeyValue, b.(*Remote).opened.Config(), cfg)
 }
 
 // configure changes what a [kv.Config] has in a configuration of the client, and sends that.
