@@ -5,11 +5,14 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"regexp"
+	"fmt"
+	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv"
@@ -29,21 +32,16 @@ import (
 type api struct {
 	*database
 	broker    *broker.Broker
+	ctx       context.Context // ends when the server is closed
+	cancel    context.CancelFunc
+	closing   sync.Once
 	writes    budget
-	reading   chan struct{} // has an element for each call of aside
-	transfers transfers     // backups
-	closed    bool          // guarded by database.opening
+	working   chan struct{} // has an element for each call of aside
+	listeners sync.Map      // the keys are those of Serve
+	transfers sync.Map      // the *transfer of each backup or restore in progress, by ID
 
 	requests atomic.Uint64 // in JSON
 	errors   atomic.Uint64 // how many of them failed
-}
-
-var _ broker.Service = (*api)(nil)
-
-func newAPI(db *kv.DB) *api {
-	a := &api{database: databaseOf(db), reading: make(chan struct{}, 8)}
-	a.writes.freed.L = &a.writes.mu
-	return a
 }
 
 // A request is one in JSON.
@@ -53,15 +51,6 @@ type request struct {
 	consumer string
 	body     []byte
 	then     func() // called after the answer was sent; nil if there is nothing to do
-}
-
-// filter returns the filter in the subject of a request for a new consumer, or "".
-func (r *request) filter() string {
-	tokens := strings.SplitN(r.subject, ".", 5) // CONSUMER.CREATE.STREAM.NAME.FILTER
-	if len(tokens) < 5 || tokens[1] != "CREATE" {
-		return ""
-	}
-	return tokens[4]
 }
 
 // A bodyRule says which bodies a request may have.
@@ -86,13 +75,13 @@ func (rule bodyRule) check(body []byte) ([]byte, error) {
 	case rule == anyBody && !isEmpty && trimmed[0] != '{' && trimmed[0] != '[':
 		return nil, nil
 	}
-	return body, nil
+	return trimmed, nil
 }
 
 // read decodes the request into v. An empty request leaves v unchanged. A field that v does not
 // have is an error, as on a server, so nothing that a client asks for is ignored.
 func (r *request) read(v any) error {
-	if len(bytes.TrimSpace(r.body)) == 0 {
+	if len(r.body) == 0 || v == nil {
 		return nil
 	}
 	d := json.NewDecoder(bytes.NewReader(r.body))
@@ -101,6 +90,15 @@ func (r *request) read(v any) error {
 		return apiError(400, codeInvalidJSON, "invalid JSON: "+err.Error())
 	}
 	return nil
+}
+
+// readFor returns the bucket that a request is about, and reads the request into v.
+func (a *api) readFor(ctx context.Context, r *request, v any) (*kv.Bucket, error) {
+	b, err := a.bucket(ctx, r.stream)
+	if err != nil {
+		return nil, err
+	}
+	return b, r.read(v)
 }
 
 // handlers has the requests in JSON, with the type of the answer. In a subject, the first '*'
@@ -134,59 +132,43 @@ var handlers = []struct {
 
 // Serve answers a message, if it is for JetStream.
 func (a *api) Serve(from *broker.Conn, m *broker.Message) bool {
-	if !strings.HasPrefix(m.Subject, "$") {
-		return false
+	var rest string
+	begins := func(prefix string) (ok bool) {
+		rest, ok = strings.CutPrefix(m.Subject, prefix)
+		return ok
 	}
-	if rest, ok := strings.CutPrefix(m.Subject, subjectPrefix); ok {
+	switch {
+	case begins(subjectPrefix):
 		return a.publish(from, rest, m)
-	}
-	if rest, ok := strings.CutPrefix(m.Subject, "$JS.API.DIRECT.GET."); ok {
+	case begins("$JS.API.DIRECT.GET."):
 		return a.directGet(rest, m)
-	}
-	onlyTrace := m.Trace != nil && m.Trace.Only
-	if rest, ok := strings.CutPrefix(m.Subject, "$JS.API.CONSUMER.MSG.NEXT."); ok {
-		return onlyTrace || a.next(rest, m)
-	}
-	rest, isRequest := strings.CutPrefix(m.Subject, "$JS.API.")
-	if m.Trace != nil && isRequest {
-		m.Trace.Add("si", "acc", "$SYS", "from", m.Subject, "to", m.Subject)
-	}
-	if onlyTrace {
-		return false
-	}
-	if isRequest {
-		if onlyReads.MatchString(rest) && len(m.Body) > 0 {
-			m = m.Clone()
-			a.aside(func() { a.serve(rest, m) })
-		} else {
-			a.serve(rest, m)
+	case begins("$JS.API.CONSUMER.MSG.NEXT."):
+		return m.OnlyTraced() || a.next(rest, m)
+	case begins("$JS.API."):
+		if m.Trace.Add("si", "acc", "$SYS", "from", m.Subject, "to", m.Subject); m.OnlyTraced() {
+			return false
 		}
+		subject, m := rest, m.Clone()
+		a.aside(func() { a.serve(subject, m) })
 		return true
-	}
-	if rest, ok := strings.CutPrefix(m.Subject, "$JS.FC."); ok {
-		a.flowControl(rest)
-		return true
-	}
-	if rest, ok := strings.CutPrefix(m.Subject, transferPrefix); ok {
-		a.transfers.receive(rest, m)
-		return true
-	}
-	if rest, ok := strings.CutPrefix(m.Subject, "$JS.ACK."); ok {
+	case m.OnlyTraced():
+	case begins("$JS.FC."):
+		return a.flowControl(rest)
+	case begins("$JS.ACK."):
 		return a.acknowledged(rest, m)
+	case begins(transferPrefix):
+		return a.transferred(rest, m)
 	}
 	return false
 }
 
-// onlyReads matches the requests that change nothing. With a body, they can visit all keys.
-var onlyReads = regexp.MustCompile(`^(STREAM\.(INFO|LIST|NAMES|MSG\.GET)|CONSUMER\.(LIST|NAMES))\b`)
-
-// aside calls f, which may read much, while the connection continues. Of these calls, a few run at a time. The
-// connection waits for any other.
+// aside calls f, which may take long, while the connection continues, as on a server. Of these calls, a few run at a
+// time. The connection waits for any other.
 func (a *api) aside(f func()) {
 	select {
-	case a.reading <- struct{}{}:
+	case a.working <- struct{}{}:
 		go func() {
-			defer func() { <-a.reading }()
+			defer func() { <-a.working }()
 			f()
 		}()
 	default:
@@ -196,11 +178,37 @@ func (a *api) aside(f func()) {
 
 // serve answers a request in JSON.
 func (a *api) serve(subject string, m *broker.Message) {
-	answer, then := a.request(subject, m)
-	a.answer(m.Reply, answer)
-	if then != nil {
-		then()
+	for _, h := range handlers {
+		if !broker.Match(h.subject, subject) {
+			continue
+		}
+		first := strings.Count(strings.TrimRight(h.subject, ".*>"), ".") + 1 // wildcard
+		r := request{subject: subject, stream: token(subject, first), consumer: token(subject, first+1)}
+		result, err := any(nil), checkLevel(m.Get(levelHeader))
+		if err == nil {
+			r.body, err = h.body.check(m.Body)
+		}
+		if err == nil {
+			result, err = h.handle(a, context.Background(), &r)
+		}
+		if a.requests.Add(1); a.checkOpen(err) != nil {
+			a.errors.Add(1)
+		}
+		if a.answer(m.Reply, encodeAnswer(h.answer, result, err)); r.then != nil {
+			r.then()
+		}
+		return
 	}
+	a.answer(m.Reply, encodeAnswer("error", nil, badRequest("%s is not supported", subject)))
+}
+
+// token returns a token of a subject, or "" behind the last one.
+func token(subject string, i int) string {
+	for range i {
+		_, subject, _ = strings.Cut(subject, ".")
+	}
+	token, _, _ := strings.Cut(subject, ".")
+	return token
 }
 
 // answer sends an answer, if one is wanted.
@@ -210,99 +218,69 @@ func (a *api) answer(to string, body []byte) {
 	}
 }
 
-// request returns the answer to a request in JSON, and what follows after the answer.
-func (a *api) request(subject string, m *broker.Message) (answer []byte, then func()) {
-	for _, h := range handlers {
-		if !broker.Match(h.subject, subject) {
-			continue
-		}
-		r := request{subject: subject}
-		r.stream, r.consumer = wildcards(h.subject, subject)
-		result, err := any(nil), checkLevel(m.Header)
-		if err == nil {
-			r.body, err = h.body.check(m.Body)
-		}
-		if err == nil {
-			result, err = h.handle(a, context.Background(), &r)
-		}
-		a.requests.Add(1)
-		if err != nil {
-			a.errors.Add(1)
-		}
-		return encodeAnswer(h.answer, result, err), r.then
-	}
-	return encodeAnswer("error", nil, apiError(400, jetstream.JSErrCodeBadRequest, subject+" is not supported")), nil
-}
+const (
+	apiLevel    = 5 // the version of the requests and answers
+	levelHeader = "Nats-Required-Api-Level"
+	levelStatus = "412 Required Api Level" // for requests without an answer in JSON
+)
 
-// apiLevel is the version of the requests and answers.
-const apiLevel = 5
-
-// checkLevel returns the error of a server if a request needs a later one.
-func checkLevel(header []byte) error {
-	_, rest, found := strings.Cut(string(header), "\r\nNats-Required-Api-Level:")
-	if !found {
-		return nil
-	}
-	value, _, _ := strings.Cut(rest, "\r\n")
-	if !hasLevel(strings.TrimSpace(value)) {
-		return errRequiredLevel
+// checkLevel returns the error of a server if the value of levelHeader asks for a later one.
+func checkLevel(wanted string) error {
+	if level, err := strconv.Atoi(wanted); wanted != "" && (err != nil || level > apiLevel) {
+		return apiError(412, codeRequiredLevel, "JetStream minimum api level required")
 	}
 	return nil
 }
 
-var errRequiredLevel = apiError(412, codeRequiredLevel, "JetStream minimum api level required")
+// The answer to a request is an object in JSON. A handler returns a struct, fields, or several of these joined.
+type (
+	fields map[string]any
+	joined []any
+)
 
-func hasLevel(wanted string) bool {
-	level, err := strconv.Atoi(wanted)
-	return err == nil && level <= apiLevel
-}
-
-// wildcards returns the tokens of a subject that the wildcards of a pattern stand for.
-func wildcards(pattern, subject string) (stream, consumer string) {
-	tokens := strings.Split(subject, ".")
-	for i, token := range strings.Split(pattern, ".") {
-		switch {
-		case token != "*":
-		case stream == "":
-			stream = tokens[i]
-		default:
-			consumer = tokens[i]
+// MarshalJSON returns one object with the fields of all.
+func (j joined) MarshalJSON() ([]byte, error) {
+	var all [][]byte
+	for _, object := range j {
+		text, err := json.Marshal(object)
+		if err != nil {
+			return nil, err
 		}
+		all = append(all, text[1:len(text)-1])
 	}
-	return stream, consumer
+	return slices.Concat([]byte("{"), bytes.Join(all, []byte(",")), []byte("}")), nil
 }
 
-// encodeAnswer returns the fields of a result, after those that every answer has.
+var success = fields{"success": true}
+
+// encodeAnswer returns the answer with a result, or with err.
 func encodeAnswer(kind string, result any, err error) []byte {
-	head := struct {
-		Type  string              `json:"type"`
-		Error *jetstream.APIError `json:"error,omitempty"`
-	}{Type: "io.nats.jetstream.api.v1." + kind + "_response"}
-	var body []byte
-	if err == nil && result != nil {
-		body, err = json.Marshal(result)
-	}
 	if err != nil {
-		head.Error, body = apiErrorOf(err), nil
+		result = fields{"error": apiErrorOf(err)}
 	}
-	text, err := json.Marshal(head)
+	text, err := joined{fields{"type": "io.nats.jetstream.api.v1." + kind + "_response"}, result}.MarshalJSON()
 	if err != nil {
-		panic(err) // it consists of strings and numbers
-	}
-	if len(body) > len("{}") {
-		text = append(append(text[:len(text)-1], ','), body[1:]...)
+		return encodeAnswer(kind, nil, err)
 	}
 	return text
+}
+
+func badRequest(format string, args ...any) error {
+	return apiError(400, jetstream.JSErrCodeBadRequest, fmt.Sprintf(format, args...))
 }
 
 var (
 	errNoStream   = jetstream.ErrStreamNotFound.APIError()
 	errBadRequest = jetstream.ErrBadRequest.APIError()
+	errOtherName  = apiError(400, codeStreamMismatch, "stream name in subject does not match request")
 	errNameInUse  = apiError(400, jetstream.JSErrCodeStreamNameInUse, "stream name already in use with a different configuration")
 )
 
 // apiErrorOf returns an error as a server tells clients.
 func apiErrorOf(err error) *jetstream.APIError {
+	if older, ok := errors.AsType[*nats.APIError](err); ok { // of a watch
+		return apiError(older.Code, jetstream.ErrorCode(older.ErrorCode), older.Description)
+	}
 	switch api, ok := errors.AsType[*jetstream.APIError](err); {
 	case ok && api.ErrorCode == errNameInUse.ErrorCode: // the text of the client is shorter
 		return errNameInUse
@@ -338,15 +316,6 @@ func (a *api) checkOpen(err error) error {
 	return err
 }
 
-// checkDatabase returns an error if the database is closed.
-func (a *api) checkDatabase() error {
-	_, err := a.db.Bucket(context.Background(), "any")
-	if errors.Is(err, kv.ErrClosed) {
-		return serverError(err)
-	}
-	return nil
-}
-
 func (a *api) accountInfo(ctx context.Context, _ *request) (any, error) {
 	all, err := a.db.Buckets(ctx)
 	var info struct {
@@ -370,24 +339,13 @@ func (a *api) accountInfo(ctx context.Context, _ *request) (any, error) {
 			info.ReservedStore += reserved
 		}
 	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	info.Consumers = len(a.consumers)
-	return info, a.checkOpen(err)
+	_, consumers := a.contents()
+	info.Consumers = len(consumers)
+	return info, err
 }
 
-// A page is a part of a listing.
-type page struct {
-	Total  int `json:"total"`
-	Offset int `json:"offset"`
-	Limit  int `json:"limit"`
-}
-
-// newPage returns the part of a listing that a request wants.
-func newPage[T any](all []T, offset, limit int) (page, []T) {
+// newPage returns the part of a listing that a request wants, and the fields that say which it is.
+func newPage[T any](all []T, offset, limit int) (page fields, part []T) {
 	offset = min(max(offset, 0), len(all))
-	if offset == len(all) {
-		return page{len(all), offset, limit}, nil
-	}
-	return page{len(all), offset, limit}, all[offset:min(offset+limit, len(all))]
+	return fields{"total": len(all), "offset": offset, "limit": limit}, append(part, all[offset:min(offset+limit, len(all))]...)
 }

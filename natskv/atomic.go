@@ -1,15 +1,16 @@
 package natskv
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strconv"
-	"sync"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/natskv/internal/broker"
 )
 
 // An atomic batch is a number of messages that become visible together. They arrive one by one, with these headers. Only the
@@ -24,7 +25,6 @@ const (
 	batchHeader  = "Nats-Batch-Id"
 	numberHeader = "Nats-Batch-Sequence"
 	commitHeader = "Nats-Batch-Commit"
-	levelHeader  = "Nats-Required-Api-Level"
 
 	// These are the limits of a server.
 	maxBatch      = 1000
@@ -33,179 +33,113 @@ const (
 	maxStaged     = 64 << 20 // bytes of all messages that wait; a server keeps them on the disk
 )
 
-// batches has the messages of batches that are not complete.
-type batches struct {
-	mu     sync.Mutex
-	staged map[batchName]*stagedBatch
-	bytes  int
-
-	committing sync.Mutex // so that two batches never wait for each other's message IDs
-}
-
-type batchName struct {
-	bucket *kv.Bucket
-	id     string
-}
-
-type stagedBatch struct {
+// A batch has the messages that have arrived so far.
+type batch struct {
 	messages []*message
 	bytes    int
 	timer    *time.Timer // ends the batch if no message arrives
 }
 
-// add adds a message to its batch, writes the batch if it is complete, and answers the message.
-func (all *batches) add(a *api, b *kv.Bucket, m *message, reply string) {
-	messages, err := all.stage(b, m)
-	switch {
-	case err != nil:
-		a.acknowledge(reply, b.Name(), 0, false, err)
-	case messages == nil:
-		a.answer(reply, nil)
-	default:
-		all.committing.Lock()
-		defer all.committing.Unlock()
-		last, err := a.writeBatch(context.Background(), b, messages)
-		if err != nil {
-			a.acknowledge(reply, b.Name(), 0, false, err)
-			return
-		}
-		a.answer(reply, fmt.Appendf(nil, `{"stream":%q,"seq":%d,"batch":%q,"count":%d}`, streamPrefix+b.Name(), last, m.firstHeader(batchHeader), len(messages)))
+// addToBatch adds a message to its batch, writes the batch if it is complete, and returns the answer.
+func (s *stream) addToBatch(ctx context.Context, from *broker.Conn, m *message) (answer []byte) {
+	messages, err := s.stage(m)
+	if err == nil && messages == nil {
+		return nil
 	}
+	var last uint64
+	if err == nil {
+		from.Writing.Wait() // the conditions are for the state behind earlier messages
+		last, err = s.writeBatch(ctx, messages)
+	}
+	return acknowledgement(s.bucket.Name(), last, fmt.Sprintf(`,"batch":%s,"count":%d`, broker.JSON(m.get(batchHeader)), len(messages)), err)
 }
 
 // stage adds a message to its batch. If that is complete, stage returns its messages. After an error the batch is gone.
-func (all *batches) stage(b *kv.Bucket, m *message) (complete []*message, err error) {
-	cfg, id, commit, level := b.Config(), m.firstHeader(batchHeader), m.firstHeader(commitHeader), m.firstHeader(levelHeader)
+func (s *stream) stage(m *message) (complete []*message, err error) {
+	cfg, id, commit, level := s.bucket.Config(), m.get(batchHeader), m.get(commitHeader), m.get(levelHeader)
 	delete(m.headers, levelHeader)
-	sequence, invalid := strconv.ParseUint(m.firstHeader(numberHeader), 10, 64)
-	switch {
-	case cfg.MaxValueSize > 0 && m.size() > int(cfg.MaxValueSize):
-		return nil, kv.ErrValueTooLarge
-	case !settingsOf(&cfg).AllowAtomic:
-		return nil, apiError(400, 10174, "atomic publish is disabled")
-	case len(id) > 64:
-		return nil, apiError(400, 10179, "atomic publish batch ID is invalid")
-	case invalid != nil:
-		return nil, apiError(400, 10175, "atomic publish sequence is missing")
-	}
-	all.mu.Lock()
-	defer all.mu.Unlock()
-	name := batchName{b, id}
-	s := all.staged[name]
-	if s == nil && sequence == 1 {
-		if s, err = all.begin(name); err != nil {
-			return nil, err
-		}
-	}
-	isEnd := commit == "eob"
-	count := sequence
+	sequence, invalid := strconv.ParseUint(m.get(numberHeader), 10, 64)
+	isEnd, count := commit == "eob", sequence
 	if isEnd {
 		count--
 	}
+	d := s.database
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	b := cmp.Or(s.batches[id], &batch{})
+	isKnown := b.timer != nil || sequence == 1
 	switch {
-	case s != nil && commit != "" && commit != "1" && !isEnd:
+	case cfg.MaxValueSize > 0 && m.size() > int(cfg.MaxValueSize):
+		err = kv.ErrValueTooLarge
+	case !settingsOf(&cfg).AllowAtomic:
+		err = apiError(400, 10174, "atomic publish is disabled")
+	case len(id) > 64:
+		err = apiError(400, 10179, "atomic publish batch ID is invalid")
+	case invalid != nil:
+		err = apiError(400, 10175, "atomic publish sequence is missing")
+	case isKnown && b.timer == nil && len(s.batches) >= maxBatches, d.staged+m.size() > maxStaged:
+		err = apiError(429, 10210, "atomic publish too many inflight")
+	case isKnown && commit != "" && commit != "1" && !isEnd:
 		err = apiError(400, 10200, "atomic publish batch commit is invalid")
-	case s != nil && level != "" && !hasLevel(level):
-		err = errRequiredLevel
-	case s != nil && sequence != uint64(len(s.messages))+1, count == 0, s == nil && count <= maxBatch:
-		err = apiError(400, 10176, "atomic publish batch is incomplete")
-	case count > maxBatch:
+	case isKnown && checkLevel(level) != nil:
+		err = checkLevel(level)
+	case count > maxBatch && (!isKnown || sequence == uint64(len(b.messages))+1):
 		err = apiError(400, 10199, fmt.Sprint("atomic publish batch is too large: ", maxBatch))
-	case all.bytes+m.size() > maxStaged:
-		err = errTooManyBatches
-	}
-	if err != nil || commit != "" {
-		all.end(name, s)
-	}
-	if err != nil {
-		return nil, err
-	}
-	if isEnd {
-		s.messages[count-1].addHeader(commitHeader, "1")
-	} else {
-		s.messages = append(s.messages, m)
-	}
-	if commit != "" {
-		return s.messages, nil
-	}
-	s.bytes += m.size()
-	all.bytes += m.size()
-	s.timer.Reset(maxBatchPause)
-	return nil, nil
-}
-
-var errTooManyBatches = apiError(429, 10210, "atomic publish too many inflight")
-
-func (all *batches) begin(name batchName) (*stagedBatch, error) {
-	n := 0
-	for other := range all.staged {
-		if other.bucket == name.bucket {
-			n++
+	case count == 0 || sequence != uint64(len(b.messages))+1:
+		err = apiError(400, 10176, "atomic publish batch is incomplete")
+	case isEnd:
+		b.messages[count-1].headers[commitHeader], complete = []string{"1"}, b.messages
+	case commit != "":
+		complete = append(b.messages, m)
+	default:
+		s.batches[id], b.messages, b.bytes, d.staged = b, append(b.messages, m), b.bytes+m.size(), d.staged+m.size()
+		if b.timer == nil {
+			b.timer = time.AfterFunc(maxBatchPause, func() {
+				d.mu.Lock()
+				defer d.mu.Unlock()
+				s.endBatch(id, b)
+			})
 		}
+		b.timer.Reset(maxBatchPause)
+		return nil, nil
 	}
-	if n >= maxBatches {
-		return nil, errTooManyBatches
-	}
-	if all.staged == nil {
-		all.staged = map[batchName]*stagedBatch{}
-	}
-	s := &stagedBatch{}
-	s.timer = time.AfterFunc(maxBatchPause, func() {
-		all.mu.Lock()
-		defer all.mu.Unlock()
-		all.end(name, s)
-	})
-	all.staged[name] = s
-	return s, nil
+	s.endBatch(id, b)
+	return complete, err
 }
 
-// end forgets a batch. Its caller holds the lock.
-func (all *batches) end(name batchName, s *stagedBatch) {
-	if s != nil && all.staged[name] == s {
-		s.timer.Stop()
-		all.bytes -= s.bytes
-		delete(all.staged, name)
+// endBatch forgets a batch. Its caller holds the lock of the database.
+func (s *stream) endBatch(id string, b *batch) {
+	if s.batches[id] == b {
+		b.timer.Stop()
+		s.database.staged -= b.bytes
+		delete(s.batches, id)
 	}
 }
+
+var errDuplicateInBatch = apiError(400, 10201, "atomic publish batch contains duplicate message id")
 
 // writeBatch writes the messages of a batch, and returns the last revision.
-func (a *api) writeBatch(ctx context.Context, b *kv.Bucket, messages []*message) (last uint64, err error) {
-	cfg, keys, ids := b.Config(), map[string]bool{}, map[string]bool{}
-	written := make([]func(uint64), len(messages)) // see claim
-	defer func() {
-		for i, f := range written {
-			switch {
-			case f == nil:
-			case err != nil:
-				f(0)
-			default:
-				f(last - uint64(len(messages)-1-i))
-			}
-		}
-	}()
+func (s *stream) writeBatch(ctx context.Context, messages []*message) (last uint64, err error) {
+	cfg, keys, ids := s.bucket.Config(), map[string]bool{}, map[string]bool{}
 	for i, m := range messages {
-		err := m.check(ctx, b, &cfg)
-		switch {
+		switch err := m.check(ctx, s.bucket, &cfg); {
 		case m.lastID != "":
-			err = apiError(400, 10177, "atomic publish unsupported header used: "+lastIDHeader)
+			return 0, apiError(400, 10177, "atomic publish unsupported header used: "+lastIDHeader)
 		case err != nil:
-		case keys[m.key]:
-			err = apiError(400, jetstream.JSErrCodeBadRequest, fmt.Sprintf("a batch with the key %q twice is not supported", m.key))
-		case i > 0 && m.rollup == jetstream.MsgRollupAll:
-			err = apiError(500, codeRollup, "batch rollup all invalid")
-		case m.firstHeader(idHeader) != "":
-			id, known := m.firstHeader(idHeader), uint64(1)
-			if !ids[id] {
-				known, written[i], err = a.accepted.claim(b, id)
-			}
-			if ids[id] = true; known > 0 {
-				err = apiError(400, 10201, "atomic publish batch contains duplicate message id")
-			}
-		}
-		if err != nil {
 			return 0, err
+		case keys[m.key]:
+			return 0, badRequest("a batch with the key %q twice is not supported", m.key)
+		case i > 0 && m.rollup == jetstream.MsgRollupAll:
+			return 0, apiError(500, codeRollup, "batch rollup all invalid")
+		case m.get(idHeader) != "" && ids[m.get(idHeader)]:
+			return 0, errDuplicateInBatch
 		}
-		keys[m.key] = true
+		keys[m.key], ids[m.get(idHeader)] = true, true
 	}
-	return a.writeAll(ctx, b, false, messages...)
+	if known, err := s.ids.claim(ctx, s.bucket, messages...); err != nil || known > 0 {
+		return 0, cmp.Or(err, error(errDuplicateInBatch))
+	}
+	last, err = writeAll(ctx, s.bucket, false, messages...)
+	s.ids.release(last, messages...)
+	return last, err
 }

@@ -1,15 +1,16 @@
 package natskv
 
 import (
-	"bytes"
+	"bufio"
 	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"io"
 	"os"
+	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -32,152 +33,88 @@ const (
 	restoreChunks  = transferPrefix + "RESTORE."
 )
 
-// transferTimeout is how long a backup or restore waits for the client.
-const transferTimeout = 5 * time.Second
-
-// transfers are the backups and restores in progress.
-type transfers struct {
-	mu   sync.Mutex
-	open map[string]transfer // by ID
-}
-
+// A transfer is a backup or restore in progress. One goroutine does its work.
 type transfer struct {
-	receive    func(*broker.Message)
-	cancel     context.CancelFunc
-	subscribed chan struct{} // gets a value after a new subscription; nil if that does not matter
+	ctx      context.Context
+	end      context.CancelFunc
+	subject  string               // of the messages of the client
+	messages chan *broker.Message // from the client
 }
 
-// begin adds a transfer and returns its ID.
-func (t *transfers) begin(added transfer) (id string) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.open == nil {
-		t.open = map[string]transfer{}
-	}
-	id = rand.Text()
-	t.open[id] = added
-	return id
+// beginTransfer returns a transfer of a stream. The client can send so many messages before it is read.
+func (a *api) beginTransfer(prefix, stream string, unread int) *transfer {
+	id := rand.Text()
+	t := &transfer{subject: prefix + stream + "." + id, messages: make(chan *broker.Message, unread)}
+	t.ctx, t.end = context.WithCancel(a.ctx)
+	a.transfers.Store(id, t)
+	context.AfterFunc(t.ctx, func() { a.transfers.Delete(id) })
+	return t
 }
 
-func (t *transfers) end(id string) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if open, ok := t.open[id]; ok {
-		open.cancel()
-		delete(t.open, id)
+// transferred passes on a message of a client, and reports whether there is such a transfer. The rest of the subject is
+// KIND.STREAM.ID, and maybe more.
+func (a *api) transferred(rest string, m *broker.Message) bool {
+	found, _ := a.transfers.Load(token(rest, 2))
+	t, ok := found.(*transfer)
+	if !ok || !strings.HasPrefix(m.Subject, t.subject) {
+		return false
 	}
+	select {
+	case t.messages <- m.Clone():
+	case <-t.ctx.Done():
+	}
+	return true
 }
 
-// subscribed tells the transfers that there is a new subscription.
-func (t *transfers) subscribed() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for _, open := range t.open {
-		select {
-		case open.subscribed <- struct{}{}:
-		default: // it will look anyway
-		}
+// next waits for a message of the client. It returns nil if that falls silent, or if the server is closed.
+func (t *transfer) next() *broker.Message {
+	select {
+	case m := <-t.messages:
+		return m
+	case <-t.ctx.Done():
+	case <-time.After(5 * time.Second):
 	}
-}
-
-// close cancels all transfers.
-func (t *transfers) close() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for _, open := range t.open {
-		open.cancel()
-	}
-}
-
-// receive passes on a message of a client. The rest of its subject is KIND.STREAM.ID, and maybe more.
-func (t *transfers) receive(rest string, m *broker.Message) {
-	tokens := strings.Split(rest, ".")
-	if len(tokens) < 3 {
-		return
-	}
-	t.mu.Lock()
-	open, ok := t.open[tokens[2]]
-	t.mu.Unlock()
-	if ok {
-		open.receive(m)
-	}
+	return nil
 }
 
 // backUpStream answers with the description of a stream, and then sends its contents. Consumers are left out.
 func (a *api) backUpStream(ctx context.Context, r *request) (any, error) {
-	wanted := struct {
+	var wanted struct {
 		Deliver     string `json:"deliver_subject"`
 		NoConsumers bool   `json:"no_consumers"`
 		ChunkSize   int    `json:"chunk_size"`
 		WindowSize  int    `json:"window_size"`
 		Check       bool   `json:"jsck"` // every value is checked anyway
-	}{}
-	if len(bytes.TrimSpace(r.body)) == 0 {
-		return nil, errBadRequest
 	}
-	b, err := a.bucket(ctx, r.stream)
+	b, err := a.readFor(ctx, r, &wanted)
 	if err != nil {
 		return nil, err
 	}
-	if err := r.read(&wanted); err != nil {
-		return nil, err
-	}
-	if wanted.Deliver == "" || strings.HasPrefix(wanted.Deliver, "$") || strings.ContainsAny(wanted.Deliver, "*> \t\r\n") {
+	if !broker.IsLiteral(wanted.Deliver) || strings.HasPrefix(wanted.Deliver, "$") {
 		return nil, apiError(400, codeSnapshotDeliver, "deliver subject not valid")
 	}
-	failed := func(err error) error {
-		return apiError(500, codeSnapshot, "snapshot failed: "+a.checkOpen(err).Error())
+	var need needs
+	s, err := openSnapshot(a.ctx, b)
+	if err == nil {
+		if need, err = needsOf(ctx, b); err != nil {
+			s.close()
+		}
 	}
-	ctx, cancel := context.WithCancel(ctx)
-	s, err := openSnapshot(ctx, b)
 	if err != nil {
-		cancel()
-		return nil, failed(err)
-	}
-	need, err := needsOf(ctx, b)
-	if err != nil {
-		s.close()
-		cancel()
-		return nil, failed(err)
+		return nil, apiError(500, codeSnapshot, "snapshot failed: "+err.Error())
 	}
 	described := s.describe(&need, need.bytes/8) // for concurrent writes
-	size := min(max(cmp.Or(wanted.ChunkSize, 128<<10), 1<<10), 1<<20)
-	most := max(min(cmp.Or(wanted.WindowSize, 8<<20), 32<<20)/size, 1)
-	c := &chunks{
-		ctx: ctx, api: a, to: wanted.Deliver, subscribed: make(chan struct{}, 1), buf: make([]byte, 0, size), free: make(chan struct{}, most),
-	}
-	for range most {
-		c.free <- struct{}{}
-	}
-	id := a.transfers.begin(transfer{c.acknowledged, cancel, c.subscribed})
-	c.reply = backupAcks + r.stream + "." + id
-	r.then = func() {
-		go func() {
-			defer a.transfers.end(id)
-			defer s.close()
-			status := "204"
-			if err := c.send(s, &described.Config.StreamConfig); err != nil {
-				status = "500 " + strings.NewReplacer("\r", " ", "\n", " ").Replace(err.Error())
-			}
-			a.broker.Send(&broker.Message{Subject: c.to, Header: []byte("NATS/1.0 " + status + "\r\n\r\n")})
-		}()
-	}
+	c := &chunks{broker: a.broker, to: wanted.Deliver, size: min(max(cmp.Or(wanted.ChunkSize, 128<<10), 1<<10), 1<<20)}
+	c.window = max(min(cmp.Or(wanted.WindowSize, 8<<20), 32<<20)/c.size, 1)
+	c.transfer = a.beginTransfer(backupAcks, r.stream, c.window)
+	r.then = func() { go c.send(s, &described.Config.StreamConfig) }
 	return described, nil
 }
 
 // needsOf returns what the messages of a bucket need. It does not read values.
 func needsOf(ctx context.Context, b *kv.Bucket) (need needs, err error) {
-	w, err := b.Watch(ctx, ">", kv.IncludeHistory(), kv.MetaOnly(), kv.AnyKey())
-	if err != nil {
-		return need, err
-	}
-	defer w.Stop()
-	cfg := b.Config()
-	for {
-		e, err := w.Next(ctx)
-		if err != nil || e.CaughtUp {
-			return need, err
-		}
+	cfg, s := b.Config(), scanHistory(ctx, b, "")
+	for e := range s.entries {
 		r := store.Record{Revision: e.Revision, Operation: store.Operation(e.Operation), Key: e.Key, Created: e.Created.UnixNano()}
 		if text := header.Encode(e.Headers); text != "" {
 			r.Operation, r.Value = r.Operation|store.HasHeaders, []byte(text)
@@ -188,85 +125,56 @@ func needsOf(ctx context.Context, b *kv.Bucket) (need needs, err error) {
 		m := messageOf(b.Name(), &r)
 		need.add(&m, e.Size, r.Deadline != 0)
 	}
+	return need, s.err
 }
 
-// chunks sends a backup to a client. Each chunk takes a token from free, and its acknowledgement returns it.
+// chunks sends a backup to a client, which acknowledges each chunk.
 type chunks struct {
-	ctx        context.Context
-	api        *api
-	to         string
-	subscribed chan struct{}
-	reply      string
-	buf        []byte // a chunk that is not full
-	free       chan struct{}
-	sent       int
+	*transfer
+	broker *broker.Broker
+	to     string
+	size   int // of a chunk at most
+	window int // how many chunks may be unacknowledged
+	sent   int
 }
 
-// awaitClient waits until the client has subscribed. Some do so after the answer, and have a subscription with a
-// wildcard before, which drops the chunks.
-func (c *chunks) awaitClient() {
-	timer := time.NewTimer(2 * time.Second)
-	defer timer.Stop()
-	for !c.api.broker.WantedAlone(c.to) {
+// send sends a snapshot, and then a status. The client has the configuration of the stream.
+func (c *chunks) send(s *snapshot, cfg *jetstream.StreamConfig) {
+	defer c.end()
+	defer s.close()
+	// Some clients subscribe after the answer, and have a subscription with a wildcard before, which drops the chunks.
+	// For others, that is the only one.
+	for until := time.Now().Add(2 * time.Second); !c.broker.WantedAlone(c.to) && time.Now().Before(until); {
 		select {
-		case <-c.subscribed:
 		case <-c.ctx.Done():
 			return
-		case <-timer.C: // the only subscription has a wildcard
-			return
+		case <-time.After(5 * time.Millisecond):
 		}
 	}
-}
-
-func (c *chunks) acknowledged(*broker.Message) {
-	select {
-	case c.free <- struct{}{}:
-	default: // there was no such chunk
-	}
-}
-
-// send sends a snapshot. The client has the configuration of the stream.
-func (c *chunks) send(s *snapshot, cfg *jetstream.StreamConfig) error {
-	c.awaitClient()
-	need, err := s.write(c)
-	if err == nil && len(c.buf) > 0 {
-		err = c.flush()
-	}
-	if err == nil && !need.fit(cfg) {
+	w := bufio.NewWriterSize(c, c.size)
+	need, err := s.write(w)
+	if err = cmp.Or(err, w.Flush()); err == nil && !need.fit(cfg) {
 		err = errors.New("the bucket has changed during the backup: try again")
 	}
-	return err
+	status := "204"
+	if err != nil {
+		status = statusOf(err)
+	}
+	c.broker.Send(broker.Status(c.to, status))
 }
 
 // Write implements io.Writer.
 func (c *chunks) Write(p []byte) (n int, err error) {
-	for n < len(p) && err == nil {
-		part := p[n:min(n+cap(c.buf)-len(c.buf), len(p))]
-		c.buf = append(c.buf, part...)
-		if n += len(part); len(c.buf) == cap(c.buf) {
-			err = c.flush()
+	for chunk := range slices.Chunk(p, c.size) {
+		if c.sent++; c.sent > c.window && c.next() == nil {
+			return n, errors.New("the client does not acknowledge the chunks")
 		}
+		if c.broker.Send(&broker.Message{Subject: c.to, Reply: fmt.Sprintf("%s.%d.%d", c.subject, len(chunk), c.sent), Body: chunk}) == 0 {
+			return n, errors.New("no interest")
+		}
+		n += len(chunk)
 	}
-	return n, err
-}
-
-func (c *chunks) flush() error {
-	timer := time.NewTimer(transferTimeout)
-	defer timer.Stop()
-	select {
-	case <-c.free:
-	case <-c.ctx.Done():
-		return c.ctx.Err()
-	case <-timer.C:
-		return errors.New("the client does not acknowledge the chunks")
-	}
-	c.sent++
-	m := broker.Message{Subject: c.to, Reply: fmt.Sprintf("%s.%d.%d", c.reply, len(c.buf), c.sent), Body: c.buf}
-	if c.api.broker.Send(&m) == 0 {
-		return errors.New("no interest")
-	}
-	c.buf = c.buf[:0]
-	return nil
+	return n, nil
 }
 
 // restoreStream answers with the subject for the contents of a stream.
@@ -275,15 +183,12 @@ func (a *api) restoreStream(ctx context.Context, r *request) (any, error) {
 		Config jetstream.StreamConfig `json:"config"`
 		State  wireState              `json:"state"`
 	}
-	if len(bytes.TrimSpace(r.body)) == 0 {
-		return nil, errBadRequest
-	}
 	if err := r.read(&wanted); err != nil {
 		return nil, err
 	}
 	wanted.Config.Name = cmp.Or(wanted.Config.Name, r.stream)
 	if wanted.Config.Name != r.stream {
-		return nil, apiError(400, codeStreamMismatch, "stream name in subject does not match request")
+		return nil, errOtherName
 	}
 	client, set, err := bucketConfig(&wanted.Config)
 	if err == nil {
@@ -300,90 +205,38 @@ func (a *api) restoreStream(ctx context.Context, r *request) (any, error) {
 	if err != nil {
 		return nil, restoreFailed(err)
 	}
-	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	in := &restore{api: a, ctx: ctx, file: file, source: streamSource{cfg, subjectsOf(&wanted.Config), "the backup", file}}
-	in.id = a.transfers.begin(transfer{in.receive, cancel, nil})
-	in.idle = time.AfterFunc(transferTimeout, in.end)
-	context.AfterFunc(ctx, in.end)
-	return struct {
-		Deliver string `json:"deliver_subject"`
-	}{restoreChunks + r.stream + "." + in.id}, nil
+	t := a.beginTransfer(restoreChunks, r.stream, 0)
+	go func() {
+		defer t.end()
+		to, info, err := a.receiveStream(t, file, &streamSource{cfg, subjectsOf(&wanted.Config), "the backup", file})
+		_ = errors.Join(file.Close(), os.Remove(file.Name())) // it is not needed any more
+		if err != nil {
+			err = restoreFailed(a.checkOpen(err))
+		}
+		a.answer(to, encodeAnswer("stream_create", info, err))
+	}()
+	return fields{"deliver_subject": t.subject}, nil
 }
 
 func restoreFailed(err error) error {
 	return apiError(500, codeRestore, "restore failed: "+err.Error())
 }
 
-// A restore collects the backup of a stream in a temporary file, and then creates the bucket.
-type restore struct {
-	api    *api
-	ctx    context.Context
-	id     string
-	source streamSource
-	idle   *time.Timer
-
-	mu   sync.Mutex
-	file *os.File // nil when the restore has ended
-}
-
-// end removes the file.
-func (in *restore) end() {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	in.remove()
-}
-
-func (in *restore) remove() {
-	if in.file != nil {
-		_ = errors.Join(in.file.Close(), os.Remove(in.file.Name())) // nobody needs it any more
-		in.file = nil
-		in.idle.Stop()
-		go in.api.transfers.end(in.id) // which may be waiting for this
-	}
-}
-
-// receive takes a chunk.
-func (in *restore) receive(m *broker.Message) {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	if in.file == nil || !strings.HasPrefix(m.Subject, restoreChunks) {
-		return
-	}
-	in.idle.Reset(transferTimeout)
-	if len(m.Body) > 0 {
-		_, err := in.file.Write(m.Body)
-		if err != nil {
-			in.remove()
-			in.api.answer(m.Reply, encodeAnswer("stream_create", nil, restoreFailed(err)))
-			return
+// receiveStream collects the chunks of a backup in the file of source, and then creates the bucket. It returns the subject
+// for the last answer, or "" if the client has fallen silent.
+func (a *api) receiveStream(t *transfer, file io.Writer, source *streamSource) (to string, info *wireInfo, err error) {
+	for m := t.next(); m != nil; m = t.next() {
+		if len(m.Body) == 0 {
+			b, err := importStream(t.ctx, a.db, "", source)
+			if err == nil {
+				info, err = a.describe(t.ctx, b)
+			}
+			return m.Reply, info, err
 		}
-		in.api.answer(m.Reply, nil)
-		return
-	}
-	in.idle.Stop()
-	reply := m.Reply
-	go func() {
-		in.mu.Lock()
-		defer in.mu.Unlock()
-		if in.file == nil {
-			return
+		if _, err := file.Write(m.Body); err != nil {
+			return m.Reply, nil, err
 		}
-		info, err := in.finish()
-		in.remove()
-		in.api.answer(reply, encodeAnswer("stream_create", info, err))
-	}()
-}
-
-// finish creates the bucket.
-func (in *restore) finish() (any, error) {
-	b, err := importStream(in.ctx, in.api.db, "", &in.source)
-	if err != nil {
-		return nil, restoreFailed(in.api.checkOpen(err))
+		a.answer(m.Reply, nil)
 	}
-	info, err := streamInfo(in.ctx, b)
-	if err != nil {
-		return nil, err
-	}
-	addVersion(info.Config.Metadata)
-	return info, nil
+	return "", nil, context.Canceled
 }

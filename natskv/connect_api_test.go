@@ -4,7 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"runtime"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -325,4 +328,70 @@ func TestTooManyConnections(t *testing.T) {
 	nc.Close()
 	require.NoError(t, l.Close())
 	require.ErrorIs(t, <-ended, net.ErrClosed)
+}
+
+// A value that the disk cannot read is an error for clients. They must not take the key for missing.
+func TestUnreadableValue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := crashfs.New()
+		db := openDirectory(t, disk)
+		nc, js := connect(t, db)
+		b, err := js.CreateKeyValue(t.Context(), jetstream.KeyValueConfig{Bucket: "B"})
+		require.NoError(t, err)
+		_, err = b.PutString(t.Context(), "k", "v")
+		require.NoError(t, err)
+		synctest.Wait()
+		disk.Fail(disk.Calls()+1, syscall.EIO)
+		_, err = b.Get(t.Context(), "k")
+		require.ErrorContains(t, err, syscall.EIO.Error())
+		nc.Close()
+		require.NoError(t, db.Close())
+	})
+}
+
+// Of the clients that append to the same keys with a condition, one succeeds for each state, also while others write to the bucket.
+func TestConditionsOfConcurrentClients(t *testing.T) {
+	for _, d := range databases {
+		t.Run(d.name, func(t *testing.T) {
+			db := d.open(t)
+			defer db.Close()
+			b, err := db.CreateBucket(t.Context(), kv.Config{Bucket: "B"})
+			require.NoError(t, err)
+			var clients, others sync.WaitGroup
+			var done atomic.Bool
+			others.Go(func() {
+				for !done.Load() {
+					_, err := b.Put(t.Context(), "other", nil)
+					assert.NoError(t, err)
+					runtime.Gosched()
+				}
+			})
+			for client := range 3 {
+				_, js := connect(t, db)
+				clients.Go(func() {
+					for n, last := 0, uint64(0); n < 20; {
+						ack, err := js.Publish(t.Context(), fmt.Sprintf("$KV.B.log.%d.%d", client, n), fmt.Append(nil, last),
+							jetstream.WithExpectLastSequenceForSubject(last, "$KV.B.log.>"))
+						if err == nil {
+							n, last = n+1, ack.Sequence
+							continue
+						}
+						_, newest, _ := strings.Cut(err.Error(), "wrong last sequence: ")
+						if _, failed := fmt.Sscan(newest, &last); !assert.NoError(t, failed, err) {
+							return
+						}
+					}
+				})
+			}
+			clients.Wait()
+			done.Store(true)
+			others.Wait()
+			history, err := newBucket(t, db, jetstream.KeyValueConfig{}).History(t.Context(), "log.>")
+			require.NoError(t, err)
+			require.Len(t, history, 60)
+			for i, e := range history[1:] {
+				require.Equal(t, fmt.Sprint(history[i].Revision()), string(e.Value()))
+			}
+		})
+	}
 }

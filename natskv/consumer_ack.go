@@ -2,6 +2,8 @@ package natskv
 
 import (
 	"bytes"
+	"cmp"
+	"context"
 	"crypto/rand"
 	"encoding/json"
 	"errors"
@@ -18,13 +20,10 @@ import (
 )
 
 // unacked finds the entries of a consumer that are sent again, because a client has not answered in time, or wants that.
-// They are in Pending.
 type unacked struct {
-	order   []uint64  // the revisions in ascending order; some may not be pending any more
-	again   []uint64  // the revisions that are to be sent again, in this order
-	due     time.Time // when the next one may have to be sent again; zero if there is none
-	checked contents  // when forgetRemoved looked for the entries
-	looked  time.Time // when isFull called it
+	byDue   []*delivery // those of Unacked, in the order of compareDue
+	checked contents    // when forgetRemoved looked for the entries
+	looked  time.Time   // when isFull called it
 }
 
 // A delivery is an entry that was sent and not acknowledged.
@@ -33,85 +32,68 @@ type delivery struct {
 	Revision uint64    `json:"revision"`
 	Number   uint64    `json:"number"` // in the order of everything that was sent, the first time
 	Count    uint64    `json:"count"`  // how often it was sent
-	At       time.Time `json:"at"`     // from when on the client has time for an answer
-	queued   bool      // in again
+	Due      time.Time `json:"due"`    // from when on it is sent again; in UTC, so that all have the same clock
+}
+
+func compareRevision(a, b *delivery) int { return cmp.Compare(a.Revision, b.Revision) }
+
+func compareDue(a, b *delivery) int { return cmp.Or(a.Due.Compare(b.Due), compareRevision(a, b)) }
+
+// withoutDelivery removes a delivery from a sorted list, if it is there.
+func withoutDelivery(list []*delivery, d *delivery, compare func(a, b *delivery) int) []*delivery {
+	switch i, found := slices.BinarySearchFunc(list, d, compare); {
+	case !found:
+		return list
+	case i == 0: // the usual case moves nothing
+		return list[1:]
+	default:
+		return slices.Delete(list, i, i+1)
+	}
 }
 
 // isFull reports whether clients have to acknowledge entries before they get others.
 func (c *consumer) isFull() bool {
-	limit := c.Config.MaxAckPending
-	if limit <= 0 || len(c.Pending) < limit {
-		return false
+	for limit := c.Config.MaxAckPending; limit > 0 && len(c.Unacked) >= limit; c.looked = c.now {
+		if !c.reached(c.looked.Add(time.Second)) {
+			return true
+		}
+		c.forgetRemoved() // it takes long, and removed entries do not tell
 	}
-	now := time.Now()
-	if now.Sub(c.looked) >= time.Second { // it takes long, and removed entries do not tell
-		c.forgetRemoved()
-		c.looked = now
-	}
-	c.wait(now.Add(time.Second))
-	return len(c.Pending) >= limit
+	return false
 }
 
-// wait has tick look again at a time.
-func (c *consumer) wait(until time.Time) {
-	if c.due.IsZero() || until.Before(c.due) {
-		c.due = until
-		c.plan()
+// ackWait returns how long a client has for its answer to a delivery.
+func ackWait(cfg *jetstream.ConsumerConfig, d *delivery) time.Duration {
+	if n := uint64(len(cfg.BackOff)); n > 0 {
+		return cfg.BackOff[min(d.Count, n)-1]
 	}
+	return cfg.AckWait
 }
 
-// dueOf returns when an entry is sent again.
-func (c *consumer) dueOf(d *delivery) time.Time {
-	if n := uint64(len(c.Config.BackOff)); n > 0 {
-		return d.At.Add(c.Config.BackOff[min(d.Count, n)-1])
-	}
-	return d.At.Add(c.Config.AckWait)
+// sendAfter has an entry sent again after a time.
+func (c *consumer) sendAfter(d *delivery, wait time.Duration) {
+	c.byDue = withoutDelivery(c.byDue, d, compareDue)
+	d.Due = time.Now().Add(wait).UTC()
+	i, _ := slices.BinarySearchFunc(c.byDue, d, compareDue)
+	c.byDue = slices.Insert(c.byDue, i, d)
 }
 
 // track notes that an entry was sent, perhaps again.
 func (c *consumer) track(e *kv.Entry, d *delivery) {
 	if d == nil {
 		d = &delivery{Key: e.Key, Revision: e.Revision, Number: c.Sent}
-		if c.Pending == nil {
-			c.Pending = map[uint64]*delivery{}
-		}
-		c.Pending[d.Revision] = d
-		if len(c.order) > 2*len(c.Pending)+64 {
-			c.order = slices.DeleteFunc(c.order, func(r uint64) bool { return c.Pending[r] == nil })
-		}
-		c.order = append(c.order, d.Revision)
+		c.Unacked = append(c.Unacked, d)
 	}
 	d.Count++
-	d.At = time.Now()
-	c.wait(c.dueOf(d))
+	c.sendAfter(d, ackWait(&c.Config, d))
 }
 
-// queue has an entry sent again.
-func (c *consumer) queue(d *delivery) {
-	if !d.queued {
-		d.queued = true
-		c.again = append(c.again, d.Revision)
+// nextDue returns the first delivery whose time is over, or nil.
+func (c *consumer) nextDue() *delivery {
+	if len(c.byDue) > 0 && c.reached(c.byDue[0].Due) {
+		return c.byDue[0]
 	}
-}
-
-// expire queues the entries whose time is over.
-func (c *consumer) expire(now time.Time) {
-	if c.due.IsZero() || now.Before(c.due) {
-		return
-	}
-	c.due = time.Time{}
-	for _, revision := range slices.Clone(c.order) {
-		d := c.Pending[revision]
-		if d == nil || d.queued {
-			continue
-		}
-		if due := c.dueOf(d); now.Before(due) {
-			c.wait(due)
-		} else if c.Config.MaxDeliver != 1 || !c.exceeds(d) { // a server looks at other limits when a client wants the entry
-			c.queue(d)
-		}
-	}
-	c.look()
+	return nil
 }
 
 // exceeds gives up an entry that was sent often enough.
@@ -125,30 +107,21 @@ func (c *consumer) exceeds(d *delivery) bool {
 	}
 	c.Exceeded[d.Revision] = d.Key
 	c.advise("MAX_DELIVERIES", "max_deliver", &delivery{Revision: d.Revision, Count: d.Count}, "")
+	c.changed()
 	return true
 }
 
 // takeAgain returns the next entry that is to be sent again, or nil.
 func (c *consumer) takeAgain() (e kv.Entry, d *delivery, err error) {
-	for len(c.again) > 0 {
-		d = c.Pending[c.again[0]]
-		if d != nil && d.queued {
-			if e, err = c.entry(d.Key, d.Revision); err != nil && !errors.Is(err, errNoMessage) {
-				return e, nil, err
-			}
-			d.queued = false
-		} else {
-			d = nil
+	for d := c.nextDue(); d != nil; d = c.nextDue() {
+		if c.exceeds(d) {
+			continue
 		}
-		c.again = c.again[1:]
-		switch {
-		case d == nil || c.exceeds(d):
-		case err != nil:
-			c.terminate(d, removedReason)
-		default:
+		if e, err := entryAt(context.Background(), c.bucket, d.Key, d.Revision); !errors.Is(err, errNoMessage) {
 			e.Delta = c.pending()
-			return e, d, nil
+			return e, d, err
 		}
+		c.terminate(d, removedReason)
 	}
 	return kv.Entry{}, nil, nil
 }
@@ -162,7 +135,7 @@ func (c *consumer) forgetRemoved() {
 		return
 	}
 	c.checked = now
-	for _, d := range c.Pending {
+	for _, d := range slices.Clone(c.Unacked) {
 		if !c.has(d.Key, d.Revision) {
 			c.terminate(d, removedReason)
 		}
@@ -177,22 +150,19 @@ func (c *consumer) terminate(d *delivery, reason string) {
 }
 
 func (c *consumer) remove(d *delivery) {
-	delete(c.Pending, d.Revision)
-	for len(c.order) > 0 && c.Pending[c.order[0]] == nil {
-		c.order = c.order[1:]
-	}
+	c.Unacked, c.byDue = withoutDelivery(c.Unacked, d, compareRevision), withoutDelivery(c.byDue, d, compareDue)
 }
 
 // settle notes that an entry needs no acknowledgement any more, and moves the floor, up to which that is so for all.
 func (c *consumer) settle(d *delivery) {
 	c.remove(d)
 	switch {
-	case len(c.order) == 0:
+	case len(c.Unacked) == 0:
 		c.Floor.Consumer, c.Floor.Stream = c.Sent, c.Last
 	case c.Config.AckPolicy == jetstream.AckAllPolicy:
 		c.Floor.Consumer, c.Floor.Stream = d.Number, d.Revision
 	case d.Number == c.Floor.Consumer+1:
-		c.Floor.Consumer, c.Floor.Stream = c.Pending[c.order[0]].Number-1, c.order[0]-1
+		c.Floor.Consumer, c.Floor.Stream = c.Unacked[0].Number-1, c.Unacked[0].Revision-1
 	}
 	c.Floor.Last = new(time.Now().UTC())
 	c.changed()
@@ -202,24 +172,16 @@ func (c *consumer) settle(d *delivery) {
 // acknowledged takes the answer of a client to an entry. The rest of the subject is that of [consumer.position]. It
 // reports whether there is such a consumer.
 func (a *api) acknowledged(rest string, m *broker.Message) bool {
-	tokens := strings.Split(rest, ".")
-	if len(tokens) < 7 {
+	c := a.consumerOf(rest)
+	revision, err := strconv.ParseUint(token(rest, 3), 10, 64)
+	if c == nil || err != nil || token(rest, 6) == "" {
 		return false
 	}
-	a.mu.Lock()
-	c := a.consumers[consumerName{tokens[0], tokens[1]}]
-	a.mu.Unlock()
-	revision, err := strconv.ParseUint(tokens[3], 10, 64)
-	if c == nil || err != nil {
-		return false
-	}
-	kind, argument, _ := bytes.Cut(m.Body, []byte(" "))
-	if rest, ok := bytes.CutPrefix(m.Body, []byte("+NXT")); ok {
+	kind, argument, _ := strings.Cut(string(m.Body), " ")
+	if wanted, ok := bytes.CutPrefix(m.Body, []byte("+NXT")); ok {
 		c.answered(revision, "+ACK", "")
-		if m.Reply != "" {
-			c.request(a, m.Reply, rest)
-		}
-	} else if c.answered(revision, string(kind), string(bytes.TrimSpace(argument))) {
+		c.request(a, &broker.Message{Reply: m.Reply, Header: m.Header, Body: wanted})
+	} else if c.answered(revision, kind, strings.TrimSpace(argument)) {
 		a.answer(m.Reply, nil)
 	}
 	return true
@@ -232,65 +194,58 @@ func (c *consumer) answered(revision uint64, kind, argument string) bool {
 	if c.ended || !c.needsAcks() || revision > c.Last {
 		return false
 	}
-	d := c.Pending[revision]
-	switch kind {
-	case "", "+ACK", "+OK", "+TERM":
+	defer c.look()
+	defer c.changed()
+	c.wanted = time.Now()
+	var d *delivery
+	if i, found := slices.BinarySearchFunc(c.Unacked, &delivery{Revision: revision}, compareRevision); found {
+		d = c.Unacked[i]
+	}
+	if kind == "" || kind == "+ACK" || kind == "+OK" || kind == "+TERM" {
 		delete(c.Exceeded, revision)
 		c.Floor.Last = new(time.Now().UTC())
-		for c.Config.AckPolicy == jetstream.AckAllPolicy && len(c.order) > 0 && c.order[0] <= revision {
-			d = c.Pending[c.order[0]]
+		for c.Config.AckPolicy == jetstream.AckAllPolicy && len(c.Unacked) > 0 && c.Unacked[0].Revision <= revision {
+			d = c.Unacked[0]
 			c.remove(d)
 		}
-		switch {
-		case d == nil:
-		case kind == "+TERM":
-			c.terminate(d, argument)
-		default:
-			c.settle(d)
-		}
+	}
+	if d == nil {
+		return true
+	}
+	switch kind {
+	case "", "+ACK", "+OK":
+		c.settle(d)
+	case "+TERM":
+		c.terminate(d, argument)
 	case "-NAK":
-		if d != nil {
-			c.advise("MSG_NAKED", "nak", d, "")
-			c.sendLater(d, argument)
-		}
+		c.advise("MSG_NAKED", "nak", d, "")
+		c.sendAfter(d, parseDelay(argument))
 	case "+WPI":
-		if d != nil {
-			d.At = time.Now()
-			c.changed()
-		}
+		c.sendAfter(d, ackWait(&c.Config, d))
 	}
 	return true
 }
 
-// sendLater has an entry sent again, at once or after the delay that the client wants, such as "5s" or {"delay": 5e9}.
-func (c *consumer) sendLater(d *delivery, delay string) {
+// parseDelay reads the delay that a client wants for an entry, such as "5s" or {"delay": 5e9}. Anything else is none.
+func parseDelay(text string) time.Duration {
 	var wanted struct {
 		Delay time.Duration `json:"delay"`
 	}
-	wait, err := time.ParseDuration(delay)
-	if err != nil && json.Unmarshal([]byte(delay), &wanted) == nil {
-		wait, err = wanted.Delay, nil
+	if json.Unmarshal([]byte(text), &wanted) != nil {
+		wanted.Delay, _ = time.ParseDuration(text)
 	}
-	if err != nil {
-		c.queue(d)
-		c.look()
-		return
-	}
-	d.queued, d.At = false, time.Now()
-	d.At = d.At.Add(wait - c.dueOf(d).Sub(d.At))
-	c.wait(c.dueOf(d))
-	c.changed()
+	return wanted.Delay
 }
 
 // describe adds the unacknowledged entries to a description of the consumer.
 func (c *consumer) describe(info *jetstream.ConsumerInfo) {
 	c.forgetRemoved()
-	info.AckFloor, info.NumAckPending = c.Floor, len(c.Pending)
+	info.AckFloor, info.NumAckPending = c.Floor, len(c.Unacked)
 	if c.Config.MaxDeliver == 1 {
 		return
 	}
 	info.NumRedelivered = len(c.Exceeded)
-	for _, d := range c.Pending {
+	for _, d := range c.Unacked {
 		if d.Count > 1 {
 			info.NumRedelivered++
 		}
@@ -299,14 +254,11 @@ func (c *consumer) describe(info *jetstream.ConsumerInfo) {
 
 // advise sends the event of an entry that was rejected, terminated or given up.
 func (c *consumer) advise(event, kind string, d *delivery, reason string) {
-	subject := "$JS.EVENT.ADVISORY.CONSUMER." + event + "." + c.name.stream + "." + c.name.name
+	subject := "$JS.EVENT.ADVISORY.CONSUMER." + event + "." + c.name + "." + c.Name
 	all := map[string]any{
-		"type": "io.nats.jetstream.advisory.v1." + kind, "id": rand.Text(), "timestamp": time.Now().UTC(), "stream": c.name.stream,
-		"consumer": c.name.name, "consumer_seq": d.Number, "stream_seq": d.Revision, "deliveries": d.Count, "reason": reason,
+		"type": "io.nats.jetstream.advisory.v1." + kind, "id": rand.Text(), "timestamp": time.Now().UTC(), "stream": c.name,
+		"consumer": c.Name, "consumer_seq": d.Number, "stream_seq": d.Revision, "deliveries": d.Count, "reason": reason,
 	}
 	maps.DeleteFunc(all, func(_ string, value any) bool { return value == "" || value == uint64(0) })
-	text, err := json.Marshal(all)
-	if err == nil { // it consists of strings and numbers
-		c.database.send(nil, subject, &broker.Message{Subject: subject, Body: text})
-	}
+	c.database.send(nil, subject, &broker.Message{Subject: subject, Body: broker.JSON(all)})
 }

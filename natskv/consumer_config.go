@@ -2,27 +2,42 @@ package natskv
 
 import (
 	"cmp"
+	"fmt"
 	"reflect"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/natskv/internal/broker"
 )
 
 // checkConsumer rejects what consumers here cannot do, and names that do not fit together.
 func checkConsumer(r *request, stream string, cfg *jetstream.ConsumerConfig) error {
+	filter, hasFilter := strings.CutPrefix(r.subject, "CONSUMER.CREATE."+r.stream+"."+r.consumer+".")
 	switch {
 	case stream != r.stream:
-		return apiError(400, codeStreamMismatch, "stream name in subject does not match request")
+		return errOtherName
 	case strings.HasPrefix(r.subject, "CONSUMER.DURABLE.") && cfg.Durable == "":
 		return apiError(400, codeDurableMissing, "consumer expected to be durable but a durable name was not set")
 	case cfg.Durable != "" && cfg.Durable != r.consumer:
 		return apiError(400, codeDurableMismatch, "consumer name in subject does not match durable name in request")
-	case r.filter() != "" && r.filter() != cfg.FilterSubject:
+	case hasFilter && filter != cfg.FilterSubject:
 		return apiError(400, codeFilterMismatch, "Consumer create request did not match filtered subject from create subject")
 	case strings.ContainsAny(r.consumer, ".*>/\\ \t\r\n"):
 		return apiError(500, codeInvalidConfig, `consumer name can not contain '.', '*', '>', '\', '/'`)
+	case len(cfg.Description) > kv.MaxDescriptionLength:
+		return apiError(400, 10107, fmt.Sprint("consumer description is too long, maximum allowed is ", kv.MaxDescriptionLength))
+	case metadataSize(cfg.Metadata) > kv.MaxMetadataLength:
+		return apiError(400, 10135, "consumer metadata exceeds maximum size of 128KB")
+	case cfg.Replicas < 0:
+		return apiError(400, codeNegativeReplicas, "replicas count cannot be negative")
+	case cfg.PinnedTTL > 0:
+		return apiError(400, 10197, "PinnedTTL cannot be set when PriorityPolicy is none")
+	case cfg.AckPolicy == jetstream.AckFlowControlPolicy:
+		return invalidConsumer("ack_policy flow_control is not supported")
 	case cfg.ReplayPolicy != jetstream.ReplayInstantPolicy:
 		return invalidConsumer("replay_policy %v is not supported", cfg.ReplayPolicy)
 	case cfg.RateLimit > 0:
@@ -47,8 +62,10 @@ func checkCombinations(cfg *jetstream.ConsumerConfig) error {
 		return apiError(400, codeTwoFilters, "consumer cannot have both FilterSubject and FilterSubjects specified")
 	case slices.Contains(cfg.FilterSubjects, ""):
 		return apiError(400, codeEmptyFilter, "consumer filter in FilterSubjects cannot be empty")
-	case hasWildcard(cfg.DeliverSubject):
+	case broker.HasWildcard(cfg.DeliverSubject):
 		return apiError(400, codeDeliverWildcard, "consumer deliver subject has wildcards")
+	case !isPull && !broker.IsLiteral(cfg.DeliverSubject), strings.HasPrefix(cfg.DeliverSubject, "$JS.API."):
+		return apiError(400, 10112, "invalid push consumer deliver subject")
 	case isPull && cfg.IdleHeartbeat > 0:
 		return apiError(400, codePullHeartbeat, "consumer idle heartbeat requires a push based consumer")
 	case isPull && cfg.FlowControl:
@@ -95,7 +112,7 @@ func checkStart(cfg *jetstream.ConsumerConfig) error {
 
 // setDefaults fills in defaults like a server.
 func setDefaults(cfg *jetstream.ConsumerConfig) {
-	const maxWaiting, ackWait, maxAckPending = 512, 30 * time.Second, 1000
+	const maxWaiting, ackWait, maxAckPending, inactiveThreshold = 512, 30 * time.Second, 1000, 5 * time.Second
 	if cfg.MaxDeliver <= 0 {
 		cfg.MaxDeliver = -1
 	}

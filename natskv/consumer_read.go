@@ -1,13 +1,26 @@
 package natskv
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
 	"time"
 
+	"github.com/nats-io/nats.go/jetstream"
+
 	"github.com/revkv/kv"
 )
+
+// A reader is the part of a consumer that reads the bucket.
+type reader struct {
+	watch    *watch
+	ahead    []kv.Entry    // were read ahead, to know whether there is one more
+	behind   uint64        // how many entries are still to be sent: see left
+	seen     contents      // when they were counted
+	counted  time.Time     // the same as a time
+	counting time.Duration // how long that took
+}
 
 // contents changes with each write, and with each revision that is removed.
 type contents struct {
@@ -20,9 +33,92 @@ func contentsOf(b *kv.Bucket) (contents, error) {
 	return contents{st.Newest, st.Values}, err
 }
 
+// start finds the position of a new consumer, and opens its watch. Entries after this call are not missed.
+func (c *consumer) start(ctx context.Context) error {
+	patterns, err := c.patterns(&c.Config)
+	if err != nil {
+		return err
+	}
+	st, err := c.bucket.Status(ctx)
+	if err != nil {
+		return err
+	}
+	policy := c.Config.DeliverPolicy
+	switch policy {
+	case jetstream.DeliverNewPolicy:
+		c.Last = st.Newest
+	case jetstream.DeliverByStartSequencePolicy:
+		if !c.database.forget(c.orphan(c.Config.OptStartSeq)) {
+			c.Last = c.Config.OptStartSeq - 1
+		}
+	case jetstream.DeliverByStartTimePolicy:
+		c.Last, err = c.bucket.RevisionAt(ctx, c.Config.OptStartTime.Add(-1))
+	case jetstream.DeliverLastPolicy:
+		c.Last = st.Newest
+		for e := range scan(ctx, c.bucket, patterns, kv.MetaOnly()).entries { // it reads no values, and fails only if open does
+			c.Last = e.Revision - 1
+		}
+	}
+	if err = cmp.Or(err, c.open(&c.Config)); err == nil {
+		err = c.readAhead() // it does not wait
+	}
+	if policy == jetstream.DeliverAllPolicy || policy == jetstream.DeliverByStartSequencePolicy { // a server does not look for matching keys
+		c.Last = max(c.Last, max(st.Oldest, 1)-1)
+	} else if len(c.ahead) > 0 {
+		c.Last = c.ahead[0].Revision - 1
+	}
+	c.Floor.Stream = c.Last
+	return err
+}
+
+// open has the consumer read behind Last, with the filters of cfg. After an error, nothing has changed.
+func (c *consumer) open(cfg *jetstream.ConsumerConfig) error {
+	patterns, err := c.patterns(cfg)
+	if err != nil {
+		return err
+	}
+	history := c.CaughtUp || cfg.DeliverPolicy != jetstream.DeliverLastPerSubjectPolicy
+	w := &watch{ctx: context.Background(), patterns: patterns, watchOptions: watchOptions{
+		position: c.Last, includeHistory: history, metaOnly: cfg.HeadersOnly, skips: !c.isLive(), uncounted: history && !c.isLive(),
+	}}
+	if err := w.start(c.bucket); err != nil {
+		return watchError(err)
+	}
+	if c.watch != nil {
+		c.watch.end()
+	}
+	c.reader = reader{watch: w}
+	return nil
+}
+
+// patterns returns the patterns of keys that the filters of cfg stand for.
+func (s *stream) patterns(cfg *jetstream.ConsumerConfig) (patterns []string, err error) {
+	for _, filter := range filtersOf(cfg) {
+		pattern, err := patternOf(s.bucket.Name(), filter)
+		if err != nil {
+			return nil, err
+		}
+		if pattern == "" {
+			return nil, apiError(400, codeFilterNotSubset, "consumer filter subject is not a valid subset of the interest subjects")
+		}
+		patterns = append(patterns, pattern)
+	}
+	return patterns, nil
+}
+
+func filtersOf(cfg *jetstream.ConsumerConfig) []string {
+	if cfg.FilterSubject != "" {
+		return []string{cfg.FilterSubject}
+	}
+	return cfg.FilterSubjects
+}
+
 // take returns the next entry that the bucket still has, or a zero one if there is none. Its Delta is how many are still to
 // come.
 func (c *consumer) take() (e kv.Entry, err error) {
+	if err := c.watch.skip(!c.isLive()); err != nil {
+		return kv.Entry{}, err
+	}
 	for {
 		for len(c.ahead) == 0 {
 			caughtUp := c.watch.caughtUp
@@ -39,12 +135,9 @@ func (c *consumer) take() (e kv.Entry, err error) {
 			break
 		}
 	}
-	if err := c.readAhead(); err != nil {
-		return kv.Entry{}, err
-	}
 	c.behind = max(c.behind, 1) - 1
-	switch {
-	case len(c.ahead) == 0:
+	switch err := c.readAhead(); { // after an error there is another entry, and the next call tries again
+	case err == nil && len(c.ahead) == 0:
 		e.Delta = 0
 	case e.Delta > 0:
 	case c.isLive():
@@ -81,6 +174,7 @@ func (c *consumer) readAhead() error {
 	if ok && !e.CaughtUp {
 		c.ahead = append(c.ahead, e.Entry)
 	}
+	c.CaughtUp = c.CaughtUp || c.watch.caughtUp
 	return err
 }
 
@@ -99,22 +193,8 @@ func (c *consumer) has(key string, revision uint64) bool {
 	if newest, err := newestOf(context.Background(), c.bucket, key); err != nil || newest.Revision == revision {
 		return true // or the next call returns the error
 	}
-	_, err := c.entry(key, revision, kv.MetaOnly())
+	_, err := entryAt(context.Background(), c.bucket, key, revision, kv.MetaOnly())
 	return !errors.Is(err, errNoMessage)
-}
-
-// entry returns a revision of a key.
-func (c *consumer) entry(key string, revision uint64, opts ...kv.WatchOption) (kv.Entry, error) {
-	w, err := c.bucket.Watch(context.Background(), key, append(opts, kv.ResumeFromRevision(revision), kv.AnyKey())...)
-	if err != nil {
-		return kv.Entry{}, err
-	}
-	defer w.Stop()
-	e, err := w.Next(context.Background())
-	if err == nil && e.Revision != revision {
-		err = errNoMessage
-	}
-	return e.Entry, err
 }
 
 // pending returns how many entries the consumer has still to send.

@@ -1,7 +1,6 @@
 package natskv
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -11,9 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/nats-io/nats.go/jetstream"
-
-	"github.com/revkv/kv"
+	"github.com/revkv/kv/natskv/internal/broker"
 )
 
 // The consumers of a bucket survive a restart: their configurations, and how far they were. They are attached to
@@ -22,12 +19,11 @@ import (
 // A group is some consumers of a bucket that share an attachment. When one of them moves, only the group is written
 // again, however many consumers the bucket has.
 type group struct {
-	database *database
-	bucket   *kv.Bucket
-	number   int
-	members  map[*consumer]bool // guarded by database.mu
-	moved    atomic.Bool        // flush will save the group
-	saving   sync.Mutex         // held by save: a later state must not be replaced by an earlier one
+	stream  *stream
+	number  int
+	members map[*consumer]bool // guarded by database.mu
+	moved   atomic.Bool        // flush will save the group
+	saving  sync.Mutex         // held by save: a later state must not be replaced by an earlier one
 }
 
 const (
@@ -36,92 +32,74 @@ const (
 	saveEvery      = time.Second        // how often positions are saved while consumers move
 )
 
-// restore starts republishing, and the consumers that earlier servers had.
-func (d *database) restore() {
-	names, err := d.db.Attached(context.Background(), func(cfg kv.Config, has func(string) bool) bool {
-		return republishOf(&cfg) != nil || has(attachmentName)
-	})
-	if err != nil {
-		return
-	}
-	for _, name := range names {
-		if b, err := d.db.Bucket(context.Background(), name); err == nil {
-			d.republish(b)
-			for number := 0; d.restoreGroup(b, number); number++ {
-			}
-		}
-	}
-}
-
 // restoreGroup starts the consumers of a group, and reports whether there can be others.
-func (d *database) restoreGroup(b *kv.Bucket, number int) bool {
+func (s *stream) restoreGroup(number int) bool {
 	var states []consumerState
-	g := &group{database: d, bucket: b, number: number, members: map[*consumer]bool{}}
-	data, err := b.Attachment(context.Background(), g.name())
-	if err != nil || len(data) == 0 || json.Unmarshal(data, &states) != nil {
-		return false // of a later release, perhaps
+	data, err := s.bucket.Attachment(context.Background(), groupName(number))
+	if err != nil || json.Unmarshal(data, &states) != nil {
+		return false // there is none, or it is of a later release
 	}
-	d.mu.Lock()
-	d.groups[b] = append(d.groups[b], g)
-	d.mu.Unlock()
-	for _, s := range states {
-		c := newConsumer(d, b, s)
-		if c.resume() != nil {
-			continue
+	s.database.mu.Lock()
+	g := s.addGroup()
+	s.database.mu.Unlock()
+	for _, state := range states {
+		c := s.newConsumer(state)
+		if known, _ := s.add(c, g, c.resume()); known == c {
+			c.begin()
 		}
-		if d.addConsumer(c, g) != nil {
-			c.watch.end()
-			continue
-		}
-		c.begin()
 	}
 	return true
 }
 
 // resume is start for a consumer that was saved.
 func (c *consumer) resume() error {
-	patterns, err := c.patterns()
-	if err != nil {
-		return err
-	}
 	now, err := contentsOf(c.bucket)
 	if err != nil {
 		return err
 	}
 	c.Last, c.Floor.Stream = min(c.Last, now.newest), min(c.Floor.Stream, now.newest) // a power cut may have taken the last revisions
-	maps.DeleteFunc(c.Pending, func(revision uint64, _ *delivery) bool { return revision > now.newest })
-	c.order, c.due = slices.Sorted(maps.Keys(c.Pending)), time.Now()
-	o := watchOptions{metaOnly: c.Config.HeadersOnly, skips: true, position: c.Last}
-	o.includeHistory = c.CaughtUp || c.Config.DeliverPolicy != jetstream.DeliverLastPerSubjectPolicy
-	o.uncounted = !c.isLive() && o.includeHistory
-	return c.open(context.Background(), patterns, &o)
+	c.Unacked = slices.DeleteFunc(c.Unacked, func(d *delivery) bool { return d.Revision > now.newest })
+	c.byDue = slices.SortedFunc(slices.Values(c.Unacked), compareDue)
+	return c.open(&c.Config)
 }
 
-// groupWithSpace returns the group of a new consumer.
-func (d *database) groupWithSpace(b *kv.Bucket) *group {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	for _, g := range d.groups[b] {
+// groupWithSpace returns the group of a new consumer. Its caller holds the lock of the database, like that of addGroup.
+func (s *stream) groupWithSpace() *group {
+	for _, g := range s.groups {
 		if len(g.members) < groupSize {
 			return g
 		}
 	}
-	g := &group{database: d, bucket: b, number: len(d.groups[b]), members: map[*consumer]bool{}}
-	d.groups[b] = append(d.groups[b], g)
+	return s.addGroup()
+}
+
+func (s *stream) addGroup() *group {
+	g := &group{stream: s, number: len(s.groups), members: map[*consumer]bool{}}
+	s.groups = append(s.groups, g)
 	return g
 }
 
-func (g *group) name() string {
-	if g.number == 0 {
+func groupName(number int) string {
+	if number == 0 {
 		return attachmentName
 	}
-	return fmt.Sprint(attachmentName, "-", g.number)
+	return fmt.Sprint(attachmentName, "-", number)
 }
 
-// changed has the group saved soon.
-func (g *group) changed() {
-	if !g.moved.Swap(true) {
+// changed has the consumer saved soon, if it is stored.
+func (c *consumer) changed() {
+	if g := c.group; g != nil && !g.moved.Swap(true) {
 		time.AfterFunc(saveEvery, g.flush)
+	}
+}
+
+// flush saves the groups that have changed.
+func (s *stream) flush() {
+	s.database.mu.Lock()
+	groups := s.groups
+	s.database.mu.Unlock()
+	for _, g := range groups {
+		g.flush()
 	}
 }
 
@@ -133,51 +111,29 @@ func (g *group) flush() {
 }
 
 // save attaches the consumers of the group to the bucket.
-func (g *group) save() (err error) {
+func (g *group) save() error {
 	g.saving.Lock()
 	defer g.saving.Unlock()
 	g.moved.Store(false)
+	s := g.stream
+	s.database.mu.Lock()
+	members, isCurrent, isLast := slices.Collect(maps.Keys(g.members)), s.database.streams[s.bucket] == s, g.number == len(s.groups)-1
+	s.database.mu.Unlock()
+	if !isCurrent { // database.end has saved it
+		return nil
+	}
 	states := []json.RawMessage{}
-	g.database.mu.Lock()
-	all := g.database.groups[g.bucket]
-	isCurrent, isLast := slices.Contains(all, g), g.number == len(all)-1
-	for c := range g.members {
+	for _, c := range members {
 		c.mu.Lock()
-		c.CaughtUp = c.watch.caughtUp
-		text, failed := json.Marshal(&c.consumerState)
-		states, err = append(states, text), cmp.Or(err, failed)
-		c.mu.Unlock()
+		text, err := json.Marshal(&c.consumerState)
+		if c.mu.Unlock(); err != nil {
+			return err
+		}
+		states = append(states, text)
 	}
-	g.database.mu.Unlock()
-	if err != nil || !isCurrent { // end has saved it
-		return err
-	}
-	data, err := json.Marshal(states)
-	if err != nil {
-		return err
-	}
+	data := broker.JSON(states)
 	if len(states) == 0 && isLast { // an empty group in between leads to the next one
 		data = nil
 	}
-	return g.bucket.Attach(context.Background(), g.name(), data)
-}
-
-// end saves all consumers and ends them, and republishing.
-func (d *database) end() {
-	d.mu.Lock()
-	consumers, groups := slices.Collect(maps.Values(d.consumers)), slices.Concat(slices.Collect(maps.Values(d.groups))...)
-	d.mu.Unlock()
-	for _, c := range consumers {
-		c.end()
-	}
-	for _, g := range groups {
-		g.flush()
-	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	clear(d.groups)
-	for b, cancel := range d.republishing {
-		cancel()
-		delete(d.republishing, b)
-	}
+	return s.bucket.Attach(context.Background(), groupName(g.number), data)
 }

@@ -3,6 +3,7 @@
 package natskv
 
 import (
+	"errors"
 	"net"
 	"syscall"
 )
@@ -22,7 +23,7 @@ func refusal(conn net.Conn) (err error) {
 	}
 	_ = raw.Control(func(fd uintptr) {
 		if uint64(fd)+reserved > uint64(limit.Cur) { //nolint:unconvert // it is signed on some systems
-			err = errTooManyConnections
+			err = errors.New("maximum connections exceeded") // the text of a server, which clients know
 		}
 	})
 	return err

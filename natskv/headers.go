@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -33,108 +34,87 @@ const (
 )
 
 // unavailable has the headers for features that a server must have enabled for a stream. No bucket has them.
-var unavailable = map[string]*jetstream.APIError{
+var unavailable = map[string]error{
 	"Nats-Incr":               apiError(400, 10168, "message counters is disabled"),
 	"Nats-Schedule":           errNoSchedules,
 	"Nats-Schedule-Time-Zone": errNoSchedules,
 	"Nats-Schedule-Next":      errNoSchedules,
 	"Nats-Scheduler":          errNoSchedules,
+	bodyHeader:                badRequest("header %q is reserved", bodyHeader),
 	"Nats-Stream-Source":      apiError(400, 10227, "message stream source header is not allowed"),
 }
 
 var errNoSchedules = apiError(400, 10188, "message schedules is disabled")
 
+// markers has the values of operationHeader and reasonHeader that make a message a marker.
+var markers = map[string]kv.Operation{"DEL": kv.Delete, "Remove": kv.Delete, "PURGE": kv.Purge, "Purge": kv.Purge, "MaxAge": kv.Purge}
+
 // A publishedHeader is what the headers of a message say besides the write.
 type publishedHeader struct {
 	stream string // that the client expects
 	rollup string // which older messages the client wants removed: "sub" for those of the subject, or "all"
-	purge  bool
-	never  bool // expires
+	never  bool   // expires
 
 	// These conditions concern more than the key.
-	of     string  // the subject that the expected revision is of
+	of     string  // the subjects whose newest revision is that of the write, in place of its key; with wildcards
 	last   *uint64 // the newest revision of the bucket
 	lastID string  // the ID of the newest message
 }
 
 // parseHeader reads the headers of a message into w. Those without a meaning for a bucket belong to
-// the entry, and so does the ID, as on a server.
+// the entry, and so does the ID, as on a server. An empty one has no meaning, whatever its name.
 func parseHeader(in *broker.Message, w *write) (h publishedHeader, err error) {
 	if w.operation = kv.Put; len(in.Header) == 0 {
 		return h, nil
 	}
-	rollup := ""
-	for _, line := range strings.Split(string(in.Header), "\r\n")[1:] {
-		if line == "" {
-			continue
+	all := in.Headers()
+	take := func(name string) (value string) {
+		if value = all.Get(name); value != "" {
+			delete(all, name)
 		}
-		name, text, _ := strings.Cut(line, ":")
-		text = strings.TrimLeft(text, " \t")
-		value := strings.TrimSpace(text)
-		if value == "" && name != "" { // it has no meaning, whatever the name
-			w.addHeader(name, "")
-			continue
-		}
-		switch name {
-		case operationHeader, reasonHeader:
-			switch value {
-			case "DEL", "Remove":
-				w.operation = kv.Delete
-			case "PURGE", "Purge", "MaxAge":
-				w.operation, h.purge = kv.Purge, true
-			default:
-				w.addHeader(name, text)
-			}
-		case lastRevisionHeader:
-			w.conditional, w.revision = true, parseRevision(value)
-		case lastRevisionOfHeader:
-			h.of = value
-		case lastHeader:
-			h.last = new(parseRevision(value))
-		case lastIDHeader:
-			h.lastID = value
-		case streamHeader:
-			h.stream = value
-		case ttlHeader:
-			ttl, invalid := parseTTL(value)
-			w.ttl, err = ttl, cmp.Or(err, invalid)
-			h.never = strings.EqualFold(value, "never")
-		case rollupHeader:
-			h.rollup, rollup = strings.ToLower(value), value
-		case broker.TraceHeader:
-			w.addHeader(name, broker.TraceDisabled)
-		case "Nats-Request-Info": // of the connection
-		default:
-			if strings.HasPrefix(name, "Nats-Expected-") || name == "" { // a condition of a later server
-				err = cmp.Or(err, error(apiError(400, jetstream.JSErrCodeBadRequest, fmt.Sprintf("header %q is not supported", name))))
-			} else if reason := unavailable[name]; reason != nil {
-				err = cmp.Or(err, error(reason))
-			}
-			w.addHeader(name, text)
+		return value
+	}
+	for _, name := range [...]string{reasonHeader, operationHeader} {
+		if operation, ok := markers[all.Get(name)]; ok {
+			w.operation = operation
+			take(name)
 		}
 	}
-	if h.rollup != "" && !h.purge {
-		w.addHeader(rollupHeader, rollup)
+	h.stream, h.of, h.lastID = take(streamHeader), take(lastRevisionOfHeader), take(lastIDHeader)
+	if value := take(lastHeader); value != "" {
+		h.last = new(parseRevision(value))
+	}
+	if value := take(lastRevisionHeader); value != "" {
+		w.conditional, w.revision = h.of == "", parseRevision(value)
+	} else if h.of != "" {
+		err = apiError(400, 10193, "missing sequence for expected last sequence per subject")
+	}
+	if value := take(ttlHeader); strings.EqualFold(value, "never") {
+		h.never = true
+	} else if w.ttl = parseTTL(value); w.ttl <= 0 && value != "" {
+		w.ttl, err = 0, errTTLInvalid
+	}
+	if h.rollup = strings.ToLower(all.Get(rollupHeader)); w.operation == kv.Purge {
+		take(rollupHeader) // each purge has it
+	}
+	take("Nats-Request-Info") // of the connection
+	if take(broker.TraceHeader) != "" {
+		all[broker.TraceHeader] = []string{broker.TraceDisabled}
+	}
+	for name := range all {
+		if name == "" || all.Get(name) != "" && strings.HasPrefix(name, "Nats-Expected-") { // a condition of a later server
+			err = cmp.Or(err, badRequest("header %q is not supported", name))
+		} else if all.Get(name) != "" {
+			err = cmp.Or(err, unavailable[name])
+		}
 	}
 	if w.operation != kv.Put && len(w.value) > 0 {
-		w.addHeader(bodyHeader, base64.StdEncoding.EncodeToString(w.value))
+		all[bodyHeader] = []string{base64.StdEncoding.EncodeToString(w.value)}
+	}
+	if len(all) > 0 {
+		w.headers = all
 	}
 	return h, err
-}
-
-func (w *write) addHeader(name, value string) {
-	if w.headers == nil {
-		w.headers = map[string][]string{}
-	}
-	w.headers[name] = append(w.headers[name], value)
-}
-
-// firstHeader returns the first value of a header of the entry, or "".
-func (w *write) firstHeader(name string) string {
-	if values := w.headers[name]; len(values) > 0 {
-		return strings.TrimSpace(values[0])
-	}
-	return ""
 }
 
 // bodyOf returns the body of the message that an entry is.
@@ -147,10 +127,6 @@ func bodyOf(e *kv.Entry) []byte {
 	return e.Value
 }
 
-func badHeader(name, value string) error {
-	return apiError(400, jetstream.JSErrCodeBadRequest, fmt.Sprintf("bad request: %s is %q", name, value))
-}
-
 // parseRevision reads an expected revision. An invalid one never matches.
 func parseRevision(value string) uint64 {
 	revision, err := strconv.ParseUint(value, 10, 63)
@@ -160,90 +136,70 @@ func parseRevision(value string) uint64 {
 	return revision
 }
 
-// parseTTL reads a TTL, which is a duration, a number of seconds, or "never".
-func parseTTL(value string) (time.Duration, error) {
-	if strings.EqualFold(value, "never") {
-		return 0, nil
+// parseTTL reads a TTL, which is a duration or a number of seconds. It returns 0 for anything else.
+func parseTTL(value string) time.Duration {
+	if seconds, err := strconv.ParseInt(value, 10, 32); err == nil {
+		return time.Duration(seconds) * time.Second
 	}
-	ttl, err := time.ParseDuration(value)
-	if err != nil {
-		var seconds int64
-		seconds, err = strconv.ParseInt(value, 10, 32)
-		ttl = time.Duration(seconds) * time.Second
-	}
-	if err != nil || ttl <= 0 {
-		return 0, errTTLInvalid
-	}
-	return ttl, nil
+	ttl, _ := time.ParseDuration(value)
+	return ttl
 }
 
 // check returns the error for a message that a bucket does not accept because of its headers.
-func (h *publishedHeader) check(w *write, bucket string, cfg *kv.Config) error {
+func (m *message) check(ctx context.Context, b *kv.Bucket, cfg *kv.Config) error {
 	switch {
-	case h.stream != "" && h.stream != streamPrefix+bucket:
+	case m.err != nil:
+		return m.err
+	case m.header > math.MaxUint16:
+		return apiError(400, 10097, "header size exceeds maximum allowed of 64k")
+	case m.stream != "" && m.stream != streamPrefix+b.Name():
 		return apiError(400, codeNotExpectedStream, "expected stream does not match")
-	case h.of != "" && !w.conditional:
-		return apiError(400, 10193, "missing sequence for expected last sequence per subject")
-	case hasWildcard(h.of):
-		return badHeader(lastRevisionOfHeader, h.of)
-	case h.never && cfg.TTL > 0:
-		return badHeader(ttlHeader, "never") // the bucket's TTL applies to every entry
-	case h.rollup != "" && settingsOf(cfg).NoRollup:
+	case m.never && !hasTTLs(cfg):
+		return errTTLDisabled
+	case m.never && cfg.TTL > 0:
+		return badRequest("bad request: %s is %q", ttlHeader, "never") // the bucket's TTL applies to every entry
+	case m.rollup != "" && settingsOf(cfg).NoRollup:
 		return apiError(500, codeRollup, "rollup not permitted")
-	case h.rollup != "" && h.rollup != jetstream.MsgRollupSubject && h.rollup != jetstream.MsgRollupAll:
-		return apiError(500, codeRollup, fmt.Sprintf("rollup value invalid: %q", h.rollup))
-	case h.purge && h.rollup == "" && cfg.History > 1:
+	case m.rollup != "" && m.rollup != jetstream.MsgRollupSubject && m.rollup != jetstream.MsgRollupAll:
+		return apiError(500, codeRollup, fmt.Sprintf("rollup value invalid: %q", m.rollup))
+	case m.operation == kv.Purge && m.rollup == "" && cfg.History > 1:
 		return apiError(500, codeRollup, "a purge without "+rollupHeader+" is not supported: it would keep older entries")
 	}
-	return nil
+	return m.write.check(ctx, b, cfg)
 }
 
 func (h *publishedHeader) isConditional() bool { return h.of != "" || h.last != nil || h.lastID != "" }
 
-// resolve replaces the expected ID of the newest message by its revision.
-func (h *publishedHeader) resolve(ctx context.Context, b *kv.Bucket) error {
-	if h.lastID == "" {
+var errWrongLast = apiError(400, 10164, "wrong last sequence")
+
+// evaluate returns an error if a condition does not hold that concerns more than the key of a message. Those of a batch are
+// for the state before it, so they cannot concern its earlier messages.
+func (m *message) evaluate(ctx context.Context, tx *kv.Tx, b *kv.Bucket, earlier []*message) error {
+	if !m.isConditional() {
 		return nil
 	}
-	st, err := b.Status(ctx)
-	if err != nil {
-		return err
+	newest := tx.Revision() // from now on each write conflicts with tx, so what is read from b holds at the commit
+	if m.of != "" {
+		if slices.ContainsFunc(earlier, func(other *message) bool { return subjectOf(b.Name(), other.key) == m.of }) {
+			return errWrongLast
+		}
+		if e, err := lastEntry(ctx, b, m.of, kv.MetaOnly()); err != nil && !errors.Is(err, errNoMessage) {
+			return err
+		} else if e.Revision != m.revision {
+			return &kv.RevisionError{Newest: e.Revision, Err: kv.ErrRevisionMismatch}
+		}
 	}
-	newest, err := (&wantedMessage{Revision: st.Newest}).find(ctx, b)
-	if err != nil && !errors.Is(err, errNoMessage) {
-		return err
+	if before := newest + uint64(len(earlier)); m.last != nil && *m.last != before {
+		return &kv.RevisionError{Newest: before, Err: kv.ErrRevisionMismatch}
+	} else if m.last != nil && len(earlier) > 0 {
+		return errWrongLast
 	}
-	if id := strings.Join(newest.Headers[idHeader], ""); id != h.lastID {
+	if m.lastID == "" {
+		return nil
+	}
+	e, err := entryAt(ctx, b, ">", newest, kv.MetaOnly())
+	if id := broker.Headers(e.Headers).Get(idHeader); id != m.lastID && (err == nil || errors.Is(err, errNoMessage)) {
 		return apiError(400, 10070, "wrong last msg ID: "+id)
 	}
-	h.last = &st.Newest
-	return nil
-}
-
-// evaluate returns an error if a condition does not hold that concerns more than the key of a write. Those of a batch are
-// for the state before it.
-func (h *publishedHeader) evaluate(tx *kv.Tx, w *write, bucket string, place int) error {
-	if h.last != nil {
-		if newest := tx.Revision() + uint64(place); newest != *h.last {
-			return &kv.RevisionError{Newest: newest, Err: kv.ErrRevisionMismatch}
-		}
-		if place > 0 {
-			return apiError(400, 10164, "wrong last sequence")
-		}
-	}
-	if h.of == "" {
-		return nil
-	}
-	w.conditional = false
-	var newest kv.Entry
-	if key, ok := strings.CutPrefix(h.of, subjectOf(bucket, "")); ok {
-		var err error
-		if newest, err = tx.Newest(key); err != nil && !errors.Is(err, kv.ErrKeyNotFound) && !errors.Is(err, kv.ErrInvalidKey) {
-			return err
-		}
-	}
-	if newest.Revision != w.revision {
-		return &kv.RevisionError{Newest: newest.Revision, Err: kv.ErrRevisionMismatch}
-	}
-	return nil
+	return err
 }

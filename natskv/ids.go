@@ -2,26 +2,21 @@ package natskv
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
-	"weak"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/natskv/internal/broker"
 )
 
-// messageIDs remembers the messages with an ID that were written, so that a client can send one
+// messageIDs remembers the newest messages of a bucket that have an ID, so that a client can send one
 // again without writing it twice.
 type messageIDs struct {
-	mu      sync.Mutex
-	buckets map[weak.Pointer[kv.Bucket]]*bucketIDs // weak, so that a deleted bucket is freed
-}
-
-// bucketIDs are the IDs of a bucket's newest messages.
-type bucketIDs struct {
-	mu      sync.Mutex
-	written map[string]writtenMessage
-	order   []writtenMessage
-	pending map[string]chan struct{} // being written; closed afterwards
+	mu        sync.Mutex
+	released  sync.Cond
+	revisions map[string]uint64 // by ID; 0 while the message is being written
+	order     []writtenMessage
 }
 
 type writtenMessage struct {
@@ -30,107 +25,72 @@ type writtenMessage struct {
 	at       time.Time
 }
 
-// claim returns the revision of the message with this ID that was written recently. If there is none, the
-// caller writes the message, and calls written with the revision, or with 0 if that fails. In the meantime, other
-// messages with this ID wait, and those with other IDs do not.
-func (ids *messageIDs) claim(b *kv.Bucket, id string) (known uint64, written func(revision uint64), err error) {
-	all := ids.of(b)
-	all.mu.Lock()
-	defer all.mu.Unlock()
-	for other := all.pending[id]; other != nil; other = all.pending[id] {
-		all.mu.Unlock()
-		<-other
-		all.mu.Lock()
-	}
-	window := windowOf(b)
-	if all.written == nil {
-		if err := all.load(b, window); err != nil {
-			return 0, nil, err
-		}
-	}
-	all.forget(window)
-	if old, ok := all.written[id]; ok {
-		return old.revision, nil, nil
-	}
-	ended := make(chan struct{})
-	all.pending[id] = ended
-	return 0, func(revision uint64) {
-		all.mu.Lock()
-		defer all.mu.Unlock()
-		if revision > 0 {
-			all.add(writtenMessage{id, revision, time.Now()})
-		}
-		delete(all.pending, id)
-		close(ended)
-	}, nil
-}
-
-// of returns the IDs of a bucket. For a new one, it forgets buckets without recent IDs.
-func (ids *messageIDs) of(b *kv.Bucket) *bucketIDs {
+// claim returns the revision of a message with one of these IDs that was written recently. If there is none, the
+// caller writes the messages, and calls release. In the meantime, other messages with these IDs wait, and those with
+// other IDs do not.
+func (ids *messageIDs) claim(ctx context.Context, b *kv.Bucket, messages ...*message) (known uint64, err error) {
+	cfg := b.Config()
+	since := time.Now().Add(-settingsOf(&cfg).duplicates(cfg.TTL))
 	ids.mu.Lock()
 	defer ids.mu.Unlock()
-	if known := ids.buckets[weak.Make(b)]; known != nil {
-		return known
+	for slices.ContainsFunc(messages, ids.isClaimed) {
+		ids.released.Wait()
 	}
-	for old := range ids.buckets {
-		if old.Value() == nil {
-			delete(ids.buckets, old)
+	if ids.revisions == nil {
+		if err := ids.load(ctx, b, since); err != nil {
+			ids.revisions, ids.order = nil, nil
+			return 0, err
 		}
 	}
-	if ids.buckets == nil {
-		ids.buckets = map[weak.Pointer[kv.Bucket]]*bucketIDs{}
+	for ; len(ids.order) > 0 && !ids.order[0].at.After(since); ids.order = ids.order[1:] {
+		if old := ids.order[0]; ids.revisions[old.id] == old.revision {
+			delete(ids.revisions, old.id)
+		}
 	}
-	known := &bucketIDs{pending: map[string]chan struct{}{}}
-	ids.buckets[weak.Make(b)] = known
-	return known
+	for _, m := range messages {
+		known = max(known, ids.revisions[m.get(idHeader)])
+	}
+	for _, m := range messages {
+		if id := m.get(idHeader); id != "" && known == 0 {
+			ids.revisions[id] = 0
+		}
+	}
+	return known, nil
+}
+
+func (ids *messageIDs) isClaimed(m *message) bool {
+	revision, ok := ids.revisions[m.get(idHeader)]
+	return ok && revision == 0
+}
+
+// release ends a claim. The messages have the revisions up to last, or were not written if that is 0.
+func (ids *messageIDs) release(last uint64, messages ...*message) {
+	ids.mu.Lock()
+	defer ids.mu.Unlock()
+	for i, m := range messages {
+		if delete(ids.revisions, m.get(idHeader)); last > 0 {
+			ids.add(writtenMessage{m.get(idHeader), last - uint64(len(messages)-1-i), time.Now()})
+		}
+	}
+	ids.released.Broadcast()
 }
 
 // load reads the IDs from the headers of the entries: an earlier server may have written them.
-func (ids *bucketIDs) load(b *kv.Bucket, window time.Duration) error {
-	ctx := context.Background()
-	before, err := b.RevisionAt(ctx, time.Now().Add(-window))
+func (ids *messageIDs) load(ctx context.Context, b *kv.Bucket, since time.Time) error {
+	before, err := b.RevisionAt(ctx, since)
 	if err != nil {
 		return err
 	}
-	w, err := b.Watch(ctx, ">", kv.ResumeFromRevision(before+1), kv.MetaOnly(), kv.AnyKey())
-	if err != nil {
-		return err
+	ids.revisions = map[string]uint64{}
+	s := scan(ctx, b, nil, kv.ResumeFromRevision(before+1), kv.MetaOnly())
+	for e := range s.entries {
+		ids.add(writtenMessage{broker.Headers(e.Headers).Get(idHeader), e.Revision, e.Created})
 	}
-	defer w.Stop()
-	ids.written, ids.order = map[string]writtenMessage{}, nil
-	for e, err := range w.Events(ctx) {
-		if err != nil {
-			ids.written = nil
-			return err
-		}
-		if e.CaughtUp {
-			break
-		}
-		for _, id := range e.Entry.Headers[idHeader] {
-			ids.add(writtenMessage{id, e.Entry.Revision, e.Entry.Created})
-		}
-	}
-	return nil
+	return s.err
 }
 
-func (ids *bucketIDs) add(m writtenMessage) {
-	ids.written[m.id] = m
-	ids.order = append(ids.order, m)
-}
-
-// forget forgets the IDs that are older than the duplicate window.
-func (ids *bucketIDs) forget(window time.Duration) {
-	for len(ids.order) > 0 && time.Since(ids.order[0].at) >= window {
-		if old := ids.order[0]; ids.written[old.id] == old {
-			delete(ids.written, old.id)
-		}
-		ids.order = ids.order[1:]
+func (ids *messageIDs) add(m writtenMessage) {
+	if m.id != "" {
+		ids.revisions[m.id], ids.order = m.revision, append(ids.order, m)
 	}
-}
-
-// windowOf returns how long a message with the same ID is a duplicate.
-func windowOf(b *kv.Bucket) time.Duration {
-	cfg := b.Config()
-	set := settingsOf(&cfg)
-	return set.duplicates(cfg.TTL)
 }

@@ -4,9 +4,8 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
-	"strconv"
+	"fmt"
 	"strings"
 	"sync"
 
@@ -32,49 +31,50 @@ func (a *api) publish(from *broker.Conn, subject string, in *broker.Message) boo
 	}
 	m := &message{write: write{key: key, value: bytes.Clone(in.Body), header: len(in.Header), anyKey: true}}
 	m.publishedHeader, m.err = parseHeader(in, &m.write)
-	size, reply, trace := len(in.Header)+len(in.Body), in.Reply, in.Trace
-	onlyTrace := trace != nil && trace.Only
-	if m.firstHeader(batchHeader) != "" && !onlyTrace {
-		from.Writing.Wait()
-		a.batches.add(a, b, m, reply)
+	size, reply, trace, onlyTrace := m.size(), in.Reply, in.Trace, in.OnlyTraced()
+	if m.get(batchHeader) != "" && !onlyTrace {
+		a.answer(reply, a.stream(b).addToBatch(ctx, from, m))
 		return true
 	}
-	err = m.check(ctx, b, &cfg)
-	answer := func(revision uint64, duplicate bool, err error) {
+	var ids *messageIDs // that have the ID of the message, while it is written
+	var known uint64
+	if err = m.check(ctx, b, &cfg); err == nil && m.get(idHeader) != "" {
+		ids = &a.stream(b).ids
+		if known, err = ids.claim(ctx, b, m); known > 0 || err != nil {
+			ids = nil
+		}
+	}
+	done := func(revision uint64, err error) {
+		if ids != nil {
+			ids.release(revision, m)
+		}
 		if trace != nil {
 			trace.Add("js", "stream", streamPrefix+name, "subject", subjectPrefix+subject, "error", errorText(err))
 		}
-		if err != nil || !onlyTrace {
-			a.acknowledge(reply, name, revision, duplicate, err)
-		}
-	}
-	written := func(uint64) {}
-	if id := m.firstHeader(idHeader); err == nil && id != "" {
-		var known uint64
-		if known, written, err = a.accepted.claim(b, id); known > 0 {
-			if err = m.checkRevision(ctx, b); err != nil { // a server checks this first
-				known = 0
-			}
-			answer(known, err == nil, err)
-			return true
+		switch {
+		case reply == "" || onlyTrace && err == nil:
+		case known > 0:
+			a.answer(reply, acknowledgement(name, known, `,"duplicate":true`, err))
+		default:
+			a.answer(reply, acknowledgement(name, revision, "", err))
 		}
 	}
 	switch {
 	case err != nil:
-		answer(0, false, err)
+		done(0, err)
+	case known > 0:
+		m.lastID = "" // a server checks the other conditions before the ID
+		done(writeAll(ctx, b, true, m))
 	case trace != nil || m.isConditional() || m.older(&cfg) != "": // the connection waits for the disk
 		from.Writing.Wait() // the conditions are for the state behind earlier messages
-		revision, err := a.writeAll(ctx, b, onlyTrace, m)
-		written(revision)
-		answer(revision, false, err)
+		done(writeAll(ctx, b, onlyTrace, m))
 	default:
 		a.writes.take(size)
 		from.Writing.Add(1)
 		b.Submit(ctx, m.op(&cfg), func(revision uint64, err error) {
 			a.writes.free(size)
 			from.Writing.Done()
-			written(revision)
-			answer(revision, false, err)
+			done(revision, err)
 		})
 	}
 	return true
@@ -87,66 +87,53 @@ type message struct {
 	err error // why a bucket does not accept the headers
 }
 
-// check returns the error for a message that a bucket does not accept, whatever is in it.
-func (m *message) check(ctx context.Context, b *kv.Bucket, cfg *kv.Config) error {
-	if err := cmp.Or(m.err, m.publishedHeader.check(&m.write, b.Name(), cfg)); err != nil {
-		return err
-	}
-	return m.write.check(ctx, b, cfg)
-}
+// get returns the value of a header that belongs to the entry, or "".
+func (m *message) get(name string) string { return broker.Headers(m.headers).Get(name) }
 
 // older returns the pattern of the older messages that this one replaces, besides those that a write removes anyway, or "".
 func (m *message) older(cfg *kv.Config) string {
 	switch {
 	case m.rollup == jetstream.MsgRollupAll:
 		return ">"
-	case m.purge && hasWildcard(m.key), m.rollup != "" && !m.purge && cfg.History > 1:
+	case m.operation == kv.Purge && broker.HasWildcard(m.key), m.operation != kv.Purge && m.rollup != "" && cfg.History > 1:
 		return m.key
 	}
 	return ""
 }
 
-var errOnlyTraced = errors.New("nothing is written")
+var errOnlyChecked = errors.New("nothing is written")
 
 // writeAll writes messages together, removes the older ones that they replace, and returns the last revision. With
-// onlyCheck it writes nothing.
-func (a *api) writeAll(ctx context.Context, b *kv.Bucket, onlyCheck bool, messages ...*message) (last uint64, err error) {
+// onlyCheck it writes nothing, and returns 0.
+func writeAll(ctx context.Context, b *kv.Bucket, onlyCheck bool, messages ...*message) (last uint64, err error) {
 	cfg, older := b.Config(), make([]string, len(messages))
 	for i, m := range messages {
-		if err := m.resolve(ctx, b); err != nil {
-			return 0, err
-		}
 		older[i] = m.older(&cfg)
 	}
 	// A purge of a pattern leaves a single marker. On a server it has the pattern as key, and here the newest of the keys. If no
 	// key matches, nothing changes.
-	if m := messages[0]; len(messages) == 1 && m.purge && !m.conditional && hasWildcard(m.key) {
-		entries, err := newBucket(a.db, b).collect(ctx, []string{m.key}, &watchOptions{metaOnly: true})
-		if err != nil {
-			return 0, err
-		}
-		if len(entries) == 0 {
+	if m := messages[0]; len(messages) == 1 && m.operation == kv.Purge && !m.conditional && broker.HasWildcard(m.key) {
+		newest, err := scan(ctx, b, []string{m.key}, kv.MetaOnly()).last()
+		if errors.Is(err, errNoMessage) {
 			st, err := b.Status(ctx)
 			return st.Newest, err
+		} else if err != nil {
+			return 0, err
 		}
-		m.key = entries[len(entries)-1].Key
+		m.key = newest.Key
 	}
 	last, err = b.Transact(ctx, func(tx *kv.Tx) error {
 		for i, m := range messages {
-			w := m.write
-			if err := m.evaluate(tx, &w, b.Name(), i); err != nil {
-				return err
-			}
-			if err := tx.Write(w.op(&cfg)); err != nil {
+			if err := cmp.Or(tx.Write(m.op(&cfg)), m.evaluate(ctx, tx, b, messages[:i])); err != nil {
 				return err
 			}
 		}
 		if onlyCheck {
-			return errOnlyTraced
+			return errOnlyChecked
 		}
 		return nil
 	})
-	if errors.Is(err, errOnlyTraced) {
+	if errors.Is(err, errOnlyChecked) {
 		return 0, nil
 	}
 	for i, pattern := range older {
@@ -157,26 +144,12 @@ func (a *api) writeAll(ctx context.Context, b *kv.Bucket, onlyCheck bool, messag
 	return last, err
 }
 
-// acknowledge answers a write.
-func (a *api) acknowledge(to, bucket string, revision uint64, duplicate bool, err error) {
-	if to == "" {
-		return
-	}
-	text := make([]byte, 0, 128)
-	text = append(text, '{')
+// acknowledgement returns the answer to a write. One that is accepted can have more fields.
+func acknowledgement(bucket string, revision uint64, more string, err error) []byte {
 	if err != nil {
-		api, failed := json.Marshal(apiErrorOf(writeError(err)))
-		if failed != nil {
-			panic(failed) // it consists of strings and numbers
-		}
-		text = append(append(append(text, `"error":`...), api...), ',')
+		return fmt.Appendf(nil, `{"error":%s,"stream":"%s%s","seq":0}`, broker.JSON(apiErrorOf(writeError(err))), streamPrefix, bucket)
 	}
-	text = append(append(append(text, `"stream":"`+streamPrefix...), bucket...), `","seq":`...)
-	text = strconv.AppendUint(text, revision, 10)
-	if duplicate {
-		text = append(text, `,"duplicate":true`...)
-	}
-	a.answer(to, append(text, '}'))
+	return fmt.Appendf(make([]byte, 0, 64), `{"stream":"%s%s","seq":%d%s}`, streamPrefix, bucket, revision, more)
 }
 
 // A budget limits the bytes of the writes in progress.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/revkv/kv/natskv/internal/broker"
@@ -72,47 +71,51 @@ func parsePull(server *api, reply string, body []byte) (*pull, error) {
 
 // next takes a request for entries: STREAM.CONSUMER. It reports whether there is such a consumer.
 func (a *api) next(subject string, m *broker.Message) bool {
-	stream, name, _ := strings.Cut(subject, ".")
-	a.mu.Lock()
-	c := a.consumers[consumerName{stream, name}]
-	a.mu.Unlock()
-	if c == nil {
+	c := a.consumerOf(subject)
+	if c == nil || token(subject, 2) != "" {
 		return false
 	}
-	if m.Reply != "" {
-		c.request(a, m.Reply, m.Body)
-	}
+	c.request(a, m)
 	return true
 }
 
 // request takes a request for entries.
-func (c *consumer) request(server *api, reply string, body []byte) {
-	p, err := parsePull(server, reply, body)
+func (c *consumer) request(server *api, m *broker.Message) {
+	p, err := parsePull(server, m.Reply, m.Body)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	cfg := &c.Config
-	switch {
-	case c.ended:
+	switch cfg := &c.Config; {
+	case c.ended || m.Reply == "":
 	case !c.isPull():
-		c.status(p, "", "409 Consumer is push based\r\n")
+		c.status(p, "409 Consumer is push based")
+	case checkLevel(m.Get(levelHeader)) != nil:
+		c.status(p, levelStatus)
 	case err != nil:
-		c.status(p, "", "400 Bad Request - "+err.Error()+"\r\n")
+		c.status(p, "400 Bad Request - "+err.Error())
 	case cfg.MaxRequestBatch > 0 && p.left > cfg.MaxRequestBatch:
-		c.status(p, "", fmt.Sprintf("409 Exceeded MaxRequestBatch of %d\r\n", cfg.MaxRequestBatch))
+		c.status(p, fmt.Sprint("409 Exceeded MaxRequestBatch of ", cfg.MaxRequestBatch))
 	case cfg.MaxRequestExpires > 0 && time.Until(p.expires) > cfg.MaxRequestExpires:
-		c.status(p, "", fmt.Sprintf("409 Exceeded MaxRequestExpires of %v\r\n", cfg.MaxRequestExpires))
+		c.status(p, fmt.Sprint("409 Exceeded MaxRequestExpires of ", cfg.MaxRequestExpires))
 	case cfg.MaxRequestMaxBytes > 0 && p.bytes > cfg.MaxRequestMaxBytes:
-		c.status(p, "", fmt.Sprintf("409 Exceeded MaxRequestMaxBytes of %d\r\n", cfg.MaxRequestMaxBytes))
+		c.status(p, fmt.Sprint("409 Exceeded MaxRequestMaxBytes of ", cfg.MaxRequestMaxBytes))
 	case len(c.waiting) >= cfg.MaxWaiting && !c.drop((*pull).isUnwanted):
 		if p.heartbeat == 0 { // a client with heartbeats would ask again at once
-			c.status(p, "", "409 Exceeded MaxWaiting\r\n")
+			c.status(p, "409 Exceeded MaxWaiting")
 		}
 	default:
-		c.waiting = append(c.waiting, p)
-		c.rest()
-		c.plan()
+		c.waiting, c.wanted = append(c.waiting, p), time.Now()
 		c.look()
 	}
+}
+
+// status sends a message of the consumer itself, such as a heartbeat.
+func (c *consumer) status(to *pull, text string) {
+	c.database.send(to.server, to.reply, broker.Status(to.reply, text))
+}
+
+// finish ends a request with a status that says what the client did not get.
+func (c *consumer) finish(p *pull, text string) {
+	c.status(p, fmt.Sprintf("%s\r\nNats-Pending-Messages: %d\r\nNats-Pending-Bytes: %d", text, p.left, p.bytes))
 }
 
 // answerNext sends an entry to the client whose turn it is. It returns false if there is none for
@@ -121,9 +124,9 @@ func (c *consumer) answerNext(m *broker.Message) bool {
 	size := len(m.Subject) + len(m.Reply) + len(m.Header) + len(m.Body)
 	for len(c.waiting) > 0 {
 		p := c.waiting[0]
-		c.waiting = slices.Delete(c.waiting, 0, 1)
+		c.waiting, c.wanted = slices.Delete(c.waiting, 0, 1), c.now
 		if p.bytes > 0 && size > p.bytes {
-			c.status(p, "", "409 Message Size Exceeds MaxBytes\r\n"+p.pending())
+			c.finish(p, "409 Message Size Exceeds MaxBytes")
 			continue
 		}
 		if c.database.send(p.server, p.reply, m) == 0 { // the client is gone
@@ -131,7 +134,7 @@ func (c *consumer) answerNext(m *broker.Message) bool {
 		}
 		p.left--
 		p.sent++
-		p.beat = time.Now().Add(p.heartbeat)
+		p.beat = c.now.Add(p.heartbeat)
 		limited := p.bytes > 0
 		p.bytes -= min(size, p.bytes)
 		switch {
@@ -139,23 +142,16 @@ func (c *consumer) answerNext(m *broker.Message) bool {
 		case p.left > 0:
 			c.waiting = append(c.waiting, p) // the others first
 		case limited:
-			c.status(p, "", "409 Batch Completed\r\n"+p.pending())
+			c.finish(p, "409 Batch Completed")
 		}
 		if c.Config.FlowControl && c.window.add(size) {
-			c.status(p, c.question(), "100 FlowControl Request\r\n")
-		}
-		if len(c.waiting) == 0 {
-			c.rest()
+			question := broker.Status(p.reply, "100 FlowControl Request")
+			question.Reply = c.question()
+			c.database.send(nil, p.reply, question)
 		}
 		return true
 	}
-	c.rest()
 	return false
-}
-
-// pending returns headers that say what a client did not get.
-func (p *pull) pending() string {
-	return fmt.Sprintf("Nats-Pending-Messages: %d\r\nNats-Pending-Bytes: %d\r\n", p.left, p.bytes)
 }
 
 // answerEmpty answers the requests that do not wait, because there is no entry. With a deadline
@@ -165,7 +161,7 @@ func (c *consumer) answerEmpty() {
 		if !p.noWait || p.sent == 0 && !p.expires.IsZero() {
 			return false
 		}
-		c.status(p, "", "404 No Messages\r\n")
+		c.status(p, "404 No Messages")
 		return true
 	})
 }
@@ -174,8 +170,8 @@ func (c *consumer) answerEmpty() {
 func (c *consumer) drop(done func(*pull) bool) bool {
 	before := len(c.waiting)
 	c.waiting = slices.DeleteFunc(c.waiting, done)
-	if before > 0 && len(c.waiting) == 0 {
-		c.rest()
+	if len(c.waiting) < before {
+		c.wanted = time.Now()
 	}
 	return len(c.waiting) < before
 }
@@ -183,13 +179,14 @@ func (c *consumer) drop(done func(*pull) bool) bool {
 // isUnwanted reports whether the client of a request does not listen any more.
 func (p *pull) isUnwanted() bool { return p.server != nil && !p.server.broker.Wanted(p.reply) }
 
-// shutDown ends the requests of all clients, because the server ends. They ask the next one again.
-func (a *api) shutDown() {
-	for _, c := range a.all() {
+// endPulls ends the requests of all clients, because the server ends. They ask the next one again.
+func (a *api) endPulls() {
+	_, consumers := a.contents()
+	for _, c := range consumers {
 		c.mu.Lock()
 		c.drop(func(p *pull) bool {
 			if p.server == a {
-				c.status(p, "", "409 Server Shutdown\r\n"+p.pending())
+				c.finish(p, "409 Server Shutdown")
 			}
 			return p.server == a
 		})
@@ -197,51 +194,16 @@ func (a *api) shutDown() {
 	}
 }
 
-// plan sets the timer for the next heartbeat or deadline.
-func (c *consumer) plan() {
-	at := c.due
-	soonest := func(t time.Time) {
-		if at.IsZero() || t.Before(at) {
-			at = t
-		}
-	}
-	for _, p := range c.waiting {
-		if !p.expires.IsZero() {
-			soonest(p.expires)
-		}
-		if p.heartbeat > 0 {
-			soonest(p.beat)
-		}
-	}
-	switch {
-	case at.IsZero() || c.ended:
-	case c.timer == nil:
-		c.timer = time.AfterFunc(time.Until(at), c.tick)
-	default:
-		c.timer.Reset(time.Until(at))
-	}
-}
-
-// tick ends the requests that have expired, sends heartbeats to the others, and has entries sent again that were not
-// acknowledged in time.
-func (c *consumer) tick() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.ended {
-		return
-	}
-	now := time.Now()
+// tickPulls ends the requests that have expired, and sends heartbeats to the others.
+func (c *consumer) tickPulls() {
 	c.drop(func(p *pull) bool {
-		if !p.expires.IsZero() && !now.Before(p.expires) {
-			c.status(p, "", "408 Request Timeout\r\n"+p.pending())
+		if !p.expires.IsZero() && c.reached(p.expires) {
+			c.finish(p, "408 Request Timeout")
 			return true
 		}
-		if p.heartbeat > 0 && !now.Before(p.beat) {
-			c.status(p, "", c.heartbeatText())
-			p.beat = now.Add(p.heartbeat)
+		for ; p.heartbeat > 0 && c.reached(p.beat); p.beat = c.now.Add(p.heartbeat) {
+			c.status(p, c.heartbeatText())
 		}
 		return false
 	})
-	c.expire(now)
-	c.plan()
 }

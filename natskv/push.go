@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"math"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 )
 
@@ -31,45 +29,31 @@ func (w *window) add(n int) bool {
 	return true
 }
 
-func (w *window) answered() {
-	w.unanswered -= w.asked
-	w.asked = 0
-}
-
 // question returns the subject for the answer to the newest question.
 func (c *consumer) question() string {
-	return fmt.Sprintf("$JS.FC.%s.%s.%d", c.name.stream, c.name.name, c.window.question)
+	return fmt.Sprintf("$JS.FC.%s.%s.%d", c.name, c.Name, c.window.question)
 }
 
-// flowControl takes the answer to a question: STREAM.CONSUMER.NUMBER.
-func (a *api) flowControl(subject string) {
-	tokens := strings.Split(subject, ".")
-	if len(tokens) != 3 {
-		return
+// flowControl takes the answer to a question: STREAM.CONSUMER.NUMBER. It reports whether there is such a consumer.
+func (a *api) flowControl(subject string) bool {
+	c := a.consumerOf(subject)
+	if c == nil {
+		return false
 	}
-	a.mu.Lock()
-	c := a.consumers[consumerName{tokens[0], tokens[1]}]
-	a.mu.Unlock()
-	if c != nil {
-		c.flowing(tokens[2])
-	}
-}
-
-// flowing takes the answer to a question.
-func (c *consumer) flowing(question string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if question == strconv.FormatUint(c.window.question, 10) {
-		c.window.answered()
+	if w := &c.window; "$JS.FC."+subject == c.question() {
+		w.unanswered, w.asked = w.unanswered-w.asked, 0
 		c.look()
 	}
+	return true
 }
 
 // heartbeatText says that the consumer exists although there was nothing to send, and how far it is.
 func (c *consumer) heartbeatText() string {
-	text := fmt.Sprintf("100 Idle Heartbeat\r\nNats-Last-Consumer: %d\r\nNats-Last-Stream: %d\r\n", c.Sent, c.Last)
+	text := fmt.Sprintf("100 Idle Heartbeat\r\nNats-Last-Consumer: %d\r\nNats-Last-Stream: %d", c.Sent, c.Last)
 	if c.window.asked > 0 { // the question may be lost
-		text += "Nats-Consumer-Stalled: " + c.question() + "\r\n"
+		text += "\r\nNats-Consumer-Stalled: " + c.question()
 	}
 	return text
 }
@@ -82,30 +66,37 @@ func (c *consumer) bind() {
 	subject := c.Config.DeliverSubject
 	isWanted := slices.ContainsFunc(*c.database.servers.Load(), func(a *api) bool { return a.broker.WantedAlone(subject) })
 	switch {
-	case c.ended || isWanted && len(c.waiting) > 0:
+	case c.ended || c.isPull() || isWanted && len(c.waiting) > 0:
 	case isWanted:
 		beat := c.Config.IdleHeartbeat
 		c.waiting = []*pull{{reply: subject, left: math.MaxInt, heartbeat: beat, beat: time.Now().Add(beat)}}
-		c.plan()
 	default:
-		c.waiting = nil
+		c.waiting, c.wanted = nil, time.Now()
 	}
-	c.rest()
 	c.look()
 }
 
-// Subscribed has the consumers and backups continue that wait for a subscriber.
-func (a *api) Subscribed(subject string) {
-	a.Unsubscribed(subject)
-	a.transfers.subscribed()
-}
-
-// Unsubscribed has the consumers wait that have lost their last subscriber.
-func (a *api) Unsubscribed(subject string) {
+// Interest has the consumers continue that wait for a subscriber, and those wait that have lost their last one.
+func (a *api) Interest(subject string) {
 	a.mu.Lock()
 	pushing := slices.Clone(a.pushing[subject])
 	a.mu.Unlock()
 	for _, c := range pushing {
 		c.bind()
+	}
+}
+
+// startPushing adds a push consumer to those of its deliver subject, and stopPushing removes it. Their caller holds the lock
+// of the database.
+func (c *consumer) startPushing() {
+	if all, subject := c.database.pushing, c.Config.DeliverSubject; subject != "" {
+		all[subject] = append(all[subject], c)
+	}
+}
+
+func (c *consumer) stopPushing() {
+	all, subject := c.database.pushing, c.Config.DeliverSubject
+	if all[subject] = slices.DeleteFunc(all[subject], func(other *consumer) bool { return other == c }); len(all[subject]) == 0 {
+		delete(all, subject)
 	}
 }

@@ -16,116 +16,92 @@ import (
 	"github.com/revkv/kv/natskv/internal/broker"
 )
 
-var errNoMessage = apiError(404, jetstream.JSErrCodeMessageNotFound, "no message found")
-
-// wantedMessage says which message a client reads.
+// wantedMessage says which message a client reads, or which ones: see bulk.go.
 type wantedMessage struct {
-	Revision uint64 `json:"seq"`
-	Last     string `json:"last_by_subj"` // the newest message of this subject
-	Next     string `json:"next_by_subj"` // the first message of this subject from Revision on
+	Revision  uint64     `json:"seq"`
+	StartTime *time.Time `json:"start_time"`   // in place of a revision
+	Last      string     `json:"last_by_subj"` // the newest message of this subject
+	Next      string     `json:"next_by_subj"` // the first message of this subject from Revision on
+	NoHeaders bool       `json:"no_hdr"`
 
-	wantedBatch
+	MultiLast []string   `json:"multi_last"` // the newest messages of these subjects
+	Batch     int        `json:"batch"`      // how many messages; without MultiLast these are the ones from a revision on
+	MaxBytes  int        `json:"max_bytes"`
+	UpToSeq   uint64     `json:"up_to_seq"` // the state at that revision, as far as it is kept
+	UpToTime  *time.Time `json:"up_to_time"`
+}
+
+// Statuses with which a server rejects a direct read.
+const (
+	emptyStatus = "408 Empty Request"
+	badStatus   = "408 Bad Request"
+)
+
+// check returns why a server rejects a request, or "".
+func (w *wantedMessage) check() (status string) {
+	last, next, multi, start := w.Last != "", w.Next != "", len(w.MultiLast) > 0, w.StartTime != nil
+	switch {
+	case w.Revision == 0 && !last && !next && !multi && !start:
+		return emptyStatus
+	case w.Revision > 0 && (last || start), start && last, last && (next || multi || w.Batch > 0), next && multi, w.UpToSeq > 0 && w.UpToTime != nil:
+		return badStatus
+	}
+	return ""
 }
 
 // find returns the entry that a client reads.
 func (w *wantedMessage) find(ctx context.Context, b *kv.Bucket) (kv.Entry, error) {
-	if w.Last != "" {
-		key, ok := strings.CutPrefix(w.Last, subjectOf(b.Name(), ""))
-		if !ok || hasWildcard(key) {
-			return w.lastOf(ctx, b)
-		}
-		e, err := b.Get(ctx, key)
-		if errors.Is(err, kv.ErrKeyNotFound) || errors.Is(err, kv.ErrInvalidKey) {
-			e, err = newestOf(ctx, b, key) // there may be a marker
-			if err == nil && e.Operation == kv.Put {
-				return w.find(ctx, b) // written in the meantime
-			}
-		}
-		if err == nil && e.Revision == 0 {
-			err = errNoMessage
-		}
-		return e, err
+	switch {
+	case w.Last != "":
+		return lastEntry(ctx, b, w.Last)
+	case w.Next == "" && w.StartTime == nil:
+		return entryAt(ctx, b, ">", w.Revision)
 	}
-	pattern, err := patternOf(b.Name(), w.Next)
-	if err != nil || pattern == "" {
-		return kv.Entry{}, errNoMessage
-	}
-	watcher, err := b.Watch(ctx, pattern, kv.ResumeFromRevision(max(w.Revision, 1)), kv.AnyKey())
-	if err != nil {
-		return kv.Entry{}, err
-	}
-	defer watcher.Stop()
-	e, err := watcher.Next(ctx)
-	if err == nil && (e.CaughtUp || w.Next == "" && e.Entry.Revision != w.Revision) {
-		err = errNoMessage
-	}
-	return e.Entry, err
+	return w.following(ctx, b).first()
 }
 
-// lastOf returns the newest entry of the keys that match Last.
-func (w *wantedMessage) lastOf(ctx context.Context, b *kv.Bucket) (last kv.Entry, err error) {
-	pattern, err := patternOf(b.Name(), w.Last)
+// following returns a scanner of the messages of Next, from the revision or the time on.
+func (w *wantedMessage) following(ctx context.Context, b *kv.Bucket) *scanner {
+	pattern, err := patternOf(b.Name(), w.Next)
 	if err != nil || pattern == "" {
-		return last, errNoMessage
+		return &scanner{}
 	}
-	watcher, err := b.Watch(ctx, pattern, kv.AnyKey())
-	if err != nil {
-		return last, err
-	}
-	defer watcher.Stop()
-	for {
-		e, err := watcher.Next(ctx)
-		switch {
-		case err != nil:
-			return last, err
-		case e.CaughtUp && last.Revision == 0:
-			return last, errNoMessage
-		case e.CaughtUp:
-			return last, nil
+	before := max(w.Revision, 1) - 1
+	if w.StartTime != nil {
+		if before, err = b.RevisionAt(ctx, w.StartTime.Add(-1)); err != nil {
+			return &scanner{err: err}
 		}
-		last = e.Entry
 	}
+	return scan(ctx, b, []string{pattern}, kv.ResumeFromRevision(before+1))
 }
 
 // directGet answers with the message itself. The rest of the subject is STREAM.SUBJECT, or STREAM
 // with a wantedMessage in JSON as body.
 func (a *api) directGet(rest string, m *broker.Message) bool {
-	ctx := context.Background()
+	ctx, to := context.Background(), m.Reply
 	stream, subject, _ := strings.Cut(rest, ".")
 	b, err := a.bucket(ctx, stream)
-	if err != nil {
+	if err != nil || settingsOf(new(b.Config())).NoDirect {
 		return false
 	}
-	if cfg := b.Config(); settingsOf(&cfg).NoDirect {
-		return false
-	}
-	w, reason := parseDirectGet(subject, m)
-	if reason != "" {
-		a.broker.Send(&broker.Message{Subject: m.Reply, Header: []byte("NATS/1.0 " + reason + "\r\n\r\n")})
-		return true
-	}
-	if w.isBatch() || w.Next != "" || w.StartTime != nil || hasWildcard(w.Last) {
-		w, reply := w, m.Reply
-		a.aside(func() { a.sendMessages(ctx, b, &w, reply) })
-	} else {
-		a.sendMessages(ctx, b, &w, m.Reply)
+	switch w, status := parseDirectGet(subject, m); {
+	case status != "":
+		a.broker.Send(broker.Status(to, status))
+	case len(w.MultiLast) > 0 || w.Batch > 0:
+		a.aside(func() { a.broker.Send(broker.Status(to, a.sendMessages(ctx, b, w, to))) })
+	case w.Next != "" || w.StartTime != nil || broker.HasWildcard(w.Last):
+		a.aside(func() { a.sendMessage(ctx, b, w, to) })
+	default:
+		a.sendMessage(ctx, b, w, to)
 	}
 	return true
 }
 
-// sendMessages answers a direct read.
-func (a *api) sendMessages(ctx context.Context, b *kv.Bucket, w *wantedMessage, to string) {
-	err := w.resolveTime(ctx, b)
-	if err == nil && w.isBatch() {
-		a.readBatch(ctx, b, w, to)
-		return
-	}
-	var e kv.Entry
-	if err == nil {
-		e, err = w.find(ctx, b)
-	}
+// sendMessage answers a direct read of one message.
+func (a *api) sendMessage(ctx context.Context, b *kv.Bucket, w *wantedMessage, to string) {
+	e, err := w.find(ctx, b)
 	if err != nil {
-		a.broker.Send(&broker.Message{Subject: to, Header: []byte("NATS/1.0 404 Message Not Found\r\n\r\n")})
+		a.broker.Send(broker.Status(to, statusOf(err)))
 		return
 	}
 	answer := broker.Message{Subject: to, Body: bodyOf(&e)}
@@ -135,27 +111,28 @@ func (a *api) sendMessages(ctx context.Context, b *kv.Bucket, w *wantedMessage, 
 	a.broker.Send(&answer)
 }
 
+// statusOf returns the status for an error. A value that cannot be read is not one that is missing.
+func statusOf(err error) string {
+	if errors.Is(err, errNoMessage) {
+		return "404 Message Not Found"
+	}
+	return "500 " + strings.Join(strings.Fields(err.Error()), " ")
+}
+
 // parseDirectGet returns what a client reads, or the status with which a server rejects the request.
 // A subject in the subject of the request is that of the newest message.
-func parseDirectGet(subject string, m *broker.Message) (w wantedMessage, status string) {
-	const empty = "Empty Request"
-	switch {
-	case checkLevel(m.Header) != nil:
-		return w, "412 Required Api Level"
-	case len(m.Body) > 0 && json.Unmarshal(m.Body, &w) != nil:
-		return w, "408 Malformed Request"
+func parseDirectGet(subject string, m *broker.Message) (w *wantedMessage, status string) {
+	switch w = new(wantedMessage); {
+	case checkLevel(m.Get(levelHeader)) != nil:
+		return nil, levelStatus
+	case len(m.Body) > 0 && json.Unmarshal(m.Body, w) != nil:
+		return nil, "408 Malformed Request"
+	case subject == "":
+		return w, w.check()
+	case w.check() != emptyStatus || w.Batch != 0 || w.UpToSeq != 0 || w.UpToTime != nil:
+		return nil, badStatus
 	}
-	reason := w.check()
-	if subject != "" {
-		if reason != empty || w.Batch != 0 || w.UpToSeq != 0 || w.UpToTime != nil {
-			return w, "408 Bad Request"
-		}
-		w.Last = subject
-		return w, ""
-	}
-	if reason != "" {
-		return w, "408 " + reason
-	}
+	w.Last = subject
 	return w, ""
 }
 
@@ -214,37 +191,25 @@ func appendLines(h []byte, b *kv.Bucket, e *kv.Entry) []byte {
 // getMessage answers with a message in JSON.
 func (a *api) getMessage(ctx context.Context, r *request) (any, error) {
 	var w wantedMessage
-	b, err := a.bucket(ctx, r.stream)
+	b, err := a.readFor(ctx, r, &w)
 	if err != nil {
-		return nil, err
-	}
-	if err := r.read(&w); err != nil {
 		return nil, err
 	}
 	if w.Batch > 0 || w.MaxBytes > 0 || len(w.MultiLast) > 0 || w.check() != "" { // only for several messages
 		return nil, errBadRequest
 	}
-	if err := w.resolveTime(ctx, b); err != nil {
-		return nil, err
-	}
 	e, err := w.find(ctx, b)
 	if err != nil {
 		return nil, err
 	}
-	type message struct {
-		Subject string    `json:"subject"`
-		Seq     uint64    `json:"seq"`
-		Header  []byte    `json:"hdrs,omitempty"`
-		Data    []byte    `json:"data,omitempty"`
-		Time    time.Time `json:"time"`
+	m := fields{"subject": subjectOf(b.Name(), e.Key), "seq": e.Revision, "time": e.Created}
+	if body := bodyOf(&e); len(body) > 0 {
+		m["data"] = body
 	}
-	m := message{Subject: subjectOf(b.Name(), e.Key), Seq: e.Revision, Data: bodyOf(&e), Time: e.Created}
-	if !w.NoHeaders {
-		m.Header = wholeHeader(appendLines(nil, b, &e))
+	if header := wholeHeader(appendLines(nil, b, &e)); header != nil && !w.NoHeaders {
+		m["hdrs"] = header
 	}
-	return struct {
-		Message message `json:"message"`
-	}{m}, nil
+	return fields{"message": m}, nil
 }
 
 // deleteMessage deletes a single revision, without a marker. The engine can only do that with the
@@ -254,17 +219,14 @@ func (a *api) deleteMessage(ctx context.Context, r *request) (any, error) {
 		Revision uint64 `json:"seq"`
 		NoErase  bool   `json:"no_erase"` // the value may stay on disk for a while, which it does anyway
 	}
-	b, err := a.bucket(ctx, r.stream)
+	b, err := a.readFor(ctx, r, &wanted)
 	if err != nil {
-		return nil, err
-	}
-	if err := r.read(&wanted); err != nil {
 		return nil, err
 	}
 	if cfg := b.Config(); !settingsOf(&cfg).AllowDelete {
 		return nil, apiError(500, codeMessageDelete, "message delete not permitted")
 	}
-	e, err := (&wantedMessage{Revision: wanted.Revision}).find(ctx, b)
+	e, err := entryAt(ctx, b, ">", wanted.Revision, kv.MetaOnly())
 	if err != nil {
 		return nil, apiError(500, codeMessageDelete, "no message found")
 	}
@@ -276,5 +238,5 @@ func (a *api) deleteMessage(ctx context.Context, r *request) (any, error) {
 		return nil, apiError(500, codeMessageDelete, "only the oldest revision of a key can be deleted")
 	}
 	_, err = b.Erase(ctx, e.Key, e.Revision)
-	return success{true}, err
+	return success, err
 }

@@ -4,12 +4,12 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"regexp"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -19,71 +19,62 @@ import (
 
 // republish has the changes of a bucket sent to plain subscribers from now on, as its configuration says.
 func (d *database) republish(b *kv.Bucket) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if cancel := d.republishing[b]; cancel != nil {
-		cancel()
-		delete(d.republishing, b)
+	d.opening.Lock()
+	defer d.opening.Unlock()
+	if len(*d.servers.Load()) > 0 {
+		d.stream(b).republish(republishOf(new(b.Config())))
 	}
-	cfg := b.Config()
-	set := republishOf(&cfg)
-	if set == nil || len(*d.servers.Load()) == 0 {
+}
+
+// republish follows a setting, which is nil to send nothing. If that is the same as before, no change is missed.
+func (s *stream) republish(set *jetstream.RePublish) {
+	if old := s.republisher.Load(); old != nil && set != nil && old.RePublish == *set {
+		return
+	} else if old != nil {
+		old.changes.end()
+		s.republisher.Store(nil)
+	}
+	if set == nil {
 		return
 	}
-	ctx, cancel := context.WithCancel(context.Background())
-	changes, err := b.Watch(ctx, ">", kv.UpdatesOnly(), kv.EveryRevision(maxUnread), kv.AnyKey()) // first: it misses none
-	state, failed := b.Watch(ctx, ">", kv.MetaOnly(), kv.AnyKey())
-	if err != nil || failed != nil { // the bucket is deleted
-		cancel()
-		return
+	ctx, r := context.Background(), &republisher{RePublish: *set, stream: s, newest: map[string]uint64{}}
+	var last kv.Entry
+	for last = range scan(ctx, s.bucket, nil, kv.MetaOnly()).entries { // it reads no values, and fails only if watch does
+		r.newest[last.Key] = last.Revision
 	}
-	d.republishing[b] = cancel
-	r := &republisher{database: d, bucket: b, RePublish: *set, newest: map[string]uint64{}}
-	go r.run(ctx, state, changes)
+	r.changes = &watch{ctx: ctx, watchOptions: watchOptions{resume: last.Revision + 1, uncounted: true}}
+	if r.changes.start(s.bucket) != nil {
+		return // the bucket is deleted
+	}
+	s.republisher.Store(r)
+	go r.run()
 }
 
 // A republisher sends the changes of a bucket to other subjects.
 type republisher struct {
 	jetstream.RePublish
-	database *database
-	bucket   *kv.Bucket
-	position uint64            // everything up to there was sent, or was there before
-	newest   map[string]uint64 // of each key; a subscriber learns from it whether it has missed one
-	most     int               // how many keys newest may have before those that are gone are removed
+	stream  *stream
+	changes *watch
+	newest  map[string]uint64 // of each key; a subscriber learns from it whether it has missed one
+	most    int               // how many keys newest may have before those that are gone are removed
 }
 
-// run begins with the state of the bucket, which is not sent, and follows it until ctx or the bucket ends.
-func (r *republisher) run(ctx context.Context, state, changes *kv.Watcher) {
-	defer changes.Stop()
-	isState := true
-	for w, err := state, error(nil); err == nil; {
-		for e, failed := range w.Events(ctx) {
-			switch {
-			case failed != nil:
-				err = failed
-			case e.Gone, e.CaughtUp:
-			default:
-				if !isState {
-					r.send(&e.Entry)
-				}
-				r.position, r.newest[e.Key] = e.Revision, e.Revision
+// run sends the changes until the watch or the bucket ends. After an error of the disk it tries again.
+func (r *republisher) run() {
+	var e kv.Event
+	for r.changes.check() == nil {
+		switch ok, err := r.changes.poll(&e); {
+		case err != nil:
+			select {
+			case <-r.changes.engine.Done():
+			case <-time.After(time.Second):
 			}
-			if isState && e.CaughtUp {
-				break
-			}
+		case !ok:
+			r.changes.wait()
+		case !e.CaughtUp:
+			r.send(&e.Entry)
+			r.newest[e.Key] = e.Revision
 		}
-		w.Stop()
-		if isState && err == nil {
-			isState, w = false, changes
-		} else if errors.Is(err, kv.ErrWatcherLagged) {
-			isState = false
-			w, err = r.bucket.Watch(ctx, ">", kv.ResumeFromRevision(r.position+1), kv.EveryRevision(maxUnread), kv.AnyKey())
-		}
-	}
-	if ctx.Err() == nil { // the bucket is deleted
-		r.database.mu.Lock()
-		defer r.database.mu.Unlock()
-		delete(r.database.republishing, r.bucket)
 	}
 }
 
@@ -94,15 +85,15 @@ func (r *republisher) send(e *kv.Entry) {
 		return
 	}
 	m := broker.Message{Subject: subject, Body: bodyOf(e)}
-	m.Header = fmt.Appendf(directHeader(r.bucket, e), "Nats-Last-Sequence: %d\r\n", r.newest[e.Key])
+	m.Header = fmt.Appendf(directHeader(r.stream.bucket, e), "Nats-Last-Sequence: %d\r\n", r.newest[e.Key])
 	if r.HeadersOnly {
 		m.Header, m.Body = fmt.Appendf(m.Header, "Nats-Msg-Size: %d\r\n", len(m.Body)), nil
 	}
 	m.Header = append(m.Header, "\r\n"...)
-	r.database.send(nil, subject, &m)
+	r.stream.database.send(nil, subject, &m)
 	if len(r.newest) > max(r.most, 1000) {
 		maps.DeleteFunc(r.newest, func(key string, _ uint64) bool {
-			newest, err := newestOf(context.Background(), r.bucket, key)
+			newest, err := newestOf(context.Background(), r.stream.bucket, key)
 			return err == nil && newest.Revision == 0
 		})
 		r.most = 2 * len(r.newest)
@@ -134,9 +125,12 @@ func checkRepublish(bucket string, set *jetstream.RePublish) error {
 	if pattern, _ := patternOf(bucket, set.Destination); pattern != "" {
 		return invalidStream("stream configuration for republish destination forms a cycle")
 	}
+	if strings.HasPrefix(set.Destination, subjectPrefix) {
+		return unsupported(fmt.Sprintf("RePublish to %q", set.Destination), "buckets do not copy from each other")
+	}
 	example := strings.NewReplacer("*", "any", ">", "any").Replace(set.Source)
 	mapped, err := mapSubject(set.Source, set.Destination, example)
-	if err != nil || checkFilter(set.Source) != nil || checkFilter(mapped) != nil || hasWildcard(mapped) {
+	if err != nil || !broker.IsPattern(set.Source) || !broker.IsLiteral(mapped) {
 		return invalidStream("stream configuration for republish with transform from '%s' to '%s' not valid", set.Source, set.Destination)
 	}
 	return nil

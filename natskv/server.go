@@ -1,6 +1,7 @@
 package natskv
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net"
@@ -26,7 +27,7 @@ import (
 // database. When the last connection to a database ends, also to connect again, that is for clients
 // as if a server restarts. A [Server] continues without connections.
 func Connect(db *kv.DB, opts ...nats.Option) (*nats.Conn, error) {
-	return nats.Connect("", append([]nats.Option{nats.InProcessServer(shared{db}), nats.Timeout(patience)}, opts...)...)
+	return nats.Connect("", append([]nats.Option{nats.InProcessServer(&databaseOf(db).shared), nats.Timeout(patience)}, opts...)...)
 }
 
 // patience is the time limit of connections within the process, where a busy machine can exceed the two seconds of the client.
@@ -41,24 +42,17 @@ const patience = time.Minute
 //
 // The clients of a server can send each other messages. Those of different servers share only the
 // buckets, with their consumers.
-type Server struct {
-	api     *api
-	serving *serving
-}
-
-// serving has the listeners of Serve.
-type serving struct {
-	mu        sync.Mutex
-	listeners map[net.Listener]bool // nil after Close
-}
+type Server struct{ api *api }
 
 // NewServer returns a server. Until a client connects it has no goroutine.
 func NewServer(db *kv.DB) *Server {
-	a := newAPI(db)
+	a := &api{database: databaseOf(db), working: make(chan struct{}, 8)}
+	a.writes.freed.L = &a.writes.mu
+	a.ctx, a.cancel = context.WithCancel(context.Background())
 	a.broker = broker.New(a, broker.Info{
-		ID: serverName, Name: serverName, Version: serverVersion, Host: "localhost", JetStream: true, APILevel: 5,
+		ID: serverName, Name: serverName, Version: serverVersion, Host: "localhost", JetStream: true, APILevel: apiLevel,
 	})
-	return &Server{a, &serving{listeners: map[net.Listener]bool{}}}
+	return &Server{a}
 }
 
 // serverName is what clients show as name and ID of the server.
@@ -69,8 +63,8 @@ const serverName = "revkv"
 func (s *Server) InProcessConn() (net.Conn, error) { return s.pipe(func() {}) }
 
 func (s *Server) pipe(ended func()) (net.Conn, error) {
-	if err := s.api.checkDatabase(); err != nil {
-		return nil, err
+	if _, err := s.api.db.Bucket(context.Background(), "any"); errors.Is(err, kv.ErrClosed) {
+		return nil, serverError(err)
 	}
 	s.api.open(s.api)
 	emptied := emptyTimerPool()
@@ -97,32 +91,29 @@ func (u unpooled) InProcessConn() (net.Conn, error) { return u.api.broker.Pipe(f
 // There is no authentication and no encryption: everyone who can connect can read and change all
 // buckets. Listen on a loopback address only.
 func (s *Server) Serve(l net.Listener) error {
-	if !s.serving.listen(l) {
-		return errors.Join(serverError(broker.ErrClosed), l.Close())
-	}
+	a := s.api
+	a.listeners.Store(l, nil)
+	defer a.listeners.Delete(l)
 	defer l.Close()
+	if a.ctx.Err() != nil {
+		return serverError(broker.ErrClosed)
+	}
 	for {
 		conn, err := l.Accept()
-		if errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) { // until some connections are closed
-			time.Sleep(50 * time.Millisecond)
-			continue
-		}
 		if err == nil {
-			s.api.open(s.api)
-			if err = s.api.broker.Accept(conn, refusal(conn)); err != nil {
+			a.open(a)
+			if err = a.broker.Accept(conn, refusal(conn)); err != nil {
 				err = serverError(err) // the database is closed
 			}
 		}
-		if err == nil {
-			continue
-		}
-		s.serving.mu.Lock()
-		defer s.serving.mu.Unlock()
-		if s.serving.listeners == nil {
+		switch {
+		case errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENFILE): // until some connections are closed
+			time.Sleep(50 * time.Millisecond)
+		case a.ctx.Err() != nil:
 			return nil
+		case err != nil:
+			return err
 		}
-		delete(s.serving.listeners, l)
-		return err
 	}
 }
 
@@ -130,76 +121,55 @@ func (s *Server) Serve(l net.Listener) error {
 // the address and the name of the client, and the reason. Set it before the first connection.
 func (s *Server) OnCut(f func(client string, reason error)) { s.api.broker.OnCut = f }
 
-// errTooManyConnections is the text of a server, which clients know.
-var errTooManyConnections = errors.New("maximum connections exceeded")
-
-// listen has Close close a listener. It returns false if the server is closed.
-func (s *serving) listen(l net.Listener) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.listeners == nil {
-		return false
-	}
-	s.listeners[l] = true
-	return true
-}
-
 // Disconnect cuts all connections, as a network failure does. Clients connect again according to
 // their options.
 func (s *Server) Disconnect() { s.api.broker.Disconnect() }
 
 // Close cuts all connections, accepts no others, and ends Serve. It does not close the database.
 func (s *Server) Close() {
-	s.serving.mu.Lock()
-	listeners := s.serving.listeners
-	s.serving.listeners = nil
-	s.serving.mu.Unlock()
-	for l := range listeners {
-		_ = l.Close() // Serve ends all the same
-	}
-	s.api.shutDown()
-	s.api.broker.Close()
-	s.api.transfers.close()
-	s.api.close(s.api)
+	a := s.api
+	a.closing.Do(func() {
+		a.cancel()
+		for l := range a.listeners.Range {
+			_ = l.(net.Listener).Close() // Serve ends all the same
+		}
+		a.endPulls()
+		a.broker.Close()
+		for range cap(a.working) { // waits for the requests in progress
+			a.working <- struct{}{}
+		}
+		a.close(a)
+	})
 }
 
 func serverError(err error) error { return fmt.Errorf("%w: %w", nats.ErrConnectionClosed, err) }
 
 // shared connects to the server that the connections of [Connect] to one database have in common.
 // It exists as long as they do.
-type shared struct{ db *kv.DB }
-
-type sharedServer struct {
-	*Server
-	conns int
+type shared struct {
+	db     *kv.DB
+	mu     sync.Mutex
+	server *Server
+	conns  int
 }
 
-var (
-	sharedMu      sync.Mutex
-	sharedServers = map[*kv.DB]*sharedServer{}
-)
-
-func (s shared) InProcessConn() (net.Conn, error) {
-	sharedMu.Lock()
-	defer sharedMu.Unlock()
-	server := sharedServers[s.db]
-	if server == nil {
-		server = &sharedServer{Server: NewServer(s.db)}
+func (s *shared) InProcessConn() (net.Conn, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.conns == 0 {
+		s.server = NewServer(s.db)
 	}
-	conn, err := server.pipe(func() { s.release(server) })
-	if err != nil {
-		return nil, err
+	conn, err := s.server.pipe(s.release)
+	if err == nil {
+		s.conns++
 	}
-	server.conns++
-	sharedServers[s.db] = server
-	return conn, nil
+	return conn, err
 }
 
-func (s shared) release(server *sharedServer) {
-	sharedMu.Lock()
-	defer sharedMu.Unlock()
-	if server.conns--; server.conns == 0 {
-		server.Close()
-		delete(sharedServers, s.db)
+func (s *shared) release() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.conns--; s.conns == 0 {
+		s.server.Close()
 	}
 }

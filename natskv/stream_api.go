@@ -9,74 +9,75 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/subject"
 )
 
-// streams returns the page of the streams that a request wants.
-func (a *api) streams(ctx context.Context, r *request, limit int) (page, []string, error) {
+// listStreams returns the page of the streams that a request wants.
+func (a *api) listStreams(ctx context.Context, r *request, limit int) (page fields, names []string, err error) {
 	var wanted struct {
 		Subject string `json:"subject"`
 		Offset  int    `json:"offset"`
 	}
 	if err := r.read(&wanted); err != nil {
-		return page{}, nil, err
+		return fields{}, nil, err
 	}
 	all, err := a.db.BucketNames(ctx)
-	if err != nil {
-		return page{}, nil, a.checkOpen(err)
+	for _, name := range all {
+		if pattern, _ := patternOf(name, wanted.Subject); pattern != "" {
+			names = append(names, streamPrefix+name)
+		}
 	}
-	if wanted.Subject != "" {
-		all = slices.DeleteFunc(all, func(name string) bool {
-			pattern, _ := patternOf(name, wanted.Subject)
-			return pattern == ""
-		})
-	}
-	p, names := newPage(all, wanted.Offset, limit)
-	for i, name := range names {
-		names[i] = streamPrefix + name
-	}
-	return p, names, nil
+	page, names = newPage(names, wanted.Offset, limit)
+	return page, names, err
 }
 
 func (a *api) streamNames(ctx context.Context, r *request) (any, error) {
-	p, names, err := a.streams(ctx, r, 1024)
-	return struct {
-		page
-		Streams []string `json:"streams"`
-	}{p, names}, err
+	page, names, err := a.listStreams(ctx, r, 1024)
+	return joined{page, fields{"streams": names}}, err
 }
 
 func (a *api) streamList(ctx context.Context, r *request) (any, error) {
-	p, names, err := a.streams(ctx, r, 256)
+	page, names, err := a.listStreams(ctx, r, 256)
 	infos := []*wireInfo{}
 	for _, name := range names {
 		b, err := a.bucket(ctx, name)
 		if err != nil {
 			continue // deleted in the meantime
 		}
-		if info, err := streamInfo(ctx, b); err == nil {
+		if info, err := a.describe(ctx, b); err == nil {
 			infos = append(infos, info)
+			removeVersion(info.Config.Metadata)
 		}
 	}
-	return struct {
-		page
-		Streams []*wireInfo `json:"streams"`
-	}{p, infos}, err
+	return joined{page, fields{"streams": infos}}, err
+}
+
+// describe returns the info of a stream for a client.
+func (a *api) describe(ctx context.Context, b *kv.Bucket) (*wireInfo, error) {
+	info, err := streamInfo(ctx, b)
+	if err != nil {
+		return nil, err
+	}
+	if a.stream(b).republisher.Load() != nil {
+		info.State.Consumers = max(info.State.Consumers-1, 0) // its watcher is none
+	}
+	addVersion(info.Config.Metadata)
+	return info, nil
+}
+
+// removeVersion undoes addVersion, for a listing.
+func removeVersion(metadata map[string]string) {
+	delete(metadata, versionMetadata)
+	delete(metadata, levelMetadata)
 }
 
 func (a *api) createStream(ctx context.Context, r *request) (any, error) {
 	info, err := a.configure(ctx, r, a.manager.add)
-	if err != nil {
-		return nil, err
-	}
-	return struct {
-		*wireInfo
-		Created bool `json:"did_create"` // also if there was one with the same configuration
-	}{info, true}, nil
+	return joined{info, fields{"did_create": true}}, err // also if there was one with the same configuration
 }
 
 func (a *api) updateStream(ctx context.Context, r *request) (any, error) {
-	info, err := a.configure(ctx, r, a.manager.update)
-	return info, err
+	return a.configure(ctx, r, a.manager.update)
 }
 
 // configure creates or changes a bucket, and returns the info of its stream.
@@ -92,7 +93,7 @@ func (a *api) configure(
 		return nil, err
 	}
 	if wanted.Name != r.stream {
-		return nil, apiError(400, codeStreamMismatch, "stream name in subject does not match request")
+		return nil, errOtherName
 	}
 	if mode := wanted.PersistMode; mode != "" && mode != "default" {
 		return nil, invalidStream("a bucket cannot have persist_mode %q", mode)
@@ -103,14 +104,9 @@ func (a *api) configure(
 	}
 	b, err := f(ctx, cfg, set)
 	if err != nil {
-		return nil, a.checkOpen(err)
-	}
-	info, err := streamInfo(ctx, b.current.Load())
-	if err != nil {
 		return nil, err
 	}
-	addVersion(info.Config.Metadata)
-	return info, nil
+	return a.describe(ctx, b.current.Load())
 }
 
 func (a *api) streamInfo(ctx context.Context, r *request) (any, error) {
@@ -119,78 +115,58 @@ func (a *api) streamInfo(ctx context.Context, r *request) (any, error) {
 		Offset   int    `json:"offset"` // of the subjects
 		Deleted  bool   `json:"deleted_details"`
 	}
-	b, err := a.bucket(ctx, r.stream)
+	b, err := a.readFor(ctx, r, &wanted)
 	if err != nil {
 		return nil, err
 	}
-	if err := r.read(&wanted); err != nil {
-		return nil, err
-	}
-	info, err := streamInfo(ctx, b)
+	info, err := a.describe(ctx, b)
 	if err != nil {
 		return nil, err
 	}
-	addVersion(info.Config.Metadata)
 	info.Cluster = &jetstream.ClusterInfo{Leader: serverName}
-	answer := struct {
-		page
-		*wireInfo
-	}{wireInfo: info}
+	page, _ := newPage([]string{}, 0, 0)
 	if wanted.Deleted {
-		info.State.Deleted, err = a.deleted(ctx, b, info.State.LastSeq)
+		info.State.Deleted, err = deletedRevisions(ctx, b, info.State.LastSeq)
 	}
-	if err == nil && wanted.Subjects != "" {
-		answer.page, info.State.Subjects, err = a.subjects(ctx, b, wanted.Subjects, wanted.Offset)
+	if err != nil || wanted.Subjects == "" {
+		return joined{page, info}, err
 	}
-	return answer, err
-}
-
-// deleted returns the revisions that are not kept, between the first that is and the last one.
-func (a *api) deleted(ctx context.Context, b *kv.Bucket, last uint64) (revisions []uint64, err error) {
-	entries, err := a.entries(ctx, b, "")
-	if err != nil || len(entries) == 0 {
-		return nil, err
+	counts := map[string]uint64{}
+	s := scanHistory(ctx, b, wanted.Subjects)
+	for e := range s.entries {
+		counts[subjectOf(b.Name(), e.Key)]++
 	}
-	r := entries[0].Revision
-	for i := range entries {
-		for ; r < entries[i].Revision; r++ {
-			revisions = append(revisions, r)
+	if len(counts) > 0 {
+		const limit = 100_000
+		var subjects []string
+		page, subjects = newPage(slices.Sorted(maps.Keys(counts)), wanted.Offset, limit)
+		info.State.Subjects = make(map[string]uint64, len(subjects))
+		for _, subject := range subjects {
+			info.State.Subjects[subject] = counts[subject]
 		}
-		r++
 	}
-	for ; r <= last; r++ {
-		revisions = append(revisions, r)
-	}
-	return revisions, nil
+	return joined{page, info}, s.err
 }
 
-// subjects returns how many revisions the keys that match a filter have. With many keys it returns
-// a page, in order of the subjects.
-func (a *api) subjects(ctx context.Context, b *kv.Bucket, filter string, offset int) (p page, n map[string]uint64, err error) {
-	const limit = 100_000
-	entries, err := a.entries(ctx, b, filter)
-	if err != nil || len(entries) == 0 {
-		return page{}, nil, err
+// deletedRevisions returns the revisions that are not kept, between the first that is and the last one.
+func deletedRevisions(ctx context.Context, b *kv.Bucket, last uint64) (deleted []uint64, err error) {
+	kept, err := keptRevisions(ctx, b, "")
+	kept = append(kept, last+1)
+	for i := range len(kept) - 1 {
+		for r := kept[i] + 1; r < kept[i+1]; r++ {
+			deleted = append(deleted, r)
+		}
 	}
-	all := map[string]uint64{}
-	for i := range entries {
-		all[subjectOf(b.Name(), entries[i].Key)]++
-	}
-	p, subjects := newPage(slices.Sorted(maps.Keys(all)), offset, limit)
-	n = make(map[string]uint64, len(subjects))
-	for _, subject := range subjects {
-		n[subject] = all[subject]
-	}
-	return p, n, nil
+	return deleted, err
 }
 
-// entries returns the revisions that match a filter, without values.
-func (a *api) entries(ctx context.Context, b *kv.Bucket, filter string) ([]kv.Entry, error) {
-	pattern, err := patternOf(b.Name(), filter)
-	if err != nil || pattern == "" {
-		return nil, err
+// keptRevisions returns the revisions of the keys that match a filter, in ascending order.
+func keptRevisions(ctx context.Context, b *kv.Bucket, filter string) (revisions []uint64, err error) {
+	s := scanHistory(ctx, b, filter)
+	for e := range s.entries {
+		revisions = append(revisions, e.Revision)
 	}
-	return newBucket(a.db, b).collect(ctx, []string{pattern}, &watchOptions{includeHistory: true, metaOnly: true})
+	return revisions, s.err
 }
 
 // patternOf returns the pattern of keys that the filter of a client stands for: "$KV.B.a.*" is
@@ -209,30 +185,10 @@ func patternOf(bucket, filter string) (string, error) {
 		}
 		filter = rest
 	}
-	return filter, checkFilter(filter)
-}
-
-// checkFilter returns an error for a filter that a server rejects.
-func checkFilter(filter string) error {
-	for token := range strings.SplitSeq(filter, ".") {
-		if token == "" || strings.ContainsAny(token, " \t\r\n\f\v\x00") {
-			return errInvalidPattern
-		}
+	if _, reason := subject.ParseForeign(filter); reason != "" {
+		return filter, errInvalidPattern
 	}
-	if strings.HasPrefix(filter, ">.") || strings.Contains(filter, ".>.") {
-		return errInvalidPattern
-	}
-	return nil
-}
-
-// hasWildcard reports whether a token of a filter is a wildcard.
-func hasWildcard(filter string) bool {
-	for token := range strings.SplitSeq(filter, ".") {
-		if token == "*" || token == ">" {
-			return true
-		}
-	}
-	return false
+	return filter, nil
 }
 
 func (a *api) deleteStream(ctx context.Context, r *request) (any, error) {
@@ -240,12 +196,7 @@ func (a *api) deleteStream(ctx context.Context, r *request) (any, error) {
 	if err == nil {
 		err = a.db.DeleteBucket(ctx, b.Name())
 	}
-	return success{true}, err
-}
-
-// success is the answer to requests that have no other result.
-type success struct {
-	Success bool `json:"success"`
+	return success, err
 }
 
 // purgeStream removes revisions without leaving a marker.
@@ -255,11 +206,8 @@ func (a *api) purgeStream(ctx context.Context, r *request) (any, error) {
 		Before uint64 `json:"seq"`  // only revisions below this one
 		Keep   int    `json:"keep"` // not the newest ones
 	}
-	b, err := a.bucket(ctx, r.stream)
+	b, err := a.readFor(ctx, r, &wanted)
 	if err != nil {
-		return nil, err
-	}
-	if err := r.read(&wanted); err != nil {
 		return nil, err
 	}
 	if cfg := b.Config(); settingsOf(&cfg).DenyPurge {
@@ -270,31 +218,21 @@ func (a *api) purgeStream(ctx context.Context, r *request) (any, error) {
 		return nil, err
 	}
 	st, err := b.Status(ctx)
-	if err != nil {
-		return nil, err
-	}
-	last := st.Newest
+	last, purged := st.Newest, 0
 	switch {
 	case wanted.Keep > 0 && wanted.Before > 0 || wanted.Keep < 0:
 		return nil, errBadRequest
 	case wanted.Before > 0:
 		last = min(last, wanted.Before-1)
 	case wanted.Keep > 0:
-		entries, err := a.entries(ctx, b, wanted.Filter)
-		if err != nil {
-			return nil, err
-		}
-		last = 0
-		if wanted.Keep < len(entries) {
-			last = entries[len(entries)-wanted.Keep-1].Revision
+		var kept []uint64
+		kept, err = keptRevisions(ctx, b, wanted.Filter)
+		if last = 0; wanted.Keep < len(kept) {
+			last = kept[len(kept)-wanted.Keep-1]
 		}
 	}
-	purged := 0
-	if pattern != "" && last > 0 {
+	if err == nil && pattern != "" && last > 0 {
 		purged, err = b.Erase(ctx, pattern, last)
 	}
-	return struct {
-		success
-		Purged int `json:"purged"`
-	}{success{true}, purged}, err
+	return joined{success, fields{"purged": purged}}, err
 }

@@ -90,7 +90,7 @@ const maxDuplicates = 2 * time.Minute
 
 // duplicates returns how long a message with the same ID is a duplicate in a bucket with a TTL, or
 // 0.
-func (set *streamSettings) duplicates(ttl time.Duration) time.Duration {
+func (set streamSettings) duplicates(ttl time.Duration) time.Duration {
 	switch {
 	case set.Duplicates > 0:
 		return set.Duplicates

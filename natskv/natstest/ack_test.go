@@ -5,12 +5,14 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
@@ -21,6 +23,7 @@ func TestAcknowledgements(t *testing.T) {
 		"explicit": explicitAcks, "all": acksOfAll, "in time": ackWait, "backoff": backOff, "negative": naks, "terminated": terms,
 		"max_deliver": maxDeliver, "max_ack_pending": maxAckPending, "push": pushedAcks, "removed": removedEntries, "changes": changedConsumer,
 		"queue group": queueGroup, "old client": oldClient, "invalid answers": invalidAnswers, "several workers": workers,
+		"slow worker": slowWorker, "full without waiting": fullWithoutWaiting,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -225,6 +228,31 @@ func maxAckPending(a *ackTest) {
 	a.info()
 }
 
+// A request that would not wait for entries does wait for acknowledgements.
+func fullWithoutWaiting(a *ackTest) {
+	a.create(jetstream.ConsumerConfig{Durable: "D", MaxAckPending: 2})
+	for range 2 {
+		began := time.Now()
+		batch, err := a.c.FetchNoWait(3)
+		a.read("no wait", batch, err)
+		a.add("after", time.Since(began).Round(time.Second))
+	}
+}
+
+// A consumer without a durable name lasts while a worker has time for an entry, and for its inactive threshold.
+func slowWorker(a *ackTest) {
+	a.create(jetstream.ConsumerConfig{Name: "D", AckWait: time.Minute})
+	m := a.next()
+	time.Sleep(50 * time.Second)
+	a.ack(m)
+	a.next()
+	for _, seconds := range []time.Duration{63, 200} {
+		time.Sleep(seconds * time.Second)
+		_, err := a.c.Info(a.Context())
+		a.add("later", err)
+	}
+}
+
 // removedEntries are not sent again, and do not count.
 func removedEntries(a *ackTest) {
 	a.create(jetstream.ConsumerConfig{Durable: "D", MaxAckPending: 3, AckWait: time.Minute})
@@ -384,4 +412,32 @@ func workers(a *ackTest) {
 		run.Stop()
 	}
 	a.info()
+}
+
+// Workers that start at the same time all create the consumer that they share.
+func TestWorkersCreateTheirConsumer(t *testing.T) {
+	for name, start := range sites {
+		t.Run(name, func(t *testing.T) {
+			port, stop := start(t, t.TempDir(), 0)
+			defer stop()
+			var workers []jetstream.JetStream
+			for range 8 {
+				workers = append(workers, jetStream(t, connectPort(t, port)))
+			}
+			b, err := workers[0].CreateKeyValue(t.Context(), jetstream.KeyValueConfig{Bucket: "B"})
+			require.NoError(t, err)
+			_, err = b.Put(t.Context(), "job", make([]byte, 500_000))
+			require.NoError(t, err)
+			for i := range 20 {
+				var running sync.WaitGroup
+				for _, js := range workers {
+					running.Go(func() {
+						_, err := js.CreateOrUpdateConsumer(t.Context(), "KV_B", jetstream.ConsumerConfig{Durable: fmt.Sprint("D", i)})
+						assert.NoError(t, err)
+					})
+				}
+				running.Wait()
+			}
+		})
+	}
 }

@@ -87,6 +87,14 @@ var requests = []string{
 	`$JS.API.CONSUMER.DELETE.KV_C.a {"a":1}`,
 	`$JS.API.CONSUMER.CREATE.KV_C.b {"stream_name":"KV_C","config":{"name":"b","filter_subjects":[""]}}`,
 	`$JS.API.CONSUMER.CREATE.KV_C.paused {"stream_name":"KV_C","config":{"name":"paused","pause_until":"0001-01-01T00:00:00Z"}}`,
+	`$JS.API.CONSUMER.CREATE.KV_C.b {"stream_name":"KV_C","config":{"name":"b","deliver_policy":"last_per_subject","filter_subjects":["$KV.C.>","$KV.C.a"]}}`,
+	`$JS.API.CONSUMER.INFO.KV_C.b`,
+	`$JS.API.CONSUMER.CREATE.KV_C.c {"stream_name":"KV_C","config":{"deliver_subject":"$JS.API.STREAM.DELETE.KV_C"}}`,
+	`$JS.API.CONSUMER.CREATE.KV_C.c {"stream_name":"KV_C","config":{"deliver_subject":"a..b"}}`,
+	`$JS.API.CONSUMER.CREATE.KV_C.c {"stream_name":"KV_C","config":{"num_replicas":-1}}`,
+	`$JS.API.CONSUMER.CREATE.KV_C.c {"stream_name":"KV_C","config":{"priority_timeout":5}}`,
+	`$JS.API.CONSUMER.CREATE.KV_C.c {"stream_name":"KV_C","config":{"description":"` + strings.Repeat("x", 4097) + `"}}`,
+	`$JS.API.CONSUMER.CREATE.KV_C.c {"stream_name":"KV_C","config":{},"action":"replace"}`,
 	`$JS.API.CONSUMER.LIST.KV_C`,
 	`$JS.API.STREAM.DELETE.KV_C`,
 	`$JS.API.STREAM.DELETE.KV_B`,
@@ -101,7 +109,7 @@ func TestAnswers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		server, ours := connect(t).Conn(), overConnection(t).Conn()
 		for _, r := range requests {
-			assert.Equal(t, answerTo(t, server, r), answerTo(t, ours, r), r)
+			assert.Equal(t, answerTo(t, server, r), answerTo(t, ours, r), "%.200s", r)
 			synctest.Wait() // a server counts some things after it has answered
 		}
 	})

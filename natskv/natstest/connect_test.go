@@ -134,3 +134,6 @@ func putValue(t testing.TB, b jetstream.KeyValue, key string) {
 		t.Fatal(err)
 	}
 }
+
+// doors connect to a new server, or to natskv.
+var doors = map[string]func(testing.TB) jetstream.JetStream{"server": connect, "natskv": overConnection}

@@ -30,6 +30,13 @@ var published = []string{
 	"$KV.B.l Nats-Expected-Last-Subject-Sequence-Subject:$KV.B.none Nats-Expected-Last-Subject-Sequence:0 1",
 	"$KV.B.l Nats-Expected-Last-Subject-Sequence-Subject:other Nats-Expected-Last-Subject-Sequence:0 1",
 	"$KV.B.l Nats-Expected-Last-Subject-Sequence-Subject:other Nats-Expected-Last-Subject-Sequence:1 1",
+	"$KV.B.l Nats-Expected-Last-Subject-Sequence-Subject:$KV.B.* Nats-Expected-Last-Subject-Sequence:2 1",
+	"$KV.B.l Nats-Expected-Last-Subject-Sequence-Subject:$KV.B.* Nats-Expected-Last-Subject-Sequence:5 1",
+	"$KV.B.o.1 Nats-Expected-Last-Subject-Sequence-Subject:$KV.B.o.> Nats-Expected-Last-Subject-Sequence:0 KV-Operation:DEL ",
+	"$KV.B.o.2 Nats-Expected-Last-Subject-Sequence-Subject:$KV.B.o.> Nats-Expected-Last-Subject-Sequence:0 1",
+	"$KV.B.o.2 Nats-Expected-Last-Subject-Sequence-Subject:*.*.o.* Nats-Expected-Last-Subject-Sequence:7 1",
+	"$KV.B.o.2 Nats-Expected-Last-Subject-Sequence:8 Nats-Expected-Last-Subject-Sequence:1 1",
+	"$KV.B.o.2 Nats-Expected-Last-Sequence:1 Nats-Expected-Last-Sequence:9 1",
 	"$KV.B.k Nats-Expected-Last-Msg-Id:x 1",
 	"$KV.B.k Nats-Msg-Id:first 1",
 	"$KV.B.k Nats-Expected-Last-Msg-Id:x 1",
@@ -42,6 +49,9 @@ var published = []string{
 	"$KV.B.k Nats-Msg-Id:7 2",
 	"$KV.B.k Nats-Msg-Id:7 3",
 	"$KV.B.k Nats-Msg-Id:7 Nats-Expected-Last-Subject-Sequence:1 3",
+	"$KV.B.k Nats-Msg-Id:7 Nats-Expected-Last-Sequence:1 3",
+	"$KV.B.k Nats-Msg-Id:7 Nats-Expected-Last-Msg-Id:x 3",
+	"$KV.B.k Nats-Msg-Id:7 Nats-Expected-Last-Subject-Sequence-Subject:$KV.B.none Nats-Expected-Last-Subject-Sequence:0 3",
 	"$KV.B.k Nats-Rollup:SUB 4",
 	"$KV.B.k 5",
 	"$KV.B.k KV-Operation:DEL Nats-Rollup:sub 6",
@@ -50,6 +60,8 @@ var published = []string{
 	"$KV.B.k Nats-Rollup:all 9",
 	"$KV.B.k Nats-Rollup:some 9",
 	"$KV.B.k KV-Operation:OTHER 9",
+	"$KV.B.k Nats-TTL:never 9",
+	"$KV.B.k Nats-TTL:5 9",
 	"$KV.B.k Nats-Incr:1 9",
 	"$KV.B.k Nats-Schedule:@hourly 9",
 	"$KV.B.k Nats-Schedule-Time-Zone:x 9",
@@ -57,6 +69,9 @@ var published = []string{
 	"$KV.B.k Nats-Stream-Source:x 9",
 	"$KV.B.k Nats-Batch-Id:x 9",
 	"$KV.B.k Nats-Request-Info:x 9",
+	"$KV.B.k Nats-Stream-Identity:x Nats-Response-Type:create Nats-Pin-Id:x Nats-Schedule-Rollup:sub Nats-Schedule-TTL:1s 9",
+	"$KV.B.k Large:" + strings.Repeat("x", 1<<16) + " 9",
+	"$JS.API.CONSUMER.MSG.NEXT.KV_B.pull Nats-Required-Api-Level:99 ",
 	"$KV.B.k Nats-Counter-Sources:x Nats-Batch-Commit:1 Nats-Schedule-Target:x Nats-Required-Api-Level:99 9",
 	"$KV.B.k Nats-Trace-Only:true 10",
 	"$KV.B.k Nats-Trace-Dest:trace 11",
@@ -83,7 +98,7 @@ func TestPublishedHeaders(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				server, ours := newPublisher(t, connect(t), history), newPublisher(t, overConnection(t), history)
 				for _, m := range published {
-					assert.Equal(t, server.publish(m), ours.publish(m), m)
+					assert.Equal(t, server.publish(m), ours.publish(m), "%.200s", m)
 				}
 			})
 		})
@@ -109,6 +124,9 @@ var batched = []string{
 	"incr 1 k 8", "incr 2 l Nats-Incr:1 8", "incr 3 m Nats-Batch-Commit:1 8",
 	"markers 1 k KV-Operation:DEL ", "markers 2 l KV-Operation:PURGE Nats-Rollup:sub ", "markers 3 m Nats-Rollup:sub Nats-Batch-Commit:1 9",
 	"all 1 k Nats-Rollup:all 9", "all 2 l Nats-Batch-Commit:1 9",
+	"other 1 k 9", "other 2 l Nats-Expected-Last-Subject-Sequence-Subject:$KV.B.k Nats-Expected-Last-Subject-Sequence:0 Nats-Batch-Commit:1 9",
+	"other 1 o.1 9", "other 2 l Nats-Expected-Last-Subject-Sequence-Subject:$KV.B.o.* Nats-Expected-Last-Subject-Sequence:0 Nats-Batch-Commit:1 9",
+	"free 1 k 9", "free 2 l Nats-Expected-Last-Subject-Sequence-Subject:$KV.B.p.* Nats-Expected-Last-Subject-Sequence:0 Nats-Batch-Commit:1 9",
 	"0123456789012345678901234567890123456789012345678901234567890123456789 1 k Nats-Batch-Commit:1 1",
 }
 
@@ -185,7 +203,7 @@ func (p *publisher) publish(line string) string {
 	if err != nil {
 		fmt.Fprintln(&b, err)
 	} else {
-		fmt.Fprintln(&b, strings.ReplaceAll(string(answer.Data), ": ", ":"))
+		fmt.Fprintln(&b, strings.ReplaceAll(string(answer.Data), ": ", ":")+answer.Header.Get("Status"))
 	}
 	info, err := p.stream.Info(p.Context(), jetstream.WithSubjectFilter(">"))
 	require.NoError(p, err)

@@ -65,7 +65,8 @@ func republished(t *testing.T, js jetstream.JetStream) (results []string) {
 		}
 		status, err := b.Status(ctx)
 		require.NoError(t, err)
-		results = append(results, fmt.Sprintln(status.(*jetstream.KeyValueBucketStatus).StreamInfo().Config.RePublish))
+		info := status.(*jetstream.KeyValueBucketStatus).StreamInfo()
+		results = append(results, fmt.Sprintln(info.Config.RePublish, info.State.Consumers))
 		for _, key := range []string{"a", "b.c", "a"} {
 			_, err = b.PutString(ctx, key, "value")
 			require.NoError(t, err)
@@ -81,4 +82,35 @@ func republished(t *testing.T, js jetstream.JetStream) (results []string) {
 		read()
 	}
 	return results
+}
+
+// Programs create their buckets at each start, and change their settings. Subscribers miss nothing because of that.
+func TestRepublishDuringUpdates(t *testing.T) {
+	const writes = 500
+	for name, open := range doors {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				js := open(t)
+				cfg := jetstream.KeyValueConfig{Bucket: "B", RePublish: &jetstream.RePublish{Source: "$KV.B.>", Destination: "changes.>"}}
+				_, err := js.CreateKeyValue(t.Context(), cfg)
+				require.NoError(t, err)
+				changes := make(chan *nats.Msg, writes)
+				_, err = js.Conn().ChanSubscribe("changes.>", changes)
+				require.NoError(t, err)
+				for i := 1; i <= writes; i++ {
+					_, err = js.PublishAsync("$KV.B.k", nil)
+					require.NoError(t, err)
+					if i%100 == 0 {
+						_, err = js.CreateOrUpdateKeyValue(t.Context(), cfg)
+						require.NoError(t, err)
+					}
+				}
+				synctest.Wait()
+				require.Len(t, changes, writes)
+				for i := range writes {
+					require.Equal(t, fmt.Sprint(i), (<-changes).Header.Get("Nats-Last-Sequence"))
+				}
+			})
+		})
+	}
 }

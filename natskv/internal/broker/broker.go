@@ -1,34 +1,19 @@
 package broker
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
 	"io"
+	"maps"
 	"math/rand/v2"
 	"net"
 	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 )
-
-// A Message is what clients send each other.
-type Message struct {
-	Subject string
-	Reply   string // the subject for an answer; empty if none is wanted
-	Header  []byte // from "NATS/1.0" to an empty line; empty if there is none
-	Body    []byte
-	Trace   *Trace // nil if the sender does not ask for one
-}
-
-// Clone returns a copy that a service can keep.
-func (m *Message) Clone() *Message {
-	c := *m
-	c.Header, c.Body = bytes.Clone(m.Header), bytes.Clone(m.Body)
-	return &c
-}
 
 // A Service answers messages besides the clients.
 type Service interface {
@@ -37,10 +22,8 @@ type Service interface {
 	// connection come one after the other, and the next one waits.
 	Serve(from *Conn, m *Message) bool
 
-	// Subscribed and Unsubscribed say that a subscription to a subject, which may have wildcards,
-	// has begun or ended.
-	Subscribed(subject string)
-	Unsubscribed(subject string)
+	// Interest says that a subscription to a subject, which may have wildcards, has begun or ended.
+	Interest(subject string)
 }
 
 // An Info describes the server to clients. It has the fields that a server always sends, because
@@ -59,16 +42,6 @@ type Info struct {
 	APILevel   int    `json:"api_lvl"`
 	ClientID   uint64 `json:"client_id"`
 	ClientIP   string `json:"client_ip,omitempty"`
-}
-
-// setAddresses adds the addresses of a network connection.
-func (i *Info) setAddresses(conn net.Conn) {
-	if local, ok := conn.LocalAddr().(*net.TCPAddr); ok {
-		i.Host, i.Port = local.IP.String(), local.Port
-	}
-	if remote, ok := conn.RemoteAddr().(*net.TCPAddr); ok {
-		i.ClientIP = remote.IP.String()
-	}
 }
 
 // A Broker passes messages between its connections and a service.
@@ -121,7 +94,12 @@ func (b *Broker) Accept(conn net.Conn, refusal error) error {
 		_ = conn.SetReadDeadline(time.Unix(1, 0)) // a client that reads slowly must not go on sending commands
 	}}
 	info := b.info
-	info.setAddresses(conn)
+	if local, ok := conn.LocalAddr().(*net.TCPAddr); ok {
+		info.Host, info.Port = local.IP.String(), local.Port
+	}
+	if remote, ok := conn.RemoteAddr().(*net.TCPAddr); ok {
+		info.ClientIP = remote.IP.String()
+	}
 	if err := b.add(c, info); err != nil {
 		conn.Close()
 		return err
@@ -156,29 +134,29 @@ func (b *Broker) add(c *Conn, info Info) error {
 	}
 	b.last++
 	b.conns[c] = struct{}{}
-	info.ClientID = b.last
-	text, err := json.Marshal(info)
-	if err != nil {
-		return err
-	}
-	c.id, c.subscriptions = b.last, map[string]*subscription{}
+	c.id, info.ClientID, c.subscriptions = b.last, b.last, map[string]*subscription{}
 	c.options = options{Verbose: true, Pedantic: true, Echo: true}
-	c.write("INFO ", string(text), "\r\n")
+	c.write("INFO " + string(JSON(info)))
 	return nil
+}
+
+// JSON encodes a value that cannot fail, because it consists of text, numbers and times.
+func JSON(v any) []byte {
+	text, err := json.Marshal(v)
+	if err != nil {
+		panic(err)
+	}
+	return text
 }
 
 // remove forgets a connection.
 func (b *Broker) remove(c *Conn) {
 	b.mu.Lock()
-	subscriptions := c.subscriptions
-	c.subscriptions = nil
+	subscriptions := slices.Collect(maps.Values(c.subscriptions))
 	delete(b.conns, c)
-	for _, sub := range subscriptions {
-		b.routes.remove(sub)
-	}
 	b.mu.Unlock()
 	for _, sub := range subscriptions {
-		b.service.Unsubscribed(sub.subject)
+		b.unsubscribe(sub)
 	}
 }
 
@@ -197,26 +175,6 @@ func (b *Broker) disconnect(closed bool) {
 	}
 }
 
-// Wanted reports whether there is a subscription to a subject.
-func (b *Broker) Wanted(subject string) bool {
-	return b.anySubscription(subject, func(*subscription) bool { return true })
-}
-
-// WantedAlone reports whether there is a subscription to a subject without wildcards.
-func (b *Broker) WantedAlone(subject string) bool {
-	return b.anySubscription(subject, func(sub *subscription) bool { return sub.subject == subject })
-}
-
-func (b *Broker) anySubscription(subject string, f func(*subscription) bool) (found bool) {
-	b.mu.RLock()
-	defer b.mu.RUnlock()
-	b.routes.find(subject, func(sub *subscription) bool {
-		found = f(sub)
-		return !found
-	})
-	return found
-}
-
 // Send sends a message to the subscribers of its subject, and returns how many get it.
 func (b *Broker) Send(m *Message) int { return b.route(nil, m.Subject, m) }
 
@@ -228,120 +186,49 @@ func (b *Broker) publish(from *Conn, m *Message) {
 	if !m.trace(from) {
 		return
 	}
-	reached := false
-	if from.options.Pedantic && (!validSubject(m.Subject) || hasWildcard(m.Subject)) {
-		from.write("-ERR 'Invalid Publish Subject'\r\n") // the message is passed on all the same
+	if from.options.Pedantic && !IsLiteral(m.Subject) {
+		from.write("-ERR 'Invalid Publish Subject'") // the message is passed on all the same
 	}
+	reached := false
 	if !strings.Contains("."+m.Subject+".", "..") {
 		n := b.route(from, m.Subject, m)
 		reached = b.service.Serve(from, m) || n > 0
 	}
 	if !reached && m.Reply != "" && from.options.NoResponders {
-		b.tellNoResponders(from, m)
+		for sub := range b.matching(m.Reply) {
+			if sub.conn == from && sub.queue == "" {
+				sub.send(Status(m.Reply, "503\r\nNats-Subject: "+m.Subject))
+				break
+			}
+		}
 	}
 	if m.Trace != nil {
 		b.sendTrace(m.Trace)
 	}
 }
 
-// tellNoResponders tells a client that its request has reached no subscriber and no service.
-func (b *Broker) tellNoResponders(from *Conn, request *Message) {
-	var waiting *subscription
-	b.mu.RLock()
-	b.routes.find(request.Reply, func(sub *subscription) bool {
-		if sub.conn == from && sub.queue == "" {
-			waiting = sub
-		}
-		return waiting == nil
-	})
-	b.mu.RUnlock()
-	if waiting == nil {
-		return
-	}
-	header := "NATS/1.0 503\r\nNats-Subject: " + request.Subject + "\r\n\r\n"
-	if _, last := waiting.send(&Message{Subject: request.Reply, Header: []byte(header)}); last {
-		b.unsubscribe(waiting)
-	}
-}
-
 // route sends a message to the subscribers of a subject: to all that are in no queue group, and to
 // one of each group.
 func (b *Broker) route(from *Conn, subject string, m *Message) (n int) {
-	var groups map[string][]*subscription
-	var ended []*subscription
-	send := func(sub *subscription) bool {
-		m.Trace.Add("eg", "kind", 0, "cid", sub.conn.id, "name", sub.conn.clientName(), "sub", sub.subject, "queue", sub.queue)
-		if m.Trace != nil && m.Trace.Only {
-			n++
-			return true
-		}
-		sent, last := sub.send(m)
-		if sent {
-			n++
-		}
-		if last {
-			ended = append(ended, sub)
-		}
-		return sent
-	}
-	b.mu.RLock()
-	b.routes.find(subject, func(sub *subscription) bool {
+	groups := map[string][]*subscription{}
+	for sub := range b.matching(subject) {
 		switch {
-		case from != nil && sub.conn == from && !from.options.Echo:
-			m.Trace.Add("eg", "kind", 0, "cid", from.id, "name", from.clientName(), "sub", sub.subject, "queue", sub.queue, "error", "Not delivered because of no echo")
-		case sub.queue == "":
-			send(sub)
-		default:
-			if groups == nil {
-				groups = map[string][]*subscription{}
-			}
+		case sub.conn == from && !from.options.Echo:
+			m.Trace.reaches(sub, "Not delivered because of no echo")
+		case sub.queue != "":
 			groups[sub.queue] = append(groups[sub.queue], sub)
+		case sub.send(m):
+			n++
 		}
-		return true
-	})
+	}
 	for _, members := range groups {
 		first := rand.IntN(len(members))
 		for i := range members { // some may have had their last message
-			if send(members[(first+i)%len(members)]) {
+			if members[(first+i)%len(members)].send(m) {
+				n++
 				break
 			}
 		}
 	}
-	b.mu.RUnlock()
-	for _, sub := range ended {
-		go b.unsubscribe(sub) // it calls the service, which may be the caller
-	}
 	return n
-}
-
-func (b *Broker) subscribe(sub *subscription) error {
-	b.mu.Lock()
-	known := sub.conn.subscriptions[sub.id] != nil
-	full := len(sub.conn.subscriptions) >= maxSubscriptions
-	if !known && !full {
-		sub.conn.subscriptions[sub.id] = sub
-		b.routes.add(sub)
-	}
-	b.mu.Unlock()
-	switch {
-	case known:
-		return nil
-	case full:
-		return errMaxSubscriptions
-	}
-	b.service.Subscribed(sub.subject)
-	return nil
-}
-
-func (b *Broker) unsubscribe(sub *subscription) {
-	b.mu.Lock()
-	known := sub.conn.subscriptions[sub.id] == sub
-	if known {
-		delete(sub.conn.subscriptions, sub.id)
-		b.routes.remove(sub)
-	}
-	b.mu.Unlock()
-	if known {
-		b.service.Unsubscribed(sub.subject)
-	}
 }

@@ -25,8 +25,7 @@ func (g *greeter) Serve(_ *Conn, m *Message) bool {
 	return true
 }
 
-func (*greeter) Subscribed(string)   {}
-func (*greeter) Unsubscribed(string) {}
+func (*greeter) Interest(string) {}
 
 func newBroker() *Broker {
 	g := new(greeter)
@@ -216,14 +215,13 @@ func TestMatch(t *testing.T) {
 		{"a*", "ab", false}, {"*.b.>", "a.b", false},
 	} {
 		assert.Equal(t, row.want, Match(row.pattern, row.subject), "%s %s", row.pattern, row.subject)
-		r := routes{}
-		sub := &subscription{subject: row.pattern}
-		r.add(sub)
-		found := 0
-		r.find(row.subject, func(*subscription) bool { found++; return true })
-		assert.Equal(t, row.want, found == 1, "%s %s", row.pattern, row.subject)
-		r.remove(sub)
-		assert.Empty(t, r)
+		b := newBroker()
+		c := dial(t, b)
+		require.Empty(t, c.talk("SUB %s 1\n", row.pattern))
+		assert.Equal(t, row.want, b.Wanted(row.subject), "%s %s", row.pattern, row.subject)
+		assert.Equal(t, row.pattern == row.subject, b.WantedAlone(row.subject), "%s %s", row.pattern, row.subject)
+		require.Empty(t, c.talk("UNSUB 1\n"))
+		assert.Empty(t, b.routes)
 	}
 }
 

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"bytes"
 	"errors"
 	"io"
 	"os"
@@ -11,6 +12,9 @@ import (
 // errSlowReader means that a reader has left too much unread.
 var errSlowReader = errors.New("it does not read what it has subscribed to")
 
+// idleBuffer is the most capacity that a buffer of an idle client keeps.
+const idleBuffer = 64 << 10
+
 // A buffer holds bytes between any number of writers and one reader.
 type buffer struct {
 	limit int // of unread bytes
@@ -18,8 +22,7 @@ type buffer struct {
 	mu       sync.Mutex
 	readable sync.Cond
 	writable sync.Cond
-	data     []byte
-	read     int // how much of data was read
+	data     bytes.Buffer
 	closed   bool
 	deadline time.Time // of reads
 	timer    *time.Timer
@@ -31,45 +34,39 @@ func newBuffer(limit int) *buffer {
 	return b
 }
 
-// add calls f to append to the unread bytes. It never blocks. If there are too many, it closes the
-// buffer.
-func (b *buffer) add(f func([]byte) []byte) error {
+// add appends to the unread bytes. It never blocks. If there are too many, it closes the buffer.
+func (b *buffer) add(parts ...[]byte) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	switch {
-	case b.closed:
-		return io.ErrClosedPipe
-	case len(b.data)-b.read > b.limit:
-		b.end()
+	if !b.closed && b.data.Len() > b.limit {
+		b.closed = true
 		return errSlowReader
 	}
-	b.compact()
-	b.data = f(b.data)
-	b.readable.Signal()
-	return nil
+	return b.append(parts...)
 }
 
 // Write blocks while there are too many unread bytes.
 func (b *buffer) Write(p []byte) (int, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for len(b.data)-b.read > b.limit && !b.closed {
+	for b.data.Len() > b.limit && !b.closed {
 		b.writable.Wait()
 	}
-	if b.closed {
-		return 0, io.ErrClosedPipe
+	if err := b.append(p); err != nil {
+		return 0, err
 	}
-	b.compact()
-	b.data = append(b.data, p...)
-	b.readable.Signal()
 	return len(p), nil
 }
 
-// compact drops the bytes that were read once they are most of the data.
-func (b *buffer) compact() {
-	if b.read > len(b.data)/2 {
-		b.data, b.read = b.data[:copy(b.data, b.data[b.read:])], 0
+func (b *buffer) append(parts ...[]byte) error {
+	if b.closed {
+		return io.ErrClosedPipe
 	}
+	for _, p := range parts {
+		b.data.Write(p)
+	}
+	b.readable.Signal()
+	return nil
 }
 
 // Read blocks until there is something to read. The bytes that were written before the end can
@@ -77,7 +74,7 @@ func (b *buffer) compact() {
 func (b *buffer) Read(p []byte) (int, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	for b.read == len(b.data) {
+	for b.data.Len() == 0 {
 		if b.closed {
 			return 0, io.EOF
 		}
@@ -86,13 +83,9 @@ func (b *buffer) Read(p []byte) (int, error) {
 		}
 		b.readable.Wait()
 	}
-	n := copy(p, b.data[b.read:])
-	if b.read += n; b.read == len(b.data) {
-		const keep = 64 << 10 // an idle client keeps no more
-		b.data, b.read = b.data[:0], 0
-		if cap(b.data) > keep {
-			b.data = nil
-		}
+	n := copy(p, b.data.Next(len(p)))
+	if b.data.Len() == 0 && b.data.Cap() > idleBuffer {
+		b.data = bytes.Buffer{}
 	}
 	b.writable.Signal()
 	return n, nil
@@ -101,15 +94,7 @@ func (b *buffer) Read(p []byte) (int, error) {
 func (b *buffer) close() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.end()
-}
-
-// end closes the buffer. Its caller holds the lock.
-func (b *buffer) end() {
 	b.closed = true
-	if b.timer != nil {
-		b.timer.Stop()
-	}
 	b.readable.Broadcast()
 	b.writable.Broadcast()
 }
@@ -121,9 +106,8 @@ func (b *buffer) setDeadline(t time.Time) {
 	b.deadline = t
 	if b.timer != nil {
 		b.timer.Stop()
-		b.timer = nil
 	}
-	if !t.IsZero() && !b.closed {
+	if !t.IsZero() {
 		b.timer = time.AfterFunc(time.Until(t), b.wake)
 	}
 }

@@ -2,9 +2,10 @@ package broker
 
 import (
 	"bufio"
-	"bytes"
+	"encoding/json"
 	"errors"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -23,7 +24,7 @@ type protocolError string
 
 func (e protocolError) Error() string { return string(e) }
 
-// Most of these end the connection.
+// These end the connection.
 const (
 	errLineTooLong      protocolError = "Maximum Control Line Exceeded"
 	errMaxPayload       protocolError = "Maximum Payload Violation"
@@ -31,106 +32,110 @@ const (
 	errParser           protocolError = "Parser Error"
 	errMaxSubscriptions protocolError = "Maximum Subscriptions Exceeded"
 	errNoHeaders        protocolError = "no responders requires headers support"
-	errInvalidSubject   protocolError = "Invalid Subject" // the connection continues
 )
 
-// A command is what a client sends: a line, and for a publication a payload.
-type command struct {
-	name    string // PUB for HPUB too
-	message Message
-	id      string // of a subscription
-	queue   string // empty if the subscription is in no queue group
-	most    int    // for UNSUB: how many messages the subscription gets in all; 0 ends it at once
-	options []byte // for CONNECT: JSON
-}
-
-// A parser reads commands. Their slices are valid until the next one.
-type parser struct {
-	lines   *bufio.Reader
-	payload []byte
-}
-
-func newParser(r io.Reader) *parser { return &parser{lines: bufio.NewReaderSize(r, maxLine)} }
-
-func (p *parser) next() (c command, err error) {
-	if cap(p.payload) > 64<<10 && p.lines.Buffered() == 0 { // a client that may be idle keeps no large buffer
-		p.payload = nil
+// serve executes the commands of a client until the connection ends.
+func (c *Conn) serve(r io.Reader) {
+	defer c.broker.remove(c)
+	defer c.close()
+	var err error
+	for in := bufio.NewReaderSize(r, maxLine); err == nil; {
+		if cap(c.payload) > idleBuffer && in.Buffered() == 0 {
+			c.payload = nil
+		}
+		err = c.execute(in)
 	}
-	line, err := p.lines.ReadSlice('\n')
+	if told, ok := err.(protocolError); ok {
+		c.cut(told)
+	}
+}
+
+// execute reads a command and executes it.
+func (c *Conn) execute(in *bufio.Reader) error {
+	text, err := in.ReadSlice('\n')
 	if errors.Is(err, bufio.ErrBufferFull) {
-		err = errLineTooLong
+		return errLineTooLong
+	} else if err != nil {
+		return err
 	}
-	if err != nil {
-		return command{}, err
+	line := string(text)
+	args := strings.FieldsFunc(line, isSpace)
+	if len(args) == 0 {
+		return nil
 	}
-	line = bytes.TrimRight(line, "\r\n")
-	name, rest := line, []byte(nil)
-	if end := bytes.IndexAny(line, " \t"); end >= 0 {
-		name, rest = line[:end], line[end+1:]
-	}
-	c.name = strings.ToUpper(string(name))
-	switch c.name {
-	case "PUB", "HPUB":
-		hasHeader := c.name == "HPUB"
-		c.name = "PUB"
-		return c, p.publication(&c.message, hasHeader, fields(rest))
+	switch name := args[0]; strings.ToUpper(name) {
+	case "PUB":
+		return c.publish(in, args[1:], 1)
+	case "HPUB":
+		return c.publish(in, args[1:], 2)
 	case "SUB":
-		return c, c.subscription(fields(rest))
+		return c.subscribe(args[1:])
 	case "UNSUB":
-		return c, c.unsubscription(fields(rest))
+		return c.unsubscribe(args[1:])
 	case "CONNECT":
-		c.options = rest
+		return c.configure(strings.TrimPrefix(line, name))
 	case "PING":
-	case "PONG", "+OK", "INFO", "": // nothing to do
-		c.name = ""
+		c.write("PONG")
+	case "PONG", "+OK", "INFO": // nothing to do
 	default:
-		return command{}, errUnknownCommand
+		return errUnknownCommand
 	}
-	return c, nil
+	return nil
 }
 
-// fields returns the arguments of a command. Only these characters separate them, so a subject can have
-// other white space of Unicode.
-func fields(line []byte) []string {
-	return strings.FieldsFunc(string(line), func(r rune) bool { return r == ' ' || r == '\t' || r == '\r' })
+// isSpace reports whether a character separates arguments. A subject can have other white space of Unicode.
+func isSpace(r rune) bool { return r == ' ' || r == '\t' || r == '\r' || r == '\n' }
+
+// confirm says that a command is accepted, if the client wants that.
+func (c *Conn) confirm() {
+	if c.options.Verbose {
+		c.write("+OK")
+	}
 }
 
-// publication reads the rest of "PUB subject [reply] size" or "HPUB subject [reply] header-size
-// size".
-func (p *parser) publication(m *Message, hasHeader bool, args []string) error {
-	sizes := 1
-	if hasHeader {
-		sizes = 2
+// configure executes "CONNECT options".
+func (c *Conn) configure(options string) error {
+	if json.Unmarshal([]byte(options), &c.options) != nil {
+		return errParser
 	}
+	if c.options.NoResponders && !c.options.Headers {
+		return errNoHeaders
+	}
+	c.noHeaders.Store(!c.options.Headers)
+	c.name.Store(new(c.options.Name))
+	c.confirm()
+	return nil
+}
+
+// publish executes "PUB subject [reply] size", or with two sizes "HPUB subject [reply] header-size size".
+func (c *Conn) publish(in io.Reader, args []string, sizes int) error {
 	subjects := len(args) - sizes
 	if subjects != 1 && subjects != 2 {
 		return errParser
-	}
-	m.Subject = args[0]
-	if subjects == 2 {
-		m.Reply = args[1]
 	}
 	size, err := parseSize(args[len(args)-1])
 	if err != nil {
 		return err
 	}
 	header := 0
-	if hasHeader {
+	if sizes == 2 {
 		if header, err = parseSize(args[subjects]); err != nil || header > size {
 			return errParser
 		}
 	}
-	if cap(p.payload) < size+2 {
-		p.payload = make([]byte, size+2)
-	}
-	payload := p.payload[:size+2]
-	if _, err := io.ReadFull(p.lines, payload); err != nil {
+	c.payload = slices.Grow(c.payload[:0], size+2)[:size+2]
+	if _, err := io.ReadFull(in, c.payload); err != nil {
 		return err
 	}
-	if string(payload[size:]) != "\r\n" {
+	if string(c.payload[size:]) != "\r\n" {
 		return errParser
 	}
-	m.Header, m.Body = payload[:header:header], payload[header:size:size]
+	m := Message{Subject: args[0], Header: c.payload[:header:header], Body: c.payload[header:size:size]}
+	if subjects == 2 {
+		m.Reply = args[1]
+	}
+	c.confirm() // before the answers to the message
+	c.broker.publish(c, &m)
 	return nil
 }
 
@@ -145,30 +150,43 @@ func parseSize(s string) (int, error) {
 	return int(size), nil
 }
 
-// subscription reads the rest of "SUB subject [queue] id".
-func (c *command) subscription(args []string) error {
-	switch len(args) {
-	case 2:
-	case 3:
-		c.queue = args[1]
-	default:
+// subscribe executes "SUB subject [queue] id".
+func (c *Conn) subscribe(args []string) error {
+	if len(args) != 2 && len(args) != 3 {
 		return errParser
 	}
-	c.message.Subject, c.id = args[0], args[len(args)-1]
+	if !IsPattern(args[0]) {
+		c.write("-ERR 'Invalid Subject'") // the connection continues
+		return nil
+	}
+	sub := &subscription{conn: c, subject: args[0], id: args[len(args)-1]}
+	if len(args) == 3 {
+		sub.queue = args[1]
+	}
+	if err := c.broker.subscribe(sub); err != nil {
+		return err
+	}
+	c.confirm()
 	return nil
 }
 
-// unsubscription reads the rest of "UNSUB id [most]".
-func (c *command) unsubscription(args []string) (err error) {
-	switch len(args) {
-	case 1:
-	case 2:
-		if c.most, err = strconv.Atoi(args[1]); err != nil {
-			return errParser
-		}
-	default:
+// unsubscribe executes "UNSUB id [most]". The subscription ends at once, or after so many messages in all.
+func (c *Conn) unsubscribe(args []string) (err error) {
+	var most int64
+	if len(args) == 2 {
+		most, err = strconv.ParseInt(args[1], 10, 64)
+	}
+	if err != nil || len(args) != 1 && len(args) != 2 {
 		return errParser
 	}
-	c.id = args[0]
+	c.broker.mu.RLock()
+	sub := c.subscriptions[args[0]]
+	c.broker.mu.RUnlock()
+	if sub != nil {
+		if sub.most.Store(most); most <= sub.sent.Load() {
+			c.broker.unsubscribe(sub)
+		}
+	}
+	c.confirm()
 	return nil
 }

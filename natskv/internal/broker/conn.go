@@ -1,9 +1,7 @@
 package broker
 
 import (
-	"encoding/json"
 	"errors"
-	"io"
 	"net"
 	"os"
 	"strconv"
@@ -13,13 +11,8 @@ import (
 	"time"
 )
 
-// Limits of what the broker keeps for a client.
-const (
-	// maxUnread is how many bytes may be on their way to a client. One that is slower is
-	// disconnected.
-	maxUnread        = 64 << 20
-	maxSubscriptions = 1 << 17
-)
+// maxUnread is how many bytes may be on their way to a client. One that is slower is disconnected.
+const maxUnread = 64 << 20
 
 // A Conn is the connection of a client.
 type Conn struct {
@@ -30,13 +23,15 @@ type Conn struct {
 	wasCut        atomic.Bool
 	out           *buffer
 	close         func()
-	subscriptions map[string]*subscription // by id; guarded by Broker.mu, and nil after the end
+	subscriptions map[string]*subscription // by id; guarded by Broker.mu
 	noHeaders     atomic.Bool              // the client does not understand headers, and gets none
 
 	// Writing has the messages that the service is still writing. The broker does not use it.
 	Writing sync.WaitGroup
 
-	options options // used by the goroutine that reads the commands
+	// These belong to the goroutine that reads the commands.
+	options options
+	payload []byte // of the last message
 }
 
 // options are those of CONNECT. A client that leaves one out gets the default of a server. A second
@@ -51,92 +46,14 @@ type options struct {
 	Name string `json:"name"` // of the client
 }
 
-// serve executes the commands of a client until the connection ends.
-func (c *Conn) serve(in io.Reader) {
-	defer c.broker.remove(c)
-	defer c.close()
-	p := newParser(in)
-	for {
-		cmd, err := p.next()
-		if err == nil {
-			err = c.execute(&cmd)
-		}
-		told, ok := err.(protocolError)
-		switch {
-		case err == errInvalidSubject:
-			c.write("-ERR '", string(told), "'\r\n")
-		case ok:
-			c.cut(told)
-			return
-		case err != nil:
-			return
-		case c.options.Verbose && cmd.name != "PUB" && cmd.name != "PING" && cmd.name != "":
-			c.write("+OK\r\n")
-		}
-	}
-}
-
-func (c *Conn) execute(cmd *command) error {
-	switch cmd.name {
-	case "PUB":
-		if c.options.Verbose {
-			c.write("+OK\r\n") // before the answers to the message
-		}
-		c.broker.publish(c, &cmd.message)
-	case "PING":
-		c.write("PONG\r\n")
-	case "SUB":
-		if !validSubject(cmd.message.Subject) {
-			return errInvalidSubject
-		}
-		return c.broker.subscribe(&subscription{conn: c, id: cmd.id, subject: cmd.message.Subject, queue: cmd.queue})
-	case "UNSUB":
-		c.unsubscribe(cmd.id, int64(cmd.most))
-	case "CONNECT":
-		return c.configure(cmd.options)
-	}
-	return nil
-}
-
-func (c *Conn) configure(text []byte) error {
-	if json.Unmarshal(text, &c.options) != nil {
-		return errParser
-	}
-	if c.options.NoResponders && !c.options.Headers {
-		return errNoHeaders
-	}
-	c.noHeaders.Store(!c.options.Headers)
-	name := c.options.Name
-	c.name.Store(&name)
-	return nil
-}
-
-// unsubscribe ends a subscription now, or after so many messages in all.
-func (c *Conn) unsubscribe(id string, most int64) {
-	c.broker.mu.RLock()
-	sub := c.subscriptions[id]
-	c.broker.mu.RUnlock()
-	if sub == nil {
-		return
-	}
-	if sub.most.Store(most); most <= sub.sent.Load() {
-		c.broker.unsubscribe(sub)
-	}
-}
-
-// write sends text. If the connection has ended, or ends because the client does not read, there is
+// write sends a line. If the connection has ended, or ends because the client does not read, there is
 // nothing to do here: serve notices.
-func (c *Conn) write(text ...string) {
-	c.append(func(out []byte) []byte {
-		for _, s := range text {
-			out = append(out, s...)
-		}
-		return out
-	})
-}
+func (c *Conn) write(line string) { c.writeParts([]byte(line), newline) }
 
-func (c *Conn) append(f func([]byte) []byte) {
-	if err := c.out.add(f); errors.Is(err, errSlowReader) {
+var newline = []byte("\r\n")
+
+func (c *Conn) writeParts(parts ...[]byte) {
+	if err := c.out.add(parts...); errors.Is(err, errSlowReader) {
 		c.cut(err)
 	}
 }
@@ -144,7 +61,7 @@ func (c *Conn) append(f func([]byte) []byte) {
 // cut ends the connection because of err, and tells the client if that is a protocolError.
 func (c *Conn) cut(err error) {
 	if told, ok := err.(protocolError); ok {
-		c.write("-ERR '", string(told), "'\r\n")
+		c.write("-ERR '" + string(told) + "'")
 	}
 	if f := c.broker.OnCut; f != nil && !c.wasCut.Swap(true) {
 		go f(strings.TrimSpace(c.address+" "+c.clientName()), err) // the caller can hold a lock
@@ -159,34 +76,36 @@ func (c *Conn) clientName() string {
 	return ""
 }
 
-// send sends a message, unless the limit of the subscription is reached. Last says that this
-// message reaches it.
-func (sub *subscription) send(m *Message) (sent, last bool) {
+// send sends a message, unless the limit of the subscription is reached.
+func (sub *subscription) send(m *Message) (sent bool) {
+	if m.Trace.reaches(sub, ""); m.OnlyTraced() {
+		return true
+	}
 	n, most := sub.sent.Add(1), sub.most.Load()
 	if most > 0 && n > most {
-		return false, false
+		return false
 	}
-	header := m.Header
+	if n == most {
+		go sub.conn.broker.unsubscribe(sub) // it takes the lock and calls the service, which may be the caller
+	}
+	line, header := make([]byte, 0, 256), m.Header
 	if sub.conn.noHeaders.Load() {
 		header = nil
 	}
-	sub.conn.append(func(out []byte) []byte {
-		if len(header) > 0 {
-			out = append(out, 'H')
+	if len(header) > 0 {
+		line = append(line, 'H')
+	}
+	for _, word := range [...]string{"MSG", m.Subject, sub.id, m.Reply} {
+		if word != "" {
+			line = append(append(line, word...), ' ')
 		}
-		out = append(append(out, "MSG "...), m.Subject...)
-		out = append(append(out, ' '), sub.id...)
-		if m.Reply != "" {
-			out = append(append(out, ' '), m.Reply...)
-		}
-		if len(header) > 0 {
-			out = strconv.AppendInt(append(out, ' '), int64(len(header)), 10)
-		}
-		out = strconv.AppendInt(append(out, ' '), int64(len(header)+len(m.Body)), 10)
-		out = append(append(out, "\r\n"...), header...)
-		return append(append(out, m.Body...), "\r\n"...)
-	})
-	return true, n == most
+	}
+	if len(header) > 0 {
+		line = append(strconv.AppendInt(line, int64(len(header)), 10), ' ')
+	}
+	line = strconv.AppendInt(line, int64(len(header)+len(m.Body)), 10)
+	sub.conn.writeParts(line, newline, header, m.Body, newline)
+	return true
 }
 
 // send copies the output buffer to a network connection.
@@ -197,10 +116,7 @@ func (c *Conn) send(conn net.Conn) {
 	chunk := make([]byte, 64<<10)
 	for {
 		n, err := c.out.Read(chunk)
-		if err != nil {
-			return
-		}
-		if err := conn.SetWriteDeadline(time.Now().Add(patience)); err != nil {
+		if err != nil || conn.SetWriteDeadline(time.Now().Add(patience)) != nil {
 			return
 		}
 		if _, err := conn.Write(chunk[:n]); err != nil {

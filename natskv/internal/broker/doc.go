@@ -23,9 +23,10 @@
 // # Files
 //
 //	broker.go    connections, and the way of a message
+//	message.go   messages and their headers
 //	routes.go    who has subscribed to a subject
 //	conn.go      one connection
-//	command.go   the parser, and its limits
+//	command.go   what clients send, and its limits
 //	trace.go     what becomes of a message, for clients that ask
 //	buffer.go    what is on its way to a client
 //	pipe.go      connections within the process

@@ -18,14 +18,8 @@ func (p *pipe) Close() error {
 	return nil
 }
 
-// An address is that of both ends of a pipe.
-type address struct{}
-
-func (address) Network() string { return "pipe" }
-func (address) String() string  { return "pipe" }
-
-func (p *pipe) LocalAddr() net.Addr  { return address{} }
-func (p *pipe) RemoteAddr() net.Addr { return address{} }
+func (p *pipe) LocalAddr() net.Addr  { return &net.UnixAddr{Net: "pipe", Name: "pipe"} }
+func (p *pipe) RemoteAddr() net.Addr { return p.LocalAddr() }
 
 func (p *pipe) SetDeadline(t time.Time) error { return p.SetReadDeadline(t) }
 

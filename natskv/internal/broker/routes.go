@@ -1,9 +1,12 @@
 package broker
 
 import (
+	"iter"
 	"strings"
 	"sync/atomic"
 )
+
+const maxSubscriptions = 1 << 17 // of a connection
 
 // A subscription is what a SUB asked for.
 type subscription struct {
@@ -33,40 +36,72 @@ func fixedPart(subject string) string {
 	return subject
 }
 
-func (r routes) add(sub *subscription) {
-	key := fixedPart(sub.subject)
-	sub.at = len(r[key])
-	r[key] = append(r[key], sub)
+// subscribe begins a subscription, unless its connection has one with that ID.
+func (b *Broker) subscribe(sub *subscription) error {
+	defer b.service.Interest(sub.subject) // without the lock
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	switch all := sub.conn.subscriptions; {
+	case all[sub.id] != nil:
+	case len(all) >= maxSubscriptions:
+		return errMaxSubscriptions
+	default:
+		key := fixedPart(sub.subject)
+		all[sub.id], sub.at, b.routes[key] = sub, len(b.routes[key]), append(b.routes[key], sub)
+	}
+	return nil
 }
 
-func (r routes) remove(sub *subscription) {
+// unsubscribe ends a subscription, unless it has ended.
+func (b *Broker) unsubscribe(sub *subscription) {
+	defer b.service.Interest(sub.subject) // without the lock
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if sub.conn.subscriptions[sub.id] != sub {
+		return
+	}
+	delete(sub.conn.subscriptions, sub.id)
 	key := fixedPart(sub.subject)
-	subs, last := r[key], len(r[key])-1
+	subs, last := b.routes[key], len(b.routes[key])-1
 	subs[sub.at] = subs[last]
 	subs[sub.at].at = sub.at
 	subs[last] = nil
-	if r[key] = subs[:last]; last == 0 {
-		delete(r, key)
+	if b.routes[key] = subs[:last]; last == 0 {
+		delete(b.routes, key)
 	}
 }
 
-// find calls f for each subscription to a subject until it returns false.
-func (r routes) find(subject string, f func(*subscription) bool) {
-	for end := 0; ; {
-		for _, sub := range r[subject[:end]] {
-			if Match(sub.subject, subject) && !f(sub) {
-				return
+// matching yields the subscriptions that get the messages of a subject. It holds the lock for reading.
+func (b *Broker) matching(subject string) iter.Seq[*subscription] {
+	return func(yield func(*subscription) bool) {
+		b.mu.RLock()
+		defer b.mu.RUnlock()
+		for end := range len(subject) + 1 {
+			if end > 0 && end < len(subject) && subject[end-1] != '.' {
+				continue
+			}
+			for _, sub := range b.routes[subject[:end]] {
+				if Match(sub.subject, subject) && !yield(sub) {
+					return
+				}
 			}
 		}
-		if end == len(subject) {
-			return
-		}
-		if dot := strings.IndexByte(subject[end:], '.'); dot >= 0 {
-			end += dot + 1
-		} else {
-			end = len(subject)
-		}
 	}
+}
+
+// Wanted reports whether there is a subscription to a subject.
+func (b *Broker) Wanted(subject string) bool {
+	for range b.matching(subject) {
+		return true
+	}
+	return false
+}
+
+// WantedAlone reports whether there is a subscription without wildcards to a subject.
+func (b *Broker) WantedAlone(subject string) bool {
+	b.mu.RLock()
+	defer b.mu.RUnlock()
+	return len(b.routes[subject]) > 0
 }
 
 // Match reports whether a subject matches a pattern.
@@ -86,19 +121,14 @@ func Match(pattern, subject string) bool {
 	}
 }
 
-// validSubject reports whether a client may subscribe to a subject.
-func validSubject(subject string) bool {
-	for {
-		token, rest, more := strings.Cut(subject, ".")
-		switch {
-		case token == "", token == ">" && more:
-			return false
-		case !more:
-			return true
-		}
-		subject = rest
-	}
+// IsPattern reports whether a client may subscribe to a subject.
+func IsPattern(subject string) bool {
+	tokens := "." + subject + "."
+	return !strings.Contains(tokens, "..") && !strings.Contains("."+subject, ".>.") && !strings.ContainsAny(subject, " \t\r\n\f")
 }
 
-// hasWildcard reports whether a token of a subject is a wildcard.
-func hasWildcard(subject string) bool { return fixedPart(subject) != subject }
+// IsLiteral reports whether a client may publish to a subject.
+func IsLiteral(subject string) bool { return IsPattern(subject) && !HasWildcard(subject) }
+
+// HasWildcard reports whether a token of a subject is a wildcard.
+func HasWildcard(subject string) bool { return fixedPart(subject) != subject }

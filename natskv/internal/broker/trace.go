@@ -1,8 +1,7 @@
 package broker
 
 import (
-	"bytes"
-	"encoding/json"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -23,12 +22,15 @@ const (
 
 // A Trace collects the steps of a message.
 type Trace struct {
-	Only    bool // nothing but the trace may happen
+	only    bool // nothing but the trace may happen
 	to      string
-	headers map[string][]string
+	headers Headers
 	size    int
 	steps   []map[string]any
 }
+
+// OnlyTraced reports whether the message must not be delivered, stored or executed.
+func (m *Message) OnlyTraced() bool { return m.Trace != nil && m.Trace.only }
 
 // Add adds a step with its fields: names and values in turn. Empty values are left out. A nil Trace ignores it.
 func (t *Trace) Add(kind string, fields ...any) {
@@ -44,28 +46,25 @@ func (t *Trace) Add(kind string, fields ...any) {
 	t.steps = append(t.steps, step)
 }
 
+// reaches adds the step to a subscriber, and the reason if that does not get the message.
+func (t *Trace) reaches(sub *subscription, reason string) {
+	if t != nil {
+		t.Add("eg", "kind", 0, "cid", sub.conn.id, "name", sub.conn.clientName(), "sub", sub.subject, "queue", sub.queue, "error", reason)
+	}
+}
+
 // trace begins the trace of a message, if its headers ask for one. It returns false if nothing may happen,
 // because the trace cannot be sent.
 func (m *Message) trace(from *Conn) (ok bool) {
-	if !bytes.Contains(m.Header, []byte(TraceHeader)) {
+	to := m.Get(TraceHeader)
+	if to == "" || to == TraceDisabled {
 		return true
 	}
-	t := &Trace{headers: map[string][]string{}, size: len(m.Header) + len(m.Body)}
-	for line := range strings.SplitSeq(string(m.Header), "\r\n") {
-		name, value, _ := strings.Cut(line, ":")
-		if value = strings.Trim(value, " \t"); value != "" {
-			t.headers[name] = append(t.headers[name], value)
-		}
-	}
-	if len(t.headers[TraceHeader]) == 0 || t.headers[TraceHeader][0] == TraceDisabled {
-		return true
-	}
-	t.to = t.headers[TraceHeader][0]
-	if only := t.headers[traceOnlyHeader]; len(only) > 0 {
-		t.Only = slices.Contains([]string{"1", "true", "on"}, strings.ToLower(only[0]))
-	}
-	if !validSubject(t.to) || hasWildcard(t.to) || strings.ContainsAny(t.to, " \t\f") || t.headers["Nats-Trace-Origin-Account"] != nil {
-		return !t.Only
+	t := &Trace{to: to, headers: m.Headers(), size: len(m.Header) + len(m.Body)}
+	maps.DeleteFunc(t.headers, func(name string, _ []string) bool { return t.headers.Get(name) == "" })
+	t.only = slices.Contains([]string{"1", "true", "on"}, strings.ToLower(t.headers.Get(traceOnlyHeader)))
+	if !IsLiteral(to) || t.headers.Get("Nats-Trace-Origin-Account") != "" {
+		return !t.only
 	}
 	t.Add("in", "kind", 0, "cid", from.id, "name", from.clientName(), "acc", "$G", "subj", m.Subject)
 	m.Trace = t
@@ -74,16 +73,12 @@ func (m *Message) trace(from *Conn) (ok bool) {
 
 // sendTrace sends the event of a trace, with the fields of a server.
 func (b *Broker) sendTrace(t *Trace) {
-	text, err := json.Marshal(map[string]any{
+	b.Send(&Message{Subject: t.to, Body: JSON(map[string]any{
 		"server": map[string]any{
 			"name": b.info.Name, "host": b.info.Host, "id": b.info.ID, "ver": b.info.Version, "jetstream": b.info.JetStream,
 			"seq": b.traces.Add(1), "time": time.Now().UTC(),
 		},
 		"request": map[string]any{"header": t.headers, "msgsize": t.size},
 		"events":  t.steps,
-	})
-	if err != nil {
-		panic(err) // it consists of text, numbers and times
-	}
-	b.Send(&Message{Subject: t.to, Body: text})
+	})})
 }
