@@ -66,7 +66,7 @@ func (a *app) confirmLimits(b place.Bucket, cfg kv.Config) error {
 		return nil
 	}
 	surplus, kept := 0, map[string]int{} // of keys whose oldest revisions have been counted
-	for e, err := range b.Revisions(a.ctx) {
+	for e, err := range b.Watch(a.ctx, place.Watch{Pattern: ">", From: 1, MetaOnly: true}) {
 		switch {
 		case err != nil:
 			return err

@@ -95,7 +95,7 @@ func (a *app) markAll(verb string, w place.Write) error {
 	}
 	var writes []place.Write
 	return a.askAndWrite(func(b place.Bucket) error {
-		for e, err := range withPrefix(b.Newest(a.ctx, w.Key), a.prefix) {
+		for e, err := range withPrefix(b.Watch(a.ctx, place.Watch{Pattern: w.Key, MetaOnly: true}), a.prefix) {
 			if err != nil {
 				return err
 			}

@@ -3,9 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"iter"
-
-	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/place"
@@ -31,24 +28,20 @@ changes faster than that, only its newest revision may appear.`
 	c.addJSON()
 	c.MarkFlagsMutuallyExclusive("history", "updates", "revision")
 	c.run = func(args []string) error {
-		w := watching{pattern: argument(args, 1, ">")}
-		switch err := checkPattern(w.pattern); {
+		w := place.Watch{Pattern: argument(args, 1, ">"), From: revision.value, UpdatesOnly: *updates || *once, Follow: true}
+		switch err := checkPattern(w.Pattern); {
 		case err != nil:
 			return err
 		case revision.given && revision.value == 0:
 			return usagef("--revision 0: the first revision is 1")
-		case revision.given:
-			w.add(kv.ResumeFromRevision(revision.value), jetstream.ResumeFromRevision(revision.value))
 		case *history:
-			w.add(kv.IncludeHistory(), jetstream.IncludeHistory())
-		case *updates || *once:
-			w.add(kv.UpdatesOnly(), jetstream.UpdatesOnly())
-		}
-		if *noDeletes {
-			w.add(kv.IgnoreDeletes(), jetstream.IgnoreDeletes())
+			w.From = 1
 		}
 		err := a.read(func(b place.Bucket) error {
-			for e, err := range withPrefix(w.changes(a.ctx, b), a.prefix) {
+			for e, err := range withPrefix(b.Watch(a.ctx, w), a.prefix) {
+				if err == nil && *noDeletes && e.Operation != kv.Put {
+					continue
+				}
 				if err == nil {
 					err = a.showChange(e)
 				}
@@ -62,37 +55,6 @@ changes faster than that, only its newest revision may appear.`
 			return nil
 		}
 		return err
-	}
-}
-
-// A watching has the options of a watch, for the engine and for a server.
-type watching struct {
-	pattern string
-	local   []kv.WatchOption
-	remote  []jetstream.WatchOpt
-}
-
-func (w *watching) add(local kv.WatchOption, remote jetstream.WatchOpt) {
-	w.local, w.remote = append(w.local, local), append(w.remote, remote)
-}
-
-// changes yields what other processes write to a bucket.
-func (w *watching) changes(ctx context.Context, b place.Bucket) iter.Seq2[kv.Entry, error] {
-	if b, ok := b.(*place.Remote); ok {
-		return b.Changes(ctx, w.pattern, true, w.remote...)
-	}
-	return func(yield func(kv.Entry, error) bool) {
-		watcher, err := b.(place.Local).Watch(ctx, w.pattern, w.local...)
-		if err != nil {
-			yield(kv.Entry{}, err)
-			return
-		}
-		defer watcher.Stop()
-		for e, err := range watcher.Events(ctx) {
-			if !e.CaughtUp && !yield(e.Entry, err) {
-				return
-			}
-		}
 	}
 }
 

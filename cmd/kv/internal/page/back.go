@@ -17,7 +17,7 @@ func (s *Server) moment(r *request) (any, error) {
 	}
 	if !m.Time.IsZero() && r.status.Oldest > 0 && !m.Time.Before(r.status.OldestCreated) {
 		m.Revision = r.status.Newest
-		for e, err := range place.Initial(r.Context(), r.bucket, ">", kv.IncludeHistory(), kv.MetaOnly()) {
+		for e, err := range r.bucket.Watch(r.Context(), place.Watch{Pattern: ">", From: 1, MetaOnly: true}) {
 			if err != nil {
 				return nil, err
 			}

@@ -56,7 +56,7 @@ func (s *seen) read(ctx context.Context, src Source, bucket string) error {
 	if err != nil {
 		return err
 	}
-	for e, err := range place.Initial(ctx, b, ">", kv.ResumeFromRevision(s.newest+1)) {
+	for e, err := range (place.Local{Bucket: b}).Watch(ctx, place.Watch{Pattern: ">", From: s.newest + 1}) {
 		if err != nil || s.size > seenSize {
 			return err
 		}

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/place"
 	"github.com/revkv/kv/kvhttp"
 )
 
@@ -18,7 +19,7 @@ type request struct {
 	*http.Request
 	url.Values // its parameters
 
-	bucket *kv.Bucket
+	bucket place.Local
 	status kv.Status
 	key    string
 
@@ -39,7 +40,7 @@ func (s *Server) parse(sent *http.Request) (r *request, err error) {
 			return nil, err
 		}
 	}
-	if r.bucket, err = s.source.Bucket(r.Context(), r.Get("bucket")); err == nil {
+	if r.bucket.Bucket, err = s.source.Bucket(r.Context(), r.Get("bucket")); err == nil {
 		r.status, err = r.bucket.Status(r.Context())
 	}
 	r.at = min(r.at, r.status.Newest) // an old address can name a revision of a bucket that was created again

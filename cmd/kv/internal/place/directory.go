@@ -47,27 +47,26 @@ func wrap(b *kv.Bucket, err error) (Bucket, error) {
 // Local is a bucket of the engine.
 type Local struct{ *kv.Bucket }
 
-// Newest implements [Bucket].
-func (b Local) Newest(ctx context.Context, pattern string) iter.Seq2[kv.Entry, error] {
-	return Initial(ctx, b.Bucket, pattern, kv.MetaOnly())
-}
-
-// Revisions implements [Bucket].
-func (b Local) Revisions(ctx context.Context) iter.Seq2[kv.Entry, error] {
-	return Initial(ctx, b.Bucket, ">", kv.MetaOnly(), kv.IncludeHistory())
-}
-
-// Initial yields the entries that a watch begins with. Unlike a listing, they include markers and can include history.
-func Initial(ctx context.Context, b *kv.Bucket, pattern string, opts ...kv.WatchOption) iter.Seq2[kv.Entry, error] {
+// Watch implements [Bucket].
+func (b Local) Watch(ctx context.Context, w Watch) iter.Seq2[kv.Entry, error] {
+	var opts []kv.WatchOption
+	if w.From > 0 {
+		opts = append(opts, kv.ResumeFromRevision(w.From))
+	} else if w.UpdatesOnly {
+		opts = append(opts, kv.UpdatesOnly())
+	}
+	if w.MetaOnly {
+		opts = append(opts, kv.MetaOnly())
+	}
 	return func(yield func(kv.Entry, error) bool) {
-		w, err := b.Watch(ctx, pattern, opts...)
+		watcher, err := b.Bucket.Watch(ctx, w.Pattern, opts...)
 		if err != nil {
 			yield(kv.Entry{}, err)
 			return
 		}
-		defer w.Stop()
-		for ev, err := range w.Events(ctx) {
-			if ev.CaughtUp || !yield(ev.Entry, err) {
+		defer watcher.Stop()
+		for e, err := range watcher.Events(ctx) {
+			if e.CaughtUp && !w.Follow || !e.CaughtUp && !yield(e.Entry, err) {
 				return
 			}
 		}

@@ -61,10 +61,8 @@ type Bucket interface {
 	History(ctx context.Context, key string) ([]kv.Entry, error)
 	// Entries yields the keys with a value in ascending order. The only option is kv.MetaOnly.
 	Entries(ctx context.Context, pattern string, opts ...kv.ListOption) iter.Seq2[kv.Entry, error]
-	// Newest yields the newest revision of each key without its value, markers included.
-	Newest(ctx context.Context, pattern string) iter.Seq2[kv.Entry, error]
-	// Revisions yields all revisions that are kept without their values, markers included, oldest first.
-	Revisions(ctx context.Context) iter.Seq2[kv.Entry, error]
+	// Watch yields entries in order of revision, markers included.
+	Watch(ctx context.Context, w Watch) iter.Seq2[kv.Entry, error]
 	// Export writes what kv.DB.Import reads.
 	Export(ctx context.Context, w io.Writer) error
 
@@ -77,6 +75,15 @@ type Bucket interface {
 	TakeBack(ctx context.Context, changes []kv.Change) (int, error)
 	PurgeDeletes(ctx context.Context, olderThan time.Duration) error
 	Compact(ctx context.Context) error
+}
+
+// A Watch selects entries. They begin with the newest revision of each key that matches a pattern.
+type Watch struct {
+	Pattern     string
+	From        uint64 // if it is not 0, begin with all kept revisions from this one on
+	UpdatesOnly bool   // begin with the next write
+	MetaOnly    bool   // leave out values
+	Follow      bool   // continue with later writes until the context ends
 }
 
 // A Method says what a [Write] does.

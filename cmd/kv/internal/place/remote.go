@@ -74,7 +74,7 @@ func (b *Remote) get(ctx context.Context, op, key string, revision uint64) (kv.E
 	return e, err
 }
 
-// History implements [Bucket]. It asks for one revision after the other, because a watch has no headers.
+// History implements [Bucket]. It asks for one revision after the other, which costs the server less than a watch.
 func (b *Remote) History(ctx context.Context, key string) (list []kv.Entry, _ error) {
 	for from := uint64(1); len(list) < int(b.opened.History()); {
 		e, err := b.message(ctx, "history", key, from, jetstream.WithGetMsgSubject(b.subject(key)))
@@ -109,7 +109,15 @@ func (b *Remote) message(ctx context.Context, op, key string, revision uint64, o
 	if err != nil {
 		return kv.Entry{}, b.keyError(op, key, revision, err)
 	}
-	e := kv.Entry{Bucket: b.Name(), Key: key, Value: msg.Data, Size: len(msg.Data), Revision: msg.Sequence, Created: msg.Time.UTC()}
+	return b.entry(msg), nil
+}
+
+// entry returns a message of the bucket's stream as an entry.
+func (b *Remote) entry(msg *jetstream.RawStreamMsg) kv.Entry {
+	e := kv.Entry{
+		Bucket: b.Name(), Key: strings.TrimPrefix(msg.Subject, b.subject("")), Value: msg.Data, Size: len(msg.Data),
+		Revision: msg.Sequence, Created: msg.Time.UTC(),
+	}
 	switch cmp.Or(msg.Header.Get(operationHeader), msg.Header.Get(reasonHeader)) {
 	case "":
 		e.Operation = kv.Put
@@ -122,33 +130,14 @@ func (b *Remote) message(ctx context.Context, op, key string, revision uint64, o
 	if len(msg.Header) > 0 { // the others were for the server
 		e.Headers = msg.Header
 	}
-	return e, nil
+	return e
 }
 
 // Entries implements [Bucket]. It holds all of them in memory, to bring them in order.
 func (b *Remote) Entries(ctx context.Context, pattern string, opts ...kv.ListOption) iter.Seq2[kv.Entry, error] {
-	watch := []jetstream.WatchOpt{jetstream.IgnoreDeletes()}
-	if len(opts) > 0 { // options cannot be compared, and there is only one
-		watch = append(watch, jetstream.MetaOnly())
-	}
-	return b.sorted(ctx, pattern, watch...)
-}
-
-// Newest implements [Bucket].
-func (b *Remote) Newest(ctx context.Context, pattern string) iter.Seq2[kv.Entry, error] {
-	return b.sorted(ctx, pattern, jetstream.MetaOnly())
-}
-
-// Revisions implements [Bucket].
-func (b *Remote) Revisions(ctx context.Context) iter.Seq2[kv.Entry, error] {
-	return b.Changes(ctx, ">", false, jetstream.MetaOnly(), jetstream.IncludeHistory())
-}
-
-// sorted yields the newest entries of keys in ascending order of key.
-func (b *Remote) sorted(ctx context.Context, pattern string, opts ...jetstream.WatchOpt) iter.Seq2[kv.Entry, error] {
 	return func(yield func(kv.Entry, error) bool) {
 		newest := map[string]kv.Entry{} // a key can change during the watch
-		for e, err := range b.Changes(ctx, pattern, false, opts...) {
+		for e, err := range b.Watch(ctx, Watch{Pattern: pattern, MetaOnly: len(opts) > 0}) {
 			if err != nil {
 				yield(kv.Entry{}, err)
 				return
@@ -156,83 +145,73 @@ func (b *Remote) sorted(ctx context.Context, pattern string, opts ...jetstream.W
 			newest[e.Key] = e
 		}
 		for _, key := range slices.Sorted(maps.Keys(newest)) {
-			if !yield(newest[key], nil) {
+			if e := newest[key]; e.Operation == kv.Put && !yield(e, nil) {
 				return
 			}
 		}
 	}
 }
 
-// Changes yields the entries of a watch: those of its beginning, and with follow also later ones, until ctx
-// ends.
-func (b *Remote) Changes(ctx context.Context, pattern string, follow bool, opts ...jetstream.WatchOpt) iter.Seq2[kv.Entry, error] {
+// Watch implements [Bucket].
+func (b *Remote) Watch(ctx context.Context, w Watch) iter.Seq2[kv.Entry, error] {
 	return func(yield func(kv.Entry, error) bool) {
-		matching, reason := subject.ParseForeign(pattern)
-		if reason != "" {
-			yield(kv.Entry{}, &kv.KeyError{Op: "watch", Bucket: b.Name(), Key: pattern, Reason: reason, Err: kv.ErrInvalidPattern})
-			return
-		}
-		w, err := b.client.Watch(ctx, accepted(pattern), opts...)
-		if err != nil {
+		if err := b.watch(ctx, w, yield); err != nil {
 			yield(kv.Entry{}, bucketError("watch", b.Name(), err))
-			return
 		}
-		defer w.Stop()
-		// A watcher of the client does not end with its bucket or its connection.
-		check := time.NewTicker(patience)
-		defer check.Stop()
-		for {
-			select {
-			case e, open := <-w.Updates():
-				switch {
-				case !open:
-					yield(kv.Entry{}, &kv.BucketError{Op: "watch", Bucket: b.Name(), Err: kv.ErrBucketDeleted})
-					return
-				case e == nil && follow, e != nil && !matching.Match(e.Key()):
-				case e == nil || !yield(entryOf(e), nil):
-					return
-				}
-			case <-check.C:
-				switch _, err := b.client.Status(ctx); {
-				case errors.Is(err, jetstream.ErrStreamNotFound):
-					yield(kv.Entry{}, &kv.BucketError{Op: "watch", Bucket: b.Name(), Err: kv.ErrBucketDeleted})
-					return
-				case errors.Is(err, nats.ErrConnectionClosed):
-					yield(kv.Entry{}, fmt.Errorf("the server has gone away: %w", err))
-					return
-				}
-			case <-ctx.Done():
-				yield(kv.Entry{}, ctx.Err())
-				return
+	}
+}
+
+// watch subscribes as the client for buckets does. A watch of that has no headers, and rejects some patterns.
+func (b *Remote) watch(ctx context.Context, w Watch, yield func(kv.Entry, error) bool) error {
+	if _, reason := subject.ParseForeign(w.Pattern); reason != "" {
+		return &kv.KeyError{Op: "watch", Bucket: b.Name(), Key: w.Pattern, Reason: reason, Err: kv.ErrInvalidPattern}
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	opts := []nats.SubOpt{nats.BindStream("KV_" + b.Name()), nats.OrderedConsumer(), nats.Context(ctx), nats.DeliverLastPerSubject()}
+	if w.From > 0 {
+		opts = append(opts, nats.StartSequence(w.From))
+	} else if w.UpdatesOnly {
+		opts = append(opts, nats.DeliverNew())
+	}
+	if w.MetaOnly {
+		opts = append(opts, nats.HeadersOnly())
+	}
+	messages := make(chan *nats.Msg, 256)
+	push, _ := b.server.conn.JetStream() // only options can fail
+	sub, err := push.Subscribe(b.subject(w.Pattern), func(m *nats.Msg) {
+		select {
+		case messages <- m:
+		case <-ctx.Done():
+		}
+	}, opts...)
+	if err != nil {
+		return err
+	}
+	defer sub.Unsubscribe()
+	check := time.Tick(patience) // a subscription does not end with its bucket or its connection
+	for pending, _ := sub.InitialConsumerPending(); pending > 0 || w.Follow; {
+		select {
+		case m := <-messages:
+			meta, err := m.Metadata()
+			if err != nil || !yield(b.entry(&jetstream.RawStreamMsg{
+				Subject: m.Subject, Sequence: meta.Sequence.Stream, Header: m.Header, Data: m.Data, Time: meta.Timestamp,
+			}), nil) {
+				return err
 			}
+			pending = min(pending-1, meta.NumPending) // some can vanish before they are sent
+		case <-check:
+			switch _, err := b.client.Status(ctx); {
+			case errors.Is(err, nats.ErrConnectionClosed):
+				return fmt.Errorf("the server has gone away: %w", err)
+			case errors.Is(err, jetstream.ErrStreamNotFound), !sub.IsValid() && ctx.Err() == nil:
+				return &kv.BucketError{Op: "watch", Bucket: b.Name(), Err: kv.ErrBucketDeleted}
+			}
+		case <-ctx.Done():
+			return ctx.Err()
 		}
 	}
-}
-
-// accepted returns a pattern with a wildcard for each token that the client rejects, although keys can have it.
-func accepted(pattern string) string {
-	tokens := strings.Split(pattern, ".")
-	for i, token := range tokens {
-		if kv.CheckPattern(token) != nil {
-			tokens[i] = "*"
-		}
-	}
-	return strings.Join(tokens, ".")
-}
-
-// entryOf returns an entry of the client as one of the engine.
-func entryOf(e jetstream.KeyValueEntry) kv.Entry {
-	entry := kv.Entry{
-		Bucket: e.Bucket(), Key: e.Key(), Value: e.Value(), Size: len(e.Value()), Revision: e.Revision(),
-		Created: e.Created().UTC(), Operation: kv.Put,
-	}
-	switch e.Operation() {
-	case jetstream.KeyValueDelete:
-		entry.Operation = kv.Delete
-	case jetstream.KeyValuePurge:
-		entry.Operation = kv.Purge
-	}
-	return entry
+	return nil
 }
 
 // Export implements [Bucket].

@@ -51,6 +51,14 @@ func TestServerHasHeadersAndDeadlines(t *testing.T) {
 		require.Equal(t, kv.Delete, history[1].Operation)
 		require.Equal(t, map[string][]string{"By": {"bob"}}, history[1].Headers)
 
+		var watched []kv.Entry
+		for e, err := range remote.Watch(ctx, Watch{Pattern: "user:1", From: 1}) {
+			require.NoError(t, err)
+			watched = append(watched, e)
+		}
+		require.Len(t, watched, 2)
+		require.Equal(t, map[string][]string{"By": {"ann"}}, watched[0].Headers)
+
 		var changes []kv.Change
 		require.NoError(t, Past(ctx, remote, func(copied *kv.Bucket) (err error) {
 			changes, err = copied.ChangesSince(ctx, ">", 1)
