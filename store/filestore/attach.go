@@ -6,7 +6,6 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore/vfs"
 )
 
@@ -36,35 +35,21 @@ func (l *log) Attachment(name string) ([]byte, error) {
 
 // Attach implements store.Attacher. An error concerns the attachment alone, so later writes to the
 // bucket succeed.
-func (l *log) Attach(name string, data []byte) error {
+func (l *log) Attach(name string, data []byte) (err error) {
 	l.changing.Lock()
 	defer l.changing.Unlock()
-	switch {
-	case l.closed.Load():
-		return store.ErrClosed
-	case l.opts.ReadOnly:
-		return store.ErrReadOnly
-	}
-	if err := l.changeable(); err != nil {
-		return err
-	}
-	if err := l.lock.checkText(); err != nil {
-		return l.fail(err)
-	}
-	file := l.attachment(name)
-	if len(data) == 0 {
-		err := l.fsys.Remove(file)
-		if errors.Is(err, fs.ErrNotExist) {
-			return nil
-		}
-		return errors.Join(err, vfs.SyncDir(l.fsys, l.dir))
-	}
-	err := writeFile(l.fsys, file+tempSuffix, data)
-	if err == nil {
-		err = l.fsys.Rename(file+tempSuffix, file)
+	if err = l.writable(); err == nil {
+		err = l.owned()
 	}
 	if err != nil {
-		_ = l.fsys.Remove(file + tempSuffix) // the next one replaces it
+		return err
+	}
+	if file := l.attachment(name); len(data) > 0 {
+		err = replaceFile(l.fsys, file, file+tempSuffix, data, nil)
+	} else if err = l.fsys.Remove(file); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
 		return err
 	}
 	return vfs.SyncDir(l.fsys, l.dir)

@@ -6,10 +6,10 @@
 //	files.go     manifests
 //	marker.go    the marker and its lock
 //	claim.go     which Open may write to a directory
-//	group.go     access for a group
+//	access.go    who can read and write the files
 //	patrol.go    files that were moved, and descriptors of idle buckets
-//	reserve.go   space for work that frees more; pressure.go: what an append does on a full disk
-//	log.go       the log of a bucket: appending and reading; sync.go, configure.go
+//	full.go      what a log does on a full disk, and after a sync that found it full; reserve.go has space for that
+//	log.go       the log of a bucket: reading and closing; append.go, sync.go, configure.go, attach.go
 //	segment.go   a file of a log
 //	rotate.go    sealing a segment and starting another one
 //	recover.go   opening a log, also after a crash
@@ -30,8 +30,8 @@ import (
 	"math"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 
 	"github.com/revkv/kv/internal/atonce"
@@ -40,19 +40,33 @@ import (
 	"github.com/revkv/kv/store/filestore/vfs"
 )
 
+// A disk is what the logs of a directory share.
+type disk struct {
+	fsys    vfs.FS
+	opts    *Options
+	lock    *claim   // nil for readers, and while a copy is created; each log keeps it open during background work
+	reserve *reserve // nil without a claim
+}
+
+// openDisk returns the disk and the real path of a directory, without looking into it.
+func openDisk(dir string, opts Options) (d disk, path string, err error) {
+	if opts, err = opts.normal(); err == nil {
+		path, err = opts.FS.Resolve(dir)
+	}
+	return disk{fsys: opts.FS, opts: &opts}, path, err
+}
+
 // A Backend keeps buckets in a directory. Its stores are store.ValueReaders.
 type Backend struct {
-	fsys vfs.FS
-	dir  string
-	opts Options
-	lock *claim // nil if the backend is read-only, or creates a copy
+	disk
+	dir    string
+	closed atomic.Bool // set under mu
 
 	mu     sync.Mutex // guards the fields below
 	number uint64     // greatest number of a bucket directory
 	logs   map[string]*log
-	ready  bool  // all logs that were loaded are recovered
+	ready  bool  // the logs that were loaded have tried to recover
 	err    error // why no more buckets can be created, or nil
-	closed bool
 }
 
 var _ store.Backend = (*Backend)(nil)
@@ -63,38 +77,21 @@ var _ store.Backend = (*Backend)(nil)
 // Open reads the log of each bucket. If one is damaged, the error matches store.ErrCorrupt, and all
 // buckets are unchanged.
 func Open(dir string, opts Options) (*Backend, error) {
-	opts, err := opts.normal()
+	d, dir, err := openDisk(dir, opts)
+	if err == nil && opts.ReadOnly {
+		err = checkMarker(d.fsys, dir)
+	} else if err == nil {
+		err = d.claim(dir)
+	}
 	if err != nil {
 		return nil, err
 	}
-	if dir, err = opts.FS.Resolve(dir); err != nil {
-		return nil, err
+	b := &Backend{disk: d, dir: dir, logs: map[string]*log{}}
+	if b.err = b.load(); b.err != nil { // the directory is not complete for the next opening
+		return nil, errors.Join(b.err, b.Close())
 	}
-	if !opts.ReadOnly {
-		opts.FS = withGroup(opts.FS, dir)
-	}
-	if l, ok := opts.FS.(vfs.Limiter); ok { // half of a segment can be its index
-		opts.SegmentSize = max(min(opts.SegmentSize, l.MaxFile()/2), MinSegmentSize)
-	}
-	b := &Backend{fsys: opts.FS, dir: dir, opts: opts, logs: map[string]*log{}}
-	if opts.ReadOnly {
-		if err := checkMarker(b.fsys, dir); err != nil {
-			return nil, err
-		}
-	} else {
-		c, err := openMarker(dir, &opts)
-		if err != nil {
-			return nil, err
-		}
-		b.lock, b.fsys = c, claimedFS{opts.FS, c}
-		admitGroup(opts.FS, dir)
-	}
-	if err := b.load(); err != nil {
-		b.err = err // the directory is not complete for the next opening
-		return nil, errors.Join(err, b.Close())
-	}
-	if b.lock != nil && len(b.logs) > 0 {
-		b.lock.reserve.fill()
+	if len(b.logs) > 0 {
+		b.reserve.fill()
 	}
 	return b, nil
 }
@@ -124,7 +121,7 @@ func (b *Backend) load() error {
 
 // loadBucket loads the bucket in a directory.
 func (b *Backend) loadBucket(dir string) error {
-	l, torn, err := loadLog(b.fsys, dir, &b.opts, b.lock)
+	l, torn, err := b.loadLog(dir)
 	if err != nil {
 		return err
 	}
@@ -160,7 +157,7 @@ func noBucket(fsys vfs.FS, dir string) (bool, error) {
 // usable returns why the backend cannot be used, or nil. b.mu is held.
 func (b *Backend) usable(write bool) error {
 	switch {
-	case b.closed:
+	case b.closed.Load():
 		return store.ErrClosed
 	case write && b.opts.ReadOnly:
 		return store.ErrReadOnly
@@ -178,12 +175,12 @@ func (b *Backend) Buckets() ([]store.Bucket, error) {
 		return nil, err
 	}
 	var buckets []store.Bucket
-	for name, l := range b.logs {
+	for _, name := range slices.Sorted(maps.Keys(b.logs)) {
+		l := b.logs[name]
 		l.changing.Lock()
 		buckets = append(buckets, store.Bucket{Name: name, Config: slices.Clone(l.manifest.Config)})
 		l.changing.Unlock()
 	}
-	slices.SortFunc(buckets, func(x, y store.Bucket) int { return strings.Compare(x.Name, y.Name) })
 	return buckets, nil
 }
 
@@ -198,7 +195,7 @@ func (b *Backend) Create(name string, config []byte) (store.Log, error) {
 		return nil, fmt.Errorf("%w: %q", store.ErrExists, name)
 	}
 	if b.lock != nil { // without a marker, another process can initialize the directory
-		if _, err := readFile(b.fsys, markerPath(b.dir), maxMarker); err != nil {
+		if _, err := b.lock.marker(); err != nil {
 			return nil, missing(err)
 		}
 		if err := b.lock.checkText(); err != nil {
@@ -213,10 +210,10 @@ func (b *Backend) Create(name string, config []byte) (store.Log, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := newLog(b.fsys, dir, &b.opts, b.lock, m)
-	l.recovered, l.opened = true, true
+	l := b.newLog(dir, m)
+	l.durable, l.opened = true, true
 	b.logs[name] = l
-	l.reserve().fill()
+	l.reserve.fill()
 	return l, nil
 }
 
@@ -246,103 +243,83 @@ func (b *Backend) createDir(m *format.Manifest) (dir string, err error) {
 		err = failed(parent.Sync())
 	}
 	if errors.Is(err, store.ErrFailed) {
-		if discarding := b.discard(dir, m); discarding != nil {
-			err = errors.Join(err, discarding)
-		} else {
-			err = undone(err)
-		}
+		err = b.discard(dir, m, err)
 	} else if err != nil {
 		_ = removeBucket(b.fsys, dir) // a directory without a manifest is not a bucket; the next opening tries again
 	}
 	return dir, err
 }
 
-// discard removes the directory of a bucket that may not be durable. If that fails, the next
+// discard removes the directory of a bucket that may not be durable, and returns the cause. If that fails, the next
 // opening may find the bucket, so Create fails from then on.
-func (b *Backend) discard(dir string, m *format.Manifest) error {
+func (b *Backend) discard(dir string, m *format.Manifest, cause error) error {
 	err := removeBucket(b.fsys, dir)
 	if err == nil {
 		err = vfs.SyncDir(b.fsys, b.dir)
 	}
-	if err != nil {
-		b.err = fmt.Errorf("cannot remove bucket %q again, and the next opening may find it: %w", m.Bucket, failed(err))
+	if err == nil {
+		return undone(cause)
 	}
-	return b.err
+	b.err = fmt.Errorf("cannot remove bucket %q again, and the next opening may find it: %w", m.Bucket, failed(err))
+	return errors.Join(cause, b.err)
 }
 
-// log returns the log of a bucket. b.mu is held.
-func (b *Backend) log(name string) (*log, error) {
-	l := b.logs[name]
-	if l == nil {
-		return nil, fmt.Errorf("%w: bucket %q", store.ErrNotFound, name)
+// log returns the log of a bucket, if the backend is usable. b.mu is held.
+func (b *Backend) log(name string, write bool) (*log, error) {
+	err := b.usable(write)
+	if err == nil && b.logs[name] == nil {
+		err = fmt.Errorf("%w: bucket %q", store.ErrNotFound, name)
 	}
-	return l, nil
+	return b.logs[name], err
 }
 
 // Open implements store.Backend.
 func (b *Backend) Open(name string) (store.Log, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if err := b.usable(false); err != nil {
-		return nil, err
-	}
-	l, err := b.log(name)
+	l, err := b.log(name, false)
 	if err != nil {
 		return nil, err
 	}
 	if !b.ready {
 		b.ready = true
-		b.recoverAll()
+		// All logs are recovered at once. Those that fail, perhaps for lack of descriptors, try again alone.
+		logs := slices.Collect(maps.Values(b.logs))
+		atonce.Do(len(logs), func(i int) { _ = logs[i].recover(b.lock != nil && b.lock.clean) })
 	}
 	if l.closed.Load() {
-		if l, _, err = loadLog(b.fsys, l.dir, &b.opts, b.lock); err != nil {
+		if l, _, err = b.loadLog(l.dir); err != nil {
 			return nil, err
 		}
 		b.logs[name] = l
-		l.unusable = l.recover(false)
 	}
-	if l.unusable != nil {
-		return nil, errors.Join(l.unusable, l.Close())
+	if err := l.recover(false); err != nil {
+		return nil, errors.Join(err, l.Close())
 	}
 	l.opened = true
 	return l, nil
-}
-
-// recoverAll recovers all logs that were loaded, several at once. Those that lacked descriptors are
-// recovered alone.
-func (b *Backend) recoverAll() {
-	if b.opts.ReadOnly {
-		return
-	}
-	clean := b.lock != nil && b.lock.clean
-	logs := slices.Collect(maps.Values(b.logs))
-	atonce.Do(len(logs), func(i int) { logs[i].unusable = logs[i].recover(clean) })
-	for _, l := range logs {
-		if l.unusable != nil || l.unsealed != nil {
-			l.unusable = l.recover(clean)
-		}
-	}
 }
 
 // Configure implements store.Backend.
 func (b *Backend) Configure(name string, config []byte) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return b.change(name, func(m *format.Manifest) { m.Config = slices.Clone(config) })
+	l, err := b.log(name, true)
+	if err != nil {
+		return err
+	}
+	return l.configure(func(m *format.Manifest) { m.Config = slices.Clone(config) })
 }
 
 // Delete implements store.Backend. The files are removed when the log is closed.
 func (b *Backend) Delete(name string) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if err := b.usable(true); err != nil {
-		return err
+	l, err := b.log(name, true)
+	if err == nil {
+		err = l.delete()
 	}
-	l, err := b.log(name)
 	if err != nil {
-		return err
-	}
-	if err := l.delete(); err != nil {
 		return err
 	}
 	if l.closed.Load() {
@@ -354,26 +331,13 @@ func (b *Backend) Delete(name string) error {
 	return nil
 }
 
-// change changes the manifest of a bucket. b.mu is held.
-func (b *Backend) change(name string, change func(m *format.Manifest)) error {
-	if err := b.usable(true); err != nil {
-		return err
-	}
-	l, err := b.log(name)
-	if err != nil {
-		return err
-	}
-	return l.configure(change)
-}
-
 // Close implements store.Backend.
 func (b *Backend) Close() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.closed {
+	if b.closed.Swap(true) {
 		return nil
 	}
-	b.closed = true
 	if b.lock != nil {
 		b.lock.patrol.end()
 	}
@@ -381,7 +345,7 @@ func (b *Backend) Close() error {
 	errs := make([]error, len(logs))
 	atonce.Do(len(logs), func(i int) { errs[i] = logs[i].Close() })
 	if b.lock != nil {
-		if b.err == nil && !slices.ContainsFunc(logs, func(l *log) bool { return !l.complete }) {
+		if b.err == nil && !slices.ContainsFunc(logs, func(l *log) bool { return !l.durable }) {
 			_ = b.lock.end() // otherwise the next opening takes a little longer
 		}
 		errs = append(errs, b.lock.Close())

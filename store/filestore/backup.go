@@ -55,7 +55,7 @@ func (b *Backend) Backup(ctx context.Context, w io.Writer) error {
 type snapshot struct {
 	manifest format.Manifest
 	files    []snapshotFile
-	release  func()
+	log      *log
 }
 
 type snapshotFile struct {
@@ -74,7 +74,7 @@ func (b *Backend) snapshot() (buckets []*snapshot, err error) {
 	for _, name := range slices.Sorted(maps.Keys(b.logs)) {
 		s := b.logs[name].snapshot()
 		if s == nil { // the log is closed, for example because the bucket is about to be deleted
-			l, _, err := loadLog(b.fsys, b.logs[name].dir, &Options{FS: b.fsys, ReadOnly: true, Log: b.opts.Log}, b.lock)
+			l, _, err := disk{fsys: b.fsys, opts: &Options{ReadOnly: true, Log: b.opts.Log}}.loadLog(b.logs[name].dir)
 			if err != nil {
 				return buckets, err
 			}
@@ -95,7 +95,7 @@ func (l *log) snapshot() *snapshot {
 	if l.closed.Load() {
 		return nil
 	}
-	s := &snapshot{manifest: *l.manifest}
+	s := &snapshot{manifest: *l.manifest, log: l}
 	for _, seg := range l.all() {
 		size := seg.size
 		if seg == l.unsealed { // its index is not in the file
@@ -104,22 +104,21 @@ func (l *log) snapshot() *snapshot {
 		seg.use()
 		s.files = append(s.files, snapshotFile{seg, seg.end, size})
 	}
-	s.release = func() {
-		l.mu.RLock()
-		closed := l.closed.Load()
-		if !closed {
-			l.work.Add(1) // Close waits
-			defer l.work.Done()
-		}
-		l.mu.RUnlock()
-		for _, f := range s.files {
-			if closed {
-				f.removed.Store(false) // a later opening may have created a file of this name
-			}
-			_ = f.segment.release() // a failed close loses no data
-		}
-	}
 	return s
+}
+
+// release ends the use of the files.
+func (s *snapshot) release() {
+	open := s.log.begin()
+	if open {
+		defer s.log.work.Done()
+	}
+	for _, f := range s.files {
+		if !open {
+			f.removed.Store(false) // a later opening may have created a file of this name
+		}
+		_ = f.release() // a failed close loses no data
+	}
 }
 
 // write adds the files of a bucket to an archive.
@@ -172,7 +171,7 @@ func (o *backupWriter) Write(p []byte) (int, error) {
 	if err := o.ctx.Err(); err != nil {
 		return 0, err
 	}
-	if o.backend.isClosed() {
+	if o.backend.closed.Load() {
 		return 0, store.ErrClosed
 	}
 	n, err := o.w.Write(p)
@@ -180,12 +179,6 @@ func (o *backupWriter) Write(p []byte) (int, error) {
 		err = io.ErrShortWrite
 	}
 	return n, err
-}
-
-func (b *Backend) isClosed() bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.closed
 }
 
 // Restore creates a directory of buckets from an archive of Backup. If the directory exists and is

@@ -12,7 +12,7 @@ func (l *log) chooseSegments() []*segment {
 		return []*segment{l.unsealed}
 	}
 	worst, share := -1, l.compaction.urgent
-	if l.reserve().isFull() {
+	if l.reserve.isFull() {
 		share = cmp.Or(share, 1.0/looks)
 	}
 	full := share > 0
@@ -55,7 +55,7 @@ func (l *log) chooseSegments() []*segment {
 // excess returns by how many bytes garbage exceeds the share of Options.Garbage, or will exceed it
 // before the next look. l.mu is held.
 func (l *log) excess() int64 {
-	garbage := l.segmentSize()/looks + l.trimmedMax
+	garbage := l.segmentSize()/looks + l.compaction.trimmedMax
 	total := l.segmentSize() / looks
 	if seg := l.active; seg != nil {
 		total += seg.end

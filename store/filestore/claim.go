@@ -25,17 +25,14 @@ import (
 // directory are removed, another process can initialize it again. Then the text differs, and the
 // older claim is lost.
 type claim struct {
-	fsys   vfs.FS
-	dir    string
-	lock   io.Closer
-	token  string
-	text   []byte // of the marker
-	patrol patrol
-	clean  bool // the last opening ended with a complete Close, or there was none
-
+	fsys     vfs.FS
+	dir      string
+	lock     io.Closer
+	token    string
+	text     []byte // of the marker
+	patrol   patrol
+	clean    bool      // the last opening ended with a complete Close, or there was none
 	progress *progress // for readers in other processes
-
-	reserve *reserve // space for work that frees more
 }
 
 // process begins the tokens of this process, and openings is the number of them. claims has the
@@ -48,30 +45,29 @@ var (
 
 const openingLen = 6
 
-// newClaim writes a token to the marker of a locked directory.
-func newClaim(dir string, opts *Options, lock io.Closer) (*claim, error) {
-	fsys := opts.FS
+func newClaim(fsys vfs.FS, dir string, lock io.Closer) *claim {
 	token := process + fmt.Sprintf("%0*d", openingLen, openings.Add(1)%1e6)
-	c := &claim{fsys: fsys, dir: dir, lock: lock, token: token, text: format.OpenMarker(os.Getpid(), token)}
-	c.reserve = newReserve(claimedFS{fsys, c}, dir, opts)
-	last, err := readFile(fsys, markerPath(dir), maxMarker)
-	if err != nil {
-		return nil, err
-	}
-	c.clean = format.MarkerToken(last) == format.NoToken
-	if !c.clean {
-		err = settle(fsys, dir)
+	return &claim{fsys: fsys, dir: dir, lock: lock, token: token, text: format.OpenMarker(os.Getpid(), token)}
+}
+
+// begin writes the token to the marker.
+func (c *claim) begin(r *reserve) error {
+	last, err := c.marker()
+	if c.clean = format.MarkerToken(last) == format.NoToken; err == nil && !c.clean {
+		err = settle(c.fsys, c.dir)
 	}
 	if err == nil { // on some file systems, writing over a file needs space
-		err = c.reserve.use(func() error { return writeMarker(fsys, dir, c.text) })
+		err = r.use(func() error { return c.write(c.text) })
 	}
-	if err != nil {
-		return nil, err
+	if err == nil {
+		c.progress = openProgress(c.fsys, c.dir, true)
+		claims.Store(c.token, nil)
 	}
-	c.progress = openProgress(fsys, dir, true)
-	claims.Store(token, nil)
-	return c, nil
+	return err
 }
+
+// marker returns the text that the marker has now.
+func (c *claim) marker() ([]byte, error) { return readFile(c.fsys, markerPath(c.dir), maxMarker) }
 
 // check returns an error that matches store.ErrDirectoryLost and store.ErrFailed if the marker is
 // another file: then two processes would write to the same files. It needs one system call. A marker
@@ -81,14 +77,13 @@ func (c *claim) check() error {
 	if !ok {
 		return nil
 	}
-	held, err := l.Held()
-	if held || err != nil {
+	if held, err := l.Held(); held || err != nil {
 		return nil
 	}
 	if err := c.checkText(); err != nil {
 		return err
 	}
-	if _, err := readFile(c.fsys, markerPath(c.dir), maxMarker); err == nil {
+	if _, err := c.marker(); err == nil {
 		return failed(fmt.Errorf("%w: now there is a copy of %s", store.ErrDirectoryLost, c.dir))
 	}
 	return nil
@@ -101,16 +96,27 @@ func (c *claim) checkText() error {
 	if c == nil {
 		return nil
 	}
-	text, err := readFile(c.fsys, markerPath(c.dir), maxMarker)
+	text, err := c.marker()
 	if err != nil || bytes.HasPrefix(text, c.text) {
 		return nil
 	}
 	return failed(fmt.Errorf("%w: %w", store.ErrDirectoryLost, lockedError(c.dir, text)))
 }
 
+// write writes to the existing marker. Only the token and the process number change, which matter while the
+// system runs. So it does no harm if the write is torn or lost.
+func (c *claim) write(text []byte) error {
+	f, err := c.fsys.OpenWrite(markerPath(c.dir))
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteAt(text, 0)
+	return errors.Join(err, f.Close())
+}
+
 // end tells the next opening that everything is durable. That matters only while the system runs:
 // after a power cut, everything that can be read is durable.
-func (c *claim) end() error { return writeMarker(c.fsys, c.dir, format.Marker(0)) }
+func (c *claim) end() error { return c.write(format.Marker(0)) }
 
 // Close releases the directory.
 func (c *claim) Close() error {

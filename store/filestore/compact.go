@@ -38,22 +38,17 @@ const (
 
 // A compaction is the state of compaction. log.mu guards it.
 type compaction struct {
-	running bool
-	urgent  float64   // share of garbage to rewrite a segment for an append that needs space, or 0
-	freed   int64     // bytes of records marked as dead since the last look
-	steps   int       // completed steps
-	stepped sync.Cond // signals a completed step, or the end of compaction
-	pause   time.Duration
-	resume  time.Time // after a failed step
-	err     error     // of the last step, or nil
-	stuck   int64     // log.excess when the last step had no space, or 0
-}
-
-// isStuck reports whether another copy would have no space either, because the disk is still full, and
-// there is little more garbage than when the last one failed. l.mu is held.
-func (l *log) isStuck() bool {
-	c := &l.compaction
-	return c.stuck != 0 && l.reserve().isFull() && l.excess() <= c.stuck+l.segmentSize()/looks && time.Now().Before(c.resume)
+	trimmed    []uint64 // revisions in sealed segments whose locations are not marked as dead yet
+	trimmedMax int64    // upper bound for the bytes of these records
+	running    bool
+	urgent     float64   // share of garbage to rewrite a segment for an append that needs space, or 0
+	freed      int64     // bytes of records marked as dead since the last look
+	steps      int       // completed steps
+	stepped    sync.Cond // signals a completed step, or the end of compaction
+	pause      time.Duration
+	resume     time.Time // after a failed step
+	err        error     // of the last step, or nil
+	stuck      int64     // log.excess when the last step had no space, or 0
 }
 
 // look makes the next append start compaction, unless compaction pauses.
@@ -62,7 +57,7 @@ func (c *compaction) look() { c.freed = 1 << 62 }
 // compactLater starts compaction if there may be work. l.mu is held.
 func (l *log) compactLater() {
 	c := &l.compaction
-	due := len(l.trimmed) >= markAfter || c.freed+l.trimmedMax >= l.limit/looks || l.reserve().isFull()
+	due := len(c.trimmed) >= markAfter || c.freed+c.trimmedMax >= l.limit/looks || l.reserve.isFull()
 	if !due || c.running || l.closed.Load() || c.pause > 0 && time.Now().Before(c.resume) {
 		return
 	}
@@ -80,7 +75,7 @@ func (l *log) compact() {
 		l.mark()
 		l.mu.Lock()
 		var run []*segment
-		if steps > 0 || c.freed >= l.limit/looks || l.reserve().isFull() {
+		if steps > 0 || c.freed >= l.limit/looks || l.reserve.isFull() {
 			c.freed = 0
 			run = l.chooseSegments()
 		}
@@ -153,10 +148,7 @@ func (l *log) Compact(ctx context.Context) error {
 func (l *log) Size() (sum int64) {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	if l.active != nil {
-		sum = l.active.end
-	}
-	for _, seg := range l.segments {
+	for _, seg := range l.all() {
 		sum += seg.size
 	}
 	return sum
@@ -179,7 +171,7 @@ func (l *log) throttle() {
 
 // rewrite runs one step. It may use the reserve, because it takes no space in the end.
 func (l *log) rewrite(c *compactor, run []*segment) error {
-	return l.reserve().use(func() error { return l.rewriteOnce(c, run) })
+	return l.reserve.use(func() error { return l.rewriteOnce(c, run) })
 }
 
 func (l *log) rewriteOnce(c *compactor, run []*segment) error {
@@ -195,7 +187,7 @@ func (l *log) rewriteOnce(c *compactor, run []*segment) error {
 	c.run, c.next, c.trimmed = run, next, c.trimmed[:0]
 	// An omitted record may have been replaced by an append that is not durable yet. Sync that
 	// append, or a power cut could lose both.
-	err = together(func() error { return l.fail(l.syncActive()) }, c.copy)
+	err = together(l.syncActive, c.copy)
 	if err == nil {
 		err = l.replace(c)
 	}
@@ -236,7 +228,7 @@ func (l *log) replace(c *compactor) error {
 	}
 	l.manifest = &m
 	l.mu.Lock()
-	c.next.created = l.pinned
+	c.next.created = l.pins.made
 	at = slices.Index(l.segments, run[0])
 	l.segments = slices.Replace(slices.Clone(l.segments), at, at+len(run), copied...)
 	if run[0] == l.unsealed {
@@ -245,8 +237,8 @@ func (l *log) replace(c *compactor) error {
 	}
 	var garbage []*segment
 	for _, seg := range run {
-		if l.isPinned(seg) {
-			l.retired = append(l.retired, seg)
+		if seg.removed.Store(true); l.pins.keep(seg) {
+			l.pins.retired = append(l.pins.retired, seg)
 		} else {
 			garbage = append(garbage, seg)
 		}
@@ -254,7 +246,7 @@ func (l *log) replace(c *compactor) error {
 	l.mu.Unlock()
 	l.tell(true)
 	for _, seg := range garbage {
-		if l.reserve().isFull() {
+		if l.reserve.isFull() {
 			seg.remove()
 		} else {
 			l.work.Go(seg.remove) // removing a large file takes time

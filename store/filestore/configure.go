@@ -8,19 +8,16 @@ import (
 	"github.com/revkv/kv/store/filestore/format"
 )
 
-// configure replaces the configuration of the bucket, or marks it as deleted.
+// configure changes the manifest, except for its segments.
 func (l *log) configure(change func(m *format.Manifest)) error {
 	l.changing.Lock()
 	defer l.changing.Unlock()
-	if err := l.changeable(); err != nil {
+	if err := l.owned(); err != nil {
 		return err
-	}
-	if err := l.lock.checkText(); err != nil {
-		return l.fail(err)
 	}
 	m := *l.manifest
 	change(&m)
-	if err := l.reserve().use(func() error { return writeManifest(l.fsys, l.dir, &m, nil) }); err != nil {
+	if err := l.reserve.use(func() error { return writeManifest(l.fsys, l.dir, &m, nil) }); err != nil {
 		return l.fail(err)
 	}
 	l.manifest = &m
@@ -40,15 +37,20 @@ func (l *log) changeable() error {
 	return nil
 }
 
+// owned is like changeable, and also checks that no other process has opened the directory.
+func (l *log) owned() error {
+	if err := l.changeable(); err != nil {
+		return err
+	}
+	return l.fail(l.lock.checkText())
+}
+
 // delete deletes the bucket. Its files are removed when the log is closed.
 func (l *log) delete() error {
 	l.changing.Lock()
 	defer l.changing.Unlock()
-	if err := l.changeable(); err != nil {
+	if err := l.owned(); err != nil {
 		return err
-	}
-	if err := l.lock.checkText(); err != nil {
-		return l.fail(err)
 	}
 	d, err := l.fsys.OpenDir(l.dir) // first: without descriptors, nothing must have changed
 	if err != nil {
@@ -58,7 +60,7 @@ func (l *log) delete() error {
 	rename := func() error {
 		return l.fsys.Rename(filepath.Join(l.dir, format.ManifestName), filepath.Join(l.dir, format.DeletedName))
 	}
-	if err := l.reserve().use(rename); err != nil { // btrfs needs space for it
+	if err := l.reserve.use(rename); err != nil { // btrfs needs space for it
 		return err
 	}
 	l.deleted = true

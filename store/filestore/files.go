@@ -118,8 +118,7 @@ func fileSize(fsys vfs.FS, name string) (size int64, ok bool) {
 	return size, true
 }
 
-// writeManifest replaces the manifest of a bucket atomically and durably. If before is not nil, it
-// runs concurrently with the write, and must succeed before the replacement. If the error matches
+// writeManifest replaces the manifest of a bucket like replaceFile, and durably. If the error matches
 // store.ErrFailed, a power cut may leave the old manifest or the new one. After any other error the
 // old one is in place.
 func writeManifest(fsys vfs.FS, dir string, m *format.Manifest, before func() error) (err error) {
@@ -133,17 +132,7 @@ func writeManifest(fsys vfs.FS, dir string, m *format.Manifest, before func() er
 	}
 	defer func() { _ = d.Close() }() // a failed close loses no data
 	name := filepath.Join(dir, format.ManifestName)
-	write := func() error { return writeFile(fsys, name+tempSuffix, text) }
-	if before == nil {
-		err = write()
-	} else {
-		err = together(write, before)
-	}
-	if err == nil {
-		err = fsys.Rename(name+tempSuffix, name)
-	}
-	if err != nil {
-		_ = fsys.Remove(name + tempSuffix) // the next opening tries again
+	if err := replaceFile(fsys, name, name+tempSuffix, text, before); err != nil {
 		return err
 	}
 	return failed(d.Sync())
@@ -172,8 +161,11 @@ func undone(err error) error {
 	return err
 }
 
-// together runs two functions concurrently, to wait for the disk only once.
+// together runs two functions concurrently, to wait for the disk only once. f can be nil.
 func together(f, g func() error) error {
+	if f == nil {
+		return g()
+	}
 	done := make(chan error, 1)
 	go func() { done <- f() }()
 	return errors.Join(g(), <-done)
@@ -232,14 +224,24 @@ func list(fsys vfs.FS, dir string) ([]string, error) {
 	return names, err
 }
 
-// writeFile creates a file. Its bytes are durable, its name is not.
-func writeFile(fsys vfs.FS, name string, data []byte) error {
-	f, err := createNew(fsys, name)
-	if err != nil {
-		return err
+// replaceFile replaces a file atomically by way of a temporary one. Its bytes are durable, its name is not. If before is
+// not nil, it runs concurrently with the write, and must succeed before the replacement.
+func replaceFile(fsys vfs.FS, name, temp string, data []byte, before func() error) error {
+	err := together(before, func() error {
+		f, err := createNew(fsys, temp)
+		if err != nil {
+			return err
+		}
+		_, err = f.WriteAt(data, 0)
+		return closeSynced(f, err)
+	})
+	if err == nil {
+		err = fsys.Rename(temp, name)
 	}
-	_, err = f.WriteAt(data, 0)
-	return closeSynced(f, err)
+	if err != nil {
+		_ = fsys.Remove(temp) // the next call replaces it
+	}
+	return err
 }
 
 // closeSynced closes a file. It syncs it first, unless writing has failed with err.

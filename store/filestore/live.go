@@ -18,9 +18,8 @@ import (
 // A Live has the buckets of a directory that another process writes to, as they are at each call. It takes no lock
 // and changes nothing. It reads a bucket when that is opened, and nothing of the others.
 type Live struct {
-	dir  string
-	opts Options
-
+	disk
+	dir      string
 	notifier atomic.Pointer[notifier]
 }
 
@@ -30,7 +29,7 @@ type notifier struct{ *os.File }
 // Notify returns a function that waits until the writer has told something, or returns an error after Close. The writer
 // tells at least the first write after a pause of TellInterval. If the system cannot wait for it, the result is nil.
 func (v *Live) Notify() (wait func() error) {
-	if _, ok := v.opts.FS.(foreignFS).FS.(vfs.OS); !ok {
+	if _, ok := v.fsys.(vfs.OS); !ok {
 		return nil
 	}
 	n, err := newNotifier()
@@ -51,28 +50,18 @@ func (v *Live) Notify() (wait func() error) {
 // OpenLive opens a directory for reading its present state at any time. The logs of its buckets are Tails.
 func OpenLive(dir string, opts Options) (*Live, error) {
 	opts.ReadOnly = true
-	opts, err := opts.normal()
+	d, dir, err := openDisk(dir, opts)
 	if err != nil {
 		return nil, err
 	}
-	if dir, err = opts.FS.Resolve(dir); err != nil {
-		return nil, err
-	}
-	opts.FS = foreignFS{opts.FS}
-	return &Live{dir: dir, opts: opts}, checkMarker(opts.FS, dir)
+	return &Live{disk: d, dir: dir}, checkMarker(d.fsys, dir)
 }
-
-// A foreignFS has the files of another process. A Tail leaves segments to that process which the log would remove.
-type foreignFS struct{ vfs.FS }
-
-// Remove implements vfs.FS.
-func (foreignFS) Remove(string) error { return store.ErrReadOnly }
 
 // path returns the path of a file next to the marker.
 func (v *Live) path(name string) string { return filepath.Join(v.dir, name) }
 
 // Snapshot opens the present state of all buckets.
-func (v *Live) Snapshot() (*Backend, error) { return Open(v.dir, v.opts) }
+func (v *Live) Snapshot() (*Backend, error) { return Open(v.dir, *v.opts) }
 
 // Buckets returns the buckets whose names begin with a prefix, and perhaps others. It does not read the rest.
 func (v *Live) Buckets(prefix string) (buckets []store.Bucket, err error) {
@@ -84,12 +73,12 @@ func (v *Live) Buckets(prefix string) (buckets []store.Bucket, err error) {
 
 // each calls found with the directory and the manifest of these buckets.
 func (v *Live) each(prefix string, found func(dir string, m *format.Manifest)) error {
-	dirs, err := bucketDirs(v.opts.FS, v.dir)
+	dirs, err := bucketDirs(v.fsys, v.dir)
 	for _, dir := range dirs {
 		if !strings.HasPrefix(filepath.Base(dir), format.DirName(dirNumber(dir), prefix)) {
 			continue
 		}
-		if m, err := readManifest(v.opts.FS, dir); err == nil {
+		if m, err := readManifest(v.fsys, dir); err == nil {
 			found(dir, m)
 		} else if !isDeleted(err) {
 			return err
@@ -115,7 +104,7 @@ func (v *Live) Open(name string) (*Tail, error) {
 	if err != nil || dir == "" {
 		return nil, cmp.Or(err, store.ErrNotFound)
 	}
-	t := &Tail{log: newLog(v.opts.FS, dir, &v.opts, nil, &format.Manifest{}), live: v, bucket: dirNumber(dir)}
+	t := &Tail{log: v.newLog(dir, &format.Manifest{}), live: v}
 	if err := withManifest(t.fsys, dir, func(*format.Manifest) error { return t.look(nil, 0) }); err != nil {
 		if _, again := readManifest(t.fsys, dir); isDeleted(again) {
 			err = store.ErrNotFound
@@ -127,11 +116,11 @@ func (v *Live) Open(name string) (*Tail, error) {
 
 // hasWriter reports whether a process has a directory open for writing.
 func (v *Live) hasWriter() bool {
-	fsys, marker := v.opts.FS.(foreignFS).FS, markerPath(v.dir)
-	if p, ok := fsys.(vfs.Prober); ok {
+	marker := markerPath(v.dir)
+	if p, ok := v.fsys.(vfs.Prober); ok {
 		return p.IsLocked(marker+lockSuffix) || p.IsLocked(marker)
 	}
-	lock, err := lockMarker(fsys, marker)
+	lock, err := lockMarker(v.fsys, marker)
 	if err == nil {
 		_ = lock.Close() // nothing was written
 	}

@@ -5,78 +5,62 @@ import (
 	"fmt"
 	"iter"
 	"log/slog"
+	"math/rand/v2"
 	"path/filepath"
 	"slices"
+	"sort"
 	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore/format"
-	"github.com/revkv/kv/store/filestore/vfs"
 )
 
 // A log is the store of one bucket. It consists of the segments in the directory of the bucket.
 //
-// Lock order: changing, then mu. changing serializes changes to the set of segments, and is held
-// during I/O. mu protects memory and is never held during I/O.
+// Lock order: appending, changing, mu. changing serializes changes to the set of segments, and is held
+// during I/O. mu protects memory and is never held during I/O, except by readLate.
 type log struct {
-	fsys vfs.FS
-	dir  string
-	opts *Options
-	lock *claim // of the directory, or nil; this reference keeps it open during background work
+	disk
+	dir string
+	appender
+	teller teller
+	syncer syncer
+	visits visits
 
-	teller    teller
-	changing  sync.Mutex
-	deleted   bool  // guarded by changing, like the next four fields
-	counted   int64 // size of the files that the reserve knows
-	manifest  *format.Manifest
-	number    uint64      // of the newest segment
-	next      *segment    // prepared to become active, or nil
-	preparing atomic.Bool // next exists or is being created
+	changing sync.Mutex // guards the fields below
+	manifest *format.Manifest
+	number   uint64   // of the newest segment
+	next     *segment // prepared to become active, or nil
+	deleted  bool
+	counted  int64 // size of the files that the reserve knows
 
 	mu         sync.RWMutex // guards the fields below
 	segments   []*segment   // sealed, and unsealed
-	unsealed   *segment     // the active segment of an earlier opening, until it is copied; or nil
+	unsealed   *segment     // an active segment that freeze has ended, until it is copied; or nil
 	active     *segment     // nil before the first append
 	newest     uint64
-	trimmed    []uint64 // revisions in sealed segments whose locations are not marked as dead yet
-	trimmedMax int64    // upper bound for the bytes of these records
-	pins       []uint64 // open pins
-	pinned     uint64   // number of pins made so far
-	retired    []*segment
+	pins       pins
 	compaction compaction
-	closed     atomic.Bool // set under mu
 
-	// Only Append and Publish use these fields, and abandon.
-	appending   sync.Mutex // held from Append to Publish
-	frame       format.FrameWriter
-	index       format.IndexWriter // of the active segment
-	added       []location         // records of the unpublished append
-	trims       []uint64           // revisions that it trims
-	frameEnd    int64
-	created     int64 // when its last record was created
-	told        int64 // the same of the last append that readers in other processes were told of; 0 to tell them of this one
-	unpublished bool  // there is an unpublished append
-	trimsPast   bool  // the active segment trims records of other segments
-	limit       int64 // size at which the active segment is sealed
-	countAt     int64 // size at which the reserve learns of the active segment
+	recorded []recorded  // consumed by Records
+	unread   atomic.Bool // the indexes were not read yet
+	opened   bool        // by Open or Create of the backend
+	durable  bool        // its names are, since recover; after Close, everything is
 
-	recorded  []recorded  // consumed by Records
-	unread    atomic.Bool // the indexes were not read yet
-	recovered bool        // its names are durable
-	unusable  error       // of recover
-	opened    bool        // by Open or Create of the backend
-	complete  bool        // closed, and everything is durable
-
-	written   atomic.Bool // since the last visit of the patrol
-	patrolled bool        // guarded by the patrol
-
+	closed atomic.Bool           // set under mu
 	err    atomic.Pointer[error] // why appends fail, or nil
 	work   sync.WaitGroup        // background work and reads
-	syncs  atomic.Bool           // the timer is set
-	syncer *time.Timer
+}
+
+func (d disk) newLog(dir string, m *format.Manifest) *log {
+	l := &log{disk: d, dir: dir, manifest: m, teller: teller{bucket: dirNumber(dir), count: uint16(rand.Uint32())}}
+	l.compaction.stepped.L = &l.mu
+	l.index.Reset()
+	l.limit = l.segmentSize()
+	l.countAt = 2 * minReserve
+	return l
 }
 
 var (
@@ -94,145 +78,6 @@ func (l *log) Newest() uint64 {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
 	return l.newest
-}
-
-// append appends records, and trims others, if there is space.
-func (l *log) append(recs []store.Record, trim []uint64) error {
-	size, err := l.check(recs, trim)
-	if err != nil || size == 0 {
-		return err
-	}
-	if err := l.rotate(size, slices.ContainsFunc(recs, isExtended)); err != nil {
-		return err
-	}
-	seg := l.active
-	if l.opts.Sync == SyncAlways() {
-		release, err := seg.hold()
-		if err != nil {
-			return l.fail(err)
-		}
-		defer release()
-	}
-	if seg.unclean {
-		if err := seg.truncate(); err != nil {
-			return l.fail(err)
-		}
-	}
-	frame := l.encode(recs)
-	if seg.allocate > 0 && seg.end+int64(len(frame)) > seg.allocated {
-		if err := seg.check(); err != nil { // a longer file would hide that it was truncated
-			return l.fail(err)
-		}
-	}
-	if _, err := seg.file.WriteAt(frame, seg.end); err != nil {
-		// The append was not acknowledged, so the log can continue if truncate restores the file.
-		return l.fail(seg.undo(err))
-	}
-	l.frameEnd = seg.end + int64(len(frame))
-	if !l.reserve().isFull() {
-		seg.preallocate(l.frameEnd)
-	}
-	if l.opts.Sync == SyncAlways() {
-		if err := seg.sync(l.frameEnd); err != nil {
-			return l.fail(seg.undo(err))
-		}
-	}
-	for i := range recs {
-		l.index.Add(format.EntryOf(&recs[i], int64(l.added[i].offset)))
-	}
-	if n := len(recs); n > 0 {
-		l.created = recs[n-1].Created
-	} else {
-		l.told = 0
-	}
-	l.unpublished = true
-	return nil
-}
-
-// Extended implements store.ExtendedLog.
-func (l *log) Extended() {}
-
-// Buffered implements store.BufferedLog.
-func (l *log) Buffered() bool { return l.opts.Sync != SyncAlways() }
-
-// isExtended reports whether a record needs an extended segment.
-func isExtended(r store.Record) bool { return r.Operation != r.Operation.Kind() }
-
-// check returns an upper bound for the size of the frame, or 0 for an empty append.
-func (l *log) check(recs []store.Record, trim []uint64) (size int64, err error) {
-	newest := l.newest
-	for i := range recs {
-		if recs[i].Revision <= newest || recs[i].Revision > store.MaxRevision {
-			return 0, fmt.Errorf("%w: %d after %d", store.ErrOrder, recs[i].Revision, newest)
-		}
-		newest = recs[i].Revision
-		size += int64(recs[i].Len()) + format.RecordRoom
-	}
-	l.trims = append(l.trims[:0], trim...)
-	slices.Sort(l.trims)
-	l.trims = slices.Compact(l.trims)
-	from, _ := slices.BinarySearch(l.trims, 1)
-	to, _ := slices.BinarySearch(l.trims, newest+1)
-	l.trims = l.trims[from:to]
-	if size += int64(len(l.trims)) * 10; size > 0 {
-		size += frameRoom
-	}
-	if size > format.MaxFrame {
-		return 0, fmt.Errorf("%w: %d bytes, the limit is %d", store.ErrTooLarge, size, format.MaxFrame)
-	}
-	return size, nil
-}
-
-// frameRoom is an upper bound for the size of a frame without records and revisions.
-const frameRoom = 32
-
-// encode returns the frame of an append, and sets the locations of its records.
-func (l *log) encode(recs []store.Record) []byte {
-	seg := l.active
-	l.frame.Reset()
-	l.added = l.added[:0]
-	for i := range recs {
-		offset := l.frame.Len()
-		l.frame.Record(&recs[i])
-		l.added = append(l.added, location{recs[i].Revision, uint32(seg.end + offset), uint32(l.frame.Len() - offset)})
-	}
-	l.frame.Trim(l.trims)
-	return l.frame.Finish(seg.salt, seg.end, seg.unsynced())
-}
-
-// Publish implements store.ValueReader.
-func (l *log) Publish() {
-	if !l.unpublished {
-		return
-	}
-	defer l.appending.Unlock()
-	l.unpublished = false
-	l.mu.Lock()
-	seg := l.active
-	for _, at := range l.added {
-		seg.add(at)
-		l.newest = at.revision
-	}
-	seg.end = l.frameEnd
-	seg.size = seg.end
-	for _, revision := range l.trims {
-		l.trim(revision)
-	}
-	l.compactLater()
-	l.mu.Unlock()
-	if l.opts.Sync == SyncAlways() || l.created-l.told >= int64(TellInterval) || l.created < l.told {
-		l.told = l.created
-		l.tell(false)
-	}
-	if cap(l.added) > 1<<14 {
-		l.added, l.trims = nil, nil
-	}
-	l.syncLater()
-	l.prepareLater()
-	if l.lock != nil && !l.written.Load() {
-		l.written.Store(true)
-		l.lock.patrol.add(l)
-	}
 }
 
 // writable returns an error if the log accepts no appends.
@@ -271,11 +116,11 @@ func (l *log) Value(revision uint64) ([]byte, error) {
 		return nil, store.ErrClosed
 	}
 	seg, at, ok := l.find(revision)
-	for i := 0; i < len(l.retired) && !ok; i++ {
-		seg = l.retired[i]
+	for i := 0; i < len(l.pins.retired) && !ok; i++ {
+		seg = l.pins.retired[i]
 		at, ok = seg.find(revision)
 	}
-	if !ok || seg.locations[at].dead() && len(l.pins) == 0 {
+	if !ok || seg.locations[at].dead() && len(l.pins.open) == 0 {
 		l.mu.RUnlock()
 		return nil, fmt.Errorf("%w: revision %d", store.ErrNotFound, revision)
 	}
@@ -292,31 +137,68 @@ func (l *log) Value(revision uint64) ([]byte, error) {
 // Pin implements store.ValueReader. The segments at the time of a pin have all values that were
 // readable then, so compaction does not remove them until release.
 func (l *log) Pin() (release func()) {
+	p := &l.pins
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.pinned++
-	pin := l.pinned
-	l.pins = append(l.pins, pin)
+	p.made++
+	pin := p.made
+	p.open = append(p.open, pin)
 	return func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		if l.closed.Load() {
-			return // Close removes the retired segments
+			return // Close releases the retired segments
 		}
-		l.pins = slices.DeleteFunc(l.pins, func(p uint64) bool { return p == pin })
-		l.retired = slices.DeleteFunc(l.retired, func(s *segment) bool {
-			if l.isPinned(s) {
-				return false
-			}
-			l.work.Go(s.remove)
-			return true
-		})
+		p.open = slices.DeleteFunc(p.open, func(other uint64) bool { return other == pin })
+		l.releaseRetired()
 	}
 }
 
-// isPinned reports whether a segment existed when an open pin was made. l.mu is held.
-func (l *log) isPinned(s *segment) bool {
-	return slices.ContainsFunc(l.pins, func(pin uint64) bool { return s.created < pin })
+// pins keep segments readable that a newer manifest has replaced.
+type pins struct {
+	made    uint64   // number of pins so far
+	open    []uint64 // in ascending order
+	retired []*segment
+}
+
+// keep reports whether a segment existed when an open pin was made.
+func (p *pins) keep(s *segment) bool { return len(p.open) > 0 && s.created < p.open[len(p.open)-1] }
+
+// releaseRetired releases the retired segments that no pin keeps. l.mu is held.
+func (l *log) releaseRetired() {
+	l.pins.retired = slices.DeleteFunc(l.pins.retired, func(s *segment) bool {
+		if l.pins.keep(s) {
+			return false
+		}
+		l.work.Go(func() { _ = s.release() }) // removing a large file takes time
+		return true
+	})
+}
+
+// begin reports whether the log is open. Then Close waits until the caller has called l.work.Done.
+func (l *log) begin() bool {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	open := !l.closed.Load()
+	if open {
+		l.work.Add(1)
+	}
+	return open
+}
+
+// withActive calls do with the active segment and the end of its published frames, unless there is none.
+func (l *log) withActive(do func(seg *segment, end int64) error) error {
+	l.mu.RLock()
+	seg := l.active
+	if seg == nil {
+		l.mu.RUnlock()
+		return nil
+	}
+	end := seg.end
+	seg.use()
+	l.mu.RUnlock()
+	defer func() { _ = seg.release() }() // its owner reports an error
+	return do(seg, end)
 }
 
 // find returns the location of a revision. l.mu is held.
@@ -332,28 +214,21 @@ func (l *log) find(revision uint64) (seg *segment, at int, ok bool) {
 
 // holder returns the sealed segment whose range contains a revision, or nil.
 func holder(segments []*segment, revision uint64) *segment {
-	lo, hi := 0, len(segments)
-	for lo < hi {
-		if mid := (lo + hi) / 2; segments[mid].first <= revision {
-			lo = mid + 1
-		} else {
-			hi = mid
-		}
-	}
-	if lo == 0 {
+	after := sort.Search(len(segments), func(i int) bool { return segments[i].first > revision })
+	if after == 0 {
 		return nil
 	}
-	return segments[lo-1]
+	return segments[after-1]
 }
 
 // Records implements store.Log.
 func (l *log) Records() iter.Seq2[store.Replayed, error] {
 	return func(yield func(store.Replayed, error) bool) {
+		err := l.readLate()
 		if l.closed.Load() {
-			yield(store.Replayed{}, store.ErrClosed)
-			return
+			err = store.ErrClosed
 		}
-		if err := l.readLate(); err != nil {
+		if err != nil {
 			yield(store.Replayed{}, err)
 			return
 		}
@@ -388,20 +263,19 @@ func (l *log) all() []*segment {
 // indexes. After an error the directory is in the same state as after a crash.
 func (l *log) Close() error {
 	l.mu.Lock()
-	if l.closed.Load() {
-		l.mu.Unlock()
+	closed := l.closed.Swap(true)
+	l.mu.Unlock()
+	if closed {
 		return nil
 	}
-	l.closed.Store(true)
-	l.mu.Unlock()
 	l.Publish()
-	if l.syncer != nil {
-		l.syncer.Stop()
+	if l.syncer.timer != nil {
+		l.syncer.timer.Stop()
 	}
 	l.work.Wait()
 	var err error
 	if l.abandon(); l.needsRenewal() {
-		err = l.renew(&compactor{log: l, alone: true})
+		err = l.renew()
 		l.work.Wait()
 	}
 	l.changing.Lock()
@@ -410,9 +284,9 @@ func (l *log) Close() error {
 	if failure := l.err.Load(); failure != nil {
 		err = *failure
 	} else if l.active != nil && !l.opts.ReadOnly && !l.deleted {
-		err = l.reserve().use(func() error { return l.seal(nil) })
+		err = l.reserve.use(func() error { return l.seal(nil) })
 	}
-	l.complete = err == nil && l.recovered && l.unsealed == nil
+	l.durable = l.durable && err == nil && l.unsealed == nil
 	err = errors.Join(err, l.releaseAll())
 	if l.deleted {
 		err = errors.Join(err, removeBucket(l.fsys, l.dir))
@@ -425,13 +299,10 @@ func (l *log) releaseAll() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var errs []error
-	for _, seg := range l.all() {
+	for _, seg := range slices.Concat(l.all(), l.pins.retired) {
 		errs = append(errs, seg.release())
 	}
-	for _, seg := range l.retired {
-		seg.remove()
-	}
-	l.segments, l.active, l.retired, l.recorded = nil, nil, nil, nil
+	l.segments, l.active, l.pins.retired, l.recorded = nil, nil, nil, nil
 	return errors.Join(errs...)
 }
 

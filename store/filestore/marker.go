@@ -24,33 +24,41 @@ import (
 // markerPath returns the path of the marker of a directory.
 func markerPath(dir string) string { return filepath.Join(dir, format.MarkerName) }
 
-// openMarker locks a directory of buckets. It initializes an empty or missing directory.
-func openMarker(dir string, opts *Options) (c *claim, err error) {
-	fsys := opts.FS
-	if err := checkMarker(fsys, dir); errors.Is(err, errEmpty) || errors.Is(err, fs.ErrNotExist) {
-		if err := makeDirs(fsys, dir); err != nil {
-			return nil, err
-		}
-	} else if err != nil {
-		return nil, err
+// claim locks a directory of buckets for writing. It initializes an empty or missing directory.
+func (d *disk) claim(dir string) error {
+	fsys := withGroup(d.fsys, dir)
+	d.opts.FS = fsys
+	if l, ok := fsys.(vfs.Limiter); ok { // half of a segment can be its index
+		d.opts.SegmentSize = max(min(d.opts.SegmentSize, l.MaxFile()/2), MinSegmentSize)
 	}
-	lock, err := lockDir(dir, opts)
+	err := checkMarker(fsys, dir)
+	if errors.Is(err, errEmpty) || errors.Is(err, fs.ErrNotExist) {
+		err = makeDirs(fsys, dir)
+	}
 	if err != nil {
-		return nil, err
+		return err
+	}
+	lock, err := lockDir(dir, d.opts)
+	if err != nil {
+		return err
 	}
 	// Check again: the process that had the lock may have been killed during a Restore.
 	if err = checkMarker(fsys, dir); errors.Is(err, errEmpty) {
-		if lock, err = newMarker(dir, opts, lock); lock == nil {
-			return nil, err
+		if lock, err = newMarker(dir, d.opts, lock); lock == nil {
+			return err
 		}
 	}
 	if err == nil {
-		c, err = newClaim(dir, opts, lock)
+		d.lock = newClaim(fsys, dir, lock)
+		d.fsys = claimedFS{fsys, d.lock}
+		d.reserve = newReserve(d.fsys, dir, d.opts)
+		err = d.lock.begin(d.reserve)
 	}
 	if err != nil {
-		return nil, errors.Join(err, lock.Close())
+		return errors.Join(err, lock.Close())
 	}
-	return c, nil
+	admitGroup(fsys, dir)
+	return nil
 }
 
 // lockDir locks the marker, and creates it if necessary. It gives up after LockTimeout, unless others
@@ -94,13 +102,14 @@ func lockMarker(fsys vfs.FS, name string) (io.Closer, error) {
 	if err != nil {
 		return nil, err
 	}
-	if denied, err := deniesLocked(fsys, name, lock); err != nil || !denied {
-		if err != nil {
-			return nil, errors.Join(err, lock.Close())
-		}
+	denied, err := deniesLocked(fsys, name, lock)
+	if err == nil && !denied {
 		return lock, nil
 	}
-	separate, err := fsys.Lock(name + lockSuffix)
+	var separate io.Closer
+	if err == nil {
+		separate, err = fsys.Lock(name + lockSuffix)
+	}
 	if err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
@@ -201,13 +210,9 @@ var addedBySystems = []string{
 // old one may be lost: see package vfs. newMarker returns the lock of the new one instead of the old
 // lock. It returns nil if another process was faster.
 func newMarker(dir string, opts *Options, old io.Closer) (io.Closer, error) {
-	name, temp := markerPath(dir), filepath.Join(dir, "."+format.MarkerName+tempSuffix)
-	err := writeFile(opts.FS, temp, format.Marker(0))
-	if err == nil {
-		err = opts.FS.Rename(temp, name)
-	}
-	if err != nil {
-		return old, errors.Join(err, removeIfExists(opts.FS, temp))
+	temp := filepath.Join(dir, "."+format.MarkerName+tempSuffix)
+	if err := replaceFile(opts.FS, markerPath(dir), temp, format.Marker(0), nil); err != nil {
+		return old, err
 	}
 	if err := old.Close(); err != nil {
 		return nil, err
@@ -217,15 +222,4 @@ func newMarker(dir string, opts *Options, old io.Closer) (io.Closer, error) {
 		return nil, err
 	}
 	return lock, settle(opts.FS, dir)
-}
-
-// writeMarker writes to the existing marker of a locked directory. Only the token and the process
-// number change, which matter while the system runs. So it does no harm if the write is torn or lost.
-func writeMarker(fsys vfs.FS, dir string, text []byte) error {
-	f, err := fsys.OpenWrite(markerPath(dir))
-	if err != nil {
-		return err
-	}
-	_, err = f.WriteAt(text, 0)
-	return errors.Join(err, f.Close())
 }

@@ -2,6 +2,9 @@ package filestore_test
 
 import (
 	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -34,4 +37,26 @@ func TestOpeningAfterOneThatFails(t *testing.T) {
 	flip(t, killed, "db/1-b/MANIFEST", 50)
 	require.Equal(t, "new", mustRead(t, "db", filestore.Options{FS: killed})["c"].Config)
 	require.Equal(t, "new", mustRead(t, "db", filestore.Options{FS: killed.Strict()})["c"].Config)
+}
+
+// Recovery replaces the manifest, cannot make that durable, and cannot put the old one back either. It must not remove the
+// segment that the new one lists.
+func TestRecoveryThatCannotBeUndone(t *testing.T) {
+	disk := crashfs.New()
+	b := newBucket(t, filestore.Options{FS: disk})
+	b.put(100)
+	killed := disk.Everything()
+	want := mustRead(t, "db", filestore.Options{FS: killed, ReadOnly: true})
+	var failing atomic.Int32 // how many more syncs
+	var once sync.Once
+	killed.Before(func(c crashfs.Call) {
+		if c.Kind == crashfs.Rename {
+			once.Do(func() { failing.Store(2) })
+		} else if (c.Kind == crashfs.Sync || c.Kind == crashfs.SyncDir) && failing.Add(-1) >= 0 {
+			killed.Fail(c.N, syscall.EIO)
+		}
+	})
+	_, err := read("db", filestore.Options{FS: killed})
+	require.ErrorIs(t, err, store.ErrFailed)
+	require.Equal(t, want, mustRead(t, "db", filestore.Options{FS: killed}))
 }

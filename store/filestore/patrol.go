@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/revkv/kv/store"
@@ -28,20 +29,22 @@ type patrol struct {
 	ended bool
 }
 
+// visits are the state of a log for the patrol.
+type visits struct {
+	due     bool        // it is on patrol; guarded by patrol.mu
+	written atomic.Bool // since the last one
+}
+
 // add begins to visit a log. Publish calls it for the first write after a visit.
 func (p *patrol) add(l *log) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.ended || l.patrolled {
+	if p.ended || l.visits.due {
 		return
 	}
-	l.patrolled = true
+	l.visits.due = true
 	if len(p.logs) == 0 {
-		if p.timer == nil {
-			p.timer = time.AfterFunc(patrolPause, p.visit)
-		} else {
-			p.timer.Reset(patrolPause)
-		}
+		p.timer = time.AfterFunc(patrolPause, p.visit)
 	}
 	if p.logs = append(p.logs, l); len(p.logs) > maxHeld {
 		p.logs[0].leavePatrol()
@@ -55,15 +58,16 @@ func (p *patrol) visit() {
 	logs := p.logs
 	p.mu.Unlock()
 	for _, l := range logs {
-		if l.written.Load() {
-			l.checkFiles()
+		if l.visits.written.Load() && l.begin() {
+			_ = l.fail(l.withActive(func(seg *segment, _ int64) error { return seg.check() }))
+			l.work.Done()
 		}
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	var busy []*log
 	for _, l := range p.logs {
-		if l.written.Swap(false) && !l.closed.Load() {
+		if l.visits.written.Swap(false) && !l.closed.Load() {
 			busy = append(busy, l)
 		} else {
 			l.leavePatrol()
@@ -87,47 +91,31 @@ func (p *patrol) end() {
 
 // leavePatrol closes the descriptor of the active segment. The patrol is locked.
 func (l *log) leavePatrol() {
-	l.patrolled = false
-	l.written.Store(false)
-	l.withActive((*segment).park)
+	l.visits.due = false
+	l.visits.written.Store(false)
+	if !l.begin() {
+		return
+	}
+	defer l.work.Done()
+	_ = l.withActive(func(seg *segment, _ int64) error { return seg.park() }) // optional
 	if l.changing.TryLock() {
 		defer l.changing.Unlock()
 		if l.next != nil {
-			l.next.park()
+			_ = l.next.park()
 		}
 	}
 }
 
 // park closes the descriptor of a mapped file until it is needed.
-func (s *segment) park() {
+func (s *segment) park() error {
 	if f, ok := s.file.(vfs.Parker); ok {
-		_ = f.Park() // optional
+		return f.Park()
 	}
-}
-
-// checkFiles stops the log if its files are lost. Errors of the check itself prove nothing.
-func (l *log) checkFiles() {
-	l.withActive(func(seg *segment) { _ = l.fail(seg.check()) })
-}
-
-// withActive calls a function with the active segment, unless there is none.
-func (l *log) withActive(do func(*segment)) {
-	l.mu.RLock()
-	seg := l.active
-	if seg == nil || l.closed.Load() {
-		l.mu.RUnlock()
-		return
-	}
-	l.work.Add(1) // Close waits
-	defer l.work.Done()
-	seg.use()
-	l.mu.RUnlock()
-	do(seg)
-	_ = seg.release() // its owner reports an error
+	return nil
 }
 
 // check returns an error that matches store.ErrDirectoryLost and store.ErrFailed if the file would not
-// be found again.
+// be found again. Errors of the check itself prove nothing.
 func (s *segment) check() error {
 	if f, ok := s.file.(vfs.Parker); ok {
 		if err := f.Check(); errors.Is(err, vfs.ErrMoved) {

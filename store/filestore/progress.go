@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"io/fs"
-	"math/rand/v2"
 	"path/filepath"
 	"sync"
 	"time"
@@ -110,21 +109,18 @@ const maxTold = 1 << 24
 // A teller tells the progress of a log.
 type teller struct {
 	sync.Mutex
-	bucket uint64 // the number of its directory; 0 before the first use
+	bucket uint64 // the number of its directory
 	count  uint16 // of changes of the manifest, from a random number on
+	told   int64  // appender.created of the last append that has told; only Publish uses it
 }
 
 // tell tells readers in other processes that appends were published, or that the manifest was replaced.
 func (l *log) tell(replaced bool) {
-	if l.lock == nil || l.lock.progress == nil {
+	if l.lock == nil {
 		return
 	}
 	l.teller.Lock()
 	defer l.teller.Unlock()
-	if l.teller.bucket == 0 {
-		l.teller.bucket = dirNumber(l.dir)
-		l.teller.count = uint16(rand.Uint32())
-	}
 	if replaced {
 		l.teller.count++
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"io"
-	"io/fs"
 	"math"
 	"path/filepath"
 	"slices"
@@ -31,24 +30,15 @@ type recorded struct {
 }
 
 // loadLog reads the log of a bucket without changing it. The log is read-only until recover.
-func loadLog(fsys vfs.FS, dir string, opts *Options, lock *claim) (l *log, torn *TornTail, err error) {
-	err = withManifest(fsys, dir, func(m *format.Manifest) (err error) {
-		l = newLog(fsys, dir, opts, lock, m)
+func (d disk) loadLog(dir string) (l *log, torn *TornTail, err error) {
+	err = withManifest(d.fsys, dir, func(m *format.Manifest) (err error) {
+		l = d.newLog(dir, m)
 		if torn, err = l.load(); err != nil {
 			_ = l.releaseAll() // the files were only read
 		}
 		return err
 	})
 	return l, torn, err
-}
-
-func newLog(fsys vfs.FS, dir string, opts *Options, lock *claim, m *format.Manifest) *log {
-	l := &log{fsys: fsys, dir: dir, opts: opts, lock: lock, manifest: m}
-	l.compaction.stepped.L = &l.mu
-	l.index.Reset()
-	l.limit = l.segmentSize()
-	l.countAt = 2 * minReserve
-	return l
 }
 
 // load opens all segments, and compares the checksums of their indexes. Decoding these waits for the first use of the log. If a
@@ -208,17 +198,34 @@ func (s *segment) load(index *format.Index, after uint64) ([]uint64, error) {
 	return trimmed, err
 }
 
-// recover prepares a loaded log for appends. It removes files that the manifest does not list, and
+// recover prepares a loaded log for appends, or does what is left of that. It removes files that the manifest does not list, and
 // replaces an active segment that a crash has left. If clean is true, the manifest is durable.
 func (l *log) recover(clean bool) error {
 	if l.opts.ReadOnly {
 		return nil
+	}
+	if err := l.writable(); err != nil { // the directory may have a newer manifest
+		return err
 	}
 	if l.unsealed != nil { // its copy omits trimmed records
 		if err := l.readLate(); err != nil {
 			return err
 		}
 	}
+	if !l.durable {
+		if err := l.removeGarbage(clean); err != nil {
+			return err
+		}
+		l.durable = true
+	}
+	if l.unsealed != nil {
+		_ = l.renew() // unless the log has failed, the first append tries again: the disk may be full
+	}
+	return l.writable()
+}
+
+// removeGarbage makes the manifest durable, and removes the files that it does not list.
+func (l *log) removeGarbage(clean bool) error {
 	// The process that wrote the manifest may have ended before a successful sync. Then a power cut
 	// could bring back an older manifest, which lists other files.
 	if !clean {
@@ -226,32 +233,18 @@ func (l *log) recover(clean bool) error {
 			return err
 		}
 	}
-	listed := map[string]bool{}
+	listed := map[string]bool{format.ManifestName: true}
 	for _, s := range l.manifest.Segments {
 		listed[format.SegmentName(s.Number)] = true
 	}
 	names, err := list(l.fsys, l.dir)
-	if err != nil {
-		return err
-	}
 	for _, name := range names {
-		if isOurs(name) && name != format.ManifestName && !isAttachment(name) && !listed[name] {
+		if isOurs(name) && !isAttachment(name) && !listed[name] {
 			_ = l.fsys.Remove(filepath.Join(l.dir, name)) // the next opening tries again
 		}
 	}
-	l.recovered = true
-	if l.unsealed != nil {
-		if err := l.renew(&compactor{log: l, alone: true}); err != nil && l.err.Load() != nil {
-			return err // otherwise the first append tries again, for example because the disk is full
-		}
-	}
-	return nil
+	return err
 }
-
-// renew copies the active segment of an earlier opening to a new file. What was read from the old
-// one may be only in the page cache. After a failed write-back it can never become durable there,
-// even if it is written again. So nothing is written to the old file.
-func (l *log) renew(c *compactor) error { return l.rewrite(c, []*segment{l.unsealed}) }
 
 // isOurs reports whether this package writes files of this name. Other files are never changed.
 func isOurs(name string) bool {
@@ -267,9 +260,6 @@ func removeBucket(fsys vfs.FS, dir string) error {
 		return err
 	}
 	names, err := list(fsys, dir)
-	if err != nil {
-		return err
-	}
 	for _, name := range names {
 		if isOurs(name) && name != format.DeletedName {
 			err = errors.Join(err, fsys.Remove(filepath.Join(dir, name)))
@@ -278,10 +268,10 @@ func removeBucket(fsys vfs.FS, dir string) error {
 	if err == nil {
 		err = vfs.SyncDir(fsys, dir)
 	}
-	if err != nil {
-		return err
+	if err == nil {
+		err = removeIfExists(fsys, filepath.Join(dir, format.DeletedName))
 	}
-	if err := fsys.Remove(filepath.Join(dir, format.DeletedName)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err != nil {
 		return err
 	}
 	return fsys.Remove(dir)

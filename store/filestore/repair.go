@@ -75,25 +75,18 @@ func Repair(ctx context.Context, src, dst string, opts ToolOptions) (*Report, er
 // no process can open the directory, or if locking is not permitted, for example in a read-only
 // backup.
 func (t *tool) lockSource() (io.Closer, error) {
-	opts, err := Options{FS: t.fsys}.normal()
-	if err != nil {
-		return nil, err
+	if _, err := readFile(t.fsys, markerPath(t.dir), maxMarker); !errors.Is(err, fs.ErrNotExist) {
+		if lock, err := lockDir(t.dir, &Options{FS: t.fsys}); err == nil || errors.Is(err, store.ErrLocked) {
+			return lock, err
+		}
 	}
-	_, err = readFile(t.fsys, markerPath(t.dir), maxMarker)
-	if errors.Is(err, fs.ErrNotExist) {
-		return io.NopCloser(nil), nil
-	}
-	lock, err := lockDir(t.dir, &opts)
-	if err != nil && !errors.Is(err, store.ErrLocked) {
-		return io.NopCloser(nil), nil
-	}
-	return lock, err
+	return io.NopCloser(nil), nil
 }
 
 // create creates a directory of buckets and calls fill to write them. The directory is locked until
 // create returns, and gets its marker after fill has succeeded.
 func (t *tool) create(dir, op string, fill func(to *Backend) error) error {
-	dir, err := t.fsys.Resolve(dir)
+	d, dir, err := openDisk(dir, Options{FS: t.fsys, Sync: SyncNever()})
 	if err != nil {
 		return err
 	}
@@ -106,21 +99,17 @@ func (t *tool) create(dir, op string, fill func(to *Backend) error) error {
 	if err := makeDirs(t.fsys, dir); err != nil {
 		return err
 	}
-	opts, err := Options{FS: t.fsys, Sync: SyncNever()}.normal()
-	if err != nil {
-		return err
-	}
-	lock, err := lockDir(dir, &opts)
+	lock, err := lockDir(dir, d.opts)
 	if err != nil {
 		return err
 	}
 	if err := t.checkEmpty(dir); err != nil { // another process may have created it first
 		return errors.Join(fmt.Errorf("%s into %s: %w", op, dir, err), lock.Close())
 	}
-	to := &Backend{fsys: t.fsys, dir: dir, opts: opts, logs: map[string]*log{}}
+	to := &Backend{disk: d, dir: dir, logs: map[string]*log{}}
 	err = fill(to)
 	if err = errors.Join(err, to.Close()); err == nil {
-		if lock, err = newMarker(dir, &opts, lock); lock == nil {
+		if lock, err = newMarker(dir, d.opts, lock); lock == nil {
 			return err
 		}
 	}
@@ -148,7 +137,7 @@ func (t *tool) empty(dir string) error {
 	marker := markerPath(dir)
 	f, err := t.fsys.Create(marker) // the same file, which is locked
 	if err == nil {
-		err = errors.Join(f.Sync(), f.Close())
+		err = closeSynced(f, nil)
 	}
 	if err != nil {
 		return err

@@ -4,10 +4,8 @@ import (
 	"errors"
 	"math/rand/v2"
 	"path/filepath"
-	"runtime"
 	"sync"
 	"sync/atomic"
-	"syscall"
 
 	"github.com/revkv/kv/store/filestore/vfs"
 )
@@ -41,8 +39,7 @@ type reserve struct {
 
 	segment atomic.Int64 // maximum size of a segment on this disk
 
-	short atomic.Bool // the file is incomplete
-	full  atomic.Bool // because the disk is full
+	full atomic.Bool // the file is incomplete, because the disk was full
 
 	mu    sync.Mutex
 	want  int64 // bytes
@@ -64,14 +61,8 @@ func newReserve(fsys vfs.FS, dir string, opts *Options) *reserve {
 		r.names = n.NameSpace(dir)
 	}
 	r.segment.Store(opts.SegmentSize)
-	if f, err := fsys.Open(r.name); err == nil {
-		r.size, _ = f.Size()
-		_ = f.Close() // a failed close loses no data
-	}
-	if f, err := fsys.Open(r.spareName()); err == nil {
-		r.spare = true
-		_ = f.Close() // a failed close loses no data
-	}
+	r.size, _ = fileSize(fsys, r.name)
+	_, r.spare = fileSize(fsys, r.spareName())
 	r.grow(0, 0)
 	return r
 }
@@ -85,19 +76,16 @@ func (r *reserve) grow(bytes, segment int64) {
 	defer r.mu.Unlock()
 	r.total += bytes
 	r.most = max(r.most, segment)
-	free := int64(-1)
-	if r.disk != nil {
-		var err error
-		if free, err = r.disk.Free(filepath.Dir(r.name)); err != nil {
-			free = -1
-		} else {
-			r.segment.Store(max((free+r.size+r.total)/diskSegments, minReserve))
-		}
-	}
 	step := max(r.least/2, 1)
 	r.want = r.least + (r.most+min(r.total/32, r.most)+r.names+step-1)/step*step
-	if free >= 0 && !r.short.Load() { // leave half of the space to others
-		r.want = min(r.want, max(r.size, r.least, (free+r.size)/2))
+	if r.disk == nil {
+		return
+	}
+	if free, err := r.disk.Free(filepath.Dir(r.name)); err == nil {
+		r.segment.Store(max((free+r.size+r.total)/diskSegments, minReserve))
+		if !r.full.Load() { // leave half of the space to others
+			r.want = min(r.want, max(r.size, r.least, (free+r.size)/2))
+		}
 	}
 }
 
@@ -107,7 +95,7 @@ func (r *reserve) isFull() bool { return r != nil && r.full.Load() }
 // wait waits for work that uses the space of the file. If complete is set, it completes the file
 // then, and returns an error if there is no space.
 func (r *reserve) wait(complete bool) error {
-	if r == nil || !r.short.Load() {
+	if !r.isFull() {
 		return nil
 	}
 	r.mu.Lock()
@@ -147,7 +135,6 @@ func (r *reserve) complete() error {
 	if !isFull(err) {
 		err = nil
 	}
-	r.short.Store(err != nil)
 	r.full.Store(err != nil)
 	return err
 }
@@ -213,7 +200,6 @@ func (r *reserve) release(size int64) bool {
 		r.size = 0
 		_ = r.extend(size) // without it, markers could take all space
 	}
-	r.short.Store(true)
 	r.full.Store(true)
 	return true
 }
@@ -224,7 +210,6 @@ func (r *reserve) removeSpare() bool {
 		return false
 	}
 	r.spare = false
-	r.short.Store(true)
 	r.full.Store(true)
 	return true
 }
@@ -261,11 +246,4 @@ func (r *reserve) use(work func() error) error {
 	r.mu.Unlock()
 	r.fill()
 	return err
-}
-
-// isFull reports whether an error means that the disk or a quota is full.
-func isFull(err error) bool {
-	const windowsDiskFull, windowsHandleDiskFull = syscall.Errno(112), syscall.Errno(39)
-	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) ||
-		runtime.GOOS == "windows" && (errors.Is(err, windowsDiskFull) || errors.Is(err, windowsHandleDiskFull))
 }

@@ -1,8 +1,6 @@
 package filestore
 
 import (
-	"cmp"
-	"context"
 	"errors"
 	"math"
 	"math/rand/v2"
@@ -38,7 +36,7 @@ func (l *log) rotate(size int64, extended bool) error {
 	defer l.changing.Unlock()
 	activate := func() error { return l.activateNext(extended || seg != nil && seg.extended) }
 	if seg == nil { // otherwise nothing can be deleted on a full disk
-		return l.reserve().use(activate)
+		return l.reserve.use(activate)
 	}
 	err := activate()
 	if err != nil && fits && !seg.lossy.Load() && seg.end+size <= format.MaxEnd && l.err.Load() == nil {
@@ -50,70 +48,6 @@ func (l *log) rotate(size int64, extended bool) error {
 	}
 	return err
 }
-
-// abandon gives up the active segment if it is lossy. Some bytes may never become durable in this file,
-// even if they are written again. So nothing more is written to it, and renew copies it to a new file, as
-// after a crash.
-func (l *log) abandon() {
-	l.changing.Lock()
-	defer l.changing.Unlock()
-	if l.active != nil && l.active.lossy.Load() && l.changeable() == nil {
-		l.freeze()
-	}
-}
-
-// abandonIdle is abandon for Sync. It reports false during an append.
-func (l *log) abandonIdle() bool {
-	l.mu.RLock()
-	closed := l.closed.Load()
-	if !closed {
-		l.work.Add(1) // Close waits
-		defer l.work.Done()
-	}
-	l.mu.RUnlock()
-	if closed || !l.appending.TryLock() {
-		return false
-	}
-	defer l.appending.Unlock()
-	l.abandon()
-	return true
-}
-
-// renewLate copies the active segment of an earlier opening if that failed during recovery, or one that
-// was abandoned.
-func (l *log) renewLate() error {
-	if l.isRenewed() {
-		return nil
-	}
-	l.mu.RLock()
-	err := l.compaction.err
-	stuck := l.isStuck()
-	l.mu.RUnlock()
-	if !stuck || err == nil { // another call of Compact has just begun
-		err = l.Compact(context.Background())
-	}
-	if l.isRenewed() {
-		return nil
-	}
-	return cmp.Or(err, errNotCopied)
-}
-
-// needsRenewal reports whether Close has to copy a segment to make everything durable.
-func (l *log) needsRenewal() bool {
-	l.changing.Lock()
-	defer l.changing.Unlock()
-	return l.recovered && l.changeable() == nil && !l.isRenewed()
-}
-
-// isRenewed reports whether no segment is left for renewLate.
-func (l *log) isRenewed() bool {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	return l.unsealed == nil
-}
-
-// errNotCopied is for appends before the active segment of an earlier opening is copied.
-var errNotCopied = errors.New("filestore: recovery is not complete")
 
 // activateNext makes the next segment active. l.changing is held.
 func (l *log) activateNext(extended bool) error {
@@ -150,17 +84,15 @@ func (l *log) prepareLater() {
 	} else if l.active.end <= l.limit/2 || l.preparing.Load() {
 		return
 	}
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	if l.closed.Load() {
-		return
+	if l.begin() {
+		l.preparing.Store(l.active.end > l.limit/2)
+		go l.prepare()
 	}
-	l.preparing.Store(l.active.end > l.limit/2)
-	l.work.Go(l.prepare)
 }
 
 func (l *log) prepare() {
-	defer l.reserve().fill() // without a lock, because it takes time
+	defer l.work.Done()
+	defer l.reserve.fill() // without a lock, because it takes time
 	l.changing.Lock()
 	defer l.changing.Unlock()
 	if l.err.Load() != nil || l.deleted || l.active == nil { // abandoned
@@ -199,8 +131,8 @@ func (l *log) segmentSize() int64 {
 		total += seg.size
 	}
 	size := min(max(total/16, l.opts.SegmentSize/8), l.opts.SegmentSize)
-	if r := l.reserve(); r != nil {
-		size = min(size, r.segment.Load())
+	if l.reserve != nil {
+		size = min(size, l.reserve.segment.Load())
 	}
 	return size
 }
@@ -296,7 +228,7 @@ func (l *log) seal(next *segment) error {
 		l.segments = append(l.segments[:len(l.segments):len(l.segments)], seg)
 	}
 	if next != nil {
-		next.created = l.pinned
+		next.created = l.pins.made
 	}
 	l.active = next
 	l.limit = l.segmentSize()
@@ -317,7 +249,7 @@ func (l *log) seal(next *segment) error {
 func (l *log) hasPins() bool {
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	return len(l.pins) > 0
+	return len(l.pins.open) > 0
 }
 
 // finish writes the index of a segment and makes the file durable.

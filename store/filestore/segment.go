@@ -41,7 +41,7 @@ type segment struct {
 	largest   uint32      // size of the largest record
 	waste     int64       // bytes that compaction would reclaim
 	kept      int64       // part of waste that compaction has just kept
-	created   uint64      // log.pinned when the segment became visible
+	created   uint64      // pins.made when the segment became visible
 	damaged   bool        // compaction cannot read it
 
 	syncing   sync.Mutex
@@ -249,20 +249,6 @@ func (s *segment) sync(end int64) error {
 		s.synced.Store(end)
 	}
 	return s.setSyncErr(err)
-}
-
-// setSyncErr keeps the first error of a sync, and returns err. Only a full disk is expected to recover, so
-// the segment is lossy then, and every other error ends writing. s.syncing is held.
-func (s *segment) setSyncErr(err error) error {
-	full := isFull(err)
-	if !full && !errors.Is(err, vfs.ErrMoved) {
-		err = failed(err)
-	}
-	if err != nil && s.syncErr == nil {
-		s.syncErr = err
-		s.lossy.Store(full)
-	}
-	return err
 }
 
 // zeros are written after the frames to preallocate the file. A sync is much faster if the length

@@ -2,21 +2,28 @@ package filestore
 
 import (
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore/vfs"
 )
 
+// A syncer is the timer of SyncEvery.
+type syncer struct {
+	timer *time.Timer
+	set   atomic.Bool
+}
+
 // syncLater starts the timer for the next sync with SyncEvery.
 func (l *log) syncLater() {
-	every := l.opts.Sync.every
-	if every <= 0 || l.syncs.Swap(true) {
-		return
-	}
-	if l.syncer == nil {
-		l.syncer = time.AfterFunc(every, func() {
-			l.syncs.Store(false)
+	switch every := l.opts.Sync.every; {
+	case every <= 0 || l.syncer.set.Swap(true):
+	case l.syncer.timer != nil:
+		l.syncer.timer.Reset(every)
+	default:
+		l.syncer.timer = time.AfterFunc(every, func() {
+			l.syncer.set.Store(false)
 			switch err := l.syncPublished(); {
 			case errors.Is(err, vfs.ErrUnopened):
 				l.syncLater()
@@ -24,8 +31,6 @@ func (l *log) syncLater() {
 				l.opts.Log.Error("cannot make writes durable, the next one copies them to a new file", l.about(), "error", err)
 			}
 		})
-	} else {
-		l.syncer.Reset(every)
 	}
 }
 
@@ -50,32 +55,22 @@ func (l *log) Sync() error {
 
 // syncPublished makes all published appends durable.
 func (l *log) syncPublished() error {
-	l.mu.RLock()
-	if l.closed.Load() {
-		l.mu.RUnlock()
+	if !l.begin() {
 		return store.ErrClosed
 	}
-	l.work.Add(1)
-	l.mu.RUnlock()
 	defer l.work.Done()
-	return l.fail(l.syncActive())
+	return l.syncActive()
 }
 
 // syncActive makes the active segment durable.
 func (l *log) syncActive() error {
-	l.mu.RLock()
-	seg := l.active
-	if seg == nil || seg.unsynced() == 0 {
-		l.mu.RUnlock()
-		return nil
-	}
-	end := seg.end
-	seg.use()
-	l.mu.RUnlock()
-	err := seg.sync(end)
-	_ = seg.release() // its owner reports an error
-	if l.lock != nil {
-		l.lock.patrol.add(l) // the sync may have opened a descriptor
-	}
-	return err
+	return l.fail(l.withActive(func(seg *segment, end int64) error {
+		if end <= seg.synced.Load() {
+			return nil
+		}
+		if l.lock != nil {
+			defer l.lock.patrol.add(l) // the sync may open a descriptor
+		}
+		return seg.sync(end)
+	}))
 }

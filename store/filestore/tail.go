@@ -29,7 +29,6 @@ type Tail struct {
 	*log
 	live     *Live
 	progress *progress     // guarded by log.mu; nil while the file is missing
-	bucket   uint64        // the number of its directory
 	token    string        // of the process that had the directory open when the manifest was read
 	reader   format.Reader // of the active segment
 	created  int64         // when the newest record of the active segment was created
@@ -63,7 +62,7 @@ func (t *Tail) Config() []byte { return t.manifest.Config }
 func (t *Tail) IsTold() bool {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	return t.progress.ask(t.bucket).isOf(t.active)
+	return t.ask().isOf(t.active)
 }
 
 // Changed reports whether Next may return something. It takes less than a microsecond, and can be called concurrently with all
@@ -71,7 +70,7 @@ func (t *Tail) IsTold() bool {
 func (t *Tail) Changed() bool {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	at := t.progress.ask(t.bucket)
+	at := t.ask()
 	if uint64(at) != t.seen.Load() || time.Now().UnixNano() >= t.due.Load() {
 		return true
 	}
@@ -82,6 +81,9 @@ func (t *Tail) Changed() bool {
 	}
 	return !at.limits(t.active) && t.hasMore()
 }
+
+// ask returns the position that the writer tells.
+func (t *Tail) ask() position { return t.progress.ask(t.teller.bucket) }
 
 // hasMore reports whether the active segment has bytes behind the frames that were read.
 func (t *Tail) hasMore() bool {
@@ -113,7 +115,7 @@ func (t *Tail) Next() (a Appended, err error) {
 		t.openProgress()
 	}
 	for try := 0; ; try++ {
-		at, token := t.progress.ask(t.bucket), t.token
+		at, token := t.ask(), t.token
 		onlyFrames := at.isOf(t.active) && at.count() == position(t.seen.Load()).count() && time.Now().UnixNano() < t.due.Load()
 		if err = nil; !onlyFrames {
 			err = t.look(&a, at)
@@ -130,7 +132,7 @@ func (t *Tail) Next() (a Appended, err error) {
 		if err == nil && at.limits(t.active) && t.hasMore() && !t.live.hasWriter() {
 			err = t.read(&a, at.unlimited())
 		}
-		changed := t.progress.ask(t.bucket).count() != at.count()
+		changed := t.ask().count() != at.count()
 		switch {
 		case errors.Is(err, ErrSetBack), errors.Is(err, store.ErrNotFound), err != nil && (try >= maxTries || !changed && !t.replaced()):
 			return a, err
@@ -227,7 +229,7 @@ func (t *Tail) move(m *format.Manifest, a *Appended, at position, sameProcess bo
 	if same {
 		known = t.all()
 	}
-	next := newLog(t.fsys, t.dir, t.opts, nil, m)
+	next := t.newLog(t.dir, m)
 	defer func() { _ = next.releaseAll() }() // on success, only the second use of shared segments
 	if err := next.openSegments(known); err != nil {
 		return err
@@ -238,7 +240,7 @@ func (t *Tail) move(m *format.Manifest, a *Appended, at position, sameProcess bo
 	}
 	fresh := slices.DeleteFunc(slices.Clone(next.all()), func(seg *segment) bool { return slices.Contains(known, seg) })
 	if seg := next.active; slices.Contains(fresh, seg) {
-		seg.first, seg.newest = next.newest+1, next.newest
+		seg.first, seg.newest, seg.size = next.newest+1, next.newest, seg.end
 	} else if seg != nil {
 		next.newest = max(next.newest, seg.newest)
 	}
@@ -258,7 +260,7 @@ func (t *Tail) move(m *format.Manifest, a *Appended, at position, sameProcess bo
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, seg := range fresh {
-		seg.created = t.pinned
+		seg.created = t.pins.made
 	}
 	old := t.all()
 	t.segments, t.active, t.recorded, t.newest, t.manifest = next.segments, next.active, next.recorded, next.newest, m
@@ -268,7 +270,7 @@ func (t *Tail) move(m *format.Manifest, a *Appended, at position, sameProcess bo
 			next.segments = append(next.segments, seg)
 			continue
 		}
-		t.retired = append(t.retired, seg)
+		t.pins.retired = append(t.pins.retired, seg)
 		for _, l := range seg.locations {
 			if s, at, ok := t.find(l.revision); !l.dead() && (!ok || s.locations[at].dead()) {
 				a.Trimmed = append(a.Trimmed, l.revision)
@@ -326,7 +328,7 @@ func (t *Tail) read(a *Appended, at position) error {
 	t.reader.Name, t.reader.File = seg.name, seg.file
 	frames := &format.Scanner{Reader: &t.reader, Salt: seg.salt, At: seg.end, Newest: t.newest}
 	_, err := seg.scan(frames, at.end(), func(f *format.Frame) bool {
-		if t.progress.ask(t.bucket).count() != at.count() { // perhaps a position in this segment is told now
+		if t.ask().count() != at.count() { // perhaps a position in this segment is told now
 			return false
 		}
 		t.mu.Lock()

@@ -25,8 +25,8 @@ func (l *log) trim(revision uint64) {
 			return
 		}
 		l.trimsPast = true
-		l.trimmed = append(l.trimmed, revision)
-		l.trimmedMax += int64(seg.largest)
+		l.compaction.trimmed = append(l.compaction.trimmed, revision)
+		l.compaction.trimmedMax += int64(seg.largest)
 	} else if !l.kill(revision) {
 		return
 	}
@@ -48,8 +48,8 @@ func (l *log) kill(revisions ...uint64) bool {
 // mark marks all trimmed revisions as dead. Only compaction calls it.
 func (l *log) mark() {
 	l.mu.Lock()
-	trimmed, segments := l.trimmed, l.segments
-	l.trimmed, l.trimmedMax = nil, 0
+	trimmed, segments := l.compaction.trimmed, l.segments
+	l.compaction.trimmed, l.compaction.trimmedMax = nil, 0
 	l.mu.Unlock()
 	type place struct {
 		seg *segment

@@ -17,25 +17,24 @@ const groupAccess = 0o060
 
 // withGroup returns the file system for writing to a directory.
 func withGroup(fsys vfs.FS, dir string) vfs.FS {
-	files, ok := fsys.(vfs.OS)
-	if !ok {
-		return fsys
-	}
-	if info, err := os.Lstat(markerPath(dir)); err == nil && info.Mode()&groupAccess == groupAccess {
+	if files, ok := fsys.(vfs.OS); ok && isShared(dir) {
 		files.Group = true
+		return files
 	}
-	return files
+	return fsys
+}
+
+// isShared reports whether the marker lets the group access a directory.
+func isShared(dir string) bool {
+	info, err := os.Lstat(markerPath(dir))
+	return err == nil && info.Mode()&groupAccess == groupAccess
 }
 
 // admitGroup lets the group access the files of a directory that was not shared before. The marker
 // is the last one, so that the next opening repeats an interrupted change. Errors are ignored: only
 // the owner of a file can change its mode.
 func admitGroup(fsys vfs.FS, dir string) {
-	if files, ok := fsys.(vfs.OS); !ok || !files.Group {
-		return
-	}
-	marker := markerPath(dir)
-	if info, err := os.Lstat(marker); err != nil || info.Mode()&groupAccess == groupAccess {
+	if files, ok := fsys.(vfs.OS); !ok || !files.Group || isShared(dir) {
 		return
 	}
 	admit := func(path string) {
@@ -43,12 +42,8 @@ func admitGroup(fsys vfs.FS, dir string) {
 			_ = os.Chmod(path, info.Mode()|info.Mode()>>3&0o070)
 		}
 	}
-	names, _ := fsys.List(dir)
-	for _, name := range names {
-		if _, ok := format.DirNumber(name); !ok {
-			continue
-		}
-		bucket := filepath.Join(dir, name)
+	buckets, _ := bucketDirs(fsys, dir)
+	for _, bucket := range buckets {
 		files, _ := fsys.List(bucket)
 		for _, name := range files {
 			if isOurs(name) {
@@ -57,9 +52,7 @@ func admitGroup(fsys vfs.FS, dir string) {
 		}
 		admit(bucket)
 	}
-	admit(filepath.Join(dir, reserveName))
-	admit(filepath.Join(dir, spareName))
-	admit(filepath.Join(dir, progressName))
-	admit(dir)
-	admit(marker)
+	for _, name := range []string{reserveName, spareName, progressName, ".", format.MarkerName} {
+		admit(filepath.Join(dir, name))
+	}
 }
