@@ -59,13 +59,45 @@ func newKeyLister(keys []string, err error) (jetstream.KeyLister, error) {
 // keysByRevision returns the keys of the values that a watch begins with. With UpdatesOnly there are none, unless there
 // is a revision to resume from. The client would wait until the context ends.
 func (b *bucket) keysByRevision(ctx context.Context, patterns []string, opts []jetstream.WatchOpt) (keys []string, err error) {
+	if len(opts) == 0 && len(patterns) <= 1 {
+		return b.sortByRevision(ctx, orAll(patterns)[0])
+	}
 	o, err := readWatch(opts)
 	if err != nil {
 		return nil, err
 	}
-	o.ignoreDeletes, o.metaOnly, o.uncounted, o.skips = true, true, true, true
-	err = b.initial(ctx, patterns, o, func(e *kv.Entry) { keys = append(keys, e.Key) })
+	o.ignoreDeletes, o.metaOnly = true, true
+	entries, err := b.collect(ctx, patterns, &o)
+	for i := range entries {
+		keys = append(keys, entries[i].Key)
+	}
 	return keys, err
+}
+
+// sortByRevision is keysByRevision without a watch, which takes 1.5 times as long in BenchmarkList. The order and the
+// channel of a lister remain: they cost several times as much as a listing of the engine.
+func (b *bucket) sortByRevision(ctx context.Context, pattern string) ([]string, error) {
+	type found struct {
+		revision uint64
+		key      string
+	}
+	all := make([]found, 0, 128)
+	err := b.use(ctx, func(b *kv.Bucket) error {
+		all = all[:0]
+		for e, err := range b.Entries(ctx, pattern, kv.MetaOnly()) {
+			if err != nil {
+				return err
+			}
+			all = append(all, found{e.Revision, e.Key})
+		}
+		return nil
+	})
+	slices.SortFunc(all, func(a, b found) int { return cmp.Compare(a.revision, b.revision) })
+	keys := make([]string, len(all))
+	for i := range all {
+		keys[i] = all[i].key
+	}
+	return keys, watchError(err)
 }
 
 func (b *bucket) Keys(ctx context.Context, opts ...jetstream.WatchOpt) (keys []string, err error) {
