@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
 	"maps"
@@ -12,25 +13,28 @@ import (
 	"net/http/httptest"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/kvhttp"
 	"github.com/revkv/kv/kvjson"
 	"github.com/revkv/kv/natskv"
+	"github.com/revkv/kv/store/filestore/vfs"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 
 var followerRuns = flag.Int("follower.runs", 10, "random runs of TestFollowersAreExact")
 
-// Whatever follows a bucket ends with its state: a copy in the program, a browser that connects again and again, and
-// a durable consumer. In between keys end silently, the process ends in every way, and an older copy of the directory
-// comes back.
+// Whatever follows a bucket ends with its state: a watcher, a copy in the program, a reader in another process, a browser
+// that connects again and again, and a durable consumer. In between keys end silently, the process ends in every way, and
+// an older copy of the directory comes back. Copies that are updated during a write have the state before or after it.
 func TestFollowersAreExact(t *testing.T) {
 	runs := uint64(*followerRuns)
 	if testing.Short() {
@@ -38,7 +42,7 @@ func TestFollowersAreExact(t *testing.T) {
 	}
 	for seed := range runs {
 		synctest.Test(t, func(t *testing.T) {
-			f := &followed{T: t, Rand: rand.New(rand.NewPCG(seed, 7)), disk: crashfs.New(), delivered: map[string]bool{}}
+			f := &followed{T: t, Rand: rand.New(rand.NewPCG(seed, 7)), delivered: map[string]bool{}}
 			defer func() {
 				if t.Failed() {
 					t.Logf("seed %d:\n%s", seed, strings.Join(f.steps, "\n"))
@@ -53,91 +57,134 @@ func TestFollowersAreExact(t *testing.T) {
 type followed struct {
 	*testing.T
 	*rand.Rand
-	disk  *crashfs.FS
+	disk  atomic.Pointer[crashfs.FS]
 	db    *kv.DB
 	b     *kv.Bucket
 	steps []string
 
-	copied    map[string]string
-	copy      *kv.Copy
-	position  string
+	watcher   watcher
+	copy      copied // in the process that writes
+	reader    copied // in another process, which outlives it
 	browser   browser
 	delivered map[string]bool // revisions that the consumer has got, with their values
 }
 
 func (f *followed) run() {
-	f.open()
-	older, delivered := f.disk.Strict(), map[string]bool{}
-	for n := range 60 {
+	f.open(crashfs.New())
+	other, err := kv.OpenReadOnly("db", kv.FileSystem(sharedDisk{f.disk.Load(), &f.disk}), kv.Live())
+	require.NoError(f, err)
+	b, err := other.Bucket(f.Context(), "B")
+	require.NoError(f, err)
+	f.reader.open(b)
+	older, delivered := f.disk.Load().Strict(), map[string]bool{}
+	for n := range 80 {
 		key := fmt.Sprint("p.", f.IntN(5))
-		step := f.IntN(16)
+		step := f.IntN(20)
 		f.steps = append(f.steps, fmt.Sprint(step, " ", key))
-		var opts []kv.PutOption
-		if step%3 == 0 {
-			opts = append(opts, kv.KeyTTL(time.Duration(1+f.IntN(9))*time.Second))
-		}
-		var err error
 		switch step {
-		case 0, 1, 2, 3, 4, 5:
-			_, err = f.b.PutString(f.Context(), key, fmt.Sprint(n), opts...)
-		case 6, 7:
-			_, err = f.b.Delete(f.Context(), key)
-		case 8:
-			err = f.b.PurgeDeletes(f.Context(), 0)
-		case 9:
-			_, err = f.b.Erase(f.Context(), key, uint64(n))
-		case 10:
-			time.Sleep(time.Duration(f.IntN(5000)) * time.Millisecond)
 		case 11:
+			time.Sleep(time.Duration(f.IntN(5000)) * time.Millisecond)
+		case 12:
 			require.NoError(f, f.db.Close())
-			f.open()
-		case 12: // a power cut
-			f.disk = f.disk.Strict()
-			_ = f.db.Close()
-			f.open()
-		case 13:
+			f.open(f.disk.Load())
+		case 13: // the process is killed
+			f.crash(f.disk.Load().Everything())
+		case 14: // a power cut that leaves the least
+			f.crash(f.disk.Load().Strict())
+		case 15: // or some of the rest too
+			f.crash(f.disk.Load().Mix(f.Rand))
+		case 16:
 			if f.IntN(3) == 0 {
 				require.NoError(f, f.db.Close())
-				f.disk, older = older.Strict(), f.disk.Strict()
+				restored := older.Strict()
+				older = f.disk.Load().Strict()
 				f.delivered, delivered = delivered, f.delivered // the consumer is that of the copy
-				f.open()
+				f.crash(restored)
 			}
-		default:
+		case 17, 18, 19:
 			f.follow()
+		default:
+			f.write(step, key, n)
 		}
-		require.NoError(f, err)
 	}
 	f.follow()
-	require.NoError(f, f.db.Close())
+	require.NoError(f, errors.Join(f.db.Close(), other.Close()))
 }
 
-func (f *followed) open() {
+// write makes the nth change. Sometimes the copies are updated at the same time.
+func (f *followed) write(step int, key string, n int) {
+	var opts []kv.PutOption
+	if step%3 == 0 {
+		opts = append(opts, kv.KeyTTL(time.Duration(1+f.IntN(9))*time.Second))
+	}
+	before := f.state()
+	var busy []*copied
+	if f.IntN(4) == 0 {
+		busy = []*copied{&f.copy, &f.reader}
+	}
+	var updates sync.WaitGroup
+	for _, c := range busy {
+		updates.Go(func() { assert.NoError(f, c.update(f.Context())) })
+	}
 	var err error
-	f.db, err = kv.Open("db", kv.FileSystem(f.disk), []kv.OpenOption{kv.SyncAlways(), kv.SyncNever(), kv.SyncEvery(time.Second)}[f.IntN(3)])
+	switch step {
+	case 6, 7:
+		_, err = f.b.Delete(f.Context(), key)
+	case 8:
+		_, err = f.b.Purge(f.Context(), key)
+	case 9:
+		err = f.b.PurgeDeletes(f.Context(), 0)
+	case 10:
+		_, err = f.b.Erase(f.Context(), key, uint64(n))
+	default:
+		_, err = f.b.PutString(f.Context(), key, fmt.Sprint(n), opts...)
+	}
+	updates.Wait()
+	require.NoError(f, err)
+	for _, c := range busy {
+		require.Contains(f, []map[string]string{before, f.state()}, c.values, "a state that never was")
+	}
+}
+
+// crash continues with an image of the disk.
+func (f *followed) crash(image *crashfs.FS) {
+	_ = f.db.Close() // it writes to the old disk, if it is open
+	f.disk.Store(image)
+	time.Sleep(time.Second) // a machine takes longer to start
+	f.open(image)
+}
+
+func (f *followed) open(disk *crashfs.FS) {
+	var err error
+	f.disk.Store(disk)
+	f.db, err = kv.Open("db", kv.FileSystem(disk), []kv.OpenOption{kv.SyncAlways(), kv.SyncNever(), kv.SyncEvery(time.Second)}[f.IntN(3)])
 	require.NoError(f, err)
 	f.b, err = f.db.EnsureBucket(f.Context(), kv.Config{Bucket: "B", History: 3})
 	require.NoError(f, err)
-	old := f.copied
-	f.copied = maps.Clone(old)
-	if f.copied == nil {
-		f.copied = map[string]string{}
+	f.copy.open(f.b)
+	if f.watcher.Watcher = nil; f.IntN(2) == 0 { // or it stays away until the next comparison
+		f.watcher.resume(f.T, f.b)
 	}
-	f.copy = f.b.Copy(">",
-		func(e kv.Entry) error { f.copied[e.Key] = string(e.Value); return nil },
-		func(key string) error { delete(f.copied, key); return nil })
-	f.copy.Resume(f.position, maps.Keys(old))
+}
+
+// state returns the values of the bucket.
+func (f *followed) state() map[string]string {
+	values := map[string]string{}
+	for e, err := range f.b.Entries(f.Context(), ">") {
+		require.NoError(f, err)
+		values[e.Key] = string(e.Value)
+	}
+	return values
 }
 
 // follow lets all followers read, and compares them with the bucket.
 func (f *followed) follow() {
-	want := map[string]string{}
-	for e, err := range f.b.Entries(f.Context(), ">") {
-		require.NoError(f, err)
-		want[e.Key] = string(e.Value)
-	}
-	require.NoError(f, f.copy.Update(f.Context()))
-	f.position = f.copy.Position()
-	require.Equal(f, want, f.copied, "copy")
+	want := f.state()
+	require.Equal(f, want, f.watcher.read(f.T, f.b), "watcher")
+	require.NoError(f, f.copy.update(f.Context()))
+	require.Equal(f, want, f.copy.values, "copy")
+	require.NoError(f, f.reader.update(f.Context()))
+	require.Equal(f, want, f.reader.values, "reader in another process")
 	f.browser.read(f.T, f.b)
 	require.Equal(f, want, f.browser.shown(), "browser")
 	f.consume()
@@ -168,6 +215,113 @@ func (f *followed) consume() {
 	}
 	require.NoError(f, batch.Error())
 }
+
+// A watcher stays connected while the database is open, and resumes in the next one.
+type watcher struct {
+	*kv.Watcher // nil while it is away
+	position    string
+	entries     map[string]kv.Entry
+}
+
+// resume connects, and starts over if it is told so.
+func (w *watcher) resume(t *testing.T, b *kv.Bucket) {
+	var err error
+	if w.Watcher, err = b.Watch(t.Context(), ">", kv.Resume(w.position)); errors.Is(err, kv.ErrPositionLost) {
+		w.position = ""
+		w.Watcher, err = b.Watch(t.Context(), ">")
+	}
+	require.NoError(t, err)
+	if w.position == "" {
+		w.entries = map[string]kv.Entry{}
+	}
+}
+
+// read reads all events, and returns the values that have not expired.
+func (w *watcher) read(t *testing.T, b *kv.Bucket) map[string]string {
+	if w.Watcher == nil {
+		w.resume(t, b)
+	}
+	for {
+		e, ok, err := w.Poll()
+		require.NoError(t, err)
+		if !ok {
+			break
+		}
+		if !e.CaughtUp {
+			w.entries[e.Key], w.position = e.Entry, b.Position(e.Revision)
+		}
+	}
+	values := map[string]string{}
+	for key, e := range w.entries {
+		if e.Operation == kv.Put && (e.Expires.IsZero() || e.Expires.After(time.Now())) {
+			values[key] = string(e.Value)
+		}
+	}
+	return values
+}
+
+// copied is a kv.Copy with its values and its position, which outlive it.
+type copied struct {
+	*kv.Copy
+	values   map[string]string
+	position string
+}
+
+func (c *copied) open(b *kv.Bucket) {
+	if c.values == nil {
+		c.values = map[string]string{}
+	}
+	c.Copy = b.Copy(">",
+		func(e kv.Entry) error { c.values[e.Key] = string(e.Value); return nil },
+		func(key string) error { delete(c.values, key); return nil })
+	c.Resume(c.position, maps.Keys(c.values))
+}
+
+func (c *copied) update(ctx context.Context) error {
+	err := c.Update(ctx)
+	c.position = c.Position()
+	return err
+}
+
+// A sharedDisk is the disk as a reader sees it, whose machine keeps running: its files have what the newest image has.
+type sharedDisk struct {
+	vfs.FS
+	now *atomic.Pointer[crashfs.FS]
+}
+
+func (d sharedDisk) List(dir string) ([]string, error) { return d.now.Load().List(dir) }
+
+func (d sharedDisk) Open(name string) (vfs.File, error) {
+	image := d.now.Load()
+	file, err := image.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	return &sharedFile{File: file, disk: d, image: image, name: name}, nil
+}
+
+// A sharedFile moves to each new image that has its name.
+type sharedFile struct {
+	vfs.File
+	disk  sharedDisk
+	name  string
+	mu    sync.Mutex
+	image *crashfs.FS
+}
+
+func (f *sharedFile) current() vfs.File {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if now := f.disk.now.Load(); now != f.image {
+		if file, err := now.Open(f.name); err == nil {
+			f.File, f.image = file, now
+		}
+	}
+	return f.File
+}
+
+func (f *sharedFile) ReadAt(p []byte, off int64) (int, error) { return f.current().ReadAt(p, off) }
+func (f *sharedFile) Size() (int64, error)                    { return f.current().Size() }
 
 // A browser keeps what the events of package kvhttp say, as a page does.
 type browser struct {
