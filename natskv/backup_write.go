@@ -41,6 +41,11 @@ func writeBackup(ctx context.Context, b *kv.Bucket, dir string) (err error) {
 	if _, err := os.Lstat(config); !errors.Is(err, fs.ErrNotExist) {
 		return errors.Join(err, fmt.Errorf("%s: %w", config, fs.ErrExist))
 	}
+	s, err := openSnapshot(ctx, b)
+	if err != nil {
+		return err
+	}
+	defer s.close()
 	if err := os.MkdirAll(dir, 0o777); err != nil {
 		return err
 	}
@@ -53,31 +58,21 @@ func writeBackup(ctx context.Context, b *kv.Bucket, dir string) (err error) {
 			err = errors.Join(err, os.Remove(file.Name()))
 		}
 	}()
-	text, err := writeStream(ctx, b, file)
+	need, err := s.write(file)
 	if err == nil {
 		err = file.Sync()
 	}
 	if err = errors.Join(err, file.Close()); err != nil {
 		return err
 	}
+	text, err := json.MarshalIndent(s.describe(&need, 0), "", "  ")
+	if err != nil {
+		return err
+	}
 	if err := os.WriteFile(config+".tmp", text, 0o666); err != nil {
 		return errors.Join(err, os.Remove(config+".tmp"))
 	}
 	return os.Rename(config+".tmp", config) // last, so an incomplete backup has no configuration
-}
-
-// writeStream writes a bucket, and returns the text of backup.json.
-func writeStream(ctx context.Context, b *kv.Bucket, w io.Writer) ([]byte, error) {
-	s, err := openSnapshot(ctx, b)
-	if err != nil {
-		return nil, err
-	}
-	defer s.close()
-	need, err := s.write(w)
-	if err != nil {
-		return nil, err
-	}
-	return json.MarshalIndent(s.describe(&need, 0), "", "  ")
 }
 
 // A snapshot is a bucket at one moment.

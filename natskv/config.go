@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-	"unicode/utf8"
 
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -40,15 +39,26 @@ const (
 	neededMetadataSize = len(neededMetadata) + 1
 )
 
-// engineConfig changes the configuration of a bucket to that of the client. It keeps fields that
-// the client does not have. checkConfig must have accepted c.
+// SetEngineConfig sets the fields of cfg that a configuration of the client has too, such as History. It shares the Metadata.
+func SetEngineConfig(cfg *kv.Config, c jetstream.KeyValueConfig) {
+	cfg.Bucket, cfg.Description, cfg.Metadata = c.Bucket, c.Description, c.Metadata
+	cfg.History, cfg.MaxValueSize, cfg.MaxBytes = c.History, c.MaxValueSize, c.MaxBytes
+	cfg.TTL, cfg.LimitMarkerTTL = c.TTL, c.LimitMarkerTTL
+}
+
+// SetClientConfig is the opposite of [SetEngineConfig]. Fields that only the client has stay, such as Replicas.
+func SetClientConfig(c *jetstream.KeyValueConfig, cfg kv.Config) {
+	c.Bucket, c.Description, c.Metadata = cfg.Bucket, cfg.Description, cfg.Metadata
+	c.History, c.MaxValueSize, c.MaxBytes = cfg.History, cfg.MaxValueSize, cfg.MaxBytes
+	c.TTL, c.LimitMarkerTTL = cfg.TTL, cfg.LimitMarkerTTL
+}
+
+// engineConfig changes the configuration of a bucket to that of the client, as a server stores it. checkConfig must have
+// accepted c.
 func engineConfig(cfg kv.Config, c *jetstream.KeyValueConfig, set streamSettings) kv.Config {
-	cfg.Bucket = c.Bucket
+	SetEngineConfig(&cfg, *c)
 	cfg.Description = text(c.Description)
 	cfg.History = max(c.History, 1)
-	cfg.MaxValueSize = c.MaxValueSize
-	cfg.MaxBytes = c.MaxBytes
-	cfg.TTL = c.TTL
 	cfg.LimitMarkerTTL = c.LimitMarkerTTL.Truncate(time.Second)
 	cfg.Metadata = userMetadata(c.Metadata)
 	if set != (streamSettings{}) {
@@ -97,18 +107,11 @@ func keyValueConfig(s *jetstream.StreamConfig) (*jetstream.KeyValueConfig, error
 
 // clientConfig returns a bucket's configuration as a server reports it.
 func clientConfig(cfg *kv.Config) jetstream.KeyValueConfig {
-	c := jetstream.KeyValueConfig{
-		Bucket:         cfg.Bucket,
-		Description:    cfg.Description,
-		History:        cfg.History,
-		MaxValueSize:   cfg.MaxValueSize,
-		MaxBytes:       cfg.MaxBytes,
-		TTL:            cfg.TTL,
-		LimitMarkerTTL: limitMarkerTTL(cfg),
-		Replicas:       1,
-		Compression:    cfg.Metadata[compressionKey] != "",
-		RePublish:      republishOf(cfg),
-		Metadata:       userMetadata(cfg.Metadata),
+	c := jetstream.KeyValueConfig{Replicas: 1, Compression: cfg.Metadata[compressionKey] != "", RePublish: republishOf(cfg)}
+	SetClientConfig(&c, *cfg)
+	c.Metadata = userMetadata(cfg.Metadata)
+	if asked, err := time.ParseDuration(cfg.Metadata[limitTTLKey]); err == nil && asked.Truncate(time.Second) == cfg.LimitMarkerTTL {
+		c.LimitMarkerTTL = asked
 	}
 	if cfg.Metadata[storageKey] == memoryStorage {
 		c.Storage = jetstream.MemoryStorage
@@ -131,15 +134,6 @@ func addVersion(metadata map[string]string) {
 	metadata[levelMetadata] = serverLevel
 }
 
-// limitMarkerTTL returns the LimitMarkerTTL that the client requested.
-func limitMarkerTTL(cfg *kv.Config) time.Duration {
-	asked, err := time.ParseDuration(cfg.Metadata[limitTTLKey])
-	if err != nil || asked.Truncate(time.Second) != cfg.LimitMarkerTTL {
-		return cfg.LimitMarkerTTL
-	}
-	return asked
-}
-
 // sentMetadata returns metadata as it arrives at a server. If two keys become the same, the last
 // one wins.
 func sentMetadata(metadata map[string]string) map[string]string {
@@ -160,12 +154,7 @@ func userMetadata(metadata map[string]string) map[string]string {
 }
 
 // text returns a string as it arrives at a server, with replacement characters for invalid UTF-8.
-func text(s string) string {
-	if utf8.ValidString(s) {
-		return s
-	}
-	return string([]rune(s))
-}
+func text(s string) string { return string([]rune(s)) }
 
 // checkSpace rejects a MaxBytes for which every server has too little space.
 func checkSpace(c *jetstream.KeyValueConfig) error {

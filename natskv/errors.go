@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
@@ -113,8 +114,11 @@ func errorText(err error) string {
 	return apiErrorOf(writeError(err)).Description
 }
 
-// translations has pairs of errors that mean the same. The first match counts.
-var translations = []struct{ engine, client error }{
+// A translation is an error of the engine and one of the client that mean the same.
+type translation struct{ engine, client error }
+
+// translations work in both directions. The first match counts.
+var translations = []translation{
 	{kv.ErrKeyNotFound, jetstream.ErrKeyNotFound},
 	{kv.ErrInvalidKey, jetstream.ErrInvalidKey},
 	{kv.ErrInvalidPattern, errInvalidPattern},
@@ -125,6 +129,31 @@ var translations = []struct{ engine, client error }{
 	{kv.ErrValueTooLarge, published(jetstream.ErrStreamMessageExceedsMaximum.APIError())},
 	{kv.ErrBucketFull, published(apiError(503, codeStoreFailed, "maximum bytes exceeded"))},
 	{kv.ErrClosed, nats.ErrConnectionClosed},
+}
+
+// causes only translate errors of the client. In the other direction, the details depend on the call.
+var causes = []translation{
+	{kv.ErrRevisionMismatch, jetstream.ErrKeyRevisionMismatch}, // which matches ErrKeyExists too
+	{kv.ErrKeyExists, jetstream.ErrKeyExists},
+	{kv.ErrInvalidOption, jetstream.ErrInvalidOption},
+	{kv.ErrInvalidBucketName, jetstream.ErrInvalidBucketName},
+	{kv.ErrBucketNotFound, jetstream.ErrBucketNotFound},
+	{kv.ErrBucketExists, jetstream.ErrBucketExists},
+	{kv.ErrHistoryTooLarge, jetstream.ErrHistoryTooLarge},
+	{kv.ErrInvalidConfig, invalidStream("")},
+	{errors.ErrUnsupported, errTTLInvalid},
+	{errors.ErrUnsupported, errTTLDisabled},
+}
+
+// Cause returns the sentinel of package kv that an error of the client stands for, such as [kv.ErrKeyNotFound]. It returns
+// other errors unchanged.
+func Cause(err error) error {
+	for _, t := range slices.Concat(causes, translations) {
+		if errors.Is(err, t.client) {
+			return t.engine
+		}
+	}
+	return err
 }
 
 // clientError returns the error of the client for one of the engine, which may be nil. Each call has its own for a missing

@@ -81,15 +81,15 @@ func sharedWatchers(b *kv.Bucket) (n int) {
 func (p *pump) join() (live bool) {
 	feeds.mu.Lock()
 	defer feeds.mu.Unlock()
-	key := feedKey{p.source, strings.Join(p.patterns, " "), p.ignoreDeletes, p.metaOnly, p.resume, inBubble()}
-	f := feeds.of[key]
 	if p.ctx.Err() != nil {
 		return false
 	}
+	key := feedKey{p.source, strings.Join(p.patterns, " "), p.ignoreDeletes, p.metaOnly, p.resume, inBubble()}
+	f := feeds.of[key]
 	if f == nil {
 		f = &feed{feedKey: key, watch: p.handOver(), pumps: map[*pump]bool{p: true}, tail: &news{}}
 		feeds.of[key] = f
-		p.feed, p.live = f, true
+		p.feed, p.next, p.live = f, f.tail, true
 		go f.run()
 		return true
 	}
@@ -116,13 +116,20 @@ func (p *pump) leave() {
 	defer f.mu.Unlock()
 	delete(f.pumps, p)
 	if p.live {
-		p.live = false
 		close(p.out)
 	}
-	if len(f.pumps) == 0 && feeds.of[f.feedKey] == f {
-		delete(feeds.of, f.feedKey)
-		f.watch.end()
+	p.live, p.next = false, nil
+	if len(f.pumps) == 0 {
+		f.end()
 	}
+}
+
+// end ends the watch, and lets new watchers begin another feed. feeds.mu is held.
+func (f *feed) end() {
+	if feeds.of[f.feedKey] == f {
+		delete(feeds.of, f.feedKey)
+	}
+	f.watch.end()
 }
 
 // run passes entries on until the watch has ended. It sends several at a time if there are, which
@@ -149,10 +156,7 @@ func (f *feed) run() {
 	}
 	feeds.mu.Lock()
 	defer feeds.mu.Unlock()
-	if feeds.of[f.feedKey] == f {
-		delete(feeds.of, f.feedKey)
-	}
-	f.watch.end()
+	f.end()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for p := range f.pumps {
@@ -164,7 +168,6 @@ func (f *feed) run() {
 func (f *feed) add(batch []*entry) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	first := f.tail
 	for _, e := range batch {
 		n := f.tail
 		f.tail = &news{number: n.number + 1, bytes: n.bytes + len(e.Entry.Value)}
@@ -173,27 +176,16 @@ func (f *feed) add(batch []*entry) {
 	for p := range f.pumps {
 		switch {
 		case p.live:
-			p.take(first)
+			for free := cap(p.out) - len(p.out); free > 0 && p.hasNext(); free-- {
+				p.out <- p.take()
+			}
+			if p.hasNext() {
+				p.live = false
+				go p.run()
+			}
 		case p.next != nil && (f.tail.number-p.next.number > maxUnread || f.tail.bytes-p.next.bytes > maxUnreadBytes):
 			p.next = nil
 		}
-	}
-}
-
-// take sends entries from n on to the channel. If that is full, it starts a goroutine for the rest.
-func (p *pump) take(n *news) {
-	for free := cap(p.out) - len(p.out); n.next != nil; n = n.next {
-		if n.entry.Entry.Revision <= p.position {
-			continue
-		}
-		if free == 0 {
-			p.live, p.next = false, n
-			go p.run()
-			return
-		}
-		free--
-		p.position = n.entry.Entry.Revision
-		p.out <- p.feed.share(n.entry)
 	}
 }
 
@@ -202,27 +194,31 @@ func (p *pump) take(n *news) {
 func (f *feed) read(p *pump) (e jetstream.KeyValueEntry, live bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for f.pumps[p] && p.next != nil {
-		n := p.next
-		if p.next = n.next; p.next == nil {
-			p.live = true
-			return nil, true
-		}
-		if n.entry.Entry.Revision > p.position {
-			p.position = n.entry.Entry.Revision
-			return f.share(n.entry), false
-		}
+	if p.next == nil {
+		return nil, false
 	}
-	return nil, false
+	if p.live = !p.hasNext(); p.live {
+		return nil, true
+	}
+	return p.take(), false
 }
 
-// share returns an entry for one of the watchers. Each has a value of its own, because the caller can
-// change it.
-func (f *feed) share(e *entry) jetstream.KeyValueEntry {
-	if len(f.pumps) == 1 {
+// hasNext reports whether the feed has an entry that the pump has not delivered.
+func (p *pump) hasNext() bool {
+	for p.next.entry != nil && p.next.entry.Revision() <= p.position {
+		p.next = p.next.next
+	}
+	return p.next.entry != nil
+}
+
+// take returns that entry. Each watcher has a value of its own, because the caller can change it.
+func (p *pump) take() jetstream.KeyValueEntry {
+	e := p.next.entry
+	p.position, p.next = e.Revision(), p.next.next
+	if len(p.feed.pumps) == 1 {
 		return e
 	}
-	return &sharedEntry{e, bytes.Clone(e.Entry.Value)}
+	return &sharedEntry{e, bytes.Clone(e.Value())}
 }
 
 // A sharedEntry is an entry with another value.

@@ -235,7 +235,7 @@ func TestUnknownOption(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var set bool
-			err := readOptions("LaterOption", row.opts, nil, []field{{"metaOnly", &set}})
+			err := readOptions("LaterOption", row.opts, []field{{"metaOnly", &set}})
 			if row.says == "" {
 				require.NoError(t, err)
 				assert.True(t, set)
@@ -247,7 +247,7 @@ func TestUnknownOption(t *testing.T) {
 		})
 	}
 	var set bool
-	err := readOptions("LaterOption", []LaterOption{meta}, nil, []field{{"metaOnly", &set}, {"gone", &set}})
+	err := readOptions("LaterOption", []LaterOption{meta}, []field{{"metaOnly", &set}, {"gone", &set}})
 	require.ErrorIs(t, err, ErrUnknownOption)
 	require.ErrorContains(t, err, "have no field gone")
 }

@@ -27,7 +27,7 @@ type pump struct {
 
 	feed *feed // nil until the pump joins one; guarded by feeds.mu
 	live bool  // the feed sends to out, otherwise startPump or run; guarded by feed.mu
-	next *news // what run reads next of the feed; nil if it reads its own watch; guarded by feed.mu
+	next *news // where the pump is in the feed; nil if it is not, or has lagged; guarded by feed.mu
 }
 
 // startPump returns the pump of a watch that does not end with ctx. It fills the channel with initial entries. So a write

@@ -24,6 +24,7 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/kvtest"
+	"github.com/revkv/kv/natskv"
 )
 
 // A Place executes operations with the calls of NATS's client. It answers "unsupported" to what the
@@ -97,14 +98,14 @@ func (p *Place) Do(op kvtest.Op) string {
 		return p.createdAnswer(p.manager.CreateKeyValue(ctx, p.config(op)))
 	case "update-bucket":
 		_, err := p.manager.UpdateKeyValue(ctx, p.config(op))
-		return kvtest.DoneAnswer(translate(err))
+		return kvtest.DoneAnswer(natskv.Cause(err))
 	case "create-or-update-bucket":
 		return p.createdAnswer(p.manager.CreateOrUpdateKeyValue(ctx, p.config(op)))
 	case "delete-bucket":
-		return kvtest.DoneAnswer(translate(p.manager.DeleteKeyValue(ctx, p.name(op))))
+		return kvtest.DoneAnswer(natskv.Cause(p.manager.DeleteKeyValue(ctx, p.name(op))))
 	case "buckets":
 		names, err := p.buckets(ctx)
-		return kvtest.ListAnswer(names, translate(err))
+		return kvtest.ListAnswer(names, natskv.Cause(err))
 	case "sleep":
 		return p.sleep(op.For)
 	case "read":
@@ -114,7 +115,7 @@ func (p *Place) Do(op kvtest.Op) string {
 	}
 	b, err := p.manager.KeyValue(ctx, p.name(op))
 	if err != nil {
-		return kvtest.ErrorAnswer(translate(err))
+		return kvtest.ErrorAnswer(natskv.Cause(err))
 	}
 	if op.Do == "watch" {
 		return p.watch(ctx, b, op)
@@ -128,17 +129,16 @@ func (p *Place) createdAnswer(b jetstream.KeyValue, err error) string {
 		defer p.mu.Unlock()
 		p.created[b.Bucket()] = true
 	}
-	return kvtest.DoneAnswer(translate(err))
+	return kvtest.DoneAnswer(natskv.Cause(err))
 }
 
 func (p *Place) name(op kvtest.Op) string { return p.prefix + op.Config().Bucket }
 
 func (p *Place) config(op kvtest.Op) jetstream.KeyValueConfig {
-	c := op.Config()
-	return jetstream.KeyValueConfig{
-		Bucket: p.name(op), History: c.History, MaxValueSize: c.MaxValueSize, MaxBytes: c.MaxBytes,
-		TTL: c.TTL, LimitMarkerTTL: c.LimitMarkerTTL, Storage: p.Storage,
-	}
+	c := jetstream.KeyValueConfig{Storage: p.Storage}
+	natskv.SetClientConfig(&c, op.Config())
+	c.Bucket = p.name(op)
+	return c
 }
 
 func (p *Place) buckets(ctx context.Context) (names []string, err error) {
@@ -179,11 +179,11 @@ func inBucket(ctx context.Context, b jetstream.KeyValue, op kvtest.Op) string {
 	case "update":
 		return revisionAnswer(b.Update(ctx, op.Key, []byte(op.Value), op.Revision))
 	case "delete":
-		return kvtest.DoneAnswer(translate(b.Delete(ctx, op.Key, jetstream.LastRevision(op.Last))))
+		return kvtest.DoneAnswer(natskv.Cause(b.Delete(ctx, op.Key, jetstream.LastRevision(op.Last))))
 	case "purge":
-		return kvtest.DoneAnswer(translate(b.Purge(ctx, op.Key, jetstream.LastRevision(op.Last), jetstream.PurgeTTL(op.TTL))))
+		return kvtest.DoneAnswer(natskv.Cause(b.Purge(ctx, op.Key, jetstream.LastRevision(op.Last), jetstream.PurgeTTL(op.TTL))))
 	case "purge-deletes":
-		return kvtest.DoneAnswer(translate(b.PurgeDeletes(ctx, jetstream.DeleteMarkersOlderThan(op.Age))))
+		return kvtest.DoneAnswer(natskv.Cause(b.PurgeDeletes(ctx, jetstream.DeleteMarkersOlderThan(op.Age))))
 	case "get":
 		e, err := b.Get(ctx, op.Key)
 		return entriesAnswer([]jetstream.KeyValueEntry{e}, err)
@@ -206,12 +206,12 @@ func inBucket(ctx context.Context, b jetstream.KeyValue, op kvtest.Op) string {
 }
 
 func revisionAnswer(revision uint64, err error) string {
-	return kvtest.RevisionAnswer(revision, translate(err))
+	return kvtest.RevisionAnswer(revision, natskv.Cause(err))
 }
 
 func entriesAnswer(entries []jetstream.KeyValueEntry, err error) string {
 	if err != nil {
-		return kvtest.ErrorAnswer(translate(err))
+		return kvtest.ErrorAnswer(natskv.Cause(err))
 	}
 	lines := make([]string, len(entries))
 	for i, e := range entries {
@@ -242,7 +242,7 @@ func keys(ctx context.Context, b jetstream.KeyValue, op kvtest.Op) string {
 		if errors.Is(err, jetstream.ErrNoKeysFound) {
 			err = nil
 		}
-		return kvtest.ListAnswer(keys, translate(err))
+		return kvtest.ListAnswer(keys, natskv.Cause(err))
 	}
 	lister, err := b.ListKeysFiltered(ctx, slices.Clone(op.Patterns)...) // it changes them
 	if err != nil {
@@ -259,10 +259,17 @@ func keys(ctx context.Context, b jetstream.KeyValue, op kvtest.Op) string {
 func status(ctx context.Context, b jetstream.KeyValue) string {
 	st, err := b.Status(ctx)
 	if err != nil {
-		return kvtest.ErrorAnswer(translate(err))
+		return kvtest.ErrorAnswer(natskv.Cause(err))
 	}
-	c := st.Config()
-	return kvtest.StatusAnswer(kv.Status{Values: int(st.Values()), Config: kv.Config{
-		History: c.History, MaxValueSize: c.MaxValueSize, MaxBytes: c.MaxBytes, TTL: c.TTL, LimitMarkerTTL: c.LimitMarkerTTL,
-	}}, nil)
+	status := kv.Status{Values: int(st.Values())}
+	natskv.SetEngineConfig(&status.Config, st.Config())
+	return kvtest.StatusAnswer(status, nil)
+}
+
+// translatePattern is natskv.Cause for calls that take patterns: the client calls a bad one a bad key.
+func translatePattern(err error) error {
+	if errors.Is(err, jetstream.ErrInvalidKey) {
+		return kv.ErrInvalidPattern
+	}
+	return natskv.Cause(err)
 }
