@@ -173,8 +173,8 @@ func recordOf(prefix string, m *archive.Message) (r store.Record, never bool, er
 	if w.operation == kv.Put {
 		r.Value = m.Data
 	}
-	if text := header.Encode(w.headers); text != "" {
-		r.Value, r.Operation = append([]byte(text), r.Value...), r.Operation|store.HasHeaders
+	if w.headers != nil {
+		r.Value, r.Operation = append([]byte(header.Encode(w.headers)), r.Value...), r.Operation|store.HasHeaders
 	}
 	if subject.CheckKey(key) != "" {
 		r.Operation |= store.ForeignKey

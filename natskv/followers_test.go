@@ -40,7 +40,8 @@ func TestFollowersAreExact(t *testing.T) {
 	if testing.Short() {
 		runs = min(runs, 3)
 	}
-	for seed := range runs {
+	for i := range runs {
+		seed := *seed + i
 		synctest.Test(t, func(t *testing.T) {
 			f := &followed{T: t, Rand: rand.New(rand.NewPCG(seed, 7)), delivered: map[string]bool{}}
 			defer func() {
@@ -142,7 +143,9 @@ func (f *followed) write(step int, key string, n int) {
 	updates.Wait()
 	require.NoError(f, err)
 	for _, c := range busy {
-		require.Contains(f, []map[string]string{before, f.state()}, c.values, "a state that never was")
+		if after := f.state(); !maps.Equal(c.values, before) && !maps.Equal(c.values, after) {
+			f.Fatalf("a copy has %v, the bucket had %v and then %v; in another process: %v", c.values, before, after, c == &f.reader)
+		}
 	}
 }
 
