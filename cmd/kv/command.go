@@ -17,8 +17,9 @@ import (
 // such as "put <bucket> <key> [<value>]", also decides how its arguments are checked and completed.
 type command struct {
 	*cobra.Command
-	app *app
-	run func(args []string) error
+	app       *app
+	run       func(args []string) error
+	revisions []uint64 // the arguments <revision>
 }
 
 // addGroup adds commands, which the help shows under a title.
@@ -73,10 +74,16 @@ func markValues(root *cobra.Command, args []string) []string {
 	return args
 }
 
-// checkArguments removes the marks of values, and says which argument is missing, or one too many.
+// checkArguments removes the marks of values, parses revisions, and says which argument is missing, or one too many.
 func (c *command) checkArguments(_ *cobra.Command, args []string) error {
 	for i := range args {
-		args[i] = strings.TrimPrefix(args[i], isValue)
+		if args[i] = strings.TrimPrefix(args[i], isValue); c.argumentName(i) == "revision" {
+			revision, err := parseRevision(args[i])
+			if err != nil {
+				return err
+			}
+			c.revisions = append(c.revisions, revision)
+		}
 	}
 	names := c.arguments()
 	switch {

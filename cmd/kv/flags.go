@@ -68,7 +68,7 @@ func notEmpty(text string) (string, error) {
 func parseRevision(text string) (uint64, error) {
 	revision, err := strconv.ParseUint(text, 10, 64)
 	if err != nil {
-		return 0, usagef("%q is not a revision, which is a number such as 7", text)
+		return 0, fmt.Errorf("%q is not a revision, which is a number such as 7", text)
 	}
 	return revision, nil
 }

@@ -95,21 +95,13 @@ There is no output if they are equal. Of binary values only the lengths are show
 	c.Example = "  kv diff Bucket1 Key1 3 5"
 	c.addJSON()
 	c.run = func(args []string) error {
-		var revisions []uint64
-		for _, arg := range args[2:] {
-			revision, err := parseRevision(arg)
-			if err != nil {
-				return err
-			}
-			revisions = append(revisions, revision)
-		}
 		return a.read(func(b place.Bucket) error {
-			from, err := b.GetRevision(a.ctx, args[1], revisions[0])
+			from, err := b.GetRevision(a.ctx, args[1], c.revisions[0])
 			var to kv.Entry
 			switch {
 			case err != nil:
-			case len(revisions) == 2:
-				to, err = b.GetRevision(a.ctx, args[1], revisions[1])
+			case len(c.revisions) == 2:
+				to, err = b.GetRevision(a.ctx, args[1], c.revisions[1])
 			default:
 				to, err = b.Get(a.ctx, args[1])
 			}

@@ -52,7 +52,6 @@ func (l *loader) check(add func(load.Pair) error) (err error) {
 		return err
 	}
 	reset := func() { l.checked = checked{last: map[uint64]position{}} }
-	reset()
 	if err := l.file.Each(reset, add); l.wrong == 0 || err != nil && err != errEnough {
 		return err
 	}

@@ -43,14 +43,12 @@ default, means that the key must have none.` + valueHelp
 	c.Example = "  kv update Bucket1 Key1 Value2 1\n  kv update Bucket1 photo --revision 7 < photo.jpg"
 	w := c.addWrite(place.Update)
 	c.Flags().Func("revision", "the newest `revision`, if the value is read from standard input", parsed(&w.Revision, parseRevision))
-	c.run = func(args []string) (err error) {
+	c.run = func(args []string) error {
 		if len(args) == 4 {
 			if c.Flag("revision").Changed {
 				return usagef("there are two revisions")
 			}
-			if w.Revision, err = parseRevision(args[3]); err != nil {
-				return err
-			}
+			w.Revision = c.revisions[0]
 		}
 		return a.putValue(args, *w)
 	}

@@ -39,11 +39,7 @@ changes, and asks. It writes new revisions, so it can be taken back in the same 
 		case *partial || *dryRun || a.prefix != "":
 			return usagef("--dry-run, --partial and --prefix need --at")
 		}
-		revision, err := parseRevision(args[2])
-		if err != nil {
-			return err
-		}
-		return a.revertKey(args[1], revision)
+		return a.revertKey(args[1], c.revisions[0])
 	}
 }
 

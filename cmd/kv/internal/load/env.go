@@ -11,8 +11,10 @@ import (
 // as "docker run --env-file" keeps them, but without quotes and comments.
 
 var (
-	// assignment matches the beginning of a variable.
-	assignment = regexp.MustCompile(`^\s*(?:export\s+)?([^\s=#"']+)\s*=[ \t]*(.*)$`)
+	// assignment matches a variable: export, the name, the value if it is in quotes, and the rest of the line.
+	assignment = regexp.MustCompile("^[ \t]*(export[ \t]+)?([^\\s=#\"']+)[ \t]*=[ \t]*(?s:(\"(?:[^\"\\\\]|\\\\.)*\"|'[^']*'|`[^`]*`))?(.*)\n?")
+	// between matches blank lines and comments.
+	between = regexp.MustCompile(`^(?:\s*(?:#.*)?(?:\n|$))+`)
 	// variable matches the names by which a file is recognised: in a table, a=b can be a part of an address.
 	variable = regexp.MustCompile(`^[\w.-]+$`)
 	// variables matches a file with nothing but variables and comments.
@@ -23,8 +25,6 @@ var (
 	reference = regexp.MustCompile(`\$\{[A-Za-z_]\w*\}`)
 	// comment matches the end of a line that is a comment. In "COLOR=#fff" there is none.
 	comment = regexp.MustCompile(`^#(\s.*)?$|\s+#.*$`)
-	// inQuotes matches a value in quotes.
-	inQuotes = regexp.MustCompile("^(?s:\"((?:[^\"\\\\]|\\\\.)*)\"|'([^']*)'|`([^`]*)`)")
 )
 
 // env reads a .env file.
@@ -36,50 +36,44 @@ func (f *File) env(text *text) error {
 	if err != nil {
 		return err
 	}
-	whole := strings.TrimSuffix(string(content), "\n") + "\n"
-	for rest, line, number := whole, "", 0; rest != ""; {
-		line, rest, _ = strings.Cut(rest, "\n")
-		if number++; strings.TrimSpace(line) == "" || strings.TrimSpace(line)[0] == '#' {
-			continue
-		}
-		parts, begin := assignment.FindStringSubmatch(line), number
-		if parts == nil {
-			return lineErrorf(begin, "%s is not NAME=value", quote(line))
-		}
-		name, value, literal := parts[1], parts[2], false
-		if value != "" && strings.ContainsRune("\"'`", rune(value[0])) {
-			text := whole[len(whole)-len(rest)-len("\n")-len(value):]
-			quoted := inQuotes.FindStringSubmatch(text)
-			if quoted == nil {
-				return lineErrorf(begin, "the quote of %s is not closed", name)
-			}
-			line, rest, _ = strings.Cut(text[len(quoted[0]):], "\n")
-			if line = strings.TrimSpace(line); line != "" && line[0] != '#' {
-				return lineErrorf(begin, "%s follows the quoted value of %s: put quotes around all of it", quote(line), name)
-			}
-			literal = value[0] == '\''
-			value = escapes.Replace(quoted[1]) + quoted[2] + quoted[3]
-			number += strings.Count(quoted[0], "\n")
-		} else {
-			if at := comment.FindStringIndex(value); at != nil {
-				value = value[:at[0]]
-			}
-			value = strings.TrimSpace(value)
-			switch {
-			case strings.HasPrefix(strings.TrimSpace(line), "export ") && several.MatchString(value):
-				return lineErrorf(begin, "several variables are in one line: write each in a line of its own")
-			case strings.HasPrefix(value, "“") || strings.HasPrefix(value, "„"):
-				return lineErrorf(begin, "the quotes of %s are typographic ones: write straight ones (\")", name)
+	for rest, line := string(content), 1; rest != ""; {
+		read := between.FindString(rest)
+		if read == "" {
+			if read, err = f.assign(line, rest); err != nil {
+				return err
 			}
 		}
-		if other := reference.FindString(value); other != "" && !literal {
-			f.notef("line %d: %s stays as it is, and is not replaced by a value", begin, other)
-		}
-		if err := f.pass(begin, []byte(value), name); err != nil {
-			return err
-		}
+		rest, line = rest[len(read):], line+strings.Count(read, "\n")
 	}
 	return nil
+}
+
+// assign passes on the variable at the beginning of a text, and returns its lines.
+func (f *File) assign(line int, text string) (string, error) {
+	parts := assignment.FindStringSubmatch(text)
+	if parts == nil {
+		text, _, _ = strings.Cut(text, "\n")
+		return "", lineErrorf(line, "%s is not NAME=value", quote(text))
+	}
+	export, name, quoted, value := parts[1], parts[2], parts[3], strings.TrimSpace(comment.ReplaceAllString(parts[4], ""))
+	switch {
+	case quoted != "" && value != "" && value[0] != '#':
+		return "", lineErrorf(line, "%s follows the quoted value of %s: put quotes around all of it", quote(value), name)
+	case strings.HasPrefix(quoted, `"`):
+		value = escapes.Replace(quoted[1 : len(quoted)-1])
+	case quoted != "":
+		value = quoted[1 : len(quoted)-1]
+	case strings.IndexAny(value, "\"'`") == 0:
+		return "", lineErrorf(line, "the quote of %s is not closed", name)
+	case strings.IndexAny(value, "“„") == 0:
+		return "", lineErrorf(line, "the quotes of %s are typographic ones: write straight ones (\")", name)
+	case export != "" && several.MatchString(value):
+		return "", lineErrorf(line, "several variables are in one line: write each in a line of its own")
+	}
+	if other := reference.FindString(value); other != "" && !strings.HasPrefix(quoted, "'") {
+		f.notef("line %d: %s stays as it is, and is not replaced by a value", line, other)
+	}
+	return parts[0], f.pass(line, []byte(value), name)
 }
 
 // escapes are those in double quotes. Others, as in "C:\data", stay.

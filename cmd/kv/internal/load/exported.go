@@ -14,6 +14,13 @@ const described = " key value createindex modifyindex lockindex create_revision 
 
 // exported reads a record of another program. In those of Consul and etcd, values are in base64, and with etcd also the keys.
 func (d *document) exported(line int, fields map[string]any) error {
+	for _, name := range []string{"to", "becomes"} { // of diff and revert
+		if entry, ok := fields[name]; ok && d.Format == KV {
+			if fields, ok = entry.(map[string]any); !ok { // the key is deleted
+				return nil
+			}
+		}
+	}
 	lower := map[string]any{} // the HTTP interface of Consul writes "Key"
 	for name, value := range fields {
 		lower[strings.ToLower(name)] = value

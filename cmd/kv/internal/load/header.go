@@ -27,15 +27,10 @@ var (
 
 // findLayout finds the table in the first part of a file.
 func (f *File) findLayout(sample []byte) error {
-	if len(sample) > sampleSize/2 { // the last line may not be complete
-		end := bytes.LastIndexByte(sample, '\n') + 1
-		if end == 0 && !f.NoHeader {
-			return lineErrorf(1, "the line has more than %d KiB, and cannot be the header of a table", len(sample)>>10)
-		}
-		if end > 0 {
-			sample = sample[:end]
-		}
+	if len(sample) > sampleSize/2 && !bytes.Contains(sample, []byte("\n")) && !f.NoHeader {
+		return lineErrorf(1, "the line has more than %d KiB, and cannot be the header of a table", len(sample)>>10)
 	}
+	sample = wholeLines(sample)
 	l, err := &f.layout, error(nil)
 	if l.Dialect, err = f.findDialect(sample); err != nil {
 		return err
@@ -146,7 +141,7 @@ func sampleRows(sample []byte, d Dialect) (list []row, drawn bool, err error) {
 }
 
 // findHeader returns the index of the header. It is the first row with several cells, unless that has data or gaps, and another
-// one has the names that are looked for.
+// one has the names that are looked for. Below rows of data, that one can be data too.
 func (f *File) findHeader(rows []row, at int) (int, error) {
 	if f.First > 0 {
 		if at = slices.IndexFunc(rows, func(r row) bool { return r.line >= f.First }); at < 0 {
@@ -160,18 +155,25 @@ func (f *File) findHeader(rows []row, at int) (int, error) {
 	if f.Key != "" {
 		key, value = strings.Split(f.Key, ",")[0], f.Value
 	}
-	if wrong != nil || f.Key != "" && strings.Trim(f.Key, "0123456789") != "" { // a number can be a column without a name
-		for i, row := range rows[:min(len(rows), most)] {
-			if nameIndex(row.cells, key) >= 0 && (value == "" || nameIndex(row.cells, value) >= 0) {
-				return i, nil
-			}
-		}
+	later := slices.IndexFunc(rows[:min(len(rows), most)], func(r row) bool {
+		return nameIndex(r.cells, key) >= 0 && (value == "" || nameIndex(r.cells, value) >= 0)
+	})
+	isNamed := strings.Trim(f.Key, "0123456789") != "" // a number can be a column without a name
+	switch {
+	case later >= 0 && (isNamed || later <= at):
+		return later, nil
+	case wrong == nil:
+		return at, nil
+	case later < 0:
+		return 0, wrong
+	case rows[later].blank, later == at+1 && !isData(rows[at].cells[0], ""): // below details, or a title
+		return later, nil
 	}
-	return at, wrong
+	return 0, wrong.or("--lines", strconv.Itoa(rows[later].line)+"-")
 }
 
 // checkHeader returns an error if a row cannot be the header of the rows below.
-func (f *File) checkHeader(header row, rows []row) error {
+func (f *File) checkHeader(header row, rows []row) *LineError {
 	here := strconv.Itoa(header.line) + "-"
 	for i, cell := range header.cells {
 		if len(rows) > 0 && i < len(rows[0].cells) && isData(cell, rows[0].cells[i]) || isData(cell, "") {

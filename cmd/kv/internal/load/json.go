@@ -2,6 +2,7 @@ package load
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"io"
@@ -22,8 +23,7 @@ const (
 type document struct {
 	*File
 	*json.Decoder
-	text  *text
-	empty int // records without a value
+	text *text
 }
 
 // json reads JSON, JSON Lines and the exports of other programs.
@@ -36,19 +36,17 @@ func (f *File) json(text *text) error {
 		if err != nil {
 			return err
 		}
-		text.next()
-		text.input.Reset(bytes.NewReader(standardize(whole, f.shape == records)))
-		text.read = 0
+		text = f.reader(bytes.NewReader(standardize(whole, f.shape == records)))
 	}
-	text.ends, f.columns = []int64{}, columns{value: -1}
-	d := &document{File: f, Decoder: json.NewDecoder(text), text: text}
+	f.columns = columns{value: -1}
+	d := &document{f, json.NewDecoder(text), text}
 	d.UseNumber()
-	err := d.read()
-	if _, syntax := errors.AsType[*json.SyntaxError](err); syntax && f.relaxed == nil {
+	err := d.values()
+	_, syntax := errors.AsType[*json.SyntaxError](err)
+	switch {
+	case syntax && f.relaxed == nil:
 		f.relaxed = d.explain(err)
 		return errAgain
-	}
-	switch {
 	case err != nil:
 		return d.explain(err)
 	case d.Format == Etcd && d.number > 0 && d.empty == d.number && d.recognised:
@@ -61,70 +59,63 @@ func (f *File) json(text *text) error {
 	return nil
 }
 
-// line returns the number of the last line read.
-func (d *document) line() int { return d.text.lineAt(d.InputOffset()) }
-
-// read reads the whole file.
-func (d *document) read() error {
-	for begun := false; ; begun = true {
-		if d.shape != records {
-			switch token, err := d.Token(); {
-			case err == io.EOF && begun:
-				return nil
-			case err != nil:
-				return err
-			case token != json.Delim('{') && token != json.Delim('['):
-				return lineErrorf(d.line(), "the file is neither an object nor a list of objects")
-			case begun && d.shape == settings && d.Format != Etcd:
-				d.shape = records
-				return errAgain
-			}
-		}
-		if err := d.elements(); err == io.EOF && d.shape == records {
-			return nil
-		} else if err != nil {
-			return err
+// values reads the whole file.
+func (d *document) values() (err error) {
+	for begun := false; err == nil && (!begun || d.More()); begun = true {
+		switch {
+		case d.shape == records:
+			err = d.object()
+		case d.shape == list:
+			err = d.inside(d.object)
+		case begun && d.Format != Etcd:
+			d.shape, err = records, errAgain
+		default:
+			err = d.inside(d.member)
 		}
 	}
+	if err != nil {
+		return err
+	}
+	if _, err := d.Token(); err != io.EOF { // More has found no value
+		return cmp.Or(err, io.ErrUnexpectedEOF)
+	}
+	return nil
 }
 
-// elements reads up to the end of an object or a list, or of the file.
-func (d *document) elements() error {
-	for d.More() {
-		name := ""
-		if d.shape == settings {
-			token, err := d.Token()
-			if err != nil {
-				return err
-			}
-			if name = token.(string); d.Format == Etcd && name == "kvs" {
-				_, err := d.Token()
-				d.shape = list
-				err = errors.Join(err, d.elements())
-				if d.shape = settings; err != nil {
-					return err
-				}
-				continue
-			}
-		}
-		var value any
-		if err := d.Decode(&value); err != nil {
-			return err
-		}
-		err := error(nil)
-		switch {
-		case d.shape != settings:
-			err = d.object(d.line(), value)
-		case d.Format != Etcd:
-			err = d.field(name, value)
-		case name == "more" && value == true:
-			d.notef("the export was limited, and etcd has more keys")
-		}
-		if err != nil {
-			return err
-		}
+// inside reads an object or a list, with a function that reads one of its elements.
+func (d *document) inside(element func() error) error {
+	token, err := d.Token()
+	if err == nil && token != json.Delim('{') && token != json.Delim('[') {
+		return lineErrorf(d.text.next(), "the file is neither an object nor a list of objects")
 	}
-	_, err := d.Token()
+	for err == nil && d.More() {
+		err = element()
+	}
+	if err == nil {
+		_, err = d.Token()
+	}
+	return err
+}
+
+// member reads a field of the one object of a file. In that of etcd, the field kvs has the keys.
+func (d *document) member() error {
+	token, err := d.Token()
+	name, isName := token.(string)
+	var value any
+	switch {
+	case err != nil:
+		return err
+	case !isName:
+		return lineErrorf(d.text.next(), "a list follows an object")
+	case d.Format == Etcd && name == "kvs":
+		return d.inside(d.object)
+	}
+	if err = d.Decode(&value); err == nil && d.Format != Etcd {
+		return d.field(name, value)
+	}
+	if name == "more" && value == true {
+		d.notef("the export was limited, and etcd has more keys")
+	}
 	return err
 }
 
@@ -142,17 +133,22 @@ func (d *document) field(name string, value any) error {
 	if err != nil {
 		return err
 	}
-	return d.pass(d.line(), text, name)
+	return d.pass(d.text.next(), text, name)
 }
 
 // object reads an object with a key.
-func (d *document) object(line int, value any) error {
+func (d *document) object() error {
+	var value any
+	if err := d.Decode(&value); err != nil {
+		return err
+	}
+	line := d.text.next()
 	fields, ok := value.(map[string]any)
 	switch {
 	case !ok && !d.Number:
 		text, _ := textOf(value)
 		return lineErrorf(line, "%s is not an object with a key, such as {\"key\": \"color\", \"value\": \"red\"}", shorten(string(text))).or("--number-rows")
-	case d.Format == Consul || d.Format == Etcd || d.Format == KV:
+	case d.isExport():
 		return d.exported(line, fields)
 	case d.Flatten:
 		return lineErrorf(line, "--flatten is for one object whose fields are keys, and the file has objects with a key")

@@ -9,50 +9,47 @@ import (
 
 // columns says which columns of a table, or fields of JSON objects, are the key and the value of a record.
 type columns struct {
-	names []string
-	key   []int
-	value int // -1 if that is the whole record
+	names   []string
+	key     []int
+	value   int    // -1 if that is the whole record
+	guessed string // the column or field with the key, if nothing says which one it is
 }
 
 // choose finds the columns. In this order, the key is what --number-rows and --key say, the column "key", or the first
 // one. Beside the column "key", the value is the column "value".
-func (f *File) choose(line int, names []string, first int) error {
+func (f *File) choose(line int, names []string, first int) (err error) {
 	what := "field"
 	if f.isTable() {
 		what = "column"
 	}
-	f.columns, f.guessed = columns{names: names, value: -1}, ""
+	f.columns = columns{names: names, value: -1}
+	find := func(name string) int {
+		at := nameIndex(names, trimName(name))
+		if at < 0 && err == nil {
+			err = lineErrorf(line, "there is no %s %s, only %s", what, quote(name), strings.Join(names, ", "))
+		}
+		return at
+	}
 	key := nameIndex(names, "key")
-	var wanted []string
 	switch {
 	case f.Number:
-	case f.Key != "" && nameIndex(names, f.Key) < 0:
-		wanted = strings.Split(f.Key, ",")
+	case f.Key != "" && nameIndex(names, f.Key) >= 0:
+		f.key = []int{find(f.Key)}
 	case f.Key != "":
-		wanted = []string{f.Key}
+		for name := range strings.SplitSeq(f.Key, ",") {
+			f.key = append(f.key, find(name))
+		}
 	case key >= 0:
 		f.key = []int{key}
 	default:
 		f.key, f.guessed = []int{first}, what+" "+quote(names[first])
 	}
 	if f.Value != "" {
-		wanted = append(wanted, f.Value)
-	}
-	for i, name := range wanted {
-		at := nameIndex(names, trimName(name))
-		switch {
-		case at < 0:
-			return lineErrorf(line, "there is no %s %s, only %s", what, quote(name), strings.Join(names, ", "))
-		case f.Value != "" && i == len(wanted)-1:
-			f.value = at
-		default:
-			f.key = append(f.key, at)
-		}
-	}
-	if f.Value == "" && key >= 0 && slices.Equal(f.key, []int{key}) {
+		f.value = find(f.Value)
+	} else if slices.Equal(f.key, []int{key}) {
 		f.value = nameIndex(names, "value")
 	}
-	return nil
+	return err
 }
 
 // nameIndex returns the index of a name in any letter case, or -1.
@@ -124,12 +121,12 @@ func (f *File) Repeats(p Pair, earlier int) error {
 // orOtherKeys adds what else can be the key to an error: a column, the first one with another, or the number of the row.
 func (f *File) orOtherKeys(e *LineError) *LineError {
 	const most = 50
-	names := f.names[:min(len(f.names), most)]
-	for _, name := range names {
-		e.or("--key", name)
-	}
-	for _, name := range names[1:] {
-		e.or("--key", names[0]+","+name)
+	for _, first := range []string{"", f.names[0] + ","} {
+		for i, name := range f.names[:min(len(f.names), most)] {
+			if (i != f.value || f.NoHeader) && (i > 0 || first == "") {
+				e.or("--key", first+name)
+			}
+		}
 	}
 	return e.or("--number-rows")
 }

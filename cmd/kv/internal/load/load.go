@@ -33,6 +33,7 @@ import (
 	"unicode/utf8"
 
 	"golang.org/x/text/encoding"
+	"golang.org/x/text/encoding/charmap"
 
 	"github.com/revkv/kv/textkey"
 )
@@ -111,24 +112,28 @@ var ErrEmpty = errors.New("the file is empty")
 // A File is an open file.
 type File struct {
 	Options
-	name        string
-	input       io.ReadSeeker
-	decoder     encoding.Encoding // nil for UTF-8
-	guessed1252 bool              // the file is not UTF-8, and can be Windows-1252
-	notes       []string          // about what was left out or guessed
-
-	recognised bool             // no option has named the format
-	each       func(Pair) error // gets the pairs
-	number     int              // of the last record
-	encoded    int              // records whose key and value look like base64
-	leftOut    map[string]bool  // columns or fields that are neither key nor value
-	guessed    string           // the column or field with the key, if nothing says which one it is
+	name       string
+	input      io.ReadSeeker
+	decoder    encoding.Encoding // nil for UTF-8
+	recognised bool              // no option has named the format
 
 	columns
 	layout  layout   // of a table
 	shape   shape    // of JSON
 	first   []string // the fields of the first object
 	relaxed error    // why a file is not JSON; then it may have comments
+
+	reading
+}
+
+// A reading is one pass through a file.
+type reading struct {
+	each    func(Pair) error // gets the pairs
+	notes   []string         // about what was left out or guessed
+	leftOut map[string]bool  // columns or fields that are neither key nor value
+	number  int              // of the last record
+	encoded int              // records whose key and value look like base64
+	empty   int              // records of an export without a value
 }
 
 // errAgain means that a file has turned out to be of another kind, and has to be read again.
@@ -141,26 +146,24 @@ const sampleSize = 64 << 10
 func Open(input io.ReadSeeker, name string, o Options) (*File, error) {
 	f := &File{Options: o, name: name, input: input}
 	sample, err := f.sample()
-	if err != nil {
-		return nil, err
+	if err == nil {
+		err = f.recognise(sample)
 	}
-	if err := f.recognise(sample); err != nil {
-		return nil, err
+	if err == nil {
+		err = f.checkOptions()
 	}
-	if err := f.checkOptions(); err != nil {
-		return nil, err
+	if err == nil && f.isTable() {
+		err = f.findLayout(sample)
 	}
-	if f.isTable() {
-		return f, f.findLayout(sample)
-	}
-	return f, nil
+	return f, err
 }
 
-func (f *File) isTable() bool { return f.Format == CSV || f.Format == TSV }
+func (f *File) isTable() bool  { return f.Format == CSV || f.Format == TSV }
+func (f *File) isExport() bool { return f.Format == KV || f.Format == Consul || f.Format == Etcd }
 
 // checkOptions rejects options that the format does not have.
 func (f *File) checkOptions() error {
-	hasRecords := f.isTable() || f.Format == JSON || f.Format == JSONL
+	hasRecords := !f.isExport() && f.Format != Env
 	for option, wrong := range map[string]bool{
 		"--separator": f.Separator != 0 && !f.isTable(), "--no-quotes": f.NoQuotes && !f.isTable(),
 		"--lines": f.First > 0 && !f.isTable(), "--no-header": f.NoHeader && !f.isTable(),
@@ -180,63 +183,62 @@ func (f *File) checkOptions() error {
 	return nil
 }
 
-// sample returns the first part of the text.
+// sample finds the encoding, and returns the first part of the text.
 func (f *File) sample() ([]byte, error) {
 	if _, err := f.input.Seek(0, io.SeekStart); err != nil {
 		return nil, err
 	}
-	input := bufio.NewReaderSize(f.input, sampleSize)
-	head, err := input.Peek(sampleSize)
-	if err != nil && err != io.EOF {
-		return nil, err
-	}
+	head, _ := bufio.NewReader(f.input).Peek(8) // the next read returns the error
 	if slices.ContainsFunc(binaries, func(magic string) bool { return bytes.HasPrefix(head, []byte(magic)) }) {
 		return nil, errors.New(isBinary)
 	}
-	if err = f.findEncoding(head); err != nil {
-		return nil, err
+	var sample []byte
+	err := f.findEncoding(head)
+	if err == nil {
+		err = f.read(func(t *text) (err error) {
+			sample, err = io.ReadAll(io.LimitReader(t, sampleSize))
+			return err
+		})
 	}
-	text, err := io.ReadAll(io.LimitReader(f.reader(input), sampleSize))
-	if err == errAgain {
-		return f.sample()
-	}
-	return text, err
+	return sample, err
 }
 
-// Each calls each for all pairs in the order of the file. If the file turns out to be of another kind, it begins
-// again, and calls again before. An error of each ends it.
-func (f *File) Each(again func(), each func(Pair) error) error {
+// read calls parse with the text of the file, as long as that returns errAgain.
+func (f *File) read(parse func(*text) error) error {
 	for {
-		f.notes, f.number, f.encoded, f.leftOut, f.each = f.notes[:0], 0, 0, map[string]bool{}, each
-		if f.guessed1252 {
-			f.notef("the file is not UTF-8 and was read as Windows-1252; --encoding names another encoding")
-		}
 		if _, err := f.input.Seek(0, io.SeekStart); err != nil {
 			return err
 		}
-		text := f.reader(f.input)
-		read := f.json
-		switch {
-		case f.isTable():
-			read = f.table
-		case f.Format == Env:
-			read = f.env
+		input := io.Reader(f.input)
+		if f.decoder != nil {
+			input = f.decoder.NewDecoder().Reader(input)
 		}
-		err := read(text)
-		for _, name := range slices.Sorted(maps.Keys(f.leftOut)) {
-			f.notef("%s was left out: it is neither key nor value", quote(name))
-		}
-		if !errors.Is(err, errAgain) {
+		if err := parse(f.reader(input)); !errors.Is(err, errAgain) {
 			return err
 		}
-		again()
 	}
+}
+
+// Each calls begin, and then each for all pairs in the order of the file. If the file turns out to be of another kind, it
+// begins again. An error of each ends it.
+func (f *File) Each(begin func(), each func(Pair) error) error {
+	return f.read(func(t *text) error {
+		f.reading = reading{each: each, leftOut: map[string]bool{}}
+		begin()
+		switch {
+		case f.isTable():
+			return f.table(t)
+		case f.Format == Env:
+			return f.env(t)
+		}
+		return f.json(t)
+	})
 }
 
 // pass passes on a pair, whose key consists of one or more texts. Dots separate them.
 func (f *File) pass(line int, value []byte, key ...string) error {
 	text := strings.Join(key, ".")
-	if encoded, ok := bytes.CutPrefix(value, []byte(binary)); ok {
+	if encoded, ok := bytes.CutPrefix(value, []byte(binary)); ok && !f.isExport() {
 		if decoded, err := base64.StdEncoding.DecodeString(string(encoded)); err == nil {
 			value = decoded
 		}
@@ -254,7 +256,16 @@ func (f *File) pass(line int, value []byte, key ...string) error {
 }
 
 // Notes returns what was left out or guessed by the last call of Each.
-func (f *File) Notes() []string { return f.notes }
+func (f *File) Notes() (notes []string) {
+	if f.decoder == charmap.Windows1252 && f.Encoding == "" {
+		notes = []string{"the file is not UTF-8 and was read as Windows-1252; --encoding names another encoding"}
+	}
+	notes = append(notes, f.notes...)
+	for _, name := range slices.Sorted(maps.Keys(f.leftOut)) {
+		notes = append(notes, quote(name)+" was left out: it is neither key nor value")
+	}
+	return notes
+}
 
 // notef adds a note, unless there are many.
 func (f *File) notef(format string, args ...any) {

@@ -25,8 +25,11 @@ var others = []struct {
 	{regexp.MustCompile(`(?i)^<(?:\?xml|!doctype|!--|[a-z][\w:.-]*(?:\s[^<>]*)?>\s*<)`), "HTML or XML"},
 	{regexp.MustCompile(`^(?:(?:[ \t#].*|-|- .*|---.*|\.\.\.)?\n)*(?:- +)?["']?[\w./-]+["']?:(?:[ \t].*)?(?:\n(?:[ \t#].*|-|- .*|---|\.\.\.|["']?[\w./-]+["']?:(?:[ \t].*)?)?)*$`), "YAML"},
 	{regexp.MustCompile(`(?i)^(?:(?:--.*)?\n)*(?:insert into|create table) \S+ ?\(`), "SQL"},
-	{regexp.MustCompile(`^(?:(?:#.*)?\n)*[A-Za-z][\w.-]*(?:\[[\w,-]+\])?[=~<>!]=\s*[\w.*]+(?:[\s;,].*)?(?:\n|$)`), "a list of packages"},
+	{regexp.MustCompile(`^(?:(?:#.*|-[e-].*|[\w.-]+ @ .*)?\n)*[A-Za-z][\w.-]*(?:\[[\w,-]+\])?[=~<>!]=\s*[\w.*]+(?:[\s;,].*)?(?:\n|$)`), "a list of packages"},
 }
+
+// beginsJSON matches an object or a list, which comments can precede.
+var beginsJSON = regexp.MustCompile(`^(?:[\s\p{Z}\p{Cf}]|(?://|#).*\n|(?s:/\*.*?\*/))*[{\[]`)
 
 // otherNames matches the names of such files.
 var otherNames = regexp.MustCompile(`(?i)\.(ya?ml|toml|xml|html?|sql|ini|properties)$`)
@@ -47,18 +50,14 @@ func (f *File) recognise(sample []byte) error {
 	case bytes.HasPrefix(text, []byte("```")):
 		return lineErrorf(1+bytes.Count(sample[:bytes.Index(sample, []byte("```"))], []byte("\n")), "the file begins with ```, as in Markdown: remove the lines with ```")
 	}
-	whole := text
-	if end := bytes.LastIndexByte(text, '\n'); len(text) > sampleSize/2 && end > 0 { // the last line may not be complete
-		whole = text[:end]
-	}
+	whole := wholeLines(text)
 	for i, other := range others {
 		if (i < 2 || !named) && other.pattern.Match(whole) {
 			return fmt.Errorf("the file looks like %s, which %s. If it is something else, --format names that", other.what, convert)
 		}
 	}
 	f.recognised = f.Format == ""
-	data := bytes.TrimSpace(standardize(text, true)) // without comments
-	isJSON := len(data) > 0 && (data[0] == '{' || data[0] == '[')
+	isJSON := beginsJSON.Match(text)
 	switch {
 	case !f.recognised:
 	case extension == ".jsonl", extension == ".ndjson":
@@ -75,16 +74,23 @@ func (f *File) recognise(sample []byte) error {
 		f.Format = CSV
 	}
 	if isJSON && !f.isTable() && f.Format != Env {
-		return f.findShape(data)
+		return f.findShape(bytes.TrimSpace(standardize(text, true)))
 	}
 	return nil
+}
+
+// wholeLines returns a long sample without its last line, which may not be complete.
+func wholeLines(sample []byte) []byte {
+	if end := bytes.LastIndexByte(sample, '\n'); len(sample) > sampleSize/2 && end > 0 {
+		return sample[:end]
+	}
+	return sample
 }
 
 // findShape finds out how a JSON file is built, by its first object, and which program has written it.
 func (f *File) findShape(text []byte) error {
 	d := json.NewDecoder(bytes.NewReader(text[max(bytes.IndexByte(text, '{'), 0):]))
 	_, err := d.Token()
-	f.first = nil
 	for err == nil && d.More() {
 		var name json.Token
 		if name, err = d.Token(); err == nil {
@@ -99,20 +105,22 @@ func (f *File) findShape(text []byte) error {
 		return !slices.ContainsFunc(wanted, func(name string) bool { return nameIndex(f.first, name) < 0 })
 	}
 	contains := func(name string) bool { return bytes.Contains(text, []byte(`"`+name+`"`)) }
-	envelope := text[0] == '{' && (has("kvs") && contains("mod_revision") || has("header") && contains("raft_term"))
+	isList := bytes.HasPrefix(text, []byte("["))
+	envelope := !isList && (has("kvs") && contains("mod_revision") || has("header") && contains("raft_term"))
 	if f.recognised {
 		switch {
 		case envelope, has("key", "mod_revision"):
 			f.Format = Etcd
 		case has("key", "value", "flags"), has("key", "lockindex"):
 			f.Format = Consul
-		case has("key", "revision", "bucket"), has("key", "revision", "operation"), has("format", "newest") && contains("revkv-export"):
+		case has("key", "revision", "bucket"), has("key", "revision", "operation"), has("same", "from", "to") && contains("revision"), has("now", "becomes"),
+			has("format", "newest") && contains("revkv-export"):
 			f.Format = KV
 		}
 	}
 	isPair := f.recognised && has("key", "value")
 	switch {
-	case text[0] == '[':
+	case isList:
 		f.shape = list
 	case envelope && f.Format == Etcd:
 		f.shape = settings

@@ -48,18 +48,16 @@ func standardize(text []byte, lines bool) []byte {
 
 // explain adds the line to an error of package json.
 func (d *document) explain(err error) error {
-	if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
-		advice := ""
-		if strings.HasPrefix(err.Error(), "invalid character") {
-			advice = `: names and texts need straight double quotes ("), and a line end in a text is \n`
-		}
-		return lineErrorf(d.text.lineAt(max(d.InputOffset(), syntax.Offset)), "it is not JSON: %v%s", err, advice)
-	}
-	switch {
+	_, syntax := errors.AsType[*json.SyntaxError](err)
+	switch line := d.text.next(); {
+	case syntax && strings.HasPrefix(err.Error(), "invalid character"):
+		return lineErrorf(line, `it is not JSON: %v: names and texts need straight double quotes ("), and a line end in a text is \n`, err)
+	case syntax:
+		return lineErrorf(line, "it is not JSON: %v", err)
 	case errors.Is(err, io.ErrUnexpectedEOF), err == io.EOF:
-		return lineErrorf(d.text.lineAt(d.text.read), "the file ends in the middle of a value: is it complete?")
+		return lineErrorf(line, "the file ends in the middle of a value: is it complete?")
 	case errors.Is(err, errTooLong):
-		return lineErrorf(d.line(), "a value has more than %d MiB", MaxValue>>20)
+		return lineErrorf(line, "a value has more than %d MiB", MaxValue>>20)
 	}
 	return err
 }

@@ -49,6 +49,8 @@ func (f *File) table(text *text) error {
 			if err := t.row(r); err != nil {
 				return err
 			}
+		case r.line < t.header && t.guessing:
+			t.notef("line %d is above the table and was left out: %s", r.line, quote(strings.Join(r.cells, string(in.Separator))))
 		}
 	}
 }

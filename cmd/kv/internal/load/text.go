@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"unicode/utf8"
 
+	"golang.org/x/text/encoding"
 	"golang.org/x/text/encoding/charmap"
 	"golang.org/x/text/encoding/htmlindex"
 	"golang.org/x/text/encoding/ianaindex"
@@ -20,15 +21,20 @@ var (
 	bigEndian    = regexp.MustCompile(`^\x00[^\x00]\x00[^\x00]`)
 )
 
+// byName returns an encoding, or nil.
+func byName(name string) encoding.Encoding {
+	e, err := htmlindex.Get(name)
+	if err != nil {
+		e, _ = ianaindex.IANA.Encoding(name) // has those of DOS
+	}
+	return e
+}
+
 // findEncoding finds the encoding by name, by byte order mark, or by the zeros of UTF-16.
-func (f *File) findEncoding(head []byte) (err error) {
+func (f *File) findEncoding(head []byte) error {
 	switch {
-	case f.guessed1252:
 	case f.Encoding != "":
-		if f.decoder, err = htmlindex.Get(f.Encoding); err != nil {
-			f.decoder, err = ianaindex.IANA.Encoding(f.Encoding) // has those of DOS
-		}
-		if err != nil || f.decoder == nil {
+		if f.decoder = byName(f.Encoding); f.decoder == nil {
 			return fmt.Errorf("unknown encoding %q: it is a name such as windows-1251, latin1, cp850 or shift_jis", f.Encoding)
 		}
 		if f.decoder == unicode.UTF8 {
@@ -68,9 +74,9 @@ func (f *File) notUTF8() error {
 		case bytes.IndexByte(text, 0) >= 0:
 			return errors.New(isBinary)
 		case otherBytes.Match(text):
-			return lineErrorf(number, "the text is neither UTF-8 nor Windows-1252: save the file as UTF-8, or use --encoding, for example windows-1251, cp850 or macintosh")
+			return otherEncodings(number, text)
 		case err == io.EOF:
-			f.decoder, f.guessed1252 = charmap.Windows1252, true
+			f.decoder = charmap.Windows1252
 			return errAgain
 		case err == nil:
 			number++
@@ -78,79 +84,78 @@ func (f *File) notUTF8() error {
 	}
 }
 
+// otherEncodings returns the error for a line that otherBytes matches. It shows what usual encodings make of the line.
+func otherEncodings(number int, line []byte) error {
+	const around = 8 // characters
+	at := utf8.RuneCount(line[:otherBytes.FindIndex(line)[0]])
+	raw, _ := charmap.ISO8859_1.NewEncoder().Bytes(bytes.TrimSuffix(line, []byte("\n")))
+	raw = raw[min(max(at-around, 0), len(raw)):min(at+around, len(raw))]
+	e := lineErrorf(number, "the text is neither UTF-8 nor Windows-1252: save the file as UTF-8, or use --encoding with one of these or another")
+	for _, name := range []string{"macintosh", "cp850", "windows-1251", "latin1"} {
+		text, _ := byName(name).NewDecoder().Bytes(raw)
+		e.Reason += fmt.Sprintf("\n  %s reads %q", name, text)
+		e.or("--encoding", name)
+	}
+	return e
+}
+
 // errTooLong means that one value would need more than MaxValue bytes.
 var errTooLong = errors.New("too long")
 
 // A text reads a file as UTF-8 with line feeds at the end of lines. It removes byte order marks at the beginning of lines,
-// where files were joined, and ends with errTooLong if more is read for one value than mostRead. It knows the lines of what
-// was read.
+// where files were joined, and ends with errTooLong if more is read for one value than mostRead. A call of Read ends with
+// its line, so a parser that reads only what it needs is in the last line read.
 type text struct {
-	file  *File
-	input *bufio.Reader
-	last  rune
-	rest  []byte // of the last rune, which did not fit into a buffer
-	left  int64
-
-	read int64
-	ends []int64 // of lines that lineAt has not counted; nil if nobody asks
-	line int
+	file    *File
+	input   *bufio.Reader
+	pending bytes.Buffer // the rest of the line
+	last    rune
+	line    int
+	left    int64
 }
 
-// reader returns the text of a file.
+// reader returns the text of an input in UTF-8.
 func (f *File) reader(r io.Reader) *text {
-	if f.decoder != nil {
-		r = f.decoder.NewDecoder().Reader(r)
-	}
 	return &text{file: f, input: bufio.NewReaderSize(r, sampleSize), last: '\n', left: mostRead}
 }
 
-func (t *text) Read(p []byte) (n int, err error) {
+func (t *text) Read(p []byte) (int, error) {
 	if t.left <= 0 {
 		return 0, errTooLong
 	}
 	const mark = '\ufeff'
-	for n < len(p) && (n == 0 || t.input.Buffered() > 0) && err == nil {
-		if len(t.rest) > 0 {
-			copied := copy(p[n:], t.rest)
-			n, t.rest = n+copied, t.rest[copied:]
-			continue
+	for ended := t.pending.Len() > 0; !ended && t.pending.Len() < sampleSize; {
+		r, size, err := t.input.ReadRune()
+		if err == io.EOF {
+			break
 		}
-		var r rune
-		var size int
-		r, size, err = t.input.ReadRune()
 		last := t.last
 		t.last = r
+		begins := last == '\n' || last == '\r'
 		switch {
-		case err != nil, r == '\n' && last == '\r', r == mark && (last == '\n' || last == '\r'):
-			continue
+		case err != nil:
+			return 0, err
 		case r == utf8.RuneError && (size == 1 || t.file.decoder != nil):
-			return n, t.file.notUTF8()
-		case r == '\r':
-			r = '\n'
-		}
-		if r == '\n' && t.ends != nil {
-			t.ends = append(t.ends, t.read+int64(n))
-		}
-		if n+utf8.UTFMax > len(p) {
-			t.rest = utf8.AppendRune(nil, r)
+			return 0, t.file.notUTF8()
+		case r == '\n' && last == '\r':
 			continue
+		case r == '\n', r == '\r':
+			r, ended = '\n', true
 		}
-		n += utf8.EncodeRune(p[n:], r)
+		if begins {
+			t.line++
+		}
+		if r != mark || !begins {
+			t.pending.WriteRune(r)
+		}
 	}
-	t.read += int64(n)
+	n, err := t.pending.Read(p)
 	t.left -= int64(n)
 	return n, err
 }
 
-// next begins the next value.
-func (t *text) next() { t.left = mostRead }
-
-// lineAt returns the line of an offset, which must not be smaller than the one before, and begins the next value.
-func (t *text) lineAt(offset int64) int {
-	t.next()
-	for len(t.ends) > 0 && t.ends[0] < offset {
-		t.line++
-		t.ends = t.ends[1:]
-	}
-	return t.line + 1
+// next begins the next value, and returns the line of the last one.
+func (t *text) next() int {
+	t.left = mostRead
+	return max(t.line, 1)
 }

@@ -51,7 +51,7 @@ func Parse(text string, now time.Time) (Moment, error) {
 }
 
 var (
-	article = regexp.MustCompile(`^an? `)
+	article = regexp.MustCompile(`^(an?|last) `)
 	clock   = regexp.MustCompile(`^[0-9]{1,2}:[0-9]{2}(:[0-9]{2})?$`)
 )
 
