@@ -20,7 +20,7 @@ If the bucket exists with the same configuration, nothing happens. If it has
 another one, that is an error.`
 	c.Example = "  kv add Bucket1 --history 3 --description \"user settings\""
 	configured := c.addConfig()
-	c.addJSON()
+	c.addFlags("json")
 	c.run = func([]string) error {
 		return a.withPlace(creating, func(p place.Place) error {
 			b, err := p.CreateBucket(a.ctx, configured(kv.Config{Bucket: a.bucket}))
@@ -43,8 +43,7 @@ func (a *app) edit(c *command) {
 If a shorter history or TTL removes revisions, the command asks first.`
 	c.Example = "  kv edit Bucket1 --history 10 --ttl 24h"
 	configured := c.addConfig()
-	c.addForce()
-	c.addJSON()
+	c.addFlags("force", "json")
 	c.run = func([]string) error {
 		if err := a.read(func(b place.Bucket) error { return a.confirmLimits(b, configured(b.Config())) }); err != nil {
 			return err
@@ -123,9 +122,9 @@ func (f canBeEmpty) Set(text string) error {
 func (a *app) promote(c *command) {
 	c.Use = "promote <bucket>"
 	c.Short = "Make a replica a bucket like others"
-	c.Long = `Make a replica, the copy of a bucket on a server, a bucket like others. It keeps all
-revisions, accepts writes, and does not follow the server any more. Nothing is sent
-to the server.`
+	c.Long = `Make a replica, the copy of a bucket on a server, a bucket like others. It keeps
+all revisions, accepts writes, and does not follow the server any more. Nothing
+is sent to the server.`
 	c.Example = "  kv promote settings --dir /var/lib/app/buckets"
 	c.run = func([]string) error {
 		return a.withDB(writing, func(db *kv.DB) error {

@@ -13,8 +13,8 @@ import (
 func (a *app) backup(c *command) {
 	c.Use = "backup <file>"
 	c.Short = "Write all buckets to one file"
-	c.Long = `Write all buckets to a new tar archive, which "kv restore" unpacks. The file - is
-standard output. Another process may have the directory open.`
+	c.Long = `Write all buckets to a new tar archive, which "kv restore" unpacks. The file -
+is standard output. Another process may have the directory open.`
 	c.Example = "  kv backup monday.tar\n  kv backup - | gzip > monday.tar.gz"
 	c.run = func(args []string) error {
 		return a.withDB(reading, func(db *kv.DB) error {
@@ -43,16 +43,16 @@ standard output. Another process may have the directory open.`
 func (a *app) restore(c *command) {
 	c.Use = "restore <file>"
 	c.Short = "Unpack a backup into a new directory"
-	c.Long = `Unpack a file of "kv backup" into the directory, and check everything. The directory
-must be empty or not exist. The file - is standard input. A file that was compressed
-with gzip is uncompressed.`
+	c.Long = `Unpack a file of "kv backup" into the directory, and check everything. The
+directory must be empty or not exist. The file - is standard input. A file that
+was compressed with gzip is uncompressed.`
 	c.Example = "  kv restore monday.tar --dir /var/lib/app/restored"
 	c.run = func(args []string) error {
 		dir, err := a.files(creating)
 		if err != nil {
 			return err
 		}
-		in, err := a.open("restore", args[0])
+		in, _, err := a.open("restore", args[0])
 		if err != nil {
 			return err
 		}

@@ -28,7 +28,7 @@ func (a *app) addGroup(root *cobra.Command, title string, definitions ...func(*c
 	for _, define := range definitions {
 		c := &command{Command: &cobra.Command{GroupID: title}, app: a}
 		define(c)
-		c.Long, c.Args, c.ValidArgsFunction = wrapped(c.Long), c.checkArguments, c.complete
+		c.Args, c.ValidArgsFunction = c.checkArguments, c.complete
 		c.RunE = func(_ *cobra.Command, args []string) error {
 			if a.words = append([]string{c.Name()}, args...); len(args) > 0 && c.argumentName(0) == "bucket" {
 				a.bucket = args[0]
@@ -108,12 +108,12 @@ func (c *command) checkArguments(_ *cobra.Command, args []string) error {
 	return fmt.Errorf("%s is one argument too many; %s", quoted(surplus), advice)
 }
 
-// complete completes the next argument. That has to be fast, so it stops after some time or some keys, and ignores errors.
+// complete completes the next argument. A person waits for it, so it stops after some time or some keys, and ignores errors.
 func (c *command) complete(_ *cobra.Command, args []string, prefix string) (words []string, _ cobra.ShellCompDirective) {
 	const mostKeys = 200
 	a := c.app
 	var cancel func()
-	a.ctx, cancel = context.WithTimeout(a.ctx, time.Second)
+	a.ctx, cancel = context.WithTimeout(a.ctx, 5*time.Second)
 	defer cancel()
 	switch c.argumentName(len(args)) {
 	case "file", "new-directory", "command":

@@ -20,8 +20,7 @@ A deleted key gets a delete marker and keeps its history. With --revision, it is
 only deleted if that is its newest one.`
 	c.Example = "  kv del Bucket1 Key1\n  kv del Bucket1 'session.>'\n  kv del Bucket1 --prefix user-\n  kv del Bucket1 --force"
 	revision := option(c, "revision", "delete the key only if this is its newest `revision`", parseRevision)
-	c.addPrefix()
-	c.addForce()
+	c.addFlags("prefix", "force")
 	c.run = func(args []string) error {
 		key := argument(args, 1, ">")
 		switch {
@@ -45,8 +44,7 @@ func (a *app) purge(c *command) {
 remains.`
 	c.Example = "  kv purge Bucket1 Key1 --ttl 1h --force\n  kv purge Bucket1 'session.>'\n  kv purge Bucket1 --prefix user-"
 	ttl := option(c, "ttl", "expire the purge marker after this `duration`", parseDuration)
-	c.addPrefix()
-	c.addForce()
+	c.addFlags("prefix", "force")
 	c.run = func(args []string) error {
 		key := argument(args, 1, ">")
 		switch {
@@ -59,57 +57,43 @@ remains.`
 	}
 }
 
-// mark writes a marker after a question. A key that has nothing to delete gets none.
+// mark makes a write for its key, or for the keys that match its pattern and that it has counted for the question. A key that
+// has nothing to delete gets no marker, unless a revision is expected: then that is a conflict.
 func (a *app) mark(verb string, w place.Write) error {
-	if isPattern(w.Key) || a.prefix != "" {
-		return a.markAll(verb, w)
-	}
-	return a.askAndWrite(func(b place.Bucket) error {
-		history, err := b.History(a.ctx, w.Key)
-		if err != nil && !errors.Is(err, kv.ErrKeyNotFound) {
-			return err
-		}
-		// If a revision is expected, a deletion since then is a conflict.
-		if len(history) == 0 || w.Revision == 0 && !removes(w, history[len(history)-1]) {
-			return unchangedf("key %s did not exist in bucket %s", quoted(w.Key), a.bucket)
-		}
-		return a.confirm("%s key %s > %s?", verb, a.bucket, w.Key)
-	}, func(b place.Bucket) error {
-		_, err := b.Write(a.ctx, w)
-		if errors.Is(err, kv.ErrRevisionMismatch) {
-			return hint(err, "It has changed, and was not deleted. To see it: %s", a.command("history", a.bucket, w.Key))
-		}
-		return err
-	})
-}
-
-// removes reports whether a write finds something to delete, by the newest revision of its key.
-func removes(w place.Write, newest kv.Entry) bool {
-	return newest.Operation == kv.Put || newest.Operation == kv.Delete && w.Method == place.Purge
-}
-
-// markAll is mark for a pattern. It changes the keys that it has counted for the question.
-func (a *app) markAll(verb string, w place.Write) error {
 	if err := checkPattern(w.Key); err != nil {
 		return err
 	}
+	pattern, isOne := w.Key, !isPattern(w.Key) && a.prefix == ""
 	var writes []place.Write
 	return a.askAndWrite(func(b place.Bucket) error {
-		for e, err := range withPrefix(b.Watch(a.ctx, place.Watch{Pattern: w.Key, MetaOnly: true}), a.prefix) {
+		if _, err := b.Get(a.ctx, pattern); isOne && errors.Is(err, kv.ErrInvalidKey) {
+			return err
+		}
+		for e, err := range withPrefix(b.Watch(a.ctx, place.Watch{Pattern: pattern, MetaOnly: true}), a.prefix) {
 			if err != nil {
 				return err
 			}
-			if removes(w, e) {
-				writes = append(writes, place.Write{Method: w.Method, Key: e.Key})
+			if w.Key = e.Key; e.Operation == kv.Put || e.Operation == kv.Delete && w.Method == place.Purge || w.Revision > 0 {
+				writes = append(writes, w)
 			}
 		}
-		if len(writes) == 0 {
-			return unchangedf("no key matches %s in bucket %s", quoted(cmp.Or(a.prefix, w.Key)), a.bucket)
+		switch {
+		case len(writes) == 0 && isOne:
+			return unchangedf("key %s did not exist in bucket %s", quoted(pattern), a.bucket)
+		case len(writes) == 0:
+			return unchangedf("no key matches %s in bucket %s", quoted(cmp.Or(a.prefix, pattern)), a.bucket)
+		case isOne:
+			return a.confirm("%s key %s > %s?", verb, a.bucket, pattern)
 		}
 		return a.confirm("%s %s in bucket %s?", verb, count(len(writes), "key"), a.bucket)
 	}, func(b place.Bucket) error {
 		done, err := b.WriteAll(a.ctx, writes)
-		a.ui.Remarkf("%sd %s", strings.ToLower(verb), count(done, "key"))
+		if errors.Is(err, kv.ErrRevisionMismatch) {
+			return hint(err, "It has changed, and was not deleted. To see it: %s", a.command("history", a.bucket, pattern))
+		}
+		if !isOne {
+			a.ui.Remarkf("%sd %s", strings.ToLower(verb), count(done, "key"))
+		}
 		return err
 	})
 }
@@ -122,12 +106,12 @@ const (
 func (a *app) compact(c *command) {
 	c.Use = "compact <bucket>"
 	c.Short = "Reclaim the space of deleted keys"
-	c.Long = `Remove the history of deleted keys, and markers that are older than half an hour.
-Then reclaim the disk space of everything that the bucket does not keep.
+	c.Long = `Remove the history of deleted keys, and markers that are older than half an
+hour. Then reclaim the disk space of everything that the bucket does not keep.
 
 Keys with a value keep their history.`
 	c.Example = "  kv compact Bucket1 --force"
-	c.addForce()
+	c.addFlags("force")
 	c.run = func([]string) error {
 		if err := a.confirm("Remove the history of all deleted keys in bucket %s?", a.bucket); err != nil {
 			return err

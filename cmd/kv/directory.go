@@ -12,10 +12,7 @@ import (
 	"github.com/revkv/kv"
 )
 
-// defaultDirectory describes the directory that dir returns without a flag and KV_DIR.
-const defaultDirectory = `$XDG_DATA_HOME/kv, or ~/.local/share/kv (%LocalAppData%\kv on Windows)`
-
-// dir returns the directory of the buckets.
+// dir returns the directory of the buckets, as the help describes it.
 func (a *app) dir() (string, error) {
 	home, noHome := os.UserHomeDir()
 	for _, dir := range []string{a.directory, os.Getenv("KV_DIR")} {

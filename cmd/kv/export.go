@@ -19,12 +19,13 @@ func (a *app) export(c *command) {
 	c.Use = "export <bucket> [<file>]"
 	c.Short = "Write a bucket as lines of JSON"
 	c.Long = `Write a bucket with its configuration and its history as lines of JSON, to a new
-file or to standard output. With --nats, write a new directory, from which
-"nats backup restore stream" restores the bucket on a NATS server.
+file or to standard output. With --nats, write a new directory, from which "nats
+backup restore stream" restores the bucket on a NATS server.
 
-With --format, write only the keys and their values: as a table (csv), as variables
-(env), or as JSON with a field (json) or a line (jsonl) for each key. "kv load" reads
-the same again. In a table, a ' protects text that a spreadsheet would execute.`
+With --format, write only the keys and their values: as a table (csv), as
+variables (env), or as JSON with a field (json) or a line (jsonl) for each key.
+"kv load" reads the same again. In a table, a ' protects text that a spreadsheet
+would execute.`
 	c.Example = "  kv export Bucket1 bucket1.jsonl\n  kv export Bucket1 | jq -r 'select(.operation==\"PUT\") | .key'\n" +
 		"  kv export Bucket1 --nats backup"
 	forServer := c.Flags().Bool("nats", false, "write a directory that \"nats backup restore stream\" reads")

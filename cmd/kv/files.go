@@ -12,6 +12,7 @@ import (
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
 
+	"github.com/revkv/kv/cmd/kv/internal/load"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
 )
 
@@ -65,63 +66,50 @@ func (a *app) writeFile(what, name string, size int64, write func(io.Writer) err
 	return nil
 }
 
-// An input is a file that a command reads.
-type input struct {
-	io.Reader
-	file *os.File // if it can be read again: it is regular, and not compressed
-	size int64
-}
-
-// Seek is for the inputs of openTwice.
-func (in *input) Seek(offset int64, whence int) (int64, error) { return in.file.Seek(offset, whence) }
-
-// open opens a file, or standard input, and shows how much of it was read. It uncompresses the output of gzip.
-func (a *app) open(what, name string) (*input, error) {
-	in := &input{Reader: a.ui.In}
+// open opens a file, or standard input, and shows how much of it was read. It uncompresses the output of gzip. It also
+// returns the file if that can be read again as it is.
+func (a *app) open(what, name string) (_ io.Reader, plain *os.File, _ error) {
+	in, size := a.ui.In, int64(0)
 	if name == stdio && a.ui.InTerminal { // where people wait for the command, and not the reverse
-		return nil, usagef("the file is missing: add its name, or < file")
+		return nil, nil, usagef("the file is missing: add its name, or < file")
 	}
 	if name != stdio {
 		file, err := os.Open(name)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		a.atEnd(file.Close)
-		in.Reader = file
+		in = file
 		if info, err := file.Stat(); err == nil && info.IsDir() {
-			return nil, fmt.Errorf("%s is a directory", name)
+			return nil, nil, fmt.Errorf("%s is a directory", name)
 		} else if err == nil && info.Mode().IsRegular() {
-			in.file, in.size = file, info.Size()
+			plain, size = file, info.Size()
 		}
 	}
-	buffered := bufio.NewReader(a.counted(what, in.size, in.Reader))
+	buffered := bufio.NewReader(io.TeeReader(ui.Interruptible(a.ctx, in), a.ui.Progress(what, size)))
 	if magic, _ := buffered.Peek(2); string(magic) != "\x1f\x8b" { // the next read returns the error
-		in.Reader = buffered
-		return in, nil
+		return buffered, plain, nil
 	}
 	unpacked, err := gzip.NewReader(buffered)
-	return &input{Reader: unpacked}, err
-}
-
-// counted returns a reader that shows how much was read, and ends with the command.
-func (a *app) counted(what string, size int64, r io.Reader) io.Reader {
-	return io.TeeReader(ui.Interruptible(a.ctx, r), a.ui.Progress(what, size))
+	return unpacked, nil, err
 }
 
 // openTwice is open for a file that is read twice: first everything is checked. If necessary, it makes a temporary copy.
-func (a *app) openTwice(what, name string) (io.ReadSeeker, error) {
-	in, err := a.open("read", name)
-	if err == nil && in.file == nil {
-		if in.file, err = a.temporaryFile(); err == nil {
-			in.size, err = io.Copy(in.file, in)
+func (a *app) openTwice(what, name string) (load.Input, error) {
+	in, file, err := a.open("read", name)
+	if err == nil && file == nil {
+		if file, err = a.temporaryFile(); err == nil {
+			_, err = io.Copy(file, in)
 		}
 	}
 	if err != nil {
 		return nil, err
 	}
-	in.Reader = a.counted(what, 2*in.size, in.file)
-	_, err = in.Seek(0, io.SeekStart)
-	return in, err
+	size, err := file.Seek(0, io.SeekEnd) // what is appended later is not checked, and so not read
+	bar := a.ui.Progress(what, 2*size)
+	return func() io.Reader {
+		return io.TeeReader(ui.Interruptible(a.ctx, io.NewSectionReader(file, 0, size)), bar)
+	}, err
 }
 
 // temporaryFile creates a file that is removed when the command has ended.

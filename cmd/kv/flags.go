@@ -9,20 +9,21 @@ import (
 	"time"
 
 	"github.com/dustin/go-humanize"
+	"github.com/spf13/pflag"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/moment"
 )
 
-func (c *command) addJSON() { c.Flags().BoolVar(&c.app.json, "json", false, "write JSON") }
-
-func (c *command) addForce() {
-	c.Flags().BoolVarP(&c.app.force, "force", "f", false, "do not ask for confirmation")
-}
-
-// addPrefix adds the flag --prefix, which can end within a part of a key.
-func (c *command) addPrefix() {
-	c.Flags().Func("prefix", "only keys that begin with this `text`, such as user-", parsed(&c.app.prefix, notEmpty))
+// addFlags adds some of the flags that many commands have.
+func (c *command) addFlags(names ...string) {
+	var shared pflag.FlagSet
+	shared.BoolVar(&c.app.json, "json", false, "write JSON")
+	shared.BoolVarP(&c.app.force, "force", "f", false, "do not ask for confirmation")
+	shared.Func("prefix", "only keys that begin with this `text`, such as user-", parsed(&c.app.prefix, notEmpty))
+	for _, name := range names {
+		c.Flags().AddFlag(shared.Lookup(name))
+	}
 }
 
 // parsed returns the setter of a flag.

@@ -25,7 +25,7 @@ Binary values are shown in base64. With --raw they are written unchanged.`
 	revision := option(c, "revision", "show this `revision` of the key", parseRevision)
 	at := option(c, "at", "show the value at this `moment`: a revision of the bucket, or a time", parseMoment)
 	raw := c.Flags().Bool("raw", false, "write only the value, unchanged")
-	c.addJSON()
+	c.addFlags("json")
 	c.MarkFlagsMutuallyExclusive("revision", "at")
 	c.MarkFlagsMutuallyExclusive("raw", "json")
 	show := func(e kv.Entry, err error) error {
@@ -59,7 +59,7 @@ func (a *app) history(c *command) {
 
 Long values are shortened, and binary values are shown in base64.`
 	c.Example = "  kv history Bucket1 Key1"
-	c.addJSON()
+	c.addFlags("json")
 	c.run = func(args []string) error {
 		return a.read(func(b place.Bucket) error { return a.showHistory(b, args[1]) })
 	}
@@ -91,23 +91,24 @@ func (a *app) diff(c *command) {
 	c.Short = "Compare two revisions of a key"
 	c.Long = `Compare two revisions of a key line by line, or one revision with the newest.
 
-There is no output if they are equal. Of binary values only the lengths are shown.`
+There is no output if they are equal. Of binary values only the lengths are
+shown.`
 	c.Example = "  kv diff Bucket1 Key1 3 5"
-	c.addJSON()
+	c.addFlags("json")
 	c.run = func(args []string) error {
-		return a.read(func(b place.Bucket) error {
-			from, err := b.GetRevision(a.ctx, args[1], c.revisions[0])
-			var to kv.Entry
-			switch {
-			case err != nil:
-			case len(c.revisions) == 2:
-				to, err = b.GetRevision(a.ctx, args[1], c.revisions[1])
-			default:
-				to, err = b.Get(a.ctx, args[1])
+		return a.read(func(b place.Bucket) (err error) {
+			var sides [2]kv.Entry
+			for i := range sides {
+				if i < len(c.revisions) {
+					sides[i], err = b.GetRevision(a.ctx, args[1], c.revisions[i])
+				} else {
+					sides[i], err = b.Get(a.ctx, args[1])
+				}
+				if err != nil {
+					return err
+				}
 			}
-			if err != nil {
-				return err
-			}
+			from, to := sides[0], sides[1]
 			if a.json {
 				return a.ui.JSON(diffDocument{bytes.Equal(from.Value, to.Value), kvjson.New(from), kvjson.New(to), textDiff(from, to)})
 			}

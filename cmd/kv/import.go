@@ -19,27 +19,26 @@ import (
 func (a *app) importBucket(c *command) {
 	c.Use = "import [<file>]"
 	c.Short = "Create a bucket from an export, or change one"
-	c.Long = `Create a bucket from the output of "kv export", in a file or on standard input. It
-gets the same configuration, revisions and deadlines. Nothing is created if the
-input is incomplete. A file that was compressed with gzip is uncompressed. The file
-can also be a directory of "nats backup stream".
+	c.Long = `Create a bucket from the output of "kv export", in a file or on standard input.
+It gets the same configuration, revisions and deadlines. Nothing is created if
+the input is incomplete. A file that was compressed with gzip is uncompressed.
+The file can also be a directory of "nats backup stream".
 
 With --into, write the lines to a bucket that exists, as new revisions.
 
-An export can be edited. Remove and change lines, but keep the first and the last
-one. A line that you add at the end needs only a key and a value. With --into, any
-selection of lines will do, also without the first and the last one.`
+An export can be edited. Remove and change lines, but keep the first and the
+last one. A line that you add at the end needs only a key and a value. With
+--into, any selection of lines will do, also without the first and the last one.`
 	c.Example = "  kv import bucket1.jsonl --as Bucket2\n  kv import backup/KV_Bucket1\n  grep '\"key\":\"orders\\.' bucket1.jsonl | kv import --into Bucket2\n" +
 		"  echo '{\"key\":\"color\",\"value\":\"red\"}' | kv import --into Bucket2"
 	as := option(c, "as", "give the bucket another `name`", notEmpty)
-	into := option(c, "into", "write the lines to this `bucket`, as new revisions", notEmpty)
+	c.Flags().Func("into", "write the lines to this `bucket`, as new revisions", parsed(&a.bucket, notEmpty))
 	c.MarkFlagsMutuallyExclusive("as", "into")
-	c.addJSON()
+	c.addFlags("json")
 	c.run = func(args []string) error {
 		name := argument(args, 0, stdio)
 		switch {
-		case into.given:
-			a.bucket = into.value
+		case a.bucket != "":
 			return importAdvice(a.importInto(name))
 		case a.url() != "":
 			return importAdvice(a.importToServer(as.value, name))
@@ -53,7 +52,7 @@ func (a *app) importToDirectory(as, name string) (err error) {
 	var in io.Reader
 	backup, isBackup := serverBackup(name)
 	if !isBackup { // a file that is missing creates no directory
-		if in, err = a.open("import", name); err != nil {
+		if in, _, err = a.open("import", name); err != nil {
 			return err
 		}
 	}
@@ -75,7 +74,7 @@ func (a *app) importToDirectory(as, name string) (err error) {
 }
 
 // openExport opens an export that is read twice. Of the backup of a server, it makes one.
-func (a *app) openExport(name string) (io.ReadSeeker, error) {
+func (a *app) openExport(name string) (load.Input, error) {
 	if backup, ok := serverBackup(name); ok {
 		file, err := a.temporaryFile()
 		if err == nil {
@@ -111,7 +110,7 @@ func (a *app) importToServer(as, name string) error {
 	if err != nil {
 		return err
 	}
-	copied, err := kv.New().Import(a.ctx, unmarked(in)) // the same checks as for a directory
+	copied, err := kv.New().Import(a.ctx, unmarked(in())) // the same checks as for a directory
 	if err != nil {
 		return err
 	}
@@ -135,14 +134,14 @@ func (a *app) importToServer(as, name string) error {
 }
 
 // repeat writes the lines of an export to a bucket.
-func (a *app) repeat(b place.Bucket, in io.ReadSeeker) error {
+func (a *app) repeat(b place.Bucket, in load.Input) error {
 	written := 0
-	out := newBatch(func(writes []place.Write) error {
+	out := batch{write: func(writes []place.Write) error {
 		n, err := b.WriteAll(a.ctx, writes)
 		written += n
 		return err
-	})
-	if err := out.end(eachWrite(in, out.add)); err != nil {
+	}}
+	if err := out.flush(eachWrite(in, out.add)); err != nil {
 		return fmt.Errorf("%w%s%s", err, writtenBefore, count(written, "revision"))
 	}
 	a.ui.Remarkf("Wrote %s", count(written, "revision"))
@@ -150,28 +149,27 @@ func (a *app) repeat(b place.Bucket, in io.ReadSeeker) error {
 }
 
 // eachWrite calls f with the write that repeats each line of an export. Lines that have expired are left out.
-func eachWrite(in io.ReadSeeker, f func(place.Write) error) error {
-	_, err := in.Seek(0, io.SeekStart)
-	for lines := jsonl.NewChangeReader(unmarked(in), kv.MaxValueLength); err == nil; {
-		var r store.Record
-		if r, err = lines.Next(); err == io.EOF {
+func eachWrite(in load.Input, f func(place.Write) error) error {
+	lines := jsonl.NewChangeReader(unmarked(in()), kv.MaxValueLength)
+	for {
+		r, err := lines.Next()
+		if err == io.EOF {
 			return nil
 		}
 		if w := writeOf(r); err == nil && (!w.HasTTL || w.TTL > 0) {
 			err = f(w)
 		}
+		if err != nil {
+			return err
+		}
 	}
-	if e, ok := errors.AsType[*jsonl.LineError](err); ok {
-		return &load.LineError{Line: e.Line, Reason: e.Reason}
-	}
-	return err
 }
 
 // importAdvice adds to the error of an import what else is possible.
 func importAdvice(err error) error {
 	const other = "\"kv load\" reads tables, other JSON and .env files."
 	e, invalid := errors.AsType[*kv.ImportError](err)
-	change, inLine := errors.AsType[*load.LineError](err) // with --into
+	change, inLine := errors.AsType[*jsonl.LineError](err) // with --into
 	switch {
 	case errors.Is(err, kv.ErrBucketExists):
 		return hint(err, "--as gives the new bucket another name, and --into writes to a bucket that exists.")

@@ -15,16 +15,17 @@ import (
 func (a *app) load(c *command) {
 	c.Use = "load <bucket> [<file>]"
 	c.Short = "Put a table, JSON or .env file into a bucket"
-	c.Long = `Put the keys and values of a file into a bucket. It can be a table (CSV), JSON, JSON
-Lines, a .env file, what kv writes with --json, or an export of kv, Consul or etcd.
+	c.Long = `Put the keys and values of a file into a bucket. It can be a table (CSV), JSON,
+JSON Lines, a .env file, what kv writes with --json, or an export of kv, Consul
+or etcd.
 
-In a table, and in a list of JSON objects, the columns "key" and "value" are key and
-value. Otherwise the first column is the key, or that of --key, and the row is the
-value as JSON. The fields of one JSON object are keys.
+In a table, and in a list of JSON objects, the columns "key" and "value" are key
+and value. Otherwise the first column is the key, or that of --key, and the row
+is the value as JSON. The fields of one JSON object are keys.
 
-If the file is ambiguous, the command says where, and which flags decide, and writes
-nothing. Keys that have their value already are not written again, unless that
-renews a TTL. Without a file, the command reads standard input.`
+If the file is ambiguous, the command says where, and which flags decide, and
+writes nothing. Keys that have their value already are not written again, unless
+that renews a TTL. Without a file, the command reads standard input.`
 	c.Example = "  kv load Bucket1 articles.csv --key sku --dry-run\n  kv load Bucket1 settings.json --flatten\n" +
 		"  kv load Bucket1 users.csv --prefix users. --delete\n  consul kv export | kv load Bucket1"
 	l := &loader{app: a}
@@ -46,7 +47,7 @@ renews a TTL. Without a file, the command reads standard input.`
 	flags.BoolVar(&l.NoHeader, "no-header", false, "the table has no header, and its columns have numbers")
 	flags.StringVar(&l.Encoding, "encoding", "", "the `encoding` of the file, such as windows-1251")
 	c.MarkFlagsMutuallyExclusive("key", "number-rows")
-	c.addJSON()
+	c.addFlags("json")
 	c.run = func(args []string) error {
 		l.name = argument(args, 1, stdio)
 		switch isFile := strings.Contains(a.bucket, ".") && exists(a.bucket); {
@@ -123,15 +124,17 @@ var (
 // advice returns command lines that load the file in spite of an error. It tries the flags that the error names, and then
 // those of the next error. Of a large file it reads only a part.
 func (l *loader) advice(parse func(flags []string) error, err error) string {
-	const some = 4  // lines
-	left := 1 << 25 // bytes to read
+	const some, most = 4, 1 << 24 // lines, and bytes that one try reads
+	works := "works"
 	try := func(flags []string) error {
 		defer func(saved load.Options) { l.Options = saved }(l.Options)
 		if err := parse(flags); err != nil {
 			return err
 		}
+		left := most
 		return l.check(func(p load.Pair) error {
 			if left -= len(p.Key) + len(p.Value); left < 0 {
+				works = "may work"
 				return errEnough
 			}
 			if err := l.add(p); err != nil || l.twice == 0 || !slices.Contains(flags, "--key") {
@@ -140,6 +143,8 @@ func (l *loader) advice(parse func(flags []string) error, err error) string {
 			return errRepeats
 		})
 	}
+	server := l.app.server // it can have a password
+	line := converted(l.app.line, func(word string) string { return strings.ReplaceAll(word, server, address(server)) })
 	var lines []string
 	var search func(err error, before []string)
 	search = func(err error, before []string) {
@@ -150,12 +155,12 @@ func (l *loader) advice(parse func(flags []string) error, err error) string {
 		var keys []string // that work
 		for _, flags := range e.Try {
 			isKey := flags[0] == "--key"
-			if len(lines) >= some || slices.Contains(before, flags[0]) || isKey && (left < 0 || len(lines) == some-1 || extends(flags[1], keys)) {
+			if len(lines) >= some || slices.Contains(before, flags[0]) || isKey && (len(lines) == some-1 || extends(flags[1], keys)) {
 				continue // the last line is left for --number-rows
 			}
 			all, found := slices.Concat(before, flags), len(lines)
 			if err := try(all); err == nil || errors.Is(err, errEnough) {
-				lines = append(lines, "\n  kv "+quoted(slices.Concat(l.app.withoutSecrets(), all)...))
+				lines = append(lines, "\n  kv "+quoted(slices.Concat(line, all)...))
 			} else {
 				search(err, all)
 			}
@@ -164,21 +169,13 @@ func (l *loader) advice(parse func(flags []string) error, err error) string {
 			}
 		}
 	}
-	switch search(err, nil); {
-	case len(lines) == 0:
+	if search(err, nil); len(lines) == 0 {
 		return ""
-	case left < 0:
-		return " This may work:" + strings.Join(lines, "")
 	}
-	return " This works:" + strings.Join(lines, "")
+	return " This " + works + ":" + strings.Join(lines, "")
 }
 
 // extends reports whether a key of two columns has one that is a key alone.
 func extends(key string, keys []string) bool {
 	return slices.ContainsFunc(strings.Split(key, ","), func(column string) bool { return slices.Contains(keys, column) })
-}
-
-// withoutSecrets returns the command line without the password of a server.
-func (a *app) withoutSecrets() []string {
-	return converted(a.line, func(word string) string { return strings.ReplaceAll(word, a.server, address(a.server)) })
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"hash/maphash"
-	"io"
 	"sync"
 	"time"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/load"
 	"github.com/revkv/kv/cmd/kv/internal/place"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
+	"github.com/revkv/kv/internal/subject"
 )
 
 // A loader checks a file, compares it with a bucket, and writes the differences.
@@ -23,7 +23,7 @@ type loader struct {
 
 	app    *app
 	name   string
-	input  io.ReadSeeker
+	input  load.Input
 	file   *load.File
 	limits place.Limits
 
@@ -37,9 +37,9 @@ type checked struct {
 	last    map[uint64]position // the last pair of each key by its hash, which takes less memory than the key
 	pairs   int
 	twice   int
-	again   string          // about the first key that comes twice
-	invalid *load.LineError // about the first keys that are not valid
-	wrong   int             // how many there are
+	again   string  // about the first key that comes twice
+	invalid []error // about the first keys that are not valid
+	wrong   int     // how many there are
 }
 
 type position struct{ index, line int }
@@ -55,24 +55,20 @@ func (l *loader) check(add func(load.Pair) error) (err error) {
 	if err := l.file.Each(reset, add); l.wrong == 0 || err != nil && err != errEnough {
 		return err
 	}
-	if more := l.wrong - mostInvalid; more > 0 {
-		l.invalid.Reason += "\nand " + count(more, "key") + " more"
+	err = errors.Join(l.invalid...)
+	if more := l.wrong - len(l.invalid); more > 0 {
+		err = hint(err, "and %s more", count(more, "key"))
 	}
-	l.invalid.Reason += "\n" + keyRule + " --encode-keys replaces other characters, for example @ by =40"
-	return l.invalid
+	return hint(err, "%s --encode-keys replaces other characters, for example @ by =40", keyRule)
 }
-
-// mostInvalid is how many invalid keys an error names.
-const mostInvalid = 5
 
 // add remembers a pair.
 func (l *loader) add(p load.Pair) error {
-	if e, ok := errors.AsType[*kv.KeyError](kv.CheckKey(p.Key)); ok {
-		reason := fmt.Sprintf("key %q: %s", ui.Cell([]byte(p.Text)), e.Reason)
-		if l.wrong++; l.wrong == 1 {
-			l.invalid = &load.LineError{Line: p.Line, Reason: reason, Try: [][]string{{"--encode-keys"}}}
-		} else if l.wrong <= mostInvalid {
-			l.invalid.Reason += fmt.Sprintf("\nline %d: %s", p.Line, reason)
+	if e, ok := errors.AsType[*kv.KeyError](kv.CheckKey(p.Key)); ok && !l.isListed(p.Key) {
+		const most = 5
+		if l.wrong++; l.wrong <= most {
+			reason := fmt.Sprintf("key %q: %s", ui.Cell([]byte(p.Text)), e.Reason)
+			l.invalid = append(l.invalid, &load.LineError{Line: p.Line, Reason: reason, Try: [][]string{{"--encode-keys"}}})
 		}
 	}
 	if err := l.limits.Check(place.Write{Key: p.Key, Value: p.Value}); err != nil {
@@ -94,16 +90,29 @@ func (l *loader) add(p load.Pair) error {
 	return nil
 }
 
+// isListed reports whether kv has written a key to the file, and a server accepts it. The rules for new keys do not apply.
+func (l *loader) isListed(key string) bool {
+	return l.file.Format == load.KV && l.Prefix == "" && subject.CheckForeignKey(key) == ""
+}
+
 // sync writes the differences between the file and a bucket, or collects them for a dry run.
 func (l *loader) sync(b place.Bucket) error {
+	if l.limits.TTL && l.ttl == 0 { // a server does not tell which keys expire, but the copy of its bucket does
+		return place.Past(l.app.ctx, b, func(now *kv.Bucket) error { return l.compare(place.Local{Bucket: now}, b) })
+	}
+	return l.compare(b, b)
+}
+
+// compare is sync with a bucket for reading.
+func (l *loader) compare(now, b place.Bucket) error {
 	l.differences = l.app.ui.NewTable("Differences in bucket "+b.Name(), "", "Key", "Value", "Before")
-	out := newBatch(func(writes []place.Write) error { return l.write(b, writes, &l.result.Written) })
+	out := batch{write: func(writes []place.Write) error { return l.write(now, b, writes) }}
 	index := 0
-	err := out.end(l.file.Each(func() {}, func(p load.Pair) error {
+	err := out.flush(l.file.Each(func() {}, func(p load.Pair) error {
 		if index++; l.last[maphash.String(seed, p.Key)].index != index {
 			return nil
 		}
-		w := place.Write{Key: p.Key, Value: p.Value, TTL: l.ttl, HasTTL: l.ttl > 0}
+		w := place.Write{Key: p.Key, Value: p.Value, TTL: l.ttl, HasTTL: l.ttl > 0, AnyKey: kv.CheckKey(p.Key) != nil}
 		if l.keep {
 			w.Method = place.Create
 		}
@@ -112,8 +121,7 @@ func (l *loader) sync(b place.Bucket) error {
 	if err != nil || !l.remove {
 		return err
 	}
-	out = newBatch(func(writes []place.Write) error { return l.write(b, writes, &l.result.Deleted) })
-	for e, err := range withPrefix(b.Entries(l.app.ctx, ">", kv.MetaOnly()), l.Prefix) {
+	for e, err := range withPrefix(now.Entries(l.app.ctx, ">", kv.MetaOnly()), l.Prefix) {
 		if _, inFile := l.last[maphash.String(seed, e.Key)]; err == nil && !inFile {
 			err = out.add(place.Write{Method: place.Delete, Key: e.Key})
 		}
@@ -121,31 +129,30 @@ func (l *loader) sync(b place.Bucket) error {
 			return err
 		}
 	}
-	return out.end(nil)
+	return out.flush(nil)
 }
 
-// write makes those writes that change something, and adds their number to a total. A key that expires is written again,
+// write makes those writes that change something. They are all deletions, or none. A key that expires is written again,
 // which renews it.
-func (l *loader) write(b place.Bucket, writes []place.Write, total *int) error {
+func (l *loader) write(now, b place.Bucket, writes []place.Write) error {
 	const mostShown = 20
 	entries, errs := make([]kv.Entry, len(writes)), make([]error, len(writes))
 	var reads sync.WaitGroup // a server answers them together
 	for i, w := range writes {
-		reads.Go(func() { entries[i], errs[i] = b.Get(l.app.ctx, w.Key) })
+		reads.Go(func() { entries[i], errs[i] = now.Get(l.app.ctx, w.Key) })
 	}
 	reads.Wait()
-	_, isLocal := b.(place.Local)
-	expires := l.ttl > 0 || b.Config().TTL > 0 || !isLocal && l.limits.TTL // a server does not tell when a key expires
+	expires, total := l.ttl > 0 || b.Config().TTL > 0, &l.result.Written
 	var changing []place.Write
 	for i, w := range writes {
 		e, what := entries[i], "changed"
 		switch {
-		case errors.Is(errs[i], kv.ErrKeyNotFound):
+		case isAny(errs[i], kv.ErrKeyNotFound, kv.ErrInvalidKey): // a listed one that the bucket does not have
 			what = "new"
 		case errs[i] != nil:
 			return errs[i]
 		case w.Method == place.Delete:
-			what = "deleted"
+			what, total = "deleted", &l.result.Deleted
 		case l.keep, bytes.Equal(e.Value, w.Value) && !expires && e.Expires.IsZero():
 			l.result.Unchanged++
 			continue
@@ -217,24 +224,23 @@ type batch struct {
 	bytes  int
 }
 
-func newBatch(write func([]place.Write) error) *batch {
-	return &batch{write: write, keys: map[string]bool{}}
-}
-
 func (b *batch) add(w place.Write) (err error) {
 	const most = 1 << 20 // bytes, except for the last value
 	if b.keys[w.Key] || len(b.writes) == place.Batch || b.bytes > most {
-		err = b.write(b.writes)
-		*b = *newBatch(b.write)
+		err = b.flush(nil)
+	}
+	if b.keys == nil {
+		b.keys = map[string]bool{}
 	}
 	b.writes, b.keys[w.Key], b.bytes = append(b.writes, w), true, b.bytes+len(w.Value)
 	return err
 }
 
-// end writes the rest, unless there was an error.
-func (b *batch) end(err error) error {
-	if err != nil {
-		return err
+// flush writes the batch, unless there was an error.
+func (b *batch) flush(err error) error {
+	if err == nil {
+		err = b.write(b.writes)
 	}
-	return b.write(b.writes)
+	*b = batch{write: b.write}
+	return err
 }

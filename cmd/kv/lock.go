@@ -17,12 +17,13 @@ import (
 func (a *app) lock(c *command) {
 	c.Use = "lock <bucket> <key> -- <command>..."
 	c.Short = "Run a command that only one program runs at a time"
-	c.Long = `Create a key, run a command, and delete the key. As long as the key exists, other
-programs that lock it wait, on other machines too if they use the same server.
+	c.Long = `Create a key, run a command, and delete the key. As long as the key exists,
+other programs that lock it wait, on other machines too if they use the same
+server.
 
-The key expires if this program is killed. Until then it is renewed. If that fails,
-because the key was deleted or the bucket cannot be reached, the command is
-interrupted. The exit status is that of the command.`
+The key expires if this program is killed. Until then it is renewed. If that
+fails, because the key was deleted or the bucket cannot be reached, the command
+is interrupted. The exit status is that of the command.`
 	c.Example = "  kv lock Bucket1 nightly -- ./backup.sh\n  kv lock Bucket1 nightly --try --ttl 10s -- ./backup.sh"
 	ttl := option(c, "ttl", "expire the key after this `duration` if the program is killed (default 30s)", parseTTL)
 	try := c.Flags().Bool("try", false, "fail with exit status 4 if another program has the lock")

@@ -36,8 +36,7 @@ so.`
 	c.Flags().BoolVarP(&l.verbose, "verbose", "v", false, "show keys in a table")
 	c.Flags().BoolVar(&l.values, "display-value", false, "show values in the table")
 	at := option(c, "at", "list the keys at this `moment`: a revision of the bucket, or a time", parseMoment)
-	c.addPrefix()
-	c.addJSON()
+	c.addFlags("prefix", "json")
 	c.run = func(args []string) error {
 		l.pattern = argument(args, 1, ">")
 		var opts []kv.ListOption

@@ -104,6 +104,9 @@ func exitStatus(ts *testscript.TestScript, neg bool, args []string) {
 
 // Every help text fits a usual terminal.
 func TestHelpFits(t *testing.T) {
+	for line := range strings.Lines(about) {
+		require.LessOrEqual(t, len(strings.TrimRight(line, "\n")), helpWidth, line)
+	}
 	for _, cmd := range newRoot(&app{ui: ui.New(os.Stdin, os.Stdout, os.Stderr)}).Commands() {
 		for line := range strings.Lines(done(t, t.TempDir(), "", "help", cmd.Name())) {
 			require.LessOrEqual(t, len([]rune(strings.TrimRight(line, "\n"))), helpWidth, line)

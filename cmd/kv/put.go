@@ -13,8 +13,8 @@ import (
 
 const valueHelp = `
 
-Without a value argument, the value is read from standard input, such as a file or
-a pipe. An empty value is ''.`
+Without a value argument, the value is read from standard input, such as a file
+or a pipe. An empty value is ''.`
 
 func (a *app) put(c *command) {
 	c.Use = "put <bucket> <key> [<value>]"
@@ -28,8 +28,7 @@ func (a *app) put(c *command) {
 func (a *app) create(c *command) {
 	c.Use = "create <bucket> <key> [<value>]"
 	c.Short = "Put a value into a key that has none"
-	c.Long = "Put a value into a key that is new, deleted, purged or expired." + valueHelp +
-		" On a terminal it is also\nthe default."
+	c.Long = "Put a value into a key that is new, deleted, purged or expired." + valueHelp + " On a terminal it is also the default."
 	c.Example = "  kv create Bucket1 leader node-1 --ttl 30s"
 	w := c.addWrite(place.Create)
 	c.run = func(args []string) error { return a.putValue(args, *w) }
@@ -58,7 +57,7 @@ default, means that the key must have none.` + valueHelp
 func (c *command) addWrite(method place.Method) *place.Write {
 	w := &place.Write{Method: method}
 	c.Flags().Func("ttl", "expire the key after this `duration`, such as 90s or 7d", parsed(&w.TTL, parseTTL))
-	c.addJSON()
+	c.addFlags("json")
 	return w
 }
 

@@ -17,17 +17,16 @@ func (a *app) revert(c *command) {
 	c.Short = "Bring back an older value, or a bucket as it was"
 	c.Long = `Put the value of an older revision of a key again, and show its history.
 
-With --at, bring back all keys as they were at a time or at a revision of the bucket.
-A key, a pattern or --prefix limits that to some of them. The command shows what
-changes, and asks. It writes new revisions, so it can be taken back in the same way.`
+With --at, bring back all keys as they were at a time or at a revision of the
+bucket. A key, a pattern or --prefix limits that to some of them. The command
+shows what changes, and asks. It writes new revisions, so it can be taken back
+in the same way.`
 	c.Example = "  kv revert Bucket1 Key1 3\n  kv revert Bucket1 --at yesterday\n" +
 		"  kv revert Bucket1 'orders.>' --at '2026-12-22 14:18' --dry-run"
 	at := option(c, "at", "bring back the bucket of this `moment`: yesterday, 10m, or a revision", parseMoment)
 	dryRun := c.Flags().Bool("dry-run", false, "only show what would change")
 	partial := c.Flags().Bool("partial", false, "leave out keys whose older state is not known")
-	c.addPrefix()
-	c.addForce()
-	c.addJSON()
+	c.addFlags("prefix", "force", "json")
 	c.run = func(args []string) error {
 		switch {
 		case at.given && len(args) == 3:
@@ -150,10 +149,11 @@ func (a *app) showChanges(changes []kv.Change, then uint64) error {
 func (a *app) undo(c *command) {
 	c.Use = "undo <bucket> <key>"
 	c.Short = "Take back the last change of a key"
-	c.Long = `Take back the last change of a key, and show its history. A key that was created is
-deleted, and a deleted one gets its value back. A second undo takes back the first.`
+	c.Long = `Take back the last change of a key, and show its history. A key that was created
+is deleted, and a deleted one gets its value back. A second undo takes back the
+first.`
 	c.Example = "  kv undo Bucket1 Key1"
-	c.addJSON()
+	c.addFlags("json")
 	c.run = func(args []string) error {
 		if isPattern(args[1]) {
 			return usagef("undo takes one key; for several: %s", a.command("revert", a.bucket, args[1], "--at", "10m"))

@@ -35,7 +35,7 @@ type app struct {
 	cleanups []func() error // of open and temporary files
 
 	// What many commands have on their command line.
-	bucket      string        // the argument <bucket>
+	bucket      string        // the argument <bucket>, or --into
 	directory   string        // --dir
 	wait        time.Duration // --wait
 	server      string        // --server
@@ -105,25 +105,25 @@ type usageError struct{ error }
 
 func usagef(format string, args ...any) error { return usageError{fmt.Errorf(format, args...)} }
 
-const about = `Kv works on Key-Value buckets in a directory. The commands are those of "nats kv",
-without a server. Go programs open the directory with github.com/revkv/kv.
+const about = `Kv works on Key-Value buckets in a directory. The commands are those of "nats
+kv", without a server. Go programs open the directory with github.com/revkv/kv.
 
 The directory is --dir, or the environment variable KV_DIR, or
-` + defaultDirectory + `.
-Commands that only read work while another process has the directory open.
+$XDG_DATA_HOME/kv, or ~/.local/share/kv (%LocalAppData%\kv on Windows). Commands
+that only read work while another process has the directory open.
 
 With --server, or KV_SERVER, the commands use the buckets of "kv serve", of a
 program that serves its own, or of a NATS server.
 
-The exit status is 0 after success, 2 if the command line is invalid, 3 if a key or
-bucket does not exist, 4 if it exists or has another revision, and 1 after any other
-error.`
+The exit status is 0 after success, 2 if the command line is invalid, 3 if a key
+or bucket does not exist, 4 if it exists or has another revision, and 1 after
+any other error.`
 
 // newRoot returns the command line.
 func newRoot(a *app) *cobra.Command {
 	root := &cobra.Command{
 		Use:           "kv <command>",
-		Long:          wrapped(about),
+		Long:          about,
 		Example:       "  kv add Bucket1\n  kv put Bucket1 Key1 Value1\n  kv get Bucket1 Key1",
 		Version:       "unknown",
 		SilenceErrors: true, // run shows them

@@ -27,8 +27,8 @@ meantime no other process can write to the directory.
 There is no authentication and no encryption. Every program on this computer can
 read, change and delete all buckets. Other computers cannot connect.
 
-A write is answered when it is on the disk. With --sync 100ms that happens in the
-background, and a power cut can take the last writes.`
+A write is answered when it is on the disk. With --sync 100ms that happens in
+the background, and a power cut can take the last writes.`
 	c.Example = "  kv serve\n  nats kv ls --server 127.0.0.1:4222"
 	address := c.Flags().String("listen", "127.0.0.1:4222", "the `address`, which must be a loopback address")
 	policy := kv.SyncAlways()

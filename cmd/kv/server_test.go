@@ -96,15 +96,19 @@ func TestKeysOfOtherClients(t *testing.T) {
 	url, _ := serve(t, fill())
 	for _, line := range []string{
 		"get B user:1 --raw", "get B user:1 --revision 1 --raw", "get B user:1 --at 1 --raw", "history B user:1", "diff B user:1 1 2", "get B user:1 --json",
-		"put B user:1 newer", "undo B user:1", "revert B user:1 1 -f", "get B user:3", "put B user:3 x", "del B user:1 -f", "purge B größe -f", "ls B",
-		"ls B a@b.*", "revert B --at 9 -f", "ls B --display-value", "history B größe", "del B user:3 -f", "del B * -f", "ls B", "purge B > -f", "ls B",
+		"put B user:1 newer", "undo B user:1", "revert B user:1 1 -f", "get B user:3", "put B user:3 x", "del B user:1 -f", "del B user:1 -f", "purge B größe -f", "ls B",
+		"ls B a@b.*", "revert B --at 9 -f", "ls B --display-value", "history B größe", "del B user:3 -f", "del B * -f", "ls B", "purge B user:2 -f", "history B user:2 --json", "purge B > -f", "ls B",
 	} {
 		args := strings.Fields(line)
 		want, got := runIn(t, dir, "", args...), runOn(t, url, "", args...)
 		require.Equal(t, want.status, got.status, "%s: %s%s%s%s", line, want.out, want.err, got.out, got.err)
 		require.Equal(t, masked(want.out), masked(got.out), line)
-		if strings.HasPrefix(line, "history B user") {
+		if line == "history B user:1" {
 			require.Contains(t, got.out, "By: ann")
+			other := filepath.Join(t.TempDir(), "other")
+			done(t, other, "", "add", "B")
+			done(t, other, runOn(t, url, "", "ls", "B", "--json").out, "load", "B")
+			require.Equal(t, "new", done(t, other, "", "get", "B", "user:1", "--raw"))
 		}
 	}
 }
@@ -200,4 +204,13 @@ func TestServerTTL(t *testing.T) {
 		r := runOn(t, url, "", strings.Fields(command)...)
 		require.Zero(t, r.status, "%s: %s", command, r.err)
 	}
+}
+
+// A file that is loaded again does not displace the history, also where keys can expire.
+func TestServerLoadsOnlyChanges(t *testing.T) {
+	url, _ := serve(t, filepath.Join(t.TempDir(), "served"))
+	require.Zero(t, runOn(t, url, "", "add", "B", "--marker-ttl", "1m").status)
+	require.Contains(t, runOn(t, url, "a=1\nb=2\nc=3\n", "load", "B").err, "Loaded 3 keys")
+	require.Zero(t, runOn(t, url, "", "put", "B", "b", "2", "--ttl", "1h").status)
+	require.Equal(t, "Loaded 1 key into bucket B, deleted 1, and 1 had their value already\n", runOn(t, url, "a=1\nb=2\n", "load", "B", "--delete").err)
 }

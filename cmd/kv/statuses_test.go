@@ -137,6 +137,17 @@ func TestInterrupted(t *testing.T) {
 	require.Equal(t, "interrupted\nWritten before: 3 keys", a.message(fmt.Errorf("load: %w%s3 keys", context.Canceled, writtenBefore)))
 }
 
+// A script can tell whether the change that it waits for has come.
+func TestWatchOnceInterrupted(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "buckets")
+	done(t, dir, "", "add", "B")
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	screen := &ui.Screen{Out: bufio.NewWriter(io.Discard), Err: io.Discard}
+	require.Equal(t, statusDone, run(ctx, []string{"--dir", dir, "watch", "B"}, screen))
+	require.Equal(t, statusFailed, run(ctx, []string{"--dir", dir, "watch", "B", "--once"}, screen))
+}
+
 // A person who mistypes a key sees similar ones.
 func TestSimilarKeys(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "buckets")

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jedib0t/go-pretty/v6/text"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 )
@@ -97,30 +96,14 @@ func unknownCommand(root *cobra.Command, args []string, err error) error {
 func rejectUnknownTopics(root *cobra.Command) {
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()
-	for _, cmd := range root.Commands() {
-		switch cmd.Name() {
-		case "help":
-			cmd.Args = func(_ *cobra.Command, args []string) error {
-				_, _, err := root.Find(args)
-				return err
-			}
-		case "completion":
-			cmd.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
-		}
+	help, _, _ := root.Find([]string{"help"})
+	help.Args = func(_ *cobra.Command, args []string) error {
+		_, _, err := root.Find(args)
+		return err
 	}
+	completion, _, _ := root.Find([]string{"completion"})
+	completion.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
 }
 
-// helpWidth is that of a usual terminal.
+// helpWidth is that of a usual terminal. The texts of the help fit into it.
 const helpWidth = 80
-
-// spaces matches spaces at the end of a line.
-var spaces = regexp.MustCompile(`(?m) +$`)
-
-// wrapped fills the lines of a text up to helpWidth.
-func wrapped(long string) string {
-	paragraphs := strings.Split(long, "\n\n")
-	for i, paragraph := range paragraphs {
-		paragraphs[i] = spaces.ReplaceAllString(text.WrapSoft(strings.ReplaceAll(paragraph, "\n", " "), helpWidth), "")
-	}
-	return strings.Join(paragraphs, "\n\n")
-}

@@ -12,12 +12,12 @@ import (
 func (a *app) verify(c *command) {
 	c.Use = "verify"
 	c.Short = "Check all files for damage"
-	c.Long = `Read all files of the directory, and show damage with its file, its offset and the
-revisions that are lost. Another process may have the directory open.
+	c.Long = `Read all files of the directory, and show damage with its file, its offset and
+the revisions that are lost. Another process may have the directory open.
 
 The exit status is 1 if there is damage.`
 	c.Example = "  kv verify --dir /var/lib/app/buckets"
-	c.addJSON()
+	c.addFlags("json")
 	c.run = func([]string) error {
 		dir, err := a.files(reading)
 		if err != nil {
@@ -37,13 +37,13 @@ The exit status is 1 if there is damage.`
 func (a *app) repair(c *command) {
 	c.Use = "repair <new-directory>"
 	c.Short = "Copy everything that is intact to a new directory"
-	c.Long = `Copy everything that is intact to a new directory. The damaged one is not changed,
-and no other process can write to it in the meantime.
+	c.Long = `Copy everything that is intact to a new directory. The damaged one is not
+changed, and no other process can write to it in the meantime.
 
-The report lists the damage, and the buckets in the new directory. The exit status
-is 0 even if revisions are lost.`
+The report lists the damage, and the buckets in the new directory. The exit
+status is 0 even if revisions are lost.`
 	c.Example = "  kv repair --dir /var/lib/app/buckets /var/lib/app/repaired"
-	c.addJSON()
+	c.addFlags("json")
 	c.run = func(args []string) error {
 		dir, err := a.files(writing) // it is locked
 		if err != nil {
@@ -95,51 +95,31 @@ func revisionsText(r filestore.Revisions) string {
 	return fmt.Sprintf("%d-%d", r.First, r.Last)
 }
 
-// A reportDocument is a report as --json shows it.
-type reportDocument struct {
-	OK        bool               `json:"ok"`
-	Buckets   []bucketDocument   `json:"buckets"`
-	Damage    []damageDocument   `json:"damage"`
-	TornTails []tornTailDocument `json:"torn_tails"`
-}
-
-type bucketDocument struct {
-	Bucket     string `json:"bucket"`
-	Segments   int    `json:"segments"`
-	Revisions  int    `json:"revisions"`
-	Bytes      int64  `json:"bytes"`
-	Newest     uint64 `json:"newest"`
-	ConfigFrom string `json:"config_from,omitempty"`
-}
-
-type damageDocument struct {
-	Bucket string              `json:"bucket,omitempty"`
-	File   string              `json:"file"`
-	Offset int64               `json:"offset"`
-	Error  string              `json:"error"`
-	Lost   []revisionsDocument `json:"lost"`
-}
-
-type revisionsDocument struct {
-	First uint64 `json:"first"`
-	Last  uint64 `json:"last"`
-}
-
-type tornTailDocument struct {
-	Bucket string `json:"bucket"`
-	File   string `json:"file"`
-	Offset int64  `json:"offset"`
-	Bytes  int64  `json:"bytes"`
-}
-
-func reportOf(r *filestore.Report) reportDocument {
-	return reportDocument{
-		OK:      len(r.Damage) == 0,
-		Buckets: converted(r.Buckets, func(b filestore.BucketReport) bucketDocument { return bucketDocument(b) }),
-		Damage: converted(r.Damage, func(d filestore.Damage) damageDocument {
-			lost := converted(d.Lost, func(r filestore.Revisions) revisionsDocument { return revisionsDocument(r) })
-			return damageDocument{d.Bucket, d.File, d.Offset, d.Err.Error(), lost}
+// reportOf returns a report as --json shows it.
+func reportOf(r *filestore.Report) object {
+	return object{
+		"ok": len(r.Damage) == 0,
+		"buckets": converted(r.Buckets, func(b filestore.BucketReport) object {
+			return object{"bucket": b.Bucket, "segments": b.Segments, "revisions": b.Revisions, "bytes": b.Bytes, "newest": b.Newest}.
+				with("config_from", b.ConfigFrom)
 		}),
-		TornTails: converted(r.TornTails, func(t filestore.TornTail) tornTailDocument { return tornTailDocument(t) }),
+		"damage": converted(r.Damage, func(d filestore.Damage) object {
+			lost := converted(d.Lost, func(r filestore.Revisions) object { return object{"first": r.First, "last": r.Last} })
+			return object{"file": d.File, "offset": d.Offset, "error": d.Err.Error(), "lost": lost}.with("bucket", d.Bucket)
+		}),
+		"torn_tails": converted(r.TornTails, func(t filestore.TornTail) object {
+			return object{"bucket": t.Bucket, "file": t.File, "offset": t.Offset, "bytes": t.Bytes}
+		}),
 	}
+}
+
+// An object is one of JSON.
+type object map[string]any
+
+// with adds a field, unless it is empty.
+func (o object) with(name, text string) object {
+	if text != "" {
+		o[name] = text
+	}
+	return o
 }

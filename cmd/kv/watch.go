@@ -16,16 +16,15 @@ func (a *app) watch(c *command) {
 	c.Long = `Show the keys of a bucket that match a pattern, and then each change, until the
 command is interrupted. With --once, wait for the next change and end.
 
-Each change appears within some milliseconds, whichever process makes it. If a key
-changes faster than that, only its newest revision may appear.`
+Each change appears within some milliseconds, whichever process makes it. If a
+key changes faster than that, only its newest revision may appear.`
 	c.Example = "  kv watch Bucket1\n  kv watch Bucket1 \"orders.>\" --updates --json\n  kv watch Bucket1 Key1 --once"
 	history := c.Flags().Bool("history", false, "begin with all kept revisions, not only the newest of each key")
 	updates := c.Flags().Bool("updates", false, "show only new changes")
 	revision := option(c, "revision", "begin with this `revision`", parseRevision)
 	noDeletes := c.Flags().Bool("no-deletes", false, "leave out deletes and purges")
 	once := c.Flags().Bool("once", false, "end after one change")
-	c.addPrefix()
-	c.addJSON()
+	c.addFlags("prefix", "json")
 	c.MarkFlagsMutuallyExclusive("history", "updates", "revision")
 	c.run = func(args []string) error {
 		w := place.Watch{Pattern: argument(args, 1, ">"), From: revision.value, UpdatesOnly: *updates || *once, Follow: true}

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"errors"
 	"io"
+	"slices"
 	"strings"
 )
 
@@ -92,36 +93,29 @@ func (r *rows) readAny() (row, error) {
 }
 
 // quoted returns the cell behind an opening quote, and the rest of its last line.
-func (r *rows) quoted(text, separator string) (cell, rest string, more bool, err error) {
-	var before strings.Builder
-	start := r.line
-	for {
-		at := strings.IndexByte(text, '"')
-		if at < 0 {
-			before.WriteString(text + "\n")
+func (r *rows) quoted(text, separator string) (_, rest string, more bool, err error) {
+	var cell strings.Builder
+	for start := r.line; err == nil; {
+		part, after, hasQuote := strings.Cut(text, `"`)
+		cell.WriteString(part)
+		switch {
+		case !hasQuote:
+			cell.WriteByte('\n')
 			if text, err = r.readLine(); err == io.EOF {
 				err = errQuote
 			}
-			if err != nil {
-				return "", "", false, err
+		case strings.HasPrefix(after, `"`):
+			cell.WriteByte('"')
+			text = after[1:]
+		default:
+			rest, more = strings.CutPrefix(strings.TrimLeft(after, " "), separator)
+			if !more && rest != "" || r.line > start && r.mergesRows(cell.String(), separator) {
+				err = errQuote
 			}
-			continue
+			return cell.String(), rest, more, err
 		}
-		if strings.HasPrefix(text[at+1:], `"`) {
-			before.WriteString(text[:at+1])
-			text = text[at+2:]
-			continue
-		}
-		if cell = text[:at]; before.Len() > 0 {
-			before.WriteString(cell)
-			cell = before.String()
-		}
-		rest, more = strings.CutPrefix(strings.TrimLeft(text[at+1:], " "), separator)
-		if !more && rest != "" || r.line > start && r.mergesRows(cell, separator) {
-			return "", "", false, errQuote
-		}
-		return cell, rest, more, nil
 	}
+	return "", "", false, err
 }
 
 // mergesRows reports whether a cell of several lines rather is the end of a row and the beginning of another, which have
@@ -148,12 +142,5 @@ func filled(cells []string) (n int) {
 
 // each reports whether f is true for each cell that is not empty, and for one at least.
 func each(cells []string, f func(cell string) bool) bool {
-	found := false
-	for _, cell := range cells {
-		if cell != "" && !f(cell) {
-			return false
-		}
-		found = found || cell != ""
-	}
-	return found
+	return strings.Join(cells, "") != "" && !slices.ContainsFunc(cells, func(cell string) bool { return cell != "" && !f(cell) })
 }

@@ -15,8 +15,6 @@ var (
 	assignment = regexp.MustCompile("^[ \t]*(export[ \t]+)?([^\\s=#\"']+)[ \t]*=[ \t]*(?s:(\"(?:[^\"\\\\]|\\\\.)*\"|'[^']*'|`[^`]*`))?(.*)\n?")
 	// between matches blank lines and comments.
 	between = regexp.MustCompile(`^(?:\s*(?:#.*)?(?:\n|$))+`)
-	// variable matches the names by which a file is recognised: in a table, a=b can be a part of an address.
-	variable = regexp.MustCompile(`^[\w.-]+$`)
 	// variables matches a file with nothing but variables and comments.
 	variables = regexp.MustCompile("^(?:\\s*(?:#.*)?\n|\\s*(?:export\\s+)?[\\w.-]+[ \t]*=[ \t]*(?:\"(?:[^\"\\\\]|\\\\.)*(?:\"|$)|`[^`]*(?:`|$)|'[^']*(?:'|$))?.*(?:\n|$))+$")
 	// several matches a value with another variable.

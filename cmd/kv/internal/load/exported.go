@@ -13,7 +13,7 @@ import (
 const described = " key value createindex modifyindex lockindex create_revision mod_revision version bucket revision operation created delta base64 "
 
 // exported reads a record of another program. In those of Consul and etcd, values are in base64, and with etcd also the keys.
-func (d *document) exported(line int, fields map[string]any) error {
+func (d *document) exported(line int, fields map[string]any) (err error) {
 	for _, name := range []string{"to", "becomes"} { // of diff and revert
 		if entry, ok := fields[name]; ok && d.Format == KV {
 			if fields, ok = entry.(map[string]any); !ok { // the key is deleted
@@ -21,43 +21,37 @@ func (d *document) exported(line int, fields map[string]any) error {
 			}
 		}
 	}
+	if fields["format"] == "revkv-export" || fields["records"] != nil && fields["key"] == nil { // the first and the last line
+		return nil
+	}
 	lower := map[string]any{} // the HTTP interface of Consul writes "Key"
 	for name, value := range fields {
 		lower[strings.ToLower(name)] = value
-	}
-	if lower["format"] == "revkv-export" || lower["records"] != nil && lower["key"] == nil { // the first and the last line
-		return nil
-	}
-	for name, value := range fields {
 		if !strings.Contains(described, " "+strings.ToLower(name)+" ") && value != nil && value != "" && value != json.Number("0") {
 			d.leaveOut(name)
 		}
 	}
-	decode := func(name string) ([]byte, error) {
+	decode := func(name string) []byte {
 		text, _ := lower[name].(string) // an empty value can be null or missing
-		data, err := base64.StdEncoding.DecodeString(text)
-		if err != nil {
-			return nil, lineErrorf(line, "field %q is not base64: %s; if the file is not from %s, use --format json", name, quote(text), d.Format)
+		data, invalid := base64.StdEncoding.DecodeString(text)
+		if invalid != nil {
+			err = lineErrorf(line, "field %q is not base64: %s; if the file is not from %s, use --format json", name, quote(text), d.Format)
 		}
-		return data, nil
+		return data
 	}
 	key, _ := lower["key"].(string)
 	var value []byte
-	var err error
-	switch text, isText := lower["value"].(string); {
-	case d.Format != KV:
-		value, err = decode("value")
-	case isText:
-		value = []byte(text)
+	switch {
+	case d.Format == Etcd:
+		key, value = string(decode("key")), decode("value")
+	case d.Format == Consul:
+		value = decode("value")
+	case lower["value"] != nil:
+		value = textOf(lower["value"])
 	case lower["base64"] != nil:
-		value, err = decode("base64")
+		value = decode("base64")
 	case lower["operation"] == nil || lower["operation"] == "PUT":
 		return lineErrorf(line, "the key %s has no value: \"kv get\" and \"kv ls\" with --json show it", quote(key))
-	}
-	if d.Format == Etcd && err == nil {
-		var decoded []byte
-		decoded, err = decode("key")
-		key = string(decoded)
 	}
 	if d.number++; len(value) == 0 {
 		d.empty++

@@ -18,7 +18,7 @@ func FuzzFile(f *testing.F) {
 		f.Add([]byte(text), "")
 	}
 	f.Fuzz(func(t *testing.T, data []byte, key string) {
-		file, err := Open(bytes.NewReader(data), "", Options{Key: key, Number: key == "" && len(data)%2 > 0, NoHeader: len(data)%5 == 0})
+		file, err := Open(inputOf(string(data)), "", Options{Key: key, Number: key == "" && len(data)%2 > 0, NoHeader: len(data)%5 == 0})
 		if err != nil {
 			return
 		}

@@ -117,7 +117,7 @@ func (f *File) findDialect(sample []byte) (best Dialect, err error) {
 			ambiguous.or("--separator", name)
 		}
 	}
-	if ambiguous != nil && len(ambiguous.Try) > 1 {
+	if len(ambiguous.Try) > 1 {
 		return best, ambiguous
 	}
 	return best, nil

@@ -129,11 +129,7 @@ func (d *document) field(name string, value any) error {
 		}
 		return nil
 	}
-	text, err := textOf(value)
-	if err != nil {
-		return err
-	}
-	return d.pass(d.text.next(), text, name)
+	return d.pass(d.text.next(), textOf(value), name)
 }
 
 // object reads an object with a key.
@@ -146,8 +142,7 @@ func (d *document) object() error {
 	fields, ok := value.(map[string]any)
 	switch {
 	case !ok && !d.Number:
-		text, _ := textOf(value)
-		return lineErrorf(line, "%s is not an object with a key, such as {\"key\": \"color\", \"value\": \"red\"}", shorten(string(text))).or("--number-rows")
+		return lineErrorf(line, "%s is not an object with a key, such as {\"key\": \"color\", \"value\": \"red\"}", shorten(string(textOf(value)))).or("--number-rows")
 	case d.isExport():
 		return d.exported(line, fields)
 	case d.Flatten:
@@ -166,17 +161,17 @@ func (d *document) object() error {
 
 // textOf returns a value as text. A string is its text, and everything else is JSON. Equal values give equal
 // text.
-func textOf(value any) ([]byte, error) {
+func textOf(value any) []byte {
 	if text, ok := value.(string); ok {
-		return []byte(text), nil
+		return []byte(text)
 	}
 	return jsonOf(value)
 }
 
-func jsonOf(value any) ([]byte, error) {
+func jsonOf(value any) []byte {
 	var out bytes.Buffer
 	encoder := json.NewEncoder(&out)
 	encoder.SetEscapeHTML(false)
-	err := encoder.Encode(value)
-	return bytes.TrimSuffix(out.Bytes(), []byte("\n")), err
+	_ = encoder.Encode(value) // texts, and values that were decoded, have no errors
+	return bytes.TrimSuffix(out.Bytes(), []byte("\n"))
 }

@@ -92,10 +92,7 @@ func (f *File) record(line int, fields map[string]any, whole any) error {
 			}
 		}
 	}
-	value, err := textOf(whole)
-	if err != nil {
-		return err
-	}
+	value := textOf(whole)
 	if f.encoded == f.number-1 && looksEncoded(key[0]) && looksEncoded(string(value)) { // so are all before
 		f.encoded++
 	}

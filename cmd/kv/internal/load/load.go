@@ -19,7 +19,6 @@
 package load
 
 import (
-	"bufio"
 	"bytes"
 	"encoding/base64"
 	"errors"
@@ -106,14 +105,14 @@ func (e *LineError) or(flags ...string) *LineError {
 	return e
 }
 
-// ErrEmpty means that a file has no text.
-var ErrEmpty = errors.New("the file is empty")
+// An Input returns a file from its beginning, as often as it is called.
+type Input func() io.Reader
 
 // A File is an open file.
 type File struct {
 	Options
 	name       string
-	input      io.ReadSeeker
+	input      Input
 	decoder    encoding.Encoding // nil for UTF-8
 	recognised bool              // no option has named the format
 
@@ -143,19 +142,24 @@ var errAgain = errors.New("read the file again")
 const sampleSize = 64 << 10
 
 // Open recognises the format of a file. The name may be empty.
-func Open(input io.ReadSeeker, name string, o Options) (*File, error) {
+func Open(input Input, name string, o Options) (*File, error) {
 	f := &File{Options: o, name: name, input: input}
-	sample, err := f.sample()
-	if err == nil {
-		err = f.recognise(sample)
+	if err := f.findEncoding(); err != nil {
+		return nil, err
 	}
-	if err == nil {
-		err = f.checkOptions()
-	}
-	if err == nil && f.isTable() {
-		err = f.findLayout(sample)
-	}
-	return f, err
+	return f, f.read(func(t *text) error {
+		sample, err := io.ReadAll(io.LimitReader(t, sampleSize))
+		if err == nil {
+			err = f.recognise(sample)
+		}
+		if err == nil {
+			err = f.checkOptions()
+		}
+		if err == nil && f.isTable() {
+			err = f.findLayout(sample)
+		}
+		return err
+	})
 }
 
 func (f *File) isTable() bool  { return f.Format == CSV || f.Format == TSV }
@@ -183,33 +187,10 @@ func (f *File) checkOptions() error {
 	return nil
 }
 
-// sample finds the encoding, and returns the first part of the text.
-func (f *File) sample() ([]byte, error) {
-	if _, err := f.input.Seek(0, io.SeekStart); err != nil {
-		return nil, err
-	}
-	head, _ := bufio.NewReader(f.input).Peek(8) // the next read returns the error
-	if slices.ContainsFunc(binaries, func(magic string) bool { return bytes.HasPrefix(head, []byte(magic)) }) {
-		return nil, errors.New(isBinary)
-	}
-	var sample []byte
-	err := f.findEncoding(head)
-	if err == nil {
-		err = f.read(func(t *text) (err error) {
-			sample, err = io.ReadAll(io.LimitReader(t, sampleSize))
-			return err
-		})
-	}
-	return sample, err
-}
-
 // read calls parse with the text of the file, as long as that returns errAgain.
 func (f *File) read(parse func(*text) error) error {
 	for {
-		if _, err := f.input.Seek(0, io.SeekStart); err != nil {
-			return err
-		}
-		input := io.Reader(f.input)
+		input := f.input()
 		if f.decoder != nil {
 			input = f.decoder.NewDecoder().Reader(input)
 		}

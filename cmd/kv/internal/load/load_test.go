@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"testing"
 
@@ -14,9 +15,11 @@ import (
 	"golang.org/x/text/encoding/unicode"
 )
 
+func inputOf(text string) Input { return func() io.Reader { return strings.NewReader(text) } }
+
 // read returns the pairs of a file as lines, and its notes.
 func read(name, text string, o Options) (string, []string, error) {
-	f, err := Open(strings.NewReader(text), name, o)
+	f, err := Open(inputOf(text), name, o)
 	if err != nil {
 		return "", nil, err
 	}
@@ -419,7 +422,7 @@ func BenchmarkTable(b *testing.B) {
 	}
 	b.SetBytes(int64(text.Len()))
 	for b.Loop() {
-		f, err := Open(bytes.NewReader(text.Bytes()), "", Options{})
+		f, err := Open(inputOf(text.String()), "", Options{})
 		require.NoError(b, err)
 		require.NoError(b, f.Each(func() {}, func(Pair) error { return nil }))
 	}

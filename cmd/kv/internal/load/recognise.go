@@ -28,9 +28,6 @@ var others = []struct {
 	{regexp.MustCompile(`^(?:(?:#.*|-[e-].*|[\w.-]+ @ .*)?\n)*[A-Za-z][\w.-]*(?:\[[\w,-]+\])?[=~<>!]=\s*[\w.*]+(?:[\s;,].*)?(?:\n|$)`), "a list of packages"},
 }
 
-// beginsJSON matches an object or a list, which comments can precede.
-var beginsJSON = regexp.MustCompile(`^(?:[\s\p{Z}\p{Cf}]|(?://|#).*\n|(?s:/\*.*?\*/))*[{\[]`)
-
 // otherNames matches the names of such files.
 var otherNames = regexp.MustCompile(`(?i)\.(ya?ml|toml|xml|html?|sql|ini|properties)$`)
 
@@ -42,7 +39,7 @@ func (f *File) recognise(sample []byte) error {
 	const convert = "is not supported: convert the file to JSON or CSV"
 	switch other := otherNames.FindStringSubmatch(f.name); {
 	case len(text) == 0:
-		return ErrEmpty
+		return errors.New("the file is empty")
 	case f.Format == "" && other != nil:
 		return fmt.Errorf("%s %s, or use --format env if it only has lines such as NAME=value", strings.ToUpper(other[1]), convert)
 	case bytes.Count(text, []byte{0}) > len(text)/10:

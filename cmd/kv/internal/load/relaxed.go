@@ -10,40 +10,29 @@ import (
 )
 
 var (
+	// beginsJSON matches an object or a list, which comments can precede.
+	beginsJSON = regexp.MustCompile(`^(?:[\s\p{Z}\p{Cf}]|(?://|#).*\n|(?s:/\*.*?\*/))*[{\[]`)
 	// notJSON matches texts in quotes, which stay, and comments and unusual spaces.
 	notJSON = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|//.*|(?m:^[ \t]*#.*)|(?s:/\*.*?\*/)|[\p{Z}\p{Cf}]+`)
 	// lastComma matches texts, and a comma behind the last value.
-	lastComma = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|,\s*(?:[\]}]|\z)`)
+	lastComma = regexp.MustCompile(`("(?:[^"\\]|\\.)*")|,(\s*(?:[\]}]|\z))`)
 	// manyValues matches the end of an object and a comma before the next line.
 	manyValues = regexp.MustCompile(`(?m)^(\{.*\}[ \t]*),[ \t]*$`)
 )
 
-// standardize turns relaxed JSON into standard JSON of the same length: spaces replace comments, unusual spaces, commas
-// behind the last value, and commas between the lines of JSON Lines.
+// standardize turns relaxed JSON into standard JSON with the same lines. It removes comments, unusual spaces, commas behind
+// the last value, and commas between the lines of JSON Lines.
 func standardize(text []byte, lines bool) []byte {
-	blank := func(found []byte) []byte {
-		return bytes.Map(func(r rune) rune {
-			if r == '\n' {
-				return r
-			}
-			return ' '
-		}, found)
-	}
 	text = notJSON.ReplaceAllFunc(text, func(found []byte) []byte {
 		if found[0] == '"' {
 			return found
 		}
-		return blank(found)
+		return []byte(" " + strings.Repeat("\n", bytes.Count(found, []byte("\n"))))
 	})
 	if lines {
-		text = manyValues.ReplaceAll(text, []byte("$1 "))
+		text = manyValues.ReplaceAll(text, []byte("$1"))
 	}
-	return lastComma.ReplaceAllFunc(text, func(found []byte) []byte {
-		if found[0] == ',' {
-			found = append([]byte{' '}, found[1:]...)
-		}
-		return found
-	})
+	return lastComma.ReplaceAll(text, []byte("$1$2"))
 }
 
 // explain adds the line to an error of package json.

@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"errors"
 	"io"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,18 +15,17 @@ import (
 type table struct {
 	*File
 	*layout
-	fields    map[string]any // the current row
-	protected bool           // a ' protects text that a spreadsheet would execute
-	guessing  bool           // no option says where the table is
-	below     []row          // rows that are notes if no data follow
-	sum       int            // the line of the last row, if that looks like a sum
-	sometimes []bool         // which columns are empty in some row
-	short     map[int]int    // a line for each length of a row that is too short
+	protected bool   // a ' protects text that a spreadsheet would execute
+	guessing  bool   // no option says where the table is
+	below     []row  // rows that are notes if no data follow
+	sum       int    // the line of the last row, if that looks like a sum
+	sometimes []bool // which columns are empty in some row
+	shortest  row    // the first row with the fewest cells
 }
 
 // table reads a table.
 func (f *File) table(text *text) error {
-	t := &table{File: f, layout: &f.layout, sometimes: slices.Clone(f.layout.unnamed), short: map[int]int{}, fields: map[string]any{}, guessing: f.First+f.Last == 0}
+	t := &table{File: f, layout: &f.layout, sometimes: slices.Clone(f.layout.unnamed), guessing: f.First+f.Last == 0}
 	t.protected = nameIndex(t.names, "key") >= 0 && nameIndex(t.names, "value") >= 0
 	in := rows{Dialect: t.Dialect, input: bufio.NewReaderSize(text, sampleSize)}
 	for {
@@ -80,22 +78,22 @@ func (t *table) row(r row) error {
 	if isNote, err := t.isNote(r); isNote || err != nil {
 		return err
 	}
-	if len(r.cells) < len(t.names) && t.short[len(r.cells)] == 0 {
-		t.short[len(r.cells)] = r.line
+	if t.shortest.cells == nil || len(r.cells) < len(t.shortest.cells) {
+		t.shortest = r
 	}
 	if t.sum = 0; t.guessing && t.value < 0 && totals[strings.ToLower(strings.TrimSuffix(r.cell(slices.Index(t.unnamed, false)), ":"))] {
 		t.sum = r.line
 	}
-	clear(t.fields)
+	fields := make(map[string]any, len(t.names))
 	for i, name := range t.names {
 		if (r.cell(i) != "" || !t.unnamed[i]) && !(i == 0 && t.counted) {
-			t.fields[name] = r.cell(i)
+			fields[name] = r.cell(i)
 		}
 	}
 	if t.NoHeader {
-		return t.record(r.line, t.fields, r.cells)
+		return t.record(r.line, fields, r.cells)
 	}
-	return t.record(r.line, t.fields, t.fields)
+	return t.record(r.line, fields, fields)
 }
 
 // isNote reports whether a row is a note below the table: it has one text, which no separator follows, or a blank row comes
@@ -134,11 +132,9 @@ func (t *table) finish() error {
 	if t.sum > 0 {
 		return t.either(t.sum, "the row looks like a sum and not like data")
 	}
-	for _, length := range slices.Sorted(maps.Keys(t.short)) {
-		if t.guessing && slices.Contains(t.sometimes[length:], false) {
-			return lineErrorf(t.short[length], "the row has %d cells and the header %d: is it broken by a line end without quotes?", length, len(t.names)).
-				or("--lines", strconv.Itoa(max(t.header, 1))+"-")
-		}
+	if n := len(t.shortest.cells); t.guessing && n > 0 && n < len(t.names) && slices.Contains(t.sometimes[n:], false) {
+		return lineErrorf(t.shortest.line, "the row has %d cells and the header %d: is it broken by a line end without quotes?", n, len(t.names)).
+			or("--lines", strconv.Itoa(max(t.header, 1))+"-")
 	}
 	if t.guessed != "" && !t.NoHeader {
 		t.notef("line %d has the names of the columns, and the keys are those of %s; --key, --value and --no-header change that", t.header, t.guessed)

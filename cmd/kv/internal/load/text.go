@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"regexp"
+	"slices"
 	"unicode/utf8"
 
 	"golang.org/x/text/encoding"
@@ -31,8 +32,11 @@ func byName(name string) encoding.Encoding {
 }
 
 // findEncoding finds the encoding by name, by byte order mark, or by the zeros of UTF-16.
-func (f *File) findEncoding(head []byte) error {
+func (f *File) findEncoding() error {
+	head, _ := bufio.NewReader(f.input()).Peek(8) // the next read returns the error
 	switch {
+	case slices.ContainsFunc(binaries, func(magic string) bool { return bytes.HasPrefix(head, []byte(magic)) }):
+		return errors.New(isBinary)
 	case f.Encoding != "":
 		if f.decoder = byName(f.Encoding); f.decoder == nil {
 			return fmt.Errorf("unknown encoding %q: it is a name such as windows-1251, latin1, cp850 or shift_jis", f.Encoding)
@@ -62,10 +66,7 @@ func (f *File) notUTF8() error {
 	if f.decoder != nil {
 		return errors.New("the file is not valid UTF-16: is it complete?")
 	}
-	if _, err := f.input.Seek(0, io.SeekStart); err != nil {
-		return err
-	}
-	lines := bufio.NewReaderSize(charmap.ISO8859_1.NewDecoder().Reader(f.input), sampleSize)
+	lines := bufio.NewReaderSize(charmap.ISO8859_1.NewDecoder().Reader(f.input()), sampleSize)
 	for number := 1; ; {
 		text, err := lines.ReadSlice('\n')
 		switch {

@@ -23,6 +23,8 @@ var (
 	formula = regexp.MustCompile(`^'*[=+\-@\t]`)
 	// negative matches a number, which is no formula.
 	negative = regexp.MustCompile(`^-[0-9]+([.,][0-9]+)?$`)
+	// variable matches the names by which a .env file is recognised.
+	variable = regexp.MustCompile(`^[\w.-]+$`)
 	// inEnv matches a value that needs no quotes.
 	inEnv = regexp.MustCompile(`^[\w./:@%+,-]*$`)
 )
@@ -43,16 +45,15 @@ func Write(w io.Writer, format Format, entries iter.Seq2[kv.Entry, error]) (left
 			leftOut++
 		}
 		value := textIn(format, e)
-		name, _ := jsonOf(e.Key) // a string has no error
 		switch {
 		case format == CSV:
 			_ = table.Write([]string{protect(e.Key), protect(value)})
 		case format == JSONL:
-			_, err = fmt.Fprintf(w, "{\"key\":%s,\"value\":%s}\n", name, valueJSON(value))
+			_, err = fmt.Fprintf(w, "{\"key\":%s,\"value\":%s}\n", jsonOf(e.Key), valueJSON(value))
 		case format == JSON && strings.EqualFold(e.Key, "key"):
 			err = fmt.Errorf("an object with the field \"key\" has another meaning: use --format jsonl")
 		case format == JSON:
-			_, err = fmt.Fprintf(w, "%s%s: %s", before, name, valueJSON(value))
+			_, err = fmt.Fprintf(w, "%s%s: %s", before, jsonOf(e.Key), valueJSON(value))
 			before = ",\n  "
 		case !variable.MatchString(e.Key):
 			err = fmt.Errorf("%s cannot be the name of a variable: use --format csv or json", quote(e.Key))
@@ -104,11 +105,8 @@ func valueJSON(text string) []byte {
 	var value any
 	decoder := json.NewDecoder(strings.NewReader(text))
 	decoder.UseNumber()
-	if err := decoder.Decode(&value); err == nil {
-		if again, err := textOf(value); err == nil && string(again) == text {
-			return again
-		}
+	if decoder.Decode(&value) == nil && string(textOf(value)) == text {
+		return []byte(text)
 	}
-	quoted, _ := jsonOf(text)
-	return quoted
+	return jsonOf(text)
 }

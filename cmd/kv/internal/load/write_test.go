@@ -30,7 +30,7 @@ func written(format Format, pairs []string) (string, []string, error) {
 	if _, err := Write(&file, format, entriesOf(pairs)); err != nil {
 		return "", nil, err
 	}
-	f, err := Open(bytes.NewReader(file.Bytes()), "", Options{})
+	f, err := Open(inputOf(file.String()), "", Options{})
 	if err != nil {
 		return file.String(), nil, err
 	}

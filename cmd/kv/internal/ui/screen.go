@@ -6,7 +6,6 @@ package ui
 
 import (
 	"bufio"
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -19,6 +18,8 @@ import (
 
 	"github.com/schollz/progressbar/v3"
 	"golang.org/x/term"
+	"golang.org/x/text/runes"
+	"golang.org/x/text/transform"
 )
 
 // A Screen is the standard input and output of a run.
@@ -52,8 +53,7 @@ func New(in, out, err *os.File) *Screen {
 
 // Printf writes data.
 func (s *Screen) Printf(format string, args ...any) {
-	s.endProgress()
-	_, _ = s.Out.WriteString(Printable(fmt.Sprintf(format, args...))) // Flush returns the error
+	_, _ = fmt.Fprintf(printer{s}, format, args...) // Flush returns the error
 }
 
 // Remarkf writes a line to standard error.
@@ -75,7 +75,6 @@ func (s *Screen) JSON(v any) error { return s.json(v, "  ") }
 func (s *Screen) JSONLine(v any) error { return s.json(v, "") }
 
 func (s *Screen) json(v any, indent string) error {
-	s.endProgress()
 	enc := json.NewEncoder(s.JSONWriter())
 	enc.SetEscapeHTML(false)
 	enc.SetIndent("", indent)
@@ -83,35 +82,26 @@ func (s *Screen) json(v any, indent string) error {
 }
 
 // JSONWriter returns a writer for lines of JSON. The escapes of [Printable] are also those of JSON.
-func (s *Screen) JSONWriter() io.Writer { return &jsonWriter{out: s.Out} }
-
-type jsonWriter struct {
-	out  *bufio.Writer
-	line []byte // the beginning of an incomplete line
+func (s *Screen) JSONWriter() io.Writer {
+	return transform.NewWriter(printer{s}, runes.ReplaceIllFormed()) // which passes on whole characters
 }
 
-func (w *jsonWriter) Write(p []byte) (int, error) {
-	end := bytes.LastIndexByte(p, '\n') + 1
-	if end > 0 {
-		if _, err := w.out.WriteString(Printable(string(append(w.line, p[:end]...)))); err != nil {
-			return 0, err
-		}
-		w.line = w.line[:0]
-	}
-	w.line = append(w.line, p[end:]...)
-	return len(p), nil
+// A printer writes whole characters to Out.
+type printer struct{ *Screen }
+
+func (p printer) Write(text []byte) (int, error) {
+	p.endProgress()
+	_, err := p.Out.WriteString(Printable(string(text)))
+	return len(text), err
 }
 
-// Errors of Confirm.
-var (
-	ErrNoTerminal = errors.New("cannot ask for confirmation without a terminal, use --force")
-	ErrDeclined   = errors.New("not confirmed, nothing was changed")
-)
+// ErrDeclined means that the answer to a question was not yes.
+var ErrDeclined = errors.New("not confirmed, nothing was changed")
 
 // Confirm asks a question on the terminal, and returns nil if the answer is yes.
 func (s *Screen) Confirm(ctx context.Context, question string) error {
 	if !s.InTerminal {
-		return ErrNoTerminal
+		return errors.New("cannot ask for confirmation without a terminal, use --force")
 	}
 	if err := s.Flush(); err != nil {
 		return err
