@@ -1,6 +1,7 @@
 package kv
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,10 +26,7 @@ import (
 // A read-only database can be backed up. One in memory cannot, and the error matches
 // errors.ErrUnsupported: use [Bucket.Export].
 func (db *DB) Backup(ctx context.Context, w io.Writer) error {
-	if err := checkContext(ctx); err != nil {
-		return err
-	}
-	if err := notNil("backup", "w", w); err != nil {
+	if err := cmp.Or(checkContext(ctx), notNil("backup", "w", w)); err != nil {
 		return err
 	}
 	backend, err := db.directory()
@@ -38,22 +36,24 @@ func (db *DB) Backup(ctx context.Context, w io.Writer) error {
 	if db.live != nil {
 		defer backend.Close() // files that were only read
 	}
-	err = backend.Backup(ctx, w)
-	switch {
-	case errors.Is(err, store.ErrClosed):
+	if err = backend.Backup(ctx, w); errors.Is(err, store.ErrClosed) {
 		return ErrClosed
-	case err != nil:
-		return fmt.Errorf("kv: backup: %w", err)
 	}
-	return nil
+	return storeError("backup", err)
+}
+
+// storeError adds the operation to an error of the store, which can be nil.
+func storeError(op string, err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("kv: %s: %w", op, err)
 }
 
 // directory returns the backend of a database in a directory.
 func (db *DB) directory() (*filestore.Backend, error) {
-	db.mu.RLock()
-	defer db.mu.RUnlock()
-	if db.closed {
-		return nil, ErrClosed
+	if _, err := db.opened(""); err != nil {
+		return nil, err
 	}
 	if db.live != nil {
 		return db.live.files.Snapshot()
@@ -78,20 +78,11 @@ func (db *DB) directory() (*filestore.Backend, error) {
 // Restore reads nothing behind the end of the archive. It needs memory for the revisions of one
 // bucket at a time.
 func Restore(ctx context.Context, r io.Reader, dir string) error {
-	if err := checkContext(ctx); err != nil {
-		return err
-	}
-	if err := notNil("restore", "r", r); err != nil {
-		return err
-	}
-	if err := checkDir("restore", "dir", dir); err != nil {
+	if err := cmp.Or(checkContext(ctx), notNil("restore", "r", r), checkDir("restore", "dir", dir)); err != nil {
 		return err
 	}
 	opts := filestore.ToolOptions{CheckConfig: checkStoredConfig, CheckKey: CheckKey, CheckForeignKey: checkForeignKey}
-	if err := filestore.Restore(ctx, r, dir, opts); err != nil {
-		return fmt.Errorf("kv: restore: %w", err)
-	}
-	return nil
+	return storeError("restore", filestore.Restore(ctx, r, dir, opts))
 }
 
 // Verify reads everything in a directory of buckets, values included, and reports all damage with
@@ -110,17 +101,11 @@ func Restore(ctx context.Context, r io.Reader, dir string) error {
 // checked before each read. It matches fs.ErrNotExist if there is no such directory, and
 // [ErrFormatVersion] if all of it is of a later version.
 func Verify(ctx context.Context, dir string, progress func(done, total int64)) (*filestore.Report, error) {
-	if err := checkDir("verify", "dir", dir); err != nil {
-		return nil, err
-	}
-	if err := checkContext(ctx); err != nil {
+	if err := cmp.Or(checkDir("verify", "dir", dir), checkContext(ctx)); err != nil {
 		return nil, err
 	}
 	report, err := filestore.Verify(ctx, dir, toolOptions(progress))
-	if err != nil {
-		return nil, fmt.Errorf("kv: verify: %w", err)
-	}
-	return report, nil
+	return report, storeError("verify", err)
 }
 
 // Repair copies everything that is intact from the directory src, however damaged, to the directory
@@ -138,10 +123,7 @@ func Verify(ctx context.Context, dir string, progress func(done, total int64)) (
 // file system, or that of ctx, and then dst is empty. If src has no buckets, the error matches
 // [ErrNoDatabase], and [ErrFormatVersion] if it is of a later version. progress is as for [Verify].
 func Repair(ctx context.Context, src, dst string, progress func(done, total int64)) (*filestore.Report, error) {
-	if err := errors.Join(checkDir("repair", "src", src), checkDir("repair", "dst", dst)); err != nil {
-		return nil, err
-	}
-	if err := checkContext(ctx); err != nil {
+	if err := cmp.Or(errors.Join(checkDir("repair", "src", src), checkDir("repair", "dst", dst)), checkContext(ctx)); err != nil {
 		return nil, err
 	}
 	report, err := filestore.Repair(ctx, src, dst, toolOptions(progress))

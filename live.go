@@ -2,6 +2,7 @@ package kv
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,10 +34,7 @@ import (
 // that fails afterwards, as if the bucket was set back. A read may miss writes of the last second after that version has
 // opened the directory.
 func Live() OpenOption {
-	return func(o *openOptions) error {
-		o.live = true
-		return nil
-	}
+	return openOption(func(o *openOptions) { o.live = true })
 }
 
 const (
@@ -52,10 +50,11 @@ type live struct {
 	db    *DB
 	files *filestore.Live
 
-	mu      sync.Mutex
-	loading map[string]chan struct{} // closed when the bucket was read
-	timer   *time.Timer              // looks for changes in all buckets; nil before the first one
-	next    time.Time                // when it does
+	loading sync.Map // by name, channels that are closed when the bucket was read
+
+	mu    sync.Mutex
+	timer *time.Timer // looks for changes in all buckets; nil before the first one
+	next  time.Time   // when it does
 
 	notify sync.Once
 	told   atomic.Bool // the system tells of changes
@@ -64,10 +63,10 @@ type live struct {
 func openLive(op, dir string, o filestore.Options) (*DB, error) {
 	files, err := filestore.OpenLive(dir, o)
 	if err != nil {
-		return nil, fmt.Errorf("kv: %s: %w", op, err)
+		return nil, storeError(op, err)
 	}
 	db := New()
-	db.live = &live{db: db, files: files, loading: map[string]chan struct{}{}}
+	db.live = &live{db: db, files: files}
 	db.BeforeClose(func() { _ = files.Close() }) // it was only read
 	_ = db.endWrites(errOpenedReadOnly)
 	return db, nil
@@ -75,33 +74,35 @@ func openLive(op, dir string, o filestore.Options) (*DB, error) {
 
 // bucket returns a bucket as the directory has it now. Only calls for the same bucket wait while it is read.
 func (l *live) bucket(op, name string) (*Bucket, error) {
-	for {
-		b, err := l.db.opened(name)
-		if err != nil {
-			return nil, err
-		}
-		if b != nil {
-			err := b.tail.update()
-			if b.engine.Err() == nil {
-				return b, err
-			}
-		}
-		l.mu.Lock()
-		if done := l.loading[name]; done != nil {
-			l.mu.Unlock()
-			<-done
-			continue
-		}
-		done := make(chan struct{})
-		l.loading[name] = done
-		l.mu.Unlock()
-		b, err = l.load(op, name)
-		l.mu.Lock()
-		delete(l.loading, name)
-		l.mu.Unlock()
-		close(done)
+	if b, err := l.current(name); b != nil || err != nil {
 		return b, err
 	}
+	done := make(chan struct{})
+	if other, ok := l.loading.LoadOrStore(name, done); ok {
+		<-other.(chan struct{})
+		return l.bucket(op, name)
+	}
+	defer close(done)
+	defer l.loading.Delete(name)
+	b, err := l.current(name) // another call may have just read it
+	if b == nil && err == nil {
+		b, err = l.load(name)
+	}
+	if errors.Is(err, store.ErrNotFound) || errors.Is(err, ErrBucketDeleted) {
+		return nil, &BucketError{Op: op, Bucket: name, Err: ErrBucketNotFound}
+	}
+	return b, err
+}
+
+// current updates and returns a bucket that was read earlier, unless that has ended.
+func (l *live) current(name string) (*Bucket, error) {
+	b, err := l.db.opened(name)
+	if b != nil {
+		if err = b.tail.update(); b.engine.Err() != nil {
+			return nil, nil
+		}
+	}
+	return b, err
 }
 
 // stored returns the names that buckets have in the backend, by name. Others than those that begin with a prefix may be
@@ -120,48 +121,39 @@ func (l *live) stored(prefix string) (map[string]string, error) {
 	return names, err
 }
 
-// load reads a bucket, unless another call has just done it.
-func (l *live) load(op, name string) (*Bucket, error) {
-	if b, err := l.db.opened(name); err != nil || b != nil && b.engine.Err() == nil {
-		return b, err
-	}
+// load reads a bucket. If there is none, the error matches store.ErrNotFound.
+func (l *live) load(name string) (*Bucket, error) {
+	op := fmt.Sprintf("open bucket %q", name)
 	names, err := l.stored(name)
-	var log *filestore.Tail
-	if stored := names[name]; err == nil && stored == "" {
-		err = store.ErrNotFound
-	} else if err == nil {
-		log, err = l.files.Open(stored)
+	if err != nil || names[name] == "" {
+		return nil, storeError(op, cmp.Or(err, store.ErrNotFound))
 	}
-	if errors.Is(err, store.ErrNotFound) {
-		return nil, &BucketError{Op: op, Bucket: name, Err: ErrBucketNotFound}
+	log, err := l.files.Open(names[name])
+	if err != nil {
+		return nil, storeError(op, err)
+	}
+	cfg, err := decodeConfig(log.Config())
+	if isImport(log.Config()) { // it has just taken the place of the bucket
+		err = store.ErrNotFound
 	}
 	if err != nil {
-		return nil, fmt.Errorf("kv: open bucket %q: %w", name, err)
+		return nil, errors.Join(storeError(op, err), log.Close())
 	}
-	f := &follower{log: log, config: log.Config()}
-	cfg, err := decodeConfig(f.config)
-	switch {
-	case isImport(f.config):
-		err = &BucketError{Op: op, Bucket: name, Err: ErrBucketNotFound}
-	case err != nil:
-		err = fmt.Errorf("kv: open bucket %q: %w", name, err)
-	default:
-		f.b = newBucket(l.db, cfg.Config, cfg.Created)
-		f.b.tail = f
-		f.b.follow(cfg.Source)
-		f.b.engine.Follow(l.db.readOnly())
-		f.b.engine.SetTrimmed(cfg.Trimmed, nil)
-		if err = f.b.engine.Load(log, cfg.engine(), health{f.b}); err == nil {
-			err = f.update()
-		}
+	b := newBucket(l.db, cfg.Config, cfg.Created)
+	b.tail = &follower{b: b, log: log, config: log.Config()}
+	b.follow(cfg.Source)
+	b.engine.Follow(l.db.readOnly())
+	b.engine.SetTrimmed(cfg.Trimmed, nil)
+	if err = b.engine.Load(log, cfg.engine(), health{b}); err == nil {
+		err = b.tail.update()
 	}
 	if err == nil {
-		err = l.add(f.b)
+		err = l.add(b)
 	}
 	if err != nil {
 		return nil, errors.Join(err, log.Close())
 	}
-	return f.b, nil
+	return b, nil
 }
 
 // add makes a bucket available that was read.

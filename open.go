@@ -57,73 +57,66 @@ type openOptions struct {
 	live bool
 }
 
+func openOption(set func(*openOptions)) OpenOption {
+	return func(o *openOptions) error {
+		set(o)
+		return nil
+	}
+}
+
+func invalidOpenOption(name, reason string, args ...any) OpenOption {
+	return func(*openOptions) error {
+		return &OptionError{Op: "open", Option: name, Reason: fmt.Sprintf(reason, args...)}
+	}
+}
+
 // SyncAlways makes every write durable before it returns and before it is visible. It is the
 // default. Concurrent writes share one sync of the disk.
 func SyncAlways() OpenOption {
-	return func(o *openOptions) error {
-		o.Sync = filestore.SyncAlways()
-		return nil
-	}
+	return openOption(func(o *openOptions) { o.Sync = filestore.SyncAlways() })
 }
 
 // SyncEvery makes writes durable in the background. A sync starts d after the first write that
 // needs one.
 func SyncEvery(d time.Duration) OpenOption {
-	return func(o *openOptions) error {
-		if d <= 0 {
-			return &OptionError{Op: "open", Option: "SyncEvery", Reason: fmt.Sprintf("is %v, it must be above 0", d)}
-		}
-		o.Sync = filestore.SyncEvery(d)
-		return nil
+	if d <= 0 {
+		return invalidOpenOption("SyncEvery", "is %v, it must be above 0", d)
 	}
+	return openOption(func(o *openOptions) { o.Sync = filestore.SyncEvery(d) })
 }
 
 // SyncNever lets the operating system decide when writes become durable. Close makes everything
 // durable.
 func SyncNever() OpenOption {
-	return func(o *openOptions) error {
-		o.Sync = filestore.SyncNever()
-		return nil
-	}
+	return openOption(func(o *openOptions) { o.Sync = filestore.SyncNever() })
 }
 
 // SegmentSize is the maximum size of a log file in bytes, from 4 KiB to 512 MiB. The default is 32
 // MiB.
 func SegmentSize(bytes int64) OpenOption {
-	return func(o *openOptions) error {
-		if bytes < filestore.MinSegmentSize || bytes > filestore.MaxSegmentSize {
-			reason := fmt.Sprintf("is %d, it must be from %d to %d", bytes, filestore.MinSegmentSize, filestore.MaxSegmentSize)
-			return &OptionError{Op: "open", Option: "SegmentSize", Reason: reason}
-		}
-		o.Options.SegmentSize = bytes
-		return nil
+	if bytes < filestore.MinSegmentSize || bytes > filestore.MaxSegmentSize {
+		return invalidOpenOption("SegmentSize", "is %d, it must be from %d to %d", bytes, filestore.MinSegmentSize, filestore.MaxSegmentSize)
 	}
+	return openOption(func(o *openOptions) { o.Options.SegmentSize = bytes })
 }
 
 // CompactAt sets which share of the files of a bucket may be garbage before they are compacted:
 // revisions that are not kept any more. The default is a quarter. A smaller share needs less space
 // and more writing.
 func CompactAt(garbage float64) OpenOption {
-	return func(o *openOptions) error {
-		if !(garbage > 0 && garbage < 1) {
-			reason := fmt.Sprintf("is %v, it must be above 0 and below 1", garbage)
-			return &OptionError{Op: "open", Option: "CompactAt", Reason: reason}
-		}
-		o.Garbage = garbage
-		return nil
+	if !(garbage > 0 && garbage < 1) {
+		return invalidOpenOption("CompactAt", "is %v, it must be above 0 and below 1", garbage)
 	}
+	return openOption(func(o *openOptions) { o.Garbage = garbage })
 }
 
 // FileSystem sets the file system of the directory. The default is that of the operating system.
 // Package crashfs has one for tests, which loses power and fails on request.
 func FileSystem(fsys vfs.FS) OpenOption {
-	return func(o *openOptions) error {
-		if fsys == nil {
-			return &OptionError{Op: "open", Option: "FileSystem", Reason: "is nil"}
-		}
-		o.FS = fsys
-		return nil
+	if fsys == nil {
+		return invalidOpenOption("FileSystem", "is nil")
 	}
+	return openOption(func(o *openOptions) { o.FS = fsys })
 }
 
 // GroupAccess lets the group of a directory read and write it. Without it, only the owner can. It is
@@ -137,43 +130,30 @@ func GroupAccess() OpenOption { return FileSystem(vfs.OS{Group: true}) }
 // LockTimeout is how long Open waits for another process that has the directory open. If others open
 // and close the directory in turn, the time begins again with each of them. The default is not to wait.
 func LockTimeout(d time.Duration) OpenOption {
-	return func(o *openOptions) error {
-		if d < 0 {
-			return &OptionError{Op: "open", Option: "LockTimeout", Reason: fmt.Sprintf("is %v, it must not be negative", d)}
-		}
-		o.Options.LockTimeout = d
-		return nil
+	if d < 0 {
+		return invalidOpenOption("LockTimeout", "is %v, it must not be negative", d)
 	}
+	return openOption(func(o *openOptions) { o.Options.LockTimeout = d })
 }
 
 // Logger receives reports that no call returns: an incomplete write that a crash has left, and background
 // work such as compaction that failed and is tried again. The default is no logger.
 func Logger(log *slog.Logger) OpenOption {
-	return func(o *openOptions) error {
-		o.Log = log
-		return nil
-	}
-}
-
-func collect(opts []OpenOption) (o openOptions, err error) {
-	for _, opt := range opts {
-		if opt == nil {
-			return o, &OptionError{Op: "open", Option: "an option", Reason: "is nil"}
-		}
-		if err := opt(&o); err != nil {
-			return o, err
-		}
-	}
-	return o, nil
+	return openOption(func(o *openOptions) { o.Log = log })
 }
 
 func openDir(op, dir string, readOnly bool, opts []OpenOption) (*DB, error) {
 	if err := checkDir(op, "dir", dir); err != nil {
 		return nil, err
 	}
-	o, err := collect(opts)
-	if err != nil {
-		return nil, err
+	var o openOptions
+	for _, opt := range opts {
+		if opt == nil {
+			opt = invalidOpenOption("an option", "is nil")
+		}
+		if err := opt(&o); err != nil {
+			return nil, err
+		}
 	}
 	if o.live && !readOnly {
 		return nil, &OptionError{Op: op, Option: "Live", Reason: "is for OpenReadOnly"}
@@ -184,7 +164,7 @@ func openDir(op, dir string, readOnly bool, opts []OpenOption) (*DB, error) {
 	o.ReadOnly = readOnly
 	backend, err := filestore.Open(dir, o.Options)
 	if err != nil {
-		return nil, fmt.Errorf("kv: %s: %w", op, err)
+		return nil, storeError(op, err)
 	}
 	db := newDB(backend)
 	if readOnly {

@@ -2,6 +2,7 @@ package filestore
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -188,30 +189,27 @@ func (o *backupWriter) Write(p []byte) (int, error) {
 // Restore verifies all files before it writes the marker. After an error the directory is empty.
 // Restore does not read beyond the end of the archive.
 func Restore(ctx context.Context, r io.Reader, dir string, opts ToolOptions) error {
-	in := &restoreReader{ctx: ctx, r: r}
-	t, err := newTool(ctx, dir, opts)
-	if err != nil {
-		return err
-	}
-	x := &restorer{t, in, &tarReader{LimitedReader: io.LimitedReader{R: in}}}
-	t.dir = "" // there is no other directory that must not contain this one
-	return t.create(dir, "restore", func(to *Backend) error { return x.restore(to.dir) })
+	x := &restorer{tool: newTool(ctx, opts), source: r}
+	x.archive.R = x
+	return x.create(dir, "restore", x.restore)
 }
 
 // A restorer creates files from an archive. It never uses a name from the archive as a path: each
 // name must equal the expected one, which consists of numbers and names of buckets.
 type restorer struct {
 	*tool
-	in      *restoreReader
-	archive *tarReader
+	archive tarReader
+	source  io.Reader
+	offset  int64 // in source
+	err     error // of source or of the context
 }
 
 func (x *restorer) corrupt(reason string, args ...any) error {
-	return &store.CorruptError{File: "backup", Offset: x.in.done, Reason: fmt.Sprintf(reason, args...)}
+	return &store.CorruptError{File: "backup", Offset: x.offset, Reason: fmt.Sprintf(reason, args...)}
 }
 
 // restore reads the archive to its end.
-func (x *restorer) restore(dir string) error {
+func (x *restorer) restore(to *Backend) error {
 	for number := uint64(1); ; number++ {
 		h, err := x.next()
 		if err != nil {
@@ -220,7 +218,7 @@ func (x *restorer) restore(dir string) error {
 		if h.Name == format.MarkerName {
 			return x.end(h)
 		}
-		if err := x.restoreBucket(dir, number, h); err != nil {
+		if err := x.restoreBucket(to.dir, number, h); err != nil {
 			return err
 		}
 	}
@@ -241,10 +239,7 @@ func (x *restorer) next() (*tarHeader, error) {
 // readError returns the error of the underlying reader, if there was one, or else reports a damaged
 // archive.
 func (x *restorer) readError(err error) error {
-	if x.in.err != nil {
-		return x.in.err
-	}
-	return &store.CorruptError{File: "backup", Offset: x.in.done, Reason: "expected a backup", Err: err}
+	return cmp.Or[error](x.err, &store.CorruptError{File: "backup", Offset: x.offset, Reason: "expected a backup", Err: err})
 }
 
 // text returns the contents of the current file, which has at most limit bytes.
@@ -253,7 +248,7 @@ func (x *restorer) text(h *tarHeader, limit int64) ([]byte, error) {
 		return nil, x.corrupt("expected at most %d bytes in %.200q, found %d", limit, h.Name, h.Size)
 	}
 	text := make([]byte, h.Size)
-	if _, err := io.ReadFull(x.archive, text); err != nil {
+	if _, err := io.ReadFull(&x.archive, text); err != nil {
 		return nil, x.readError(err)
 	}
 	return text, nil
@@ -329,30 +324,22 @@ func (x *restorer) restoreFile(name string, size int64) error {
 	if err != nil {
 		return err
 	}
-	_, err = io.CopyN(io.NewOffsetWriter(f, 0), x.archive, size)
-	if x.in.err != nil || err == io.EOF {
+	_, err = io.CopyN(io.NewOffsetWriter(f, 0), &x.archive, size)
+	if x.err != nil || err == io.EOF {
 		err = x.readError(unexpected(err))
 	}
 	return closeSynced(f, err)
 }
 
-// A restoreReader reads until the context ends.
-type restoreReader struct {
-	ctx  context.Context
-	r    io.Reader
-	done int64
-	err  error // of r or of the context
-}
-
-func (i *restoreReader) Read(p []byte) (int, error) {
-	if i.err = i.ctx.Err(); i.err != nil {
-		return 0, i.err
+// Read reads the bytes of the archive until the context ends.
+func (x *restorer) Read(p []byte) (int, error) {
+	if x.err = x.ctx.Err(); x.err != nil {
+		return 0, x.err
 	}
-	n, err := i.r.Read(p)
-	i.done += int64(n)
+	n, err := x.source.Read(p)
+	x.offset += int64(n)
 	if err != nil && err != io.EOF {
-		i.err = fmt.Errorf("read: %w", err)
-		return n, i.err
+		x.err = fmt.Errorf("read: %w", err)
 	}
-	return n, err
+	return n, cmp.Or(x.err, err)
 }

@@ -36,11 +36,11 @@ func (v *Live) Notify() (wait func() error) {
 	if err != nil {
 		return nil
 	}
-	if err := n.add(v.path(progressName)); err != nil {
+	v.notifier.Store(n) // first: a Tail adds the file if that is created later
+	if err := n.add(v.path(progressName)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		_ = n.Close()
 		return nil
 	}
-	v.notifier.Store(n)
 	return func() error {
 		_, err := n.Read(make([]byte, 1<<12))
 		return err

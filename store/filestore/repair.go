@@ -21,9 +21,9 @@ import (
 // segment of a bucket is lost, trimmed records can come back.
 //
 // Unreadable parts of files count as damage. After an error the second directory is empty.
-func Repair(ctx context.Context, src, dst string, opts ToolOptions) (*Report, error) {
-	t, err := newTool(ctx, src, opts)
-	if err != nil {
+func Repair(ctx context.Context, src, dst string, opts ToolOptions) (_ *Report, err error) {
+	t := newTool(ctx, opts)
+	if t.dir, err = t.fsys.Resolve(src); err != nil {
 		return nil, err
 	}
 	t.patient = true

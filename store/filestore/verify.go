@@ -77,9 +77,9 @@ type ToolOptions struct {
 // It takes no lock and changes nothing. If another process writes to the directory, Verify checks
 // each bucket in a state that it had during the call. The error is one of the file system or of
 // ctx, or it matches store.ErrNoDatabase or store.ErrFormatVersion.
-func Verify(ctx context.Context, dir string, opts ToolOptions) (*Report, error) {
-	t, err := newTool(ctx, dir, opts)
-	if err != nil {
+func Verify(ctx context.Context, dir string, opts ToolOptions) (_ *Report, err error) {
+	t := newTool(ctx, opts)
+	if t.dir, err = t.fsys.Resolve(dir); err != nil {
 		return nil, err
 	}
 	if err := checkMarker(t.fsys, t.dir); errors.Is(err, store.ErrCorrupt) {
@@ -126,7 +126,7 @@ func (t *tool) verifyBucket(dir string) error {
 type tool struct {
 	ctx    context.Context
 	fsys   vfs.FS
-	dir    string
+	dir    string // that it reads; empty for Restore
 	opts   ToolOptions
 	report Report
 
@@ -134,23 +134,19 @@ type tool struct {
 	done, total int64 // bytes of segments
 }
 
-func newTool(ctx context.Context, dir string, opts ToolOptions) (*tool, error) {
+func newTool(ctx context.Context, opts ToolOptions) *tool {
 	if opts.FS == nil {
 		opts.FS = vfs.OS{}
 	}
-	dir, err := opts.FS.Resolve(dir)
-	return &tool{ctx: ctx, fsys: opts.FS, dir: dir, opts: opts}, err
+	return &tool{ctx: ctx, fsys: opts.FS, opts: opts}
 }
 
 // damaged reports damage.
 func (t *tool) damaged(bucket string, err error, lost ...Revisions) {
 	d := Damage{Bucket: bucket, Err: err, Lost: lost}
-	var corrupt *store.CorruptError
-	var version *store.VersionError
-	switch {
-	case errors.As(err, &corrupt):
+	if corrupt, ok := errors.AsType[*store.CorruptError](err); ok {
 		d.File, d.Offset = corrupt.File, corrupt.Offset
-	case errors.As(err, &version):
+	} else if version, ok := errors.AsType[*store.VersionError](err); ok {
 		d.File = version.File
 	}
 	t.report.Damage = append(slices.Clip(t.report.Damage), d)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"math/bits"
 	"unsafe"
 
 	"github.com/revkv/kv/internal/header"
@@ -158,12 +159,7 @@ func (e *Entry) Size() int64 {
 	return size + int64(len(e.Key)) + int64(e.ValueSize)
 }
 
-func uvarintLen(x uint64) (n int) {
-	for n = 1; x >= 0x80; n++ {
-		x >>= 7
-	}
-	return n
-}
+func uvarintLen(x uint64) int { return (bits.Len64(x|1) + 6) / 7 }
 
 // errRecord is the error for bytes that are not a record.
 var errRecord = errors.New("expected a record, found other bytes")

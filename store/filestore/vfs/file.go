@@ -2,40 +2,58 @@ package vfs
 
 import (
 	"errors"
+	"io/fs"
 	"os"
+	"sync"
 	"sync/atomic"
 )
 
-// An osFile is an os.File that can be mapped.
+// An osFile is an os.File that can be mapped, and can do without its descriptor.
 type osFile struct {
-	*os.File
+	name string
+	info fs.FileInfo // identifies the file
 	mapping
-	parking
-	detached atomic.Bool
+
+	using    sync.RWMutex // guards the next two fields; held for reading by calls that need a descriptor
+	*os.File              // closed while the file is parked
+	parked   bool
+	held     atomic.Int32 // number of calls of Hold without a Release
+}
+
+// newFile returns a File that can be found again by its name.
+func newFile(f *os.File) *osFile {
+	info, _ := f.Stat() // without it, Check accepts every file
+	return &osFile{name: f.Name(), info: info, File: f}
 }
 
 var (
 	_ Mapper    = (*osFile)(nil)
 	_ Allocator = (*osFile)(nil)
+	_ Parker    = (*osFile)(nil)
 )
 
 // Size implements File.
 func (f *osFile) Size() (int64, error) {
-	if f.detached.Load() {
+	f.using.RLock()
+	defer f.using.RUnlock()
+	if f.parked {
 		return f.length.Load(), nil
 	}
 	info, err := f.Stat()
-	if err != nil {
-		return 0, errors.Join(f.open(), err)
+	if err != nil { // on Windows, that does not say whether the file is closed
+		return 0, errors.Join(control(f.File, func(int) error { return nil }), err)
 	}
 	return info.Size(), nil
 }
 
-// open returns os.ErrClosed for a closed file. Stat does not, on Windows.
-func (f *osFile) open() error {
+// control calls a function with the descriptor of a file, which stays open during the call.
+func control(f *os.File, do func(fd int) error) error {
 	conn, err := f.SyscallConn()
-	if err == nil && conn.Control(func(uintptr) {}) != nil {
-		err = os.ErrClosed
+	if err != nil {
+		return err
+	}
+	if conn.Control(func(fd uintptr) { err = do(int(fd)) }) != nil {
+		return os.ErrClosed
 	}
 	return err
 }
@@ -71,11 +89,13 @@ func (f *osFile) ReadAt(p []byte, off int64) (int, error) {
 	if part := f.part(off, len(p)); part != nil && transfer(p, part) {
 		return len(p), nil
 	}
-	n, err := f.File.ReadAt(p, off)
-	if !errors.Is(err, os.ErrClosed) || !f.detached.Load() {
-		return n, err
+	f.using.RLock()
+	if !f.parked {
+		defer f.using.RUnlock()
+		return f.File.ReadAt(p, off)
 	}
-	again, err := openAbove(f.Name(), os.O_RDONLY) // a system call says what is wrong
+	f.using.RUnlock()
+	again, err := openAbove(f.name, os.O_RDONLY) // a system call says what is wrong
 	if err != nil {
 		return 0, err
 	}
@@ -84,18 +104,16 @@ func (f *osFile) ReadAt(p []byte, off int64) (int, error) {
 }
 
 // WriteAt implements File.
-func (f *osFile) WriteAt(p []byte, off int64) (int, error) {
+func (f *osFile) WriteAt(p []byte, off int64) (n int, err error) {
 	if part := f.part(off, len(p)); part != nil && f.write && transfer(part, p) {
 		raise(&f.written, off+int64(len(p)))
 		return len(p), nil
 	}
-	file, err := f.use()
-	if err != nil {
-		return 0, err
-	}
-	defer f.using.RUnlock()
-	n, err := file.WriteAt(p, off)
-	raise(&f.length, off+int64(n))
+	err = f.use(func(file *os.File) error {
+		n, err = file.WriteAt(p, off)
+		raise(&f.length, off+int64(n))
+		return err
+	})
 	return n, err
 }
 
@@ -104,63 +122,40 @@ var zeros [1 << 19]byte
 
 // Allocate implements Allocator.
 func (f *osFile) Allocate(from, to int64) error {
-	file, err := f.use()
-	if err != nil {
-		return err
-	}
-	copies := copiesOnWrite(file)
-	if copies {
-		if err = file.Truncate(to); err == nil && f.bytes != nil {
-			raise(&f.length, to)
-		}
-	}
-	f.using.RUnlock()
-	if copies {
-		return err
-	}
-	for from < to {
-		n, err := f.WriteAt(zeros[:min(to-from, int64(len(zeros)))], from)
-		if err != nil {
+	return f.use(func(file *os.File) (err error) {
+		if copiesOnWrite(file) {
+			if err = file.Truncate(to); err == nil && f.bytes != nil {
+				raise(&f.length, to)
+			}
 			return err
 		}
-		from += int64(n)
-	}
-	return nil
+		for n := 0; from < to && err == nil; from += int64(n) {
+			n, err = file.WriteAt(zeros[:min(to-from, int64(len(zeros)))], from)
+		}
+		raise(&f.length, from)
+		return err
+	})
 }
 
 // Sync implements File.
 func (f *osFile) Sync() error {
 	f.unmapWritten()
-	file, err := f.use()
-	if err != nil {
-		return err
-	}
-	defer f.using.RUnlock()
-	return datasync(file)
+	return f.use(datasync)
 }
 
 // Truncate implements File.
 func (f *osFile) Truncate(size int64) error {
-	file, err := f.use()
-	if err != nil {
-		return err
-	}
-	defer f.using.RUnlock()
-	f.length.Store(min(size, f.length.Load()))
-	return file.Truncate(size)
+	return f.use(func(file *os.File) error {
+		f.length.Store(min(size, f.length.Load()))
+		return file.Truncate(size)
+	})
 }
 
 // Close implements File.
 func (f *osFile) Close() error {
-	err := f.unmap()
 	f.using.Lock()
 	defer f.using.Unlock()
-	if f.parked && err == nil && f.detached.Swap(false) {
-		return nil
-	}
-	f.parked = false
-	if f.again != nil {
-		return errors.Join(err, f.again.Close())
-	}
-	return errors.Join(err, f.File.Close())
+	err := errors.Join(f.unmap(), f.park())
+	f.parked = false // later calls fail
+	return err
 }

@@ -12,7 +12,6 @@ import (
 )
 
 var (
-	_ Prober        = OS{}
 	_ HeldLock      = heldLock{}
 	_ MandatoryLock = heldLock{}
 )

@@ -92,11 +92,7 @@ func (m *mapping) unmap() error {
 // caller then makes a system call, which returns the error.
 func transfer(to, from []byte) (done bool) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
-	defer func() {
-		if fault := recover(); fault != nil {
-			done = false
-		}
-	}()
+	defer func() { _ = recover() }()
 	copy(to, from)
 	return true
 }

@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"strings"
 	"syscall"
 	"time"
 )
@@ -18,7 +19,13 @@ type OS struct {
 	Group bool
 }
 
-var _ FS = OS{}
+var _ interface {
+	FS
+	Sizer
+	Limiter
+	Namer
+	Prober
+} = OS{}
 
 // Resolve implements FS.
 func (OS) Resolve(path string) (string, error) {
@@ -38,7 +45,7 @@ func resolve(path string) (string, error) {
 	if !errors.Is(err, fs.ErrNotExist) {
 		return real, err
 	}
-	parent, name := filepath.Split(trimSeparators(path))
+	parent, name := filepath.Split(strings.TrimRight(path, "/"+string(filepath.Separator)))
 	if parent == "" || name == "" {
 		return "", err
 	}
@@ -47,13 +54,6 @@ func resolve(path string) (string, error) {
 	}
 	parent, err = resolve(parent)
 	return filepath.Join(parent, name), err
-}
-
-func trimSeparators(path string) string {
-	for len(path) > 1 && os.IsPathSeparator(path[len(path)-1]) {
-		path = path[:len(path)-1]
-	}
-	return path
 }
 
 // List implements FS.
@@ -176,3 +176,12 @@ func retry(f func() error) error {
 
 // Remove implements FS.
 func (OS) Remove(name string) error { return remove(name) }
+
+// Free implements Sizer.
+func (OS) Free(dir string) (int64, error) { return free(dir) }
+
+// MaxFile implements Limiter. On POSIX systems, "ulimit -f" sets the limit.
+func (OS) MaxFile() int64 { return maxFile() }
+
+// NameSpace implements Namer.
+func (OS) NameSpace(dir string) int64 { return nameSpace(dir) }

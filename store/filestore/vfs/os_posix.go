@@ -3,8 +3,11 @@
 package vfs
 
 import (
+	"errors"
 	"io/fs"
 	"os"
+	"runtime"
+	"syscall"
 )
 
 func openFile(name string, flag int, perm fs.FileMode) (*os.File, error) {
@@ -14,3 +17,13 @@ func openFile(name string, flag int, perm fs.FileMode) (*os.File, error) {
 func rename(from, to string) error { return os.Rename(from, to) }
 
 func remove(name string) error { return os.Remove(name) }
+
+// fsync makes a file durable. On macOS, File.Sync also flushes the cache of the disk, for which exFAT and some
+// other file systems return ENOTTY. Then the weaker fsync has to do.
+func fsync(f *os.File) error {
+	err := f.Sync()
+	if runtime.GOOS != "darwin" || !errors.Is(err, syscall.ENOTTY) {
+		return err
+	}
+	return control(f, func(fd int) error { return os.NewSyscallError("fsync", syscall.Fsync(fd)) })
+}

@@ -46,3 +46,5 @@ func remove(name string) error {
 	defer dir.Close()
 	return dir.Remove(filepath.Base(name))
 }
+
+func fsync(f *os.File) error { return f.Sync() }

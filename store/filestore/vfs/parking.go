@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"sync"
-	"sync/atomic"
 )
 
 // ErrMoved means that others have removed, renamed, replaced or truncated an open file: its name no
@@ -24,7 +22,7 @@ func (e *movedError) Error() string        { return e.details }
 func (e *movedError) Is(target error) bool { return target == ErrMoved }
 
 // missing returns the error for a file whose name is gone.
-func (f *osFile) missing() error { return &movedError{f.Name() + " is missing"} }
+func (f *osFile) missing() error { return &movedError{f.name + " is missing"} }
 
 // A Parker is a writable File that can do without a descriptor, and can look for its name. The files
 // that OS creates are Parkers. They are optional.
@@ -42,29 +40,11 @@ type Parker interface {
 	Release()
 }
 
-// A parking is the state of a Parker.
-type parking struct {
-	info fs.FileInfo // identifies the file
-
-	using  sync.RWMutex // held for reading by calls that need a descriptor
-	parked bool         // guarded by using, like again
-	again  *os.File     // opened after Park, or nil
-	held   atomic.Int32 // number of calls of Hold without a Release
-}
-
-var _ Parker = (*osFile)(nil)
-
-// newFile returns a File that can be found again by its name.
-func newFile(f *os.File) *osFile {
-	info, _ := f.Stat() // without it, Check accepts every file
-	return &osFile{File: f, parking: parking{info: info}}
-}
-
 // Check implements Parker.
 func (f *osFile) Check() (err error) {
 	for range 3 { // the file may be truncated meanwhile
 		want := f.length.Load()
-		same, size, lookErr := lookFor(f.info, f.Name())
+		same, size, lookErr := lookFor(f.info, f.name)
 		if errors.Is(lookErr, fs.ErrNotExist) {
 			return f.missing()
 		}
@@ -90,10 +70,10 @@ func lstat(info fs.FileInfo, name string) (same bool, size int64, err error) {
 // compare returns an error unless a file is the same as this one, and has at least want bytes.
 func (f *osFile) compare(same bool, size, want int64) error {
 	if !same {
-		return &movedError{f.Name() + " is another file"}
+		return &movedError{f.name + " is another file"}
 	}
 	if size < want {
-		return &movedError{fmt.Sprintf("%s has %d bytes instead of %d", f.Name(), size, want)}
+		return &movedError{fmt.Sprintf("%s has %d bytes instead of %d", f.name, size, want)}
 	}
 	return nil
 }
@@ -112,12 +92,10 @@ func (f *osFile) Park() error {
 
 // Hold implements Parker.
 func (f *osFile) Hold() error {
-	_, err := f.use()
-	if err == nil {
+	return f.use(func(*os.File) error {
 		f.held.Add(1)
-		f.using.RUnlock()
-	}
-	return err
+		return nil
+	})
 }
 
 // Release implements Parker.
@@ -129,27 +107,20 @@ func (f *osFile) park() error {
 		return nil
 	}
 	f.parked = true
-	f.detached.Store(true)
-	if f.again != nil {
-		return f.again.Close()
-	}
 	return f.File.Close()
 }
 
-// use returns the file for a call that needs a descriptor. If the error is nil, the caller unlocks
-// f.using for reading afterwards.
-func (f *osFile) use() (*os.File, error) {
+// use calls do with a descriptor, which it opens if the file is parked.
+func (f *osFile) use(do func(*os.File) error) error {
 	for {
 		f.using.RLock()
-		switch {
-		case !f.parked && f.again != nil:
-			return f.again, nil
-		case !f.parked:
-			return f.File, nil
+		if !f.parked {
+			defer f.using.RUnlock()
+			return do(f.File)
 		}
 		f.using.RUnlock()
 		if err := f.unpark(); err != nil {
-			return nil, err
+			return err
 		}
 	}
 }
@@ -161,7 +132,7 @@ func (f *osFile) unpark() error {
 	if !f.parked {
 		return nil
 	}
-	again, err := openAbove(f.Name(), os.O_RDWR)
+	again, err := openAbove(f.name, os.O_RDWR)
 	if errors.Is(err, fs.ErrNotExist) {
 		return f.missing()
 	}
@@ -175,6 +146,6 @@ func (f *osFile) unpark() error {
 	if err != nil {
 		return errors.Join(err, again.Close())
 	}
-	f.again, f.parked = again, false
+	f.File, f.parked = again, false
 	return nil
 }

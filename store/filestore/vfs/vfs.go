@@ -122,3 +122,23 @@ type Allocator interface {
 	// zeros would take space until all of them are overwritten.
 	Allocate(from, to int64) error
 }
+
+// A Sizer is an FS that knows how much space is left. It is optional.
+type Sizer interface {
+	// Free returns how many bytes can be written to the file system of a directory. If that is
+	// unknown, the error matches errors.ErrUnsupported.
+	Free(dir string) (int64, error)
+}
+
+// A Limiter is an FS whose files cannot have any length. It is optional.
+type Limiter interface {
+	// MaxFile returns the maximum length of a file.
+	MaxFile() int64
+}
+
+// A Namer is an FS that needs free space to create, rename and remove files. It is optional.
+type Namer interface {
+	// NameSpace returns how many bytes must be free for a change of names in a directory. They are free
+	// again afterwards.
+	NameSpace(dir string) int64
+}
