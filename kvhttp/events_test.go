@@ -5,6 +5,7 @@ import (
 	"context"
 	"net"
 	"net/http"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -30,7 +31,7 @@ func (p pipes) Close() error   { close(p); return nil }
 func (p pipes) Addr() net.Addr { return &net.UnixAddr{Name: "pipe", Net: "unix"} }
 
 // stream opens a stream of events on a server whose other answers have a second. The reader blocks the server until it reads.
-func stream(t *testing.T, b *kv.Bucket) *bufio.Reader {
+func stream(t *testing.T, b *kv.Bucket, headers ...string) *bufio.Reader {
 	t.Helper()
 	listener := make(pipes)
 	server := &http.Server{Handler: &kvhttp.Handler{Bucket: b}, WriteTimeout: time.Second}
@@ -41,7 +42,7 @@ func stream(t *testing.T, b *kv.Bucket) *bufio.Reader {
 		_ = client.Close()
 		_ = server.Close()
 	})
-	_, err := client.Write([]byte("GET / HTTP/1.1\r\nHost: localhost\r\nAccept: text/event-stream\r\n\r\n"))
+	_, err := client.Write([]byte("GET / HTTP/1.1\r\nHost: localhost\r\nAccept: text/event-stream\r\n" + strings.Join(headers, "") + "\r\n"))
 	require.NoError(t, err)
 	return bufio.NewReader(client)
 }
@@ -88,5 +89,25 @@ func TestStalledStream(t *testing.T) {
 		require.Equal(t, 1, watchers())
 		time.Sleep(5 * time.Minute)
 		require.Zero(t, watchers())
+	})
+}
+
+// A browser learns of a key that has ended without a marker: at once if it is connected, and otherwise by a reset.
+func TestRemovedMarkers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBucket(t, kv.New(), kv.Config{})
+		_, err := b.PutString(t.Context(), "color", "red")
+		require.NoError(t, err)
+		connected, seen := stream(t, b), b.Position(1)
+		readUntil(t, connected, "event: ready")
+		_, err = b.Erase(t.Context(), "color", 1)
+		require.NoError(t, err)
+		for line := ""; !strings.Contains(line, `"operation":"PURGE"`); {
+			line, err = connected.ReadString('\n')
+			require.NoError(t, err)
+		}
+		for _, id := range []string{seen, "7", "no position"} {
+			readUntil(t, stream(t, b, "Last-Event-ID: "+id+"\r\n"), "event: reset")
+		}
 	})
 }
