@@ -3,10 +3,8 @@ package place
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"strings"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
@@ -17,44 +15,38 @@ import (
 // keyError returns the error of the engine for one of the client about a key. The revision is the one that
 // was expected or asked for.
 func (b *Remote) keyError(op, key string, revision uint64, err error) error {
+	const ttlDisabled, ttlInvalid = 10166, 10165
+	api, answered := errors.AsType[*jetstream.APIError](err)
 	switch {
 	case errors.Is(err, jetstream.ErrKeyRevisionMismatch), errors.Is(err, jetstream.ErrKeyExists):
-		e := &kv.RevisionError{Op: op, Bucket: b.Name(), Key: key, Wanted: revision, Newest: newestIn(err), Err: kv.ErrRevisionMismatch}
+		e := &kv.RevisionError{Op: op, Bucket: b.Name(), Key: key, Wanted: revision, Err: kv.ErrRevisionMismatch}
 		if op == "create" {
 			e.Err = kv.ErrKeyExists
 		}
+		if answered {
+			_, _ = fmt.Sscanf(api.Description, "wrong last sequence: %d", &e.Newest) // some answers have no number
+		}
 		return e
-	case errors.Is(err, jetstream.ErrKeyNotFound), errors.Is(err, jetstream.ErrKeyDeleted), errors.Is(err, jetstream.ErrMsgNotFound):
+	case errors.Is(err, jetstream.ErrKeyNotFound), errors.Is(err, jetstream.ErrMsgNotFound):
 		return &kv.KeyError{Op: op, Bucket: b.Name(), Key: key, Err: kv.ErrKeyNotFound}
 	case errors.Is(err, jetstream.ErrInvalidKey):
 		return cmp.Or(kv.CheckKey(key), err)
 	case errors.Is(err, nats.ErrMaxPayload):
-		return fmt.Errorf("%s %q in bucket %q: %w: the server accepts no message of that size", op, key, b.Name(), kv.ErrValueTooLarge)
+		err = fmt.Errorf("%w: the server accepts no message of that size", kv.ErrValueTooLarge)
+	case !answered:
+		return bucketError(op, b.Name(), err)
+	case api.ErrorCode == ttlDisabled:
+		err = ErrNoTTL
+	case api.ErrorCode == ttlInvalid:
+		err = fmt.Errorf("%s\nA server needs whole seconds, and at least one.", api.Description)
+	default:
+		err = errors.New(api.Description)
 	}
-	if api, ok := errors.AsType[*jetstream.APIError](err); ok {
-		const ttlDisabled, ttlInvalid = 10166, 10165
-		switch err = errors.New(api.Description); api.ErrorCode {
-		case ttlDisabled:
-			err = ErrNoTTL
-		case ttlInvalid:
-			err = fmt.Errorf("%w\nA server needs whole seconds, and at least one.", err)
-		}
-		return fmt.Errorf("%s %q in bucket %q: %w", op, key, b.Name(), err)
-	}
-	return bucketError(op, b.Name(), err)
+	return fmt.Errorf("%s %q in bucket %q: %w", op, key, b.Name(), err)
 }
 
 // ErrNoTTL means that the configuration of a bucket on a server does not allow keys with a TTL.
 var ErrNoTTL = errors.New("per-message TTL is disabled")
-
-// newestIn returns the revision in "wrong last sequence: 7".
-func newestIn(err error) (newest uint64) {
-	if api, ok := errors.AsType[*jetstream.APIError](err); ok {
-		_, number, _ := strings.Cut(api.Description, "wrong last sequence: ")
-		_ = json.Unmarshal([]byte(number), &newest) // 0 if there is none
-	}
-	return newest
-}
 
 // bucketError returns the error of the engine for one of the client about a bucket.
 func bucketError(op, name string, err error) error {

@@ -79,6 +79,8 @@ func TestErrorsOfForeignKeys(t *testing.T) {
 		_, remote := served(t)
 		_, err := remote.Write(t.Context(), Write{Key: "user:1", Value: make([]byte, 300), AnyKey: true})
 		require.ErrorContains(t, err, "exceeds maximum")
+		_, err = remote.Write(t.Context(), Write{Method: Update, Key: "user:1", Revision: 1, AnyKey: true})
+		require.Equal(t, &kv.RevisionError{Op: "update", Bucket: "b", Key: "user:1", Wanted: 1, Newest: 2, Err: kv.ErrRevisionMismatch}, err)
 		_, err = remote.History(t.Context(), "*")
 		require.ErrorIs(t, err, kv.ErrInvalidKey)
 	})
