@@ -22,6 +22,7 @@ var compared = []struct{ label, name string }{
 	{"the same, 64 goroutines", "FilePut/engine=kv/sync=never/goroutines=64"},
 	{"Put in a directory, synced", "FilePut/engine=kv/sync=always/goroutines=1"},
 	{"the same, 64 goroutines", "FilePut/engine=kv/sync=always/goroutines=64"},
+	{"a transaction in a directory, synced, 64 goroutines", "Transact/engine=kv/sync=true/accounts=10000/goroutines=64"},
 }
 
 // comparedWith are the columns of the first table.
@@ -53,7 +54,9 @@ var goals = []goal{
 	{"FilePut/engine=kv/sync=always/goroutines=1", "engine=append", 1},
 	{"FilePut/engine=kv/sync=always/goroutines=64", "engine=pebble", 1.3},
 	{"Open/engine=kv", "engine=map", 2},
-	{"Neighbour/engine=kv/beside=million", "beside=none", 0.02},
+	{"Transact/engine=kv/sync=false/accounts=10000", "engine=bbolt", 5},
+	{"Transact/engine=kv/sync=true/accounts=10000", "engine=bbolt", 2},
+	{"Transact/engine=kv/sync=false/accounts=2", "engine=bbolt", 3},
 	{"Queue/engine=kv/finished=many", "finished=none", 0.5},
 	{"List/engine=natskv", "engine=kv", 0.5},
 	{"Watch/engine=natskv/watchers=1000", "engine=kv", 0.5},
@@ -64,6 +67,7 @@ var goals = []goal{
 var limits = []limit{
 	{key{"Heap/engine=kv", "B/key"}, 150},
 	{key{"Space/engine=kv", "disk/live"}, 2},
+	{key{"Neighbour/engine=kv/beside=million", seconds}, 0.05},
 	{key{"Storm/engine=kv", "slowest-ms"}, 20},
 }
 
