@@ -70,8 +70,10 @@ func (s *selection) check(op string) error {
 		s.fault.Op = op
 		return s.fault
 	}
-	bounds := subject.Pattern{From: s.from, Until: s.until}.Within(s.prefix, subject.AfterPrefix(s.prefix))
-	s.from, s.until = bounds.From, bounds.Until
+	if s.prefix != "" {
+		bounds := subject.Pattern{From: s.from, Until: s.until}.Within(s.prefix, subject.AfterPrefix(s.prefix))
+		s.from, s.until = bounds.From, bounds.Until
+	}
 	return nil
 }
 
