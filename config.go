@@ -163,6 +163,7 @@ func (c *Config) engine() mvcc.Config {
 type storedConfig struct {
 	Config
 	Created int64         `json:"created,omitempty"` // in nanoseconds since 1970
+	Copied  bool          `json:"copied,omitempty"`  // see Bucket.copied
 	Trimmed *mvcc.Trimmed `json:"trimmed,omitempty"` // nil if that is not known
 	Source  *[]byte       `json:"source,omitempty"`  // of a replica; nil for other buckets
 	Stored  string        `json:"stored,omitempty"`  // the name in the backend if it is another one

@@ -52,7 +52,7 @@ func (db *DB) beginImport(op string, cfg Config, source *[]byte) (*Bucket, error
 	if err != nil {
 		return nil, err
 	}
-	b := newBucket(db, cfg, time.Now().UnixNano())
+	b := newBucket(db, storedConfig{Config: cfg, Created: time.Now().UnixNano(), Copied: true, Source: source})
 	if exists != nil && exists.source.Load() != nil && source != nil {
 		b.stored = fmt.Sprintf("%.200s-%s", b.name, rand.Text()[:12])
 	} else if exists != nil || db.imports[cfg.Bucket] != nil {
@@ -62,8 +62,6 @@ func (db *DB) beginImport(op string, cfg Config, source *[]byte) (*Bucket, error
 	if err != nil {
 		return nil, err
 	}
-	b.follow(source)
-	b.engine.SetTrimmed(nil, b.saveTrimmed)
 	b.engine.Init(log, cfg.engine(), health{b})
 	db.set(db.imports, b.logName(), b)
 	return b, nil

@@ -139,11 +139,9 @@ func (l *live) load(name string) (*Bucket, error) {
 	if err != nil {
 		return nil, errors.Join(storeError(op, err), log.Close())
 	}
-	b := newBucket(l.db, cfg.Config, cfg.Created)
+	b := newBucket(l.db, cfg)
 	b.tail = &follower{b: b, log: log, config: log.Config()}
-	b.follow(cfg.Source)
 	b.engine.Follow(l.db.readOnly())
-	b.engine.SetTrimmed(cfg.Trimmed, nil)
 	if err = b.engine.Load(log, cfg.engine(), health{b}); err == nil {
 		err = b.tail.update()
 	}

@@ -105,8 +105,17 @@ func (b *Bucket) RevisionAt(ctx context.Context, t time.Time) (uint64, error) {
 		return 0, err
 	}
 	defer view.Close()
-	if created := timeAt(b.created); t.Before(created) && created.Before(time.Now()) { // else the clock was ahead then
+	if b.isBefore(t) {
 		return 0, b.engine.Err()
 	}
 	return view.RevisionAt(t), b.engine.Err()
+}
+
+// isBefore reports whether a time is certainly before the first write, also if that is not kept.
+func (b *Bucket) isBefore(t time.Time) bool {
+	if created := timeAt(b.created); b.copied || !t.Before(created) || created.After(time.Now()) { // the clock was ahead then
+		return false
+	}
+	_, oldest, _, _ := b.engine.Counts()
+	return oldest == nil || oldest.Created >= b.created // else an earlier release has imported it
 }

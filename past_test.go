@@ -198,6 +198,18 @@ func TestGetAtDuringClose(t *testing.T) {
 	}
 }
 
+// An import is younger than its revisions.
+func TestRevisionAtOfAnImport(t *testing.T) {
+	b, err := kv.New().Import(t.Context(), strings.NewReader(`{"format":"revkv-export","version":1,"config":{"bucket":"b"},"newest":2}
+		{"revision":1,"key":"a","operation":"PUT","created":"2020-01-01","value":""}
+		{"revision":2,"key":"b","operation":"PUT","created":"2020-01-05","value":""}
+		{"records":2}`))
+	require.NoError(t, err)
+	revision, err := b.RevisionAt(t.Context(), time.Date(2020, 1, 3, 0, 0, 0, 0, time.UTC))
+	require.NoError(t, err)
+	require.EqualValues(t, 1, revision)
+}
+
 // Times far away are before or after all revisions.
 func TestRevisionAtAnyTime(t *testing.T) {
 	b, err := kv.New().CreateBucket(t.Context(), kv.Config{Bucket: "past"})
@@ -369,5 +381,33 @@ func TestPastIsRightOrUnknown(t *testing.T) {
 			}
 		}
 		require.NotZero(t, known, "seed %d", seed)
+	}
+}
+
+// When an import has lost the revisions of a time, its state then is unknown. It is empty for a bucket that was not created yet.
+func TestRevisionAtBeforeCreation(t *testing.T) {
+	ctx, dir := t.Context(), t.TempDir()
+	db, err := kv.Open(dir)
+	require.NoError(t, err)
+	imported, err := db.Import(ctx, strings.NewReader(`{"format":"revkv-export","version":1,"config":{"bucket":"imported"},"newest":1}
+		{"revision":1,"key":"a","operation":"PUT","created":"2020-01-01","value":""}
+		{"records":1}`))
+	require.NoError(t, err)
+	created, err := db.CreateBucket(ctx, kv.Config{Bucket: "created"})
+	require.NoError(t, err)
+	for _, b := range []*kv.Bucket{imported, created, created} {
+		require.NoError(t, errOf(b.PutString(ctx, "a", "later")))
+	}
+	require.NoError(t, db.Close())
+
+	db, err = kv.Open(dir)
+	require.NoError(t, err)
+	defer db.Close()
+	for name, want := range map[string]error{"imported": kv.ErrHistoryTrimmed, "created": kv.ErrKeyNotFound} {
+		b, err := db.Bucket(ctx, name)
+		require.NoError(t, err)
+		revision, err := b.RevisionAt(ctx, time.Date(2020, 1, 3, 0, 0, 0, 0, time.UTC))
+		require.NoError(t, err)
+		require.ErrorIs(t, errOf(b.GetAt(ctx, "a", revision)), want, name)
 	}
 }
