@@ -191,8 +191,9 @@ func (a *api) serve(subject string, m *broker.Message) {
 		if err == nil {
 			result, err = h.handle(a, context.Background(), &r)
 		}
-		if a.requests.Add(1); a.checkOpen(err) != nil {
+		if a.requests.Add(1); err != nil {
 			a.errors.Add(1)
+			_, _ = a.lookUp(context.Background(), "any") // the database may be closed
 		}
 		if a.answer(m.Reply, encodeAnswer(h.answer, result, err)); r.then != nil {
 			r.then()
@@ -286,7 +287,8 @@ func apiErrorOf(err error) *jetstream.APIError {
 		return errNameInUse
 	case ok:
 		return api
-	case errors.Is(err, kv.ErrBucketNotFound), errors.Is(err, kv.ErrBucketDeleted), errors.Is(err, jetstream.ErrBucketNotFound):
+	case errors.Is(err, kv.ErrBucketNotFound), errors.Is(err, kv.ErrBucketDeleted), errors.Is(err, kv.ErrInvalidBucketName),
+		errors.Is(err, jetstream.ErrBucketNotFound):
 		return errNoStream
 	case errors.Is(err, kv.ErrInvalidKey), errors.Is(err, kv.ErrInvalidPattern), errors.Is(err, jetstream.ErrInvalidKey):
 		return apiError(400, jetstream.JSErrCodeBadRequest, err.Error())
@@ -300,20 +302,17 @@ func (a *api) bucket(ctx context.Context, stream string) (*kv.Bucket, error) {
 	if !isBucket {
 		return nil, errNoStream
 	}
-	b, err := a.db.Bucket(ctx, name)
-	if errors.Is(err, kv.ErrInvalidBucketName) {
-		return nil, errNoStream
-	}
-	return b, a.checkOpen(err)
+	return a.lookUp(ctx, name)
 }
 
-// checkOpen disconnects all clients if err says that the database is closed, as a server does when
-// it stops. It returns err.
-func (a *api) checkOpen(err error) error {
+// lookUp returns a bucket. If the database is closed, it disconnects all clients, as a server does when it stops. Other calls
+// cannot tell: their bucket may be closed because it is just being deleted.
+func (a *api) lookUp(ctx context.Context, name string) (*kv.Bucket, error) {
+	b, err := a.db.Bucket(ctx, name)
 	if errors.Is(err, kv.ErrClosed) {
 		a.broker.Close()
 	}
-	return err
+	return b, err
 }
 
 func (a *api) accountInfo(ctx context.Context, _ *request) (any, error) {

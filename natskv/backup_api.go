@@ -211,7 +211,7 @@ func (a *api) restoreStream(ctx context.Context, r *request) (any, error) {
 		to, info, err := a.receiveStream(t, file, &streamSource{cfg, subjectsOf(&wanted.Config), "the backup", file})
 		_ = errors.Join(file.Close(), os.Remove(file.Name())) // it is not needed any more
 		if err != nil {
-			err = restoreFailed(a.checkOpen(err))
+			err = restoreFailed(err)
 		}
 		a.answer(to, encodeAnswer("stream_create", info, err))
 	}()

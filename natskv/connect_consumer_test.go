@@ -3,6 +3,8 @@ package natskv_test
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -265,4 +267,47 @@ func TestReasonOfLimitMarker(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, "MaxAge", m.Header.Get(jetstream.MarkerReasonHeader))
 	})
+}
+
+// Consumers are created, read, described and deleted while their bucket is deleted. The server continues.
+func TestConsumersDuringDeletion(t *testing.T) {
+	db, err := kv.Open(t.TempDir(), kv.SyncNever())
+	require.NoError(t, err)
+	defer db.Close()
+	nc, js := connect(t, db)
+	answers := make(chan *nats.Msg, 10_000)
+	_, err = nc.ChanSubscribe("answer", answers)
+	require.NoError(t, err)
+	_, err = nc.Subscribe("to", func(*nats.Msg) {})
+	require.NoError(t, err)
+	for i := range *consumerRuns * 10 {
+		b, err := db.CreateBucket(t.Context(), kv.Config{Bucket: "B"})
+		require.NoError(t, err)
+		for key := range 100 {
+			_, err = b.PutString(t.Context(), fmt.Sprint(key), "v")
+			require.NoError(t, err)
+		}
+		requests := []string{
+			`CONSUMER.CREATE.KV_B.a {"stream_name":"KV_B","config":{"deliver_subject":"to","deliver_policy":"last_per_subject","filter_subject":">"}}`,
+			`CONSUMER.CREATE.KV_B.b {"stream_name":"KV_B","config":{"durable_name":"b","ack_policy":"explicit"}}`,
+			`CONSUMER.CREATE.KV_B.b {"stream_name":"KV_B","config":{"durable_name":"b","ack_policy":"explicit","headers_only":true}}`,
+			`CONSUMER.LIST.KV_B`, `STREAM.INFO.KV_B {"subjects_filter":">"}`, `CONSUMER.INFO.KV_B.a`, `CONSUMER.DELETE.KV_B.b`,
+		}
+		requests = slices.Insert(requests, i%len(requests), "STREAM.DELETE.KV_B")
+		for _, r := range requests {
+			subject, body, _ := strings.Cut(r, " ")
+			require.NoError(t, nc.PublishRequest("$JS.API."+subject, "answer", []byte(body)))
+		}
+		for range requests {
+			select {
+			case <-answers:
+			case <-time.After(time.Minute):
+				t.Fatal("no answer: the connection is", nc.Status())
+			}
+		}
+	}
+	require.Eventually(t, func() bool {
+		info, err := js.AccountInfo(t.Context())
+		return err == nil && info.Consumers == 0
+	}, time.Minute, time.Millisecond)
 }

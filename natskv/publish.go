@@ -21,8 +21,8 @@ import (
 func (a *api) publish(from *broker.Conn, subject string, in *broker.Message) bool {
 	ctx := context.Background()
 	name, key, hasKey := strings.Cut(subject, ".")
-	b, err := a.db.Bucket(ctx, name)
-	if a.checkOpen(err) != nil || !hasKey {
+	b, err := a.lookUp(ctx, name)
+	if err != nil || !hasKey {
 		return false
 	}
 	cfg := b.Config()

@@ -63,7 +63,7 @@ const serverName = "revkv"
 func (s *Server) InProcessConn() (net.Conn, error) { return s.pipe(func() {}) }
 
 func (s *Server) pipe(ended func()) (net.Conn, error) {
-	if _, err := s.api.db.Bucket(context.Background(), "any"); errors.Is(err, kv.ErrClosed) {
+	if _, err := s.api.lookUp(context.Background(), "any"); errors.Is(err, kv.ErrClosed) {
 		return nil, serverError(err)
 	}
 	s.api.open(s.api)
