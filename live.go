@@ -27,12 +27,13 @@ import (
 // back to an earlier revision, by a power cut on the machine of the writer or an older copy of the directory, the error
 // matches [ErrPositionLost]. In both cases [DB.Bucket] returns a new handle, and a program that keeps something of the
 // bucket starts over. If the files cannot be read, for example for lack of descriptors, reads return an error until they can.
+// Damage ends the handle with [ErrCorrupt].
 //
 // On Linux the system wakes watchers. A bubble of testing/synctest never rests then; pass it a [FileSystem] that embeds vfs.OS.
 //
 // Earlier versions of this package do not tell readers what they do. If one has the directory open, a write may be visible
 // that fails afterwards, as if the bucket was set back. A read may miss writes of the last second after that version has
-// opened the directory.
+// opened the directory, or after the directory was replaced.
 func Live() OpenOption {
 	return openOption(func(o *openOptions) { o.live = true })
 }

@@ -6,12 +6,14 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/store/filestore/vfs"
+	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 
 func openLive(t *testing.T, opts ...kv.OpenOption) (writer, reader *kv.DB) {
@@ -123,28 +125,32 @@ func (s *scarceFS) Open(name string) (vfs.File, error) {
 
 // A key expires at its deadline, whether the writer is there or not.
 func TestLiveExpiry(t *testing.T) {
-	ctx, dir := t.Context(), t.TempDir()
-	writer, err := kv.Open(dir)
-	require.NoError(t, err)
-	b, err := writer.CreateBucket(ctx, kv.Config{Bucket: "settings", LimitMarkerTTL: time.Hour})
-	require.NoError(t, err)
-	_, err = b.PutString(ctx, "a", "b", kv.KeyTTL(300*time.Millisecond))
-	require.NoError(t, err)
-	reader, err := kv.OpenReadOnly(dir, kv.Live())
-	require.NoError(t, err)
-	defer reader.Close()
-	live, err := reader.Bucket(ctx, "settings")
-	require.NoError(t, err)
-	require.NoError(t, writer.Close())
-	require.Eventually(t, func() bool { _, err := live.Get(ctx, "a"); return err != nil }, time.Minute, time.Millisecond)
-	_, err = live.Newest(ctx, "a")
-	require.ErrorIs(t, err, kv.ErrKeyNotFound)
+	synctest.Test(t, func(t *testing.T) {
+		ctx, disk := t.Context(), kv.FileSystem(crashfs.New())
+		writer, err := kv.Open("db", disk)
+		require.NoError(t, err)
+		b, err := writer.CreateBucket(ctx, kv.Config{Bucket: "settings", LimitMarkerTTL: time.Hour})
+		require.NoError(t, err)
+		_, err = b.PutString(ctx, "a", "b", kv.KeyTTL(time.Second))
+		require.NoError(t, err)
+		reader, err := kv.OpenReadOnly("db", disk, kv.Live())
+		require.NoError(t, err)
+		defer reader.Close()
+		live, err := reader.Bucket(ctx, "settings")
+		require.NoError(t, err)
+		require.NoError(t, writer.Close())
+		_, err = live.Get(ctx, "a")
+		require.NoError(t, err)
+		time.Sleep(time.Second)
+		_, err = live.Newest(ctx, "a")
+		require.ErrorIs(t, err, kv.ErrKeyNotFound)
 
-	writer, err = kv.Open(dir) // it leaves the marker
-	require.NoError(t, err)
-	defer writer.Close()
-	require.Eventually(t, func() bool {
+		writer, err = kv.Open("db", disk) // it leaves the marker
+		require.NoError(t, err)
+		defer writer.Close()
+		synctest.Wait()
 		e, err := live.Newest(ctx, "a")
-		return err == nil && e.Operation == kv.Purge
-	}, time.Minute, time.Millisecond)
+		require.NoError(t, err)
+		require.Equal(t, kv.Purge, e.Operation)
+	})
 }

@@ -126,7 +126,7 @@ func (l *log) encode(recs []store.Record) []byte {
 		l.added = append(l.added, location{recs[i].Revision, uint32(seg.end + offset), uint32(l.frame.Len() - offset)})
 	}
 	l.frame.Trim(l.trims)
-	return l.frame.Finish(seg.salt, seg.end, seg.unsynced())
+	return l.frame.Finish(seg.Salt, seg.end, seg.unsynced())
 }
 
 // Publish implements store.ValueReader.

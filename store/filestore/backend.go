@@ -3,7 +3,7 @@
 // of writes.
 //
 //	backend.go   the buckets of a directory: opening, creating, deleting
-//	files.go     manifests
+//	files.go     manifests, and other small files
 //	marker.go    the marker and its lock
 //	claim.go     which Open may write to a directory
 //	access.go    who can read and write the files

@@ -135,7 +135,7 @@ func (s *snapshot) write(archive io.Writer, dir string) error {
 		if err := f.check(); err != nil {
 			return err
 		}
-		if err := writeTar(archive, dir+"/"+format.SegmentName(f.number), io.NewSectionReader(f.file, 0, f.size), f.size); err != nil {
+		if err := writeTar(archive, dir+"/"+format.SegmentName(f.Number), io.NewSectionReader(f.file, 0, f.size), f.size); err != nil {
 			return fmt.Errorf("back up %s: %w", f.name, err)
 		}
 	}
@@ -148,7 +148,7 @@ func (f *snapshotFile) check() error {
 	if _, _, err := format.ReadHeader(r); err != nil {
 		return err
 	}
-	frames := format.Scanner{Reader: r, Salt: f.salt, At: f.start}
+	frames := format.Scanner{Reader: r, Salt: f.Salt, At: f.start}
 	for frames.At < f.end {
 		if _, err := frames.NextSealed(); err != nil {
 			return unexpected(err)
@@ -158,7 +158,7 @@ func (f *snapshotFile) check() error {
 		return nil
 	}
 	r.Reset(f.size)
-	return format.CheckIndex(r, f.salt, f.end)
+	return format.CheckIndex(r, f.Salt, f.end)
 }
 
 // A backupWriter writes until the context ends or the backend is closed.
@@ -175,11 +175,7 @@ func (o *backupWriter) Write(p []byte) (int, error) {
 	if o.backend.closed.Load() {
 		return 0, store.ErrClosed
 	}
-	n, err := o.w.Write(p)
-	if err == nil && n < len(p) {
-		err = io.ErrShortWrite
-	}
-	return n, err
+	return o.w.Write(p)
 }
 
 // Restore creates a directory of buckets from an archive of Backup. If the directory exists and is

@@ -191,11 +191,8 @@ func (l *log) rewriteOnce(c *compactor, run []*segment) error {
 	if err == nil {
 		err = l.replace(c)
 	}
-	if err != nil && l.err.Load() != nil {
-		return errors.Join(err, next.release()) // a manifest may list it
-	}
 	if err != nil || next.isEmpty() {
-		next.remove()
+		l.discard(next)
 	}
 	return err
 }
@@ -218,7 +215,7 @@ func (l *log) replace(c *compactor) error {
 	if !c.next.isEmpty() {
 		sealed, copied = []format.Segment{c.next.sealed(c.next.size)}, []*segment{c.next}
 	}
-	at := slices.IndexFunc(m.Segments, func(s format.Segment) bool { return s.Number == run[0].number })
+	at := slices.Index(l.segments, run[0]) // and in the manifest
 	m.Segments = slices.Replace(slices.Clone(m.Segments), at, at+len(run), sealed...)
 	if err := writeManifest(l.fsys, l.dir, &m, nil); err != nil {
 		if errors.Is(err, store.ErrFailed) && writeManifest(l.fsys, l.dir, l.manifest, nil) == nil {
@@ -229,7 +226,6 @@ func (l *log) replace(c *compactor) error {
 	l.manifest = &m
 	l.mu.Lock()
 	c.next.created = l.pins.made
-	at = slices.Index(l.segments, run[0])
 	l.segments = slices.Replace(slices.Clone(l.segments), at, at+len(run), copied...)
 	if run[0] == l.unsealed {
 		l.unsealed = nil

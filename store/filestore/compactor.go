@@ -8,6 +8,9 @@ import (
 	"github.com/revkv/kv/store/filestore/vfs"
 )
 
+// Compaction takes a fifth of the processor time of BenchmarkFilePut without syncs. No part of that stands out: system calls,
+// decoding indexes, checksums and copying take 2 to 5% each. So records are still verified before they are copied.
+
 // A compactor copies the live records of adjacent segments to a new one. Several steps share it and
 // its buffers.
 type compactor struct {
@@ -55,7 +58,7 @@ func (c *compactor) copy() error {
 			return err
 		}
 	}
-	sealed := c.index.Finish(next.salt, next.end, next.unsynced())
+	sealed := c.index.Finish(next.Salt, next.end, next.unsynced())
 	size := next.end + int64(len(sealed))
 	if err := together(func() error { return next.finish(sealed) }, func() error { return vfs.SyncDir(next.fsys, c.log.dir) }); err != nil {
 		return undone(err)
@@ -83,7 +86,7 @@ func (c *compactor) copySegment(seg *segment) error {
 					return writeErr
 				}
 			}
-			return c.copyRecord(r, *e)
+			return c.copyRecord(r, e)
 		})
 	}
 	if err != nil && writeErr == nil { // it is damaged, or the disk cannot read it
@@ -97,7 +100,7 @@ func (c *compactor) copySegment(seg *segment) error {
 }
 
 // copyRecord verifies and copies a record.
-func (c *compactor) copyRecord(r *format.Reader, e format.Entry) error {
+func (c *compactor) copyRecord(r *format.Reader, e *format.Entry) error {
 	buf, err := r.Bytes(e.Offset, e.Size())
 	if err != nil {
 		return err
@@ -108,7 +111,7 @@ func (c *compactor) copyRecord(r *format.Reader, e format.Entry) error {
 	e.Offset = c.next.end + c.frame.Len()
 	c.extended = c.extended || isExtended(e.Record)
 	c.frame.Copy(buf)
-	c.index.Add(&e)
+	c.index.Add(e)
 	c.next.add(location{e.Revision, uint32(e.Offset), uint32(len(buf))})
 	return nil
 }
@@ -125,6 +128,8 @@ func (c *compactor) copyTombstones() {
 		seg := holder(segments, revision)
 		if slices.Contains(c.run, seg) {
 			seg = c.next // it has the record if that was trimmed during this step
+		} else if c.log.unread.Load() {
+			return false // the records of the others are not known yet
 		}
 		if seg == nil {
 			return true
@@ -144,7 +149,7 @@ func (c *compactor) flush() error {
 		return nil
 	}
 	seg := c.next
-	frame := c.frame.Finish(seg.salt, seg.end, seg.unsynced())
+	frame := c.frame.Finish(seg.Salt, seg.end, seg.unsynced())
 	if _, err := seg.file.WriteAt(frame, seg.end); err != nil {
 		return err
 	}

@@ -118,7 +118,7 @@ func (l *log) sealGarbage() bool {
 	}
 	l.changing.Lock()
 	defer l.changing.Unlock()
-	return l.reserve.use(func() error { return l.activateNext(seg.extended) }) == nil
+	return l.reserve.use(func() error { return l.activateNext(seg.Extended) }) == nil
 }
 
 // isStuck reports whether another copy would have no space either, because the disk is still full, and

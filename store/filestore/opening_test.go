@@ -1,11 +1,13 @@
 package filestore_test
 
 import (
+	"errors"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -59,4 +61,41 @@ func TestRecoveryThatCannotBeUndone(t *testing.T) {
 	_, err := read("db", filestore.Options{FS: killed})
 	require.ErrorIs(t, err, store.ErrFailed)
 	require.Equal(t, want, mustRead(t, "db", filestore.Options{FS: killed}))
+}
+
+// An opening compares the checksums of all indexes, but decodes none before the log is used. That also holds after a crash,
+// and beside a writer.
+func TestOpeningDecodesNoSealedIndex(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := crashfs.New()
+		b := newBucket(t, filestore.Options{FS: disk})
+		var batch []store.Record
+		for range 40 {
+			batch = append(batch, b.record(50))
+		}
+		require.NoError(t, b.try(batch))
+		b.reopen()
+		const sealed = "00000001.seg"
+		reads := func(readOnly bool) int32 {
+			var n atomic.Int32
+			image := disk.Everything()
+			image.Before(func(c crashfs.Call) {
+				if c.Kind == crashfs.ReadAt && strings.HasSuffix(c.Name, sealed) {
+					n.Add(1)
+				}
+			})
+			backend := open(t, "db", filestore.Options{FS: image, ReadOnly: readOnly})
+			_, err := backend.Open("b")
+			require.NoError(t, errors.Join(err, backend.Close()))
+			image.Before(nil)
+			require.Len(t, mustRead(t, "db", filestore.Options{FS: image})["b"].Records, len(b.want))
+			return n.Load()
+		}
+		closed := reads(false)
+		b.put(10)
+		b.put(10, 1, 41) // of the sealed segment and the active one
+		synctest.Wait()
+		require.Equal(t, closed, reads(false))
+		require.Equal(t, closed, reads(true))
+	})
 }

@@ -42,7 +42,7 @@ func (p position) end() int64    { return int64(uint32(p)) }
 
 // isOf reports whether the position is one in a segment, which can be nil.
 func (p position) isOf(seg *segment) bool {
-	return p != 0 && (seg == nil && uint16(p>>32) == 0 || seg != nil && uint16(p>>32) == uint16(seg.salt))
+	return p != 0 && (seg == nil && uint16(p>>32) == 0 || seg != nil && uint16(p>>32) == uint16(seg.Salt))
 }
 
 // limits reports whether the position says where the published frames of a segment end.
@@ -127,7 +127,7 @@ func (l *log) tell(replaced bool) {
 	salt, end := uint32(0), int64(allFrames)
 	l.mu.RLock()
 	if seg := l.active; seg != nil {
-		if salt = seg.salt; l.opts.Sync == SyncAlways() {
+		if salt = seg.Salt; l.opts.Sync == SyncAlways() {
 			end = seg.end
 		}
 	}

@@ -50,14 +50,14 @@ func (l *log) load() (torn *TornTail, err error) {
 	errs := make([]error, len(l.segments))
 	atonce.Do(len(errs), func(i int) {
 		seg := l.segments[i]
-		errs[i] = format.CheckIndex(seg.reader(), seg.salt, seg.end)
+		errs[i] = format.CheckIndex(seg.reader(), seg.Salt, seg.end)
 	})
 	if err := cmp.Or(errs...); err != nil {
 		return nil, err
 	}
 	if seg := l.active; seg != nil {
 		mapAll(seg.file, seg.size)
-		frames := &format.Scanner{Reader: seg.reader(), Salt: seg.salt, At: seg.start, Newest: l.manifest.Newest}
+		frames := &format.Scanner{Reader: seg.reader(), Salt: seg.Salt, At: seg.start, Newest: l.manifest.Newest}
 		isTorn, err := seg.scan(frames, math.MaxInt64, func(f *format.Frame) bool {
 			for i := range f.Entries {
 				l.index.Add(&f.Entries[i])
@@ -207,10 +207,13 @@ func (l *log) recover(clean bool) error {
 	if err := l.writable(); err != nil { // the directory may have a newer manifest
 		return err
 	}
-	if l.unsealed != nil { // its copy omits trimmed records
-		if err := l.readLate(); err != nil {
+	if seg := l.unsealed; seg != nil && l.unread.Load() {
+		// Its copy omits trimmed records. It has their tombstones itself, so the other indexes can stay unread.
+		trimmed, err := seg.load(seg.index, l.manifest.Newest)
+		if err != nil {
 			return err
 		}
+		l.kill(trimmed...)
 	}
 	if !l.durable {
 		if err := l.removeGarbage(clean); err != nil {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"math"
 	"math/rand/v2"
+	"slices"
 
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore/format"
@@ -20,7 +21,7 @@ func (l *log) rotate(size int64, extended bool) error {
 		l.abandon()
 	}
 	seg := l.active
-	fits := seg != nil && (seg.extended || !extended)
+	fits := seg != nil && (seg.Extended || !extended)
 	if fits && (seg.isEmpty() || seg.end+size <= l.limit) {
 		return nil
 	}
@@ -34,7 +35,7 @@ func (l *log) rotate(size int64, extended bool) error {
 	l.throttle()
 	l.changing.Lock()
 	defer l.changing.Unlock()
-	activate := func() error { return l.activateNext(extended || seg != nil && seg.extended) }
+	activate := func() error { return l.activateNext(extended || seg != nil && seg.Extended) }
 	if seg == nil { // otherwise nothing can be deleted on a full disk
 		return l.reserve.use(activate)
 	}
@@ -50,30 +51,31 @@ func (l *log) rotate(size int64, extended bool) error {
 }
 
 // activateNext makes the next segment active. l.changing is held.
-func (l *log) activateNext(extended bool) error {
+func (l *log) activateNext(extended bool) (err error) {
 	next := l.next
 	if next == nil {
-		var err error
 		if next, err = l.createDurable(); err != nil {
-			return l.fail(err)
-		}
-	}
-	if extended {
-		if err := errors.Join(next.extend(), next.file.Sync()); err != nil {
-			l.next = next
-			l.dropNext()
 			return l.fail(err)
 		}
 	}
 	l.next = nil
 	l.preparing.Store(false)
-	err := l.seal(next)
-	if err != nil && l.err.Load() == nil {
-		next.remove()
-	} else if err != nil {
-		_ = next.release() // a manifest may list it
+	if extended {
+		if err := errors.Join(next.extend(), next.file.Sync()); err != nil {
+			next.remove()
+			return l.fail(err)
+		}
+	}
+	if err = l.seal(next); err != nil {
+		l.discard(next)
 	}
 	return err
+}
+
+// discard removes a segment that was not added to the log. It leaves the file if the log has failed: a manifest may list it.
+func (l *log) discard(seg *segment) {
+	seg.removed.Store(l.err.Load() == nil)
+	_ = seg.release() // nothing depends on it
 }
 
 // prepareLater creates the next segment in the background when the active one is half full, to save
@@ -151,9 +153,7 @@ func (l *log) create() (*segment, error) {
 	}
 	header := h.Encode()
 	end := int64(len(header))
-	seg := &segment{
-		fsys: l.fsys, name: name, number: h.Number, salt: h.Salt, file: file, start: end, end: end, size: end,
-	}
+	seg := &segment{Header: h, fsys: l.fsys, name: name, file: file, start: end, end: end, size: end}
 	seg.use()
 	if _, err = file.WriteAt(header, 0); err != nil {
 		seg.remove()
@@ -196,22 +196,19 @@ func (l *log) seal(next *segment) error {
 	}
 	m := *l.manifest
 	m.Newest = l.newest
-	m.Segments = append([]format.Segment(nil), m.Segments...)
+	m.Segments = append([]format.Segment(nil), m.Segments[:len(l.segments)]...) // without the active one
 	seg := l.active
 	needed := seg != nil && (seg.live > 0 || l.trimsPast || l.hasPins())
 	var finish func() error
 	var size int64
-	if seg != nil {
-		m.Segments = m.Segments[:len(m.Segments)-1]
-	}
 	if needed {
-		index := l.index.Finish(seg.salt, seg.end, seg.unsynced())
+		index := l.index.Finish(seg.Salt, seg.end, seg.unsynced())
 		size = seg.end + int64(len(index))
 		m.Segments = append(m.Segments, seg.sealed(size))
 		finish = func() error { return seg.finish(index) }
 	}
 	if next != nil {
-		m.Segments = append(m.Segments, format.Segment{Number: next.number, Salt: next.salt, Extended: next.extended})
+		m.Segments = append(m.Segments, format.Segment{Number: next.Number, Salt: next.Salt, Extended: next.Extended})
 		next.first, next.newest = l.newest+1, l.newest
 	}
 	if err := writeManifest(l.fsys, l.dir, &m, finish); err != nil {
@@ -225,7 +222,7 @@ func (l *log) seal(next *segment) error {
 	l.mu.Lock()
 	if needed {
 		seg.seal(size, l.index.TrimmedLen())
-		l.segments = append(l.segments[:len(l.segments):len(l.segments)], seg)
+		l.segments = append(slices.Clip(l.segments), seg)
 	}
 	if next != nil {
 		next.created = l.pins.made

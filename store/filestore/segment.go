@@ -19,15 +19,12 @@ import (
 // log.mu guards the fields that are not atomic. Revisions and offsets of a sealed segment can be
 // read without it.
 type segment struct {
+	format.Header
 	fsys   vfs.FS
 	name   string
-	number uint64
-	salt   uint32
 	file   vfs.File
 	index  *format.Index  // of an active segment that is to be copied: the file has none
 	listed format.Segment // in the manifest when the file was opened
-
-	extended bool // it can have extended records
 
 	start     int64 // offset of the first frame
 	end       int64 // end of the frames, and offset of the index of a sealed segment
@@ -78,10 +75,11 @@ func openSegment(fsys vfs.FS, dir, bucket string, s format.Segment) (*segment, e
 	if err != nil {
 		return nil, err
 	}
-	seg := &segment{fsys: fsys, name: name, number: s.Number, salt: s.Salt, extended: s.Extended, file: file, listed: s}
+	seg := &segment{fsys: fsys, name: name, file: file, listed: s}
 	seg.use()
 	if seg.size, err = file.Size(); err == nil {
-		_, seg.start, err = format.CheckHeader(seg.reader(), bucket, s)
+		seg.Header, seg.start, err = format.CheckHeader(seg.reader(), bucket, s)
+		seg.Config = nil // only for repairs
 	}
 	if seg.end = seg.start; err == nil && s.Size > 0 {
 		seg.end, err = s.Index, seg.reader().CheckSize(s.Size)
@@ -96,21 +94,15 @@ func openSegment(fsys vfs.FS, dir, bucket string, s format.Segment) (*segment, e
 
 // sealed returns the segment as a manifest lists it, with an index that ends at size.
 func (s *segment) sealed(size int64) format.Segment {
-	return format.Segment{Number: s.number, Salt: s.salt, Size: size, Index: s.end, Extended: s.extended}
+	return format.Segment{Number: s.Number, Salt: s.Salt, Size: size, Index: s.end, Extended: s.Extended}
 }
 
 // extend changes the header of a segment that no manifest lists, so that it can have extended records.
-func (s *segment) extend() error {
-	if s.extended {
-		return nil
+func (s *segment) extend() (err error) {
+	if !s.Extended {
+		s.Extended = true // after an error, the segment is removed
+		_, err = s.file.WriteAt(s.Encode(), 0)
 	}
-	h, _, err := format.ReadHeader(s.reader())
-	if err != nil {
-		return err
-	}
-	h.Extended = true
-	_, err = s.file.WriteAt(h.Encode(), 0)
-	s.extended = err == nil
 	return err
 }
 
@@ -124,7 +116,7 @@ func (s *segment) readIndex() (*format.Index, error) {
 	if s.index != nil {
 		return s.index, nil
 	}
-	return format.ReadIndex(s.reader(), s.salt, s.end)
+	return format.ReadIndex(s.reader(), s.Salt, s.end)
 }
 
 // isEmpty reports whether the segment has no frames.

@@ -65,7 +65,7 @@ func (t *Tail) IsTold() bool {
 	return t.ask().isOf(t.active)
 }
 
-// Changed reports whether Next may return something. It takes less than a microsecond, and can be called concurrently with all
+// Changed reports whether Next may return something. It takes about a microsecond, and can be called concurrently with all
 // other methods.
 func (t *Tail) Changed() bool {
 	t.mu.RLock()
@@ -105,7 +105,7 @@ type Appended struct {
 //
 // An error that matches store.ErrNotFound means that the bucket was deleted, and ErrSetBack that the log is not the one that
 // was read. Both are final. With any other error the result is a part, and the next call returns the rest.
-func (t *Tail) Next() (a Appended, err error) {
+func (t *Tail) Next() (a Appended, _ error) {
 	t.changing.Lock()
 	defer t.changing.Unlock()
 	if t.closed.Load() {
@@ -117,7 +117,8 @@ func (t *Tail) Next() (a Appended, err error) {
 	for try := 0; ; try++ {
 		at, token := t.ask(), t.token
 		onlyFrames := at.isOf(t.active) && at.count() == position(t.seen.Load()).count() && time.Now().UnixNano() < t.due.Load()
-		if err = nil; !onlyFrames {
+		var err error
+		if !onlyFrames {
 			err = t.look(&a, at)
 		}
 		if t.token != token { // the directory may be another one, with another progress file
@@ -326,7 +327,7 @@ func (t *Tail) read(a *Appended, at position) error {
 		at = at.unlimited()
 	}
 	t.reader.Name, t.reader.File = seg.name, seg.file
-	frames := &format.Scanner{Reader: &t.reader, Salt: seg.salt, At: seg.end, Newest: t.newest}
+	frames := &format.Scanner{Reader: &t.reader, Salt: seg.Salt, At: seg.end, Newest: t.newest}
 	_, err := seg.scan(frames, at.end(), func(f *format.Frame) bool {
 		if t.ask().count() != at.count() { // perhaps a position in this segment is told now
 			return false

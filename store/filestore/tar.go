@@ -53,7 +53,7 @@ func writeTar(w io.Writer, name string, file io.Reader, size int64) error {
 
 // endTar ends an archive.
 func endTar(w io.Writer) error {
-	_, err := w.Write(make([]byte, 2*tarBlock))
+	_, err := io.Copy(w, bytes.NewReader(make([]byte, 2*tarBlock)))
 	return err
 }
 

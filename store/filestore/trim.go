@@ -8,7 +8,7 @@ import (
 // Compaction needs to know which records are dead. Marking the location of a trimmed record costs a
 // cache miss, which is more than the rest of the work for it. So an append only lists the revisions
 // that it trims in sealed segments. Compaction marks them later, many at a time.
-// BenchmarkPut/store=file measures the difference.
+// BenchmarkFilePut measures the difference.
 
 const (
 	// markAfter is the number of trimmed revisions at which marking starts.

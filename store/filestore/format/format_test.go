@@ -422,3 +422,18 @@ func TestLongReads(t *testing.T) {
 	require.Error(t, err)
 	require.NotErrorIs(t, err, store.ErrCorrupt)
 }
+
+// The records before the damage in a frame keep their keys while the scanner looks behind it, also in a large file.
+func TestKeysOfDamagedFrame(t *testing.T) {
+	var w FrameWriter
+	w.Reset()
+	w.Record(&store.Record{Revision: 1, Operation: store.Put, Key: "first"})
+	w.Record(&store.Record{Revision: 2, Operation: store.Put, Key: "second", Value: make([]byte, 2*readAhead)})
+	data := w.Finish(1, 0, 0)
+	data[len(data)-1] = 1
+	s := Scanner{Reader: &Reader{File: bytes.NewReader(data), Size: int64(len(data))}, Salt: 1}
+	f, err := s.Next()
+	require.ErrorIs(t, err, store.ErrCorrupt)
+	require.NoError(t, s.Skip())
+	require.Equal(t, "first", f.Entries[0].Key)
+}
