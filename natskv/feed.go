@@ -23,9 +23,9 @@ import (
 // superseded revisions until it has caught up.
 type feed struct {
 	feedKey
-	watch *watch // has caught up; for run
 
 	mu    sync.Mutex     // taken after feeds.mu
+	watch *watch         // has caught up
 	pumps map[*pump]bool // true if the pump has no watch of its own any more
 	tail  *news
 }
@@ -124,7 +124,7 @@ func (p *pump) leave() {
 	}
 }
 
-// end ends the watch, and lets new watchers begin another feed. feeds.mu is held.
+// end ends the watch, and lets new watchers begin another feed. Both mutexes are held.
 func (f *feed) end() {
 	if feeds.of[f.feedKey] == f {
 		delete(feeds.of, f.feedKey)
@@ -132,47 +132,46 @@ func (f *feed) end() {
 	f.watch.end()
 }
 
-// run passes entries on until the watch has ended. It sends several at a time if there are, which
-// wakes a watcher once.
+// run passes entries on until the watch has ended.
 func (f *feed) run() {
 	var e kv.Event
-	batch := make([]*entry, 0, 64)
-	for {
-		ok, err := f.watch.poll(&e)
-		if ok {
-			batch = append(batch, delivered(&e.Entry))
-		}
-		if len(batch) == cap(batch) || !ok && len(batch) > 0 {
-			f.add(batch)
-			clear(batch) // an idle feed keeps no value
-			batch = batch[:0]
-		}
-		if err != nil {
-			break
-		}
-		if !ok {
+	for more, err := f.add(&e); err == nil; more, err = f.add(&e) {
+		if !more {
 			f.watch.wait()
 		}
 	}
 	feeds.mu.Lock()
 	defer feeds.mu.Unlock()
-	f.end()
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	f.end()
 	for p := range f.pumps {
 		p.cancel()
 	}
 }
 
-// add sends entries to the watchers that keep up, and keeps them for the others.
-func (f *feed) add(batch []*entry) {
+// add reads new events into e, and adds their entries to the list. It sends several at a time if there are, which wakes a
+// watcher once.
+func (f *feed) add(e *kv.Event) (more bool, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	for _, e := range batch {
+	first := f.tail
+	for range 64 {
+		if more, err = f.watch.poll(e); !more {
+			break
+		}
 		n := f.tail
-		f.tail = &news{number: n.number + 1, bytes: n.bytes + len(e.Entry.Value)}
-		n.entry, n.next = e, f.tail
+		f.tail = &news{number: n.number + 1, bytes: n.bytes + len(e.Value)}
+		n.entry, n.next = delivered(&e.Entry), f.tail
 	}
+	if f.tail != first {
+		f.send()
+	}
+	return more, err
+}
+
+// send sends new entries to the watchers that keep up. Others that are too far behind lose their place in the list.
+func (f *feed) send() {
 	for p := range f.pumps {
 		switch {
 		case p.live:

@@ -18,6 +18,7 @@ const channelSize = 256
 // own. When that has nothing unread, the pump joins the feed of its patterns.
 type pump struct {
 	*watch  // has no engine while the pump reads the feed
+	bucket  *bucket
 	caller  context.Context
 	ctx     context.Context // ends with caller, Stop, and the bucket
 	cancel  context.CancelFunc
@@ -32,8 +33,8 @@ type pump struct {
 
 // startPump returns the pump of a watch that does not end with ctx. It fills the channel with initial entries. So a write
 // after the call cannot supersede them, as on a server that is not busy. If there are more, it starts a goroutine.
-func startPump(ctx context.Context, w *watch) *pump {
-	p := &pump{watch: w, caller: ctx, out: make(chan jetstream.KeyValueEntry, channelSize)}
+func startPump(ctx context.Context, b *bucket, w *watch) *pump {
+	p := &pump{watch: w, bucket: b, caller: ctx, out: make(chan jetstream.KeyValueEntry, channelSize)}
 	p.ctx, p.cancel = context.WithCancel(ctx)
 	context.AfterFunc(p.ctx, p.leave)
 	for len(p.out) < cap(p.out) {

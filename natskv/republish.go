@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -31,7 +32,9 @@ func (s *stream) republish(set *jetstream.RePublish) {
 	if old := s.republisher.Load(); old != nil && set != nil && old.RePublish == *set {
 		return
 	} else if old != nil {
+		old.mu.Lock()
 		old.changes.end()
+		old.mu.Unlock()
 		s.republisher.Store(nil)
 	}
 	if set == nil {
@@ -54,6 +57,7 @@ func (s *stream) republish(set *jetstream.RePublish) {
 type republisher struct {
 	jetstream.RePublish
 	stream  *stream
+	mu      sync.Mutex // held to poll or end changes
 	changes *watch
 	newest  map[string]uint64 // of each key; a subscriber learns from it whether it has missed one
 	most    int               // how many keys newest may have before those that are gone are removed
@@ -62,8 +66,14 @@ type republisher struct {
 // run sends the changes until the watch or the bucket ends. After an error of the disk it tries again.
 func (r *republisher) run() {
 	var e kv.Event
-	for r.changes.check() == nil {
-		switch ok, err := r.changes.poll(&e); {
+	for {
+		r.mu.Lock()
+		ok, err := r.changes.poll(&e)
+		ended := err != nil && r.changes.check() != nil
+		r.mu.Unlock()
+		switch {
+		case ended:
+			return
 		case err != nil:
 			select {
 			case <-r.changes.engine.Done():
