@@ -43,6 +43,7 @@ type follower struct {
 	filters   []string // the subjects of the keys that are copied
 
 	messages chan *nats.Msg
+	backlog  time.Duration    // how much longer answers take, because they wait behind messages on a slow line
 	order    uint64           // of the last message from the consumer
 	coming   uint64           // how many more the stream had then
 	newest   uint64           // of the copy
@@ -132,7 +133,7 @@ func (f *follower) follow(ctx context.Context) (err error) {
 	if !f.js.Conn().IsConnected() {
 		return errInterrupted
 	}
-	asking, answered := context.WithTimeout(ctx, answerTime)
+	asking, answered := context.WithTimeout(ctx, answerTime+f.backlog)
 	defer answered()
 	if f.stream, err = f.js.Stream(asking, streamPrefix+f.name); err != nil {
 		return err
@@ -171,6 +172,9 @@ func (f *follower) follow(ctx context.Context) (err error) {
 	}
 	if errors.Is(err, errOtherStream) {
 		f.source.Created = time.Time{}
+	}
+	if errors.Is(err, context.DeadlineExceeded) && len(f.messages) > 0 {
+		f.backlog = 4 * (f.backlog + answerTime)
 	}
 	return err
 }
@@ -235,7 +239,7 @@ func (f *follower) compare(revision uint64, created time.Time) error {
 
 // next returns the first message from a revision on, or nil.
 func (f *follower) next(ctx context.Context, from uint64) (first *jetstream.RawStreamMsg, err error) {
-	ctx, cancel := context.WithTimeout(ctx, answerTime)
+	ctx, cancel := context.WithTimeout(ctx, answerTime+f.backlog)
 	defer cancel()
 	for _, filter := range f.filters {
 		m, err := f.stream.GetMsg(ctx, from, jetstream.WithGetMsgSubject(filter))
@@ -352,8 +356,8 @@ func (f *follower) apply(part *kv.ReplicaPart) error {
 // check, it also looks for messages that have vanished from a large part of a bucket.
 func (f *follower) advance(ctx context.Context, check bool) error {
 	var last jetstream.StreamState
-	gaps := false // ask for them
-	for changed := time.Now(); time.Since(changed) < behindTime; {
+	gaps := false                                                                                  // ask for them
+	for tries, changed := 0, time.Now(); tries < 10 || time.Since(changed) < behindTime; tries++ { // one try can take long
 		if err := f.receiveAll(); err != nil {
 			return err
 		}
@@ -368,7 +372,7 @@ func (f *follower) advance(ctx context.Context, check bool) error {
 		s, answered := &info.State, time.Now()
 		steady := s.FirstSeq == last.FirstSeq && s.LastSeq == last.LastSeq && s.Msgs == last.Msgs
 		if last = *s; !steady {
-			changed = time.Now()
+			tries, changed = 0, time.Now()
 			f.change(func(state *ReplicaState) { state.Newest = s.LastSeq })
 		}
 		if s.LastSeq >= f.received { // in a cluster, a server can have messages before the leader
@@ -384,6 +388,7 @@ func (f *follower) advance(ctx context.Context, check bool) error {
 				if same, err := f.accept(ctx, info, check); err != nil {
 					return err
 				} else if same {
+					f.backlog /= 2
 					return f.show(asked, s.LastSeq, sent)
 				}
 			}
@@ -402,7 +407,7 @@ func (f *follower) advance(ctx context.Context, check bool) error {
 }
 
 func (f *follower) info(ctx context.Context, opt jetstream.StreamInfoOpt) (*jetstream.StreamInfo, error) {
-	ctx, cancel := context.WithTimeout(ctx, answerTime)
+	ctx, cancel := context.WithTimeout(ctx, answerTime+f.backlog)
 	defer cancel()
 	return f.stream.Info(ctx, opt)
 }

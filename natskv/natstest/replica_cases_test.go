@@ -119,12 +119,10 @@ func TestReplicaWorksWithoutNetwork(t *testing.T) {
 	var log bytes.Buffer
 	r := openReplica(t, db, js, natskv.LogReplica(slog.New(slog.NewTextHandler(&log, nil))))
 	refresh(t, r)
-	_, err = r.PutString(t.Context(), "limit", "5")
-	require.NoError(t, err)
-	require.Equal(t, "5", valueOf(t, r, "limit"), "a program reads its own writes")
+	putAndGet(t, r, "limit", "5")
 	_, err = r.Create(t.Context(), "limit", nil)
 	require.ErrorIs(t, err, jetstream.ErrKeyExists)
-	require.True(t, r.State().Connected)
+	eventually(t, "connected", func() bool { return r.State().Connected })
 
 	l.to(nil)
 	eventually(t, "the replica says that it is cut off", func() bool { return !r.State().Connected })
@@ -185,8 +183,7 @@ func TestReplicaOfAPart(t *testing.T) {
 	require.Len(t, keys, 4)
 	_, err = r.PutString(t.Context(), "b.1", "new")
 	require.NoError(t, err)
-	_, err = r.PutString(t.Context(), "a.1", "new")
-	require.NoError(t, err)
+	putAndGet(t, r, "a.1", "new")
 
 	l.to(nil)
 	require.Equal(t, "new", valueOf(t, r, "a.1"))
@@ -308,12 +305,15 @@ func TestReplicaSurvivesPowerCuts(t *testing.T) {
 	rng := rand.New(rand.NewPCG(*seed, 1))
 	s, b := newBucket(t, jetstream.KeyValueConfig{History: 2})
 	js, disk, states := connectTo(t, s), crashfs.New(), map[string]bool{"": true}
-	for range 20 {
+	for round := range 20 {
 		db, err := kv.Open("dir", kv.FileSystem(disk))
 		require.NoError(t, err)
 		r := openReplica(t, db, js)
 		if r.State().Complete {
 			require.Contains(t, states, stateOf(t, r, ">"))
+		}
+		if round%4 == 1 { // on a busy machine too there is a copy that the cut can hurt
+			refresh(t, r)
 		}
 		disk.StopAt(disk.Calls() + 1 + rng.IntN(40))
 		for i := range 20 {
@@ -419,8 +419,7 @@ func TestReplicaPermissions(t *testing.T) {
 		r := openReplica(t, db, connect("edge"))
 		require.Equal(t, "v", valueOf(t, r, "k"))
 		refresh(t, r)
-		_, err = r.PutString(t.Context(), "k", "v")
-		require.NoError(t, err)
+		putAndGet(t, r, "k", "v")
 		require.NoError(t, r.PurgeDeletes(t.Context()))
 		require.NoError(t, r.Close())
 	}
