@@ -105,8 +105,9 @@ type usageError struct{ error }
 
 func usagef(format string, args ...any) error { return usageError{fmt.Errorf(format, args...)} }
 
-const about = `Kv works on Key-Value buckets in a directory. The commands are those of "nats
-kv", without a server. Go programs open the directory with github.com/revkv/kv.
+const about = `Kv works on Key-Value buckets in a directory. The commands are those of
+"nats kv", without a server. Go programs open the directory with
+github.com/revkv/kv.
 
 The directory is --dir, or the environment variable KV_DIR, or
 $XDG_DATA_HOME/kv, or ~/.local/share/kv (%LocalAppData%\kv on Windows). Commands
