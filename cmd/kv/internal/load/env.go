@@ -16,7 +16,7 @@ var (
 	// between matches blank lines and comments.
 	between = regexp.MustCompile(`^(?:\s*(?:#.*)?(?:\n|$))+`)
 	// variables matches a file with nothing but variables and comments.
-	variables = regexp.MustCompile("^(?:\\s*(?:#.*)?\n|\\s*(?:export\\s+)?[\\w.-]+[ \t]*=[ \t]*(?:\"(?:[^\"\\\\]|\\\\.)*(?:\"|$)|`[^`]*(?:`|$)|'[^']*(?:'|$))?.*(?:\n|$))+$")
+	variables = regexp.MustCompile("^(?:\\s*(?:#.*)?(?:\n|$)|\\s*(?:export\\s+)?[\\w.-]+[ \t]*=[ \t]*(?:\"(?:[^\"\\\\]|\\\\.)*(?:\"|$)|`[^`]*(?:`|$)|'[^']*(?:'|$))?.*(?:\n|$))+$")
 	// several matches a value with another variable.
 	several = regexp.MustCompile(`\s[A-Za-z_]\w*=`)
 	// reference matches a variable in a value.

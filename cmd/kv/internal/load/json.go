@@ -68,7 +68,9 @@ func (d *document) values() (err error) {
 		case d.shape == list:
 			err = d.inside(d.object)
 		case begun && d.Format != Etcd:
-			d.shape, err = records, errAgain
+			if _, err = d.Token(); err == nil { // it is another value, and no comment
+				d.shape, err = records, errAgain
+			}
 		default:
 			err = d.inside(d.member)
 		}

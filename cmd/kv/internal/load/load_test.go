@@ -282,24 +282,26 @@ func TestJSON(t *testing.T) {
 		o    Options
 		want string
 	}{
-		"object":             {settings, Options{}, settingPairs},
-		"byte order mark":    {"\ufeff" + settings, Options{}, settingPairs},
-		"comments":           {"// settings\n{\"a\":1, /* two */ \"b\":2,}\n", Options{}, "a=1\nb=2\n"},
-		"comments in lines":  {"// all\n{\"key\":\"color\",\"value\":\"red\",}\n{\"key\":\"size\",\"value\":42} // cm\n", Options{}, pairs},
-		"comments with #":    {"# all\n{\"key\":\"color\",\"value\":\"red\"}\n  # { cm\n{\"key\":\"size\",\"value\":42}", Options{}, pairs},
-		"comment signs":      {"{\"a\":\"// \\\"/*\", /* \" ] */ \"b\":[1,/**/],}//", Options{}, "a=// \"/*\nb=[1]\n"},
-		"flatten":            {settings, Options{Flatten: true}, "theme=dark\nlimits.cpu=2.0\nlimits.deep.a=[1]\nlimits.memory=512 MB\non=true\nnone=null\nbig=12345678901234567890\n"},
-		"lines":              {"{\"key\":\"color\",\"value\":\"red\"}\n\n{\"value\":42,\"key\":\"size\"}\n", Options{}, pairs},
-		"indented":           {"{\n \"key\": \"color\",\n \"value\": \"red\"\n}\n{\n \"Key\": \"size\",\n \"VALUE\": 42\n}\n", Options{}, "color=red\n"},
-		"one after another":  {"{\"key\":\"color\",\"value\":\"red\"}{\"key\":\"size\",\"value\":42}", Options{}, pairs},
-		"one pair":           {"{\"key\":\"color\",\"value\":\"red\"}", Options{}, "color=red\n"},
-		"list":               {"[{\"key\":\"color\",\"value\":\"red\"},{\"key\":\"size\",\"value\":42}]", Options{}, pairs},
-		"list as lines":      {"[{\"key\":\"color\",\"value\":\"red\"},{\"key\":\"size\",\"value\":42}]", Options{Format: JSONL}, pairs},
-		"rows":               {"{\"id\":7,\"name\":\"<b>\"}\n{\"name\":\"x\",\"id\":8}", Options{}, "7={\"id\":7,\"name\":\"<b>\"}\n8={\"id\":8,\"name\":\"x\"}\n"},
-		"one row with a key": {"{\"id\":7,\"name\":\"x\"}", Options{Key: "id"}, "7={\"id\":7,\"name\":\"x\"}\n"},
-		"rows with a key":    {"[{\"id\":7,\"name\":\"x\"}]", Options{Key: "NAME", Value: "id"}, "x=7\n"},
-		"numbered":           {"[\"a\",{\"b\":1}]", Options{Number: true}, "1=a\n2={\"b\":1}\n"},
-		"after jq":           {"{\"key\":\"YQ==\",\"create_revision\":2,\"mod_revision\":6,\"value\":\"MQ==\"}\n{\"key\":\"Yg==\",\"create_revision\":2,\"mod_revision\":6}", Options{}, "a=1\nb=\n"},
+		"object":               {settings, Options{}, settingPairs},
+		"byte order mark":      {"\ufeff" + settings, Options{}, settingPairs},
+		"comments":             {"// settings\n{\"a\":1, /* two */ \"b\":2,}\n", Options{}, "a=1\nb=2\n"},
+		"comments in lines":    {"// all\n{\"key\":\"color\",\"value\":\"red\",}\n{\"key\":\"size\",\"value\":42} // cm\n", Options{}, pairs},
+		"comments with #":      {"# all\n{\"key\":\"color\",\"value\":\"red\"}\n  # { cm\n{\"key\":\"size\",\"value\":42}", Options{}, pairs},
+		"a comment at the end": {"{\"a\":1}\n// end", Options{}, "a=1\n"},
+		"a comma at the end":   {"{\"a\":1},", Options{}, "a=1\n"},
+		"comment signs":        {"{\"a\":\"// \\\"/*\", /* \" ] */ \"b\":[1,/**/],}//", Options{}, "a=// \"/*\nb=[1]\n"},
+		"flatten":              {settings, Options{Flatten: true}, "theme=dark\nlimits.cpu=2.0\nlimits.deep.a=[1]\nlimits.memory=512 MB\non=true\nnone=null\nbig=12345678901234567890\n"},
+		"lines":                {"{\"key\":\"color\",\"value\":\"red\"}\n\n{\"value\":42,\"key\":\"size\"}\n", Options{}, pairs},
+		"indented":             {"{\n \"key\": \"color\",\n \"value\": \"red\"\n}\n{\n \"Key\": \"size\",\n \"VALUE\": 42\n}\n", Options{}, "color=red\n"},
+		"one after another":    {"{\"key\":\"color\",\"value\":\"red\"}{\"key\":\"size\",\"value\":42}", Options{}, pairs},
+		"one pair":             {"{\"key\":\"color\",\"value\":\"red\"}", Options{}, "color=red\n"},
+		"list":                 {"[{\"key\":\"color\",\"value\":\"red\"},{\"key\":\"size\",\"value\":42}]", Options{}, pairs},
+		"list as lines":        {"[{\"key\":\"color\",\"value\":\"red\"},{\"key\":\"size\",\"value\":42}]", Options{Format: JSONL}, pairs},
+		"rows":                 {"{\"id\":7,\"name\":\"<b>\"}\n{\"name\":\"x\",\"id\":8}", Options{}, "7={\"id\":7,\"name\":\"<b>\"}\n8={\"id\":8,\"name\":\"x\"}\n"},
+		"one row with a key":   {"{\"id\":7,\"name\":\"x\"}", Options{Key: "id"}, "7={\"id\":7,\"name\":\"x\"}\n"},
+		"rows with a key":      {"[{\"id\":7,\"name\":\"x\"}]", Options{Key: "NAME", Value: "id"}, "x=7\n"},
+		"numbered":             {"[\"a\",{\"b\":1}]", Options{Number: true}, "1=a\n2={\"b\":1}\n"},
+		"after jq":             {"{\"key\":\"YQ==\",\"create_revision\":2,\"mod_revision\":6,\"value\":\"MQ==\"}\n{\"key\":\"Yg==\",\"create_revision\":2,\"mod_revision\":6}", Options{}, "a=1\nb=\n"},
 		"Consul": {"// by hand\n[{\"key\":\"web/port\",\"flags\":0,\"value\":\"ODA4MA==\"},{\"key\":\"web/\",\"flags\":0,\"value\":\"\"},{\"key\":\"a\",\"flags\":0,\"value\":null}]",
 			Options{}, "web/port=8080\na=\n"},
 		"a value of kv stays":    {`{"bucket":"B","key":"a","revision":1,"value":"` + binary + `QQ=="}`, Options{}, "a=" + binary + "QQ==\n"},
@@ -367,7 +369,7 @@ func TestEnv(t *testing.T) {
 		"CERT=\"-----BEGIN\nabc=\n-----END\"\nLAST=${PORT}"
 	const want = "PORT=8080\nGREETING=Grüße, Zoë\nEMPTY=\nNOTE=\nCOLOR=#fff\nPASSWORD=a#b$c'd\nNAME=with spaces\n" +
 		"QUOTED=say \"hi\"\n\\ C:\\data\nSINGLE=$HOME \\n #\nURL=http://x/?a=b\nCERT=-----BEGIN\nabc=\n-----END\nLAST=${PORT}\n"
-	for _, form := range []string{text, "\ufeff" + text, strings.ReplaceAll(text, "\n", "\r\n")} {
+	for _, form := range []string{text, text + "\n# end\n", "\ufeff" + text, strings.ReplaceAll(text, "\n", "\r\n")} {
 		got, notes, err := read("", form, Options{})
 		require.NoError(t, err)
 		require.Equal(t, want, got)
