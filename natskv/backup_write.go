@@ -78,10 +78,8 @@ func writeBackup(ctx context.Context, b *kv.Bucket, dir string) (err error) {
 // A snapshot is a bucket at one moment.
 type snapshot struct {
 	config kv.Config
-	state  wireState // of the stream; the numbers of messages and bytes can be newer
+	state  wireState // of the stream; only the last sequence is exact, the rest is from a moment before
 	lines  *jsonl.Reader
-	next   store.Record // the first one
-	end    error        // io.EOF if there is none
 	close  func()
 }
 
@@ -93,43 +91,29 @@ func openSnapshot(ctx context.Context, b *kv.Bucket) (*snapshot, error) {
 	}
 	lines, stop := piped(func(w io.Writer) error { return b.Export(ctx, w) })
 	s := &snapshot{state: info.State, lines: jsonl.NewReader(lines, kv.MaxValueLength), close: func() { _ = stop() }}
-	last, err := s.lines.Header(&s.config)
-	if err == nil {
-		s.next, s.end = s.lines.Next()
-	}
-	if err == nil && s.end != io.EOF {
-		err = s.end
-	}
-	if err != nil {
+	if s.state.LastSeq, err = s.lines.Header(&s.config); err != nil {
 		s.close()
 		return nil, err
 	}
 	s.state.Consumers = 0
-	s.state.FirstSeq, s.state.LastSeq = s.next.Revision, last
-	if s.end == io.EOF && last > 0 {
-		s.state.FirstSeq = last + 1
-	}
-	s.state.Msgs = min(s.state.Msgs, last+1-s.state.FirstSeq)
+	s.state.FirstSeq = max(s.state.FirstSeq, min(s.state.LastSeq, 1)) // 0 only if there never was a message
 	return s, nil
 }
 
 // write writes the stream of the bucket, and returns what the messages need.
 func (s *snapshot) write(w io.Writer) (need needs, err error) {
 	stream, err := archive.NewWriter(w, &s.state)
-	if err != nil {
-		return need, err
-	}
-	for ; s.end == nil; s.next, s.end = s.lines.Next() {
-		m := messageOf(s.config.Bucket, &s.next)
-		need.add(&m, len(m.Data), s.next.Deadline != 0)
-		if err := stream.Write(&m); err != nil {
-			return need, err
+	for err == nil {
+		var r store.Record
+		if r, err = s.lines.Next(); err == io.EOF {
+			return need, stream.Close()
+		} else if err == nil {
+			m := messageOf(s.config.Bucket, &r)
+			need.add(&m, len(m.Data), r.Deadline != 0)
+			err = stream.Write(&m)
 		}
 	}
-	if s.end != io.EOF {
-		return need, s.end
-	}
-	return need, stream.Close()
+	return need, err
 }
 
 // A streamBackup describes a stream in backup.json and for clients.
