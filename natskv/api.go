@@ -81,7 +81,7 @@ func (rule bodyRule) check(body []byte) ([]byte, error) {
 // read decodes the request into v. An empty request leaves v unchanged. A field that v does not
 // have is an error, as on a server, so nothing that a client asks for is ignored.
 func (r *request) read(v any) error {
-	if len(r.body) == 0 || v == nil {
+	if len(r.body) == 0 {
 		return nil
 	}
 	d := json.NewDecoder(bytes.NewReader(r.body))
@@ -101,7 +101,7 @@ func (a *api) readFor(ctx context.Context, r *request, v any) (*kv.Bucket, error
 	return b, r.read(v)
 }
 
-// handlers has the requests in JSON, with the type of the answer. In a subject, the first '*'
+// handlers has the requests in JSON, with the type of the answer. In a subject, the first wildcard
 // stands for the stream and the second for the consumer.
 var handlers = []struct {
 	subject, answer string
@@ -123,8 +123,7 @@ var handlers = []struct {
 	{"CONSUMER.NAMES.*", "consumer_names", anyBody, (*api).consumerNames},
 	{"CONSUMER.LIST.*", "consumer_list", anyBody, (*api).consumerList},
 	{"CONSUMER.CREATE.*", "consumer_create", jsonBody, (*api).createConsumer},
-	{"CONSUMER.CREATE.*.*", "consumer_create", jsonBody, (*api).createConsumer},
-	{"CONSUMER.CREATE.*.*.>", "consumer_create", jsonBody, (*api).createConsumer}, // with the filter
+	{"CONSUMER.CREATE.*.>", "consumer_create", jsonBody, (*api).createConsumer}, // with the name, and maybe the filter
 	{"CONSUMER.DURABLE.CREATE.*.*", "consumer_create", jsonBody, (*api).createConsumer},
 	{"CONSUMER.INFO.*.*", "consumer_info", noBody, (*api).consumerInfo},
 	{"CONSUMER.DELETE.*.*", "consumer_delete", noBody, (*api).deleteConsumer},
@@ -195,7 +194,8 @@ func (a *api) serve(subject string, m *broker.Message) {
 			a.errors.Add(1)
 			_, _ = a.lookUp(context.Background(), "any") // the database may be closed
 		}
-		if a.answer(m.Reply, encodeAnswer(h.answer, result, err)); r.then != nil {
+		a.answer(m.Reply, encodeAnswer(h.answer, result, err))
+		if r.then != nil {
 			r.then()
 		}
 		return

@@ -113,7 +113,7 @@ func (a *api) backUpStream(ctx context.Context, r *request) (any, error) {
 
 // needsOf returns what the messages of a bucket need. It does not read values.
 func needsOf(ctx context.Context, b *kv.Bucket) (need needs, err error) {
-	cfg, s := b.Config(), scanHistory(ctx, b, "")
+	cfg, s := b.Config(), scan(ctx, b, nil, kv.IncludeHistory(), kv.MetaOnly())
 	for e := range s.entries {
 		r := store.Record{Revision: e.Revision, Operation: store.Operation(e.Operation), Key: e.Key, Created: e.Created.UnixNano()}
 		if text := header.Encode(e.Headers); text != "" {

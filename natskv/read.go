@@ -62,17 +62,14 @@ func (w *wantedMessage) find(ctx context.Context, b *kv.Bucket) (kv.Entry, error
 
 // following returns a scanner of the messages of Next, from the revision or the time on.
 func (w *wantedMessage) following(ctx context.Context, b *kv.Bucket) *scanner {
-	pattern, err := patternOf(b.Name(), w.Next)
-	if err != nil || pattern == "" {
-		return &scanner{}
+	if w.StartTime == nil {
+		return scanFilter(ctx, b, w.Next, kv.ResumeFromRevision(max(w.Revision, 1)))
 	}
-	before := max(w.Revision, 1) - 1
-	if w.StartTime != nil {
-		if before, err = b.RevisionAt(ctx, w.StartTime.Add(-1)); err != nil {
-			return &scanner{err: err}
-		}
+	before, err := b.RevisionAt(ctx, w.StartTime.Add(-1))
+	if err != nil {
+		return &scanner{err: err}
 	}
-	return scan(ctx, b, []string{pattern}, kv.ResumeFromRevision(before+1))
+	return scanFilter(ctx, b, w.Next, kv.ResumeFromRevision(before+1))
 }
 
 // directGet answers with the message itself. The rest of the subject is STREAM.SUBJECT, or STREAM
@@ -113,7 +110,7 @@ func (a *api) sendMessage(ctx context.Context, b *kv.Bucket, w *wantedMessage, t
 
 // statusOf returns the status for an error. A value that cannot be read is not one that is missing.
 func statusOf(err error) string {
-	if errors.Is(err, errNoMessage) {
+	if errors.Is(err, errNoMessage) || errors.Is(err, errInvalidPattern) {
 		return "404 Message Not Found"
 	}
 	return "500 " + strings.Join(strings.Fields(err.Error()), " ")
@@ -230,11 +227,9 @@ func (a *api) deleteMessage(ctx context.Context, r *request) (any, error) {
 	if err != nil {
 		return nil, apiError(500, codeMessageDelete, "no message found")
 	}
-	history, err := b.History(ctx, e.Key)
-	if err != nil {
+	if oldest, err := scan(ctx, b, []string{e.Key}, kv.IncludeHistory(), kv.MetaOnly()).first(); err != nil {
 		return nil, err
-	}
-	if history[0].Revision != e.Revision {
+	} else if oldest.Revision != e.Revision {
 		return nil, apiError(500, codeMessageDelete, "only the oldest revision of a key can be deleted")
 	}
 	_, err = b.Erase(ctx, e.Key, e.Revision)

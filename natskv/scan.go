@@ -24,13 +24,13 @@ func scan(ctx context.Context, b *kv.Bucket, patterns []string, opts ...kv.Watch
 	return &scanner{ctx, w, err}
 }
 
-// scanHistory returns a scanner of all revisions that match the filter of a client, without values.
-func scanHistory(ctx context.Context, b *kv.Bucket, filter string) *scanner {
+// scanFilter is scan for the filter of a client.
+func scanFilter(ctx context.Context, b *kv.Bucket, filter string, opts ...kv.WatchOption) *scanner {
 	pattern, err := patternOf(b.Name(), filter)
 	if err != nil || pattern == "" {
 		return &scanner{err: err}
 	}
-	return scan(ctx, b, []string{pattern}, kv.IncludeHistory(), kv.MetaOnly())
+	return scan(ctx, b, []string{pattern}, opts...)
 }
 
 // entries yields the entries, and then ends the scanner.

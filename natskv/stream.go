@@ -3,7 +3,6 @@ package natskv
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"reflect"
 	"strings"
@@ -150,18 +149,12 @@ func bucketConfig(s *jetstream.StreamConfig) (*jetstream.KeyValueConfig, streamS
 		wanted.Sources = nil // some clients send an empty list
 	}
 	wanted.AllowMsgTTL = s.AllowMsgTTL || s.SubjectDeleteMarkerTTL > 0
-	given, possible := reflect.ValueOf(wanted), reflect.ValueOf(streamConfig(c, set))
-	for i := range given.NumField() {
-		field, value := given.Type().Field(i), given.Field(i).Interface()
-		if reflect.DeepEqual(value, possible.Field(i).Interface()) {
-			continue
+	possible := reflect.ValueOf(streamConfig(c, set))
+	for field, value := range reflect.ValueOf(wanted).Fields() {
+		if !reflect.DeepEqual(value.Interface(), possible.FieldByIndex(field.Index).Interface()) {
+			setting, _, _ := strings.Cut(field.Tag.Get("json"), ",")
+			return nil, set, invalidStream("a bucket cannot have %s %s", setting, jsonText(value.Interface()))
 		}
-		setting, _, _ := strings.Cut(field.Tag.Get("json"), ",")
-		text, err := json.Marshal(value)
-		if err != nil {
-			return nil, set, err
-		}
-		return nil, set, invalidStream("a bucket cannot have %s %s", setting, text)
 	}
 	return c, set, nil
 }

@@ -132,7 +132,7 @@ func (a *api) streamInfo(ctx context.Context, r *request) (any, error) {
 		return joined{page, info}, err
 	}
 	counts := map[string]uint64{}
-	s := scanHistory(ctx, b, wanted.Subjects)
+	s := scanFilter(ctx, b, wanted.Subjects, kv.IncludeHistory(), kv.MetaOnly())
 	for e := range s.entries {
 		counts[subjectOf(b.Name(), e.Key)]++
 	}
@@ -162,7 +162,7 @@ func deletedRevisions(ctx context.Context, b *kv.Bucket, last uint64) (deleted [
 
 // keptRevisions returns the revisions of the keys that match a filter, in ascending order.
 func keptRevisions(ctx context.Context, b *kv.Bucket, filter string) (revisions []uint64, err error) {
-	s := scanHistory(ctx, b, filter)
+	s := scanFilter(ctx, b, filter, kv.IncludeHistory(), kv.MetaOnly())
 	for e := range s.entries {
 		revisions = append(revisions, e.Revision)
 	}

@@ -17,7 +17,7 @@ var reads = []string{
 	`.$KV.B.copied`, `.$KV.B.marker`, `.$KV.B.none`, `.$KV.B.*`, `.a`,
 	``, ` {}`, ` x`, ` {"seq":2}`, ` {"seq":3,"no_hdr":true}`, ` {"seq":99}`, ` {"seq":"1"}`, ` {"seq":2,"unknown":1}`,
 	` {"last_by_subj":"$KV.B.a"}`, ` {"last_by_subj":"$KV.B.>"}`, ` {"last_by_subj":"x"}`, ` {"seq":2,"last_by_subj":"$KV.B.a"}`,
-	` {"next_by_subj":"$KV.B.a"}`, ` {"seq":2,"next_by_subj":"$KV.B.a"}`, ` {"seq":99,"next_by_subj":"$KV.B.a"}`,
+	` {"next_by_subj":"$KV.B.a..b"}`, ` {"last_by_subj":"$KV.B.a..b"}`, ` {"next_by_subj":"$KV.B.a"}`, ` {"seq":2,"next_by_subj":"$KV.B.a"}`, ` {"seq":99,"next_by_subj":"$KV.B.a"}`,
 	` {"start_time":"1999-01-01T00:00:00Z"}`, ` {"start_time":"1999-01-01T00:00:00Z","next_by_subj":"$KV.B.marker"}`,
 	` {"start_time":"1999-01-01T00:00:00Z","batch":2}`, ` {"start_time":"2120-01-01T00:00:00Z","batch":2}`,
 	` {"seq":1,"batch":3}`, ` {"seq":3,"batch":99}`, ` {"seq":1,"batch":9,"max_bytes":1}`, ` {"seq":1,"batch":9,"max_bytes":25}`,
