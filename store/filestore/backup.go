@@ -298,7 +298,9 @@ func (x *restorer) restoreBucket(parent string, number uint64, h *tarHeader) err
 		if want := name + "/" + format.SegmentName(s.Number); h.Name != want || s.Size > 0 && h.Size != s.Size {
 			return x.corrupt("expected %s of %d bytes, found %.200q of %d", want, s.Size, h.Name, h.Size)
 		}
-		if err := x.restoreFile(segmentPath(dir, s.Number), h.Size); err != nil {
+		if err := writeFile(x.fsys, segmentPath(dir, s.Number), &x.archive, h.Size); x.err != nil || errors.Is(err, io.EOF) {
+			return x.readError(io.ErrUnexpectedEOF)
+		} else if err != nil {
 			return err
 		}
 	}
@@ -312,19 +314,6 @@ func (x *restorer) restoreBucket(parent string, number uint64, h *tarHeader) err
 		return &store.CorruptError{File: tails[0].File, Offset: tails[0].Offset, Reason: "expected a frame, found other bytes"}
 	}
 	return x.report.Err()
-}
-
-// restoreFile creates the current file of the archive.
-func (x *restorer) restoreFile(name string, size int64) error {
-	f, err := x.fsys.Create(name)
-	if err != nil {
-		return err
-	}
-	_, err = io.CopyN(io.NewOffsetWriter(f, 0), &x.archive, size)
-	if x.err != nil || err == io.EOF {
-		err = x.readError(unexpected(err))
-	}
-	return closeSynced(f, err)
 }
 
 // Read reads the bytes of the archive until the context ends.

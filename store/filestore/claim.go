@@ -106,12 +106,10 @@ func (c *claim) checkText() error {
 // write writes to the existing marker. Only the token and the process number change, which matter while the
 // system runs. So it does no harm if the write is torn or lost.
 func (c *claim) write(text []byte) error {
-	f, err := c.fsys.OpenWrite(markerPath(c.dir))
-	if err != nil {
+	return withFile(c.fsys.OpenWrite, markerPath(c.dir), func(f vfs.File) error {
+		_, err := f.WriteAt(text, 0)
 		return err
-	}
-	_, err = f.WriteAt(text, 0)
-	return errors.Join(err, f.Close())
+	})
 }
 
 // end tells the next opening that everything is durable. That matters only while the system runs:

@@ -1,6 +1,7 @@
 package filestore
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -227,14 +228,7 @@ func list(fsys vfs.FS, dir string) ([]string, error) {
 // replaceFile replaces a file atomically by way of a temporary one. Its bytes are durable, its name is not. If before is
 // not nil, it runs concurrently with the write, and must succeed before the replacement.
 func replaceFile(fsys vfs.FS, name, temp string, data []byte, before func() error) error {
-	err := together(before, func() error {
-		f, err := createNew(fsys, temp)
-		if err != nil {
-			return err
-		}
-		_, err = f.WriteAt(data, 0)
-		return closeSynced(f, err)
-	})
+	err := together(before, func() error { return writeFile(fsys, temp, bytes.NewReader(data), int64(len(data))) })
 	if err == nil {
 		err = fsys.Rename(temp, name)
 	}
@@ -244,12 +238,24 @@ func replaceFile(fsys vfs.FS, name, temp string, data []byte, before func() erro
 	return err
 }
 
-// closeSynced closes a file. It syncs it first, unless writing has failed with err.
-func closeSynced(f vfs.File, err error) error {
-	if err == nil {
-		err = f.Sync()
+// withFile opens a file, calls use, and closes it.
+func withFile(open func(name string) (vfs.File, error), name string, use func(vfs.File) error) error {
+	f, err := open(name)
+	if err != nil {
+		return err
 	}
-	return errors.Join(err, f.Close())
+	return errors.Join(use(f), f.Close())
+}
+
+// writeFile creates a file with size bytes of a reader, in place of any old one. Its bytes are durable, its name is not.
+func writeFile(fsys vfs.FS, name string, r io.Reader, size int64) error {
+	create := func(name string) (vfs.File, error) { return createNew(fsys, name) }
+	return withFile(create, name, func(f vfs.File) error {
+		if _, err := io.CopyN(io.NewOffsetWriter(f, 0), r, size); err != nil {
+			return err
+		}
+		return f.Sync()
+	})
 }
 
 // makeDirs creates a directory and its parents durably. It also syncs an existing one, because the

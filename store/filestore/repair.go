@@ -11,6 +11,7 @@ import (
 
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore/format"
+	"github.com/revkv/kv/store/filestore/vfs"
 )
 
 // Repair copies all intact data from one directory of buckets to another. If the second directory
@@ -135,11 +136,7 @@ func (t *tool) checkEmpty(dir string) error {
 // cannot be opened. It removes the marker last: from then on another process can use the directory.
 func (t *tool) empty(dir string) error {
 	marker := markerPath(dir)
-	f, err := t.fsys.Create(marker) // the same file, which is locked
-	if err == nil {
-		err = closeSynced(f, nil)
-	}
-	if err != nil {
+	if err := withFile(t.fsys.Create, marker, vfs.File.Sync); err != nil { // the same file, which is locked
 		return err
 	}
 	buckets, err := bucketDirs(t.fsys, dir)

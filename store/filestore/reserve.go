@@ -1,7 +1,6 @@
 package filestore
 
 import (
-	"errors"
 	"math/rand/v2"
 	"path/filepath"
 	"sync"
@@ -141,7 +140,7 @@ func (r *reserve) complete() error {
 
 // extend writes the missing bytes of a file of this size, or removes those that are not wanted any more.
 // The bytes are random, because some file systems compress others. r.mu is held.
-func (r *reserve) extend(size int64) (err error) {
+func (r *reserve) extend(size int64) error {
 	if r.size > 4*size {
 		_ = r.cut(size) // the next call tries again
 	}
@@ -152,21 +151,14 @@ func (r *reserve) extend(size int64) (err error) {
 	if r.size == 0 {
 		open = r.fsys.Create
 	}
-	f, err := open(r.name)
-	if err != nil {
+	random, buf := rand.NewChaCha8([32]byte{byte(r.size >> 15)}), make([]byte, 1<<16)
+	return withFile(open, r.name, func(f vfs.File) (err error) {
+		for n := 0; err == nil && r.size < size; r.size += int64(n) {
+			_, _ = random.Read(buf)
+			n, err = f.WriteAt(buf[:min(int64(len(buf)), size-r.size)], r.size)
+		}
 		return err
-	}
-	var seed [32]byte
-	seed[0] = byte(r.size >> 15)
-	random := rand.NewChaCha8(seed)
-	buf := make([]byte, 1<<16)
-	for err == nil && r.size < size {
-		_, _ = random.Read(buf)
-		n := 0
-		n, err = f.WriteAt(buf[:min(int64(len(buf)), size-r.size)], r.size)
-		r.size += int64(n)
-	}
-	return errors.Join(err, f.Close())
+	})
 }
 
 // lend frees some space for markers, and reports whether it has. It leaves what compaction needs: space
@@ -216,14 +208,12 @@ func (r *reserve) removeSpare() bool {
 
 // cut shortens the file. r.mu is held.
 func (r *reserve) cut(size int64) error {
-	f, err := r.fsys.OpenWrite(r.name)
-	if err != nil {
+	return withFile(r.fsys.OpenWrite, r.name, func(f vfs.File) (err error) {
+		if err = f.Truncate(size); err == nil {
+			r.size = size
+		}
 		return err
-	}
-	if err = f.Truncate(size); err == nil {
-		r.size = size
-	}
-	return errors.Join(err, f.Close())
+	})
 }
 
 // use runs work that frees space. If the disk is full, the work runs again with the space of the

@@ -28,6 +28,7 @@ type survey struct {
 	found      []found // intact records; after finish, those that are not trimmed, in ascending order
 	trimmed    []uint64
 	lost       []loss
+	err        error // the first one that is not damage, but a failed read; it ends the survey
 }
 
 // A found is the position of an intact record.
@@ -57,14 +58,14 @@ func (t *tool) survey(dir string) (s *survey, err error) {
 			return s, nil
 		case err == nil:
 			s.manifest, s.bucket, s.newest = m, m.Bucket, m.Newest
-			err = s.readSegments(m.Segments)
-		case isDamage(err):
-			err = s.withoutManifest(err)
+			s.readSegments(m.Segments)
+		case s.damaged(err):
+			s.readSegments(s.findSegments())
 		}
 		s.finish()
 		damage := t.report.Damage[len(before.Damage):]
-		if err != nil || len(damage) == 0 || try == maxTries {
-			return s, err
+		if s.err != nil || len(damage) == 0 || try == maxTries {
+			return s, s.err
 		}
 		// Another process may have replaced files since the manifest was read, or written to the
 		// active segment during the read.
@@ -77,54 +78,59 @@ func (t *tool) survey(dir string) (s *survey, err error) {
 	}
 }
 
-// withoutManifest reads all segments in the directory. Some may be garbage that compaction has
-// copied.
-func (s *survey) withoutManifest(damage error) error {
-	s.tool.damaged(s.bucket, damage)
-	names, err := s.tool.fsys.List(s.dir)
-	if err != nil {
-		return err
+// damaged reports an error as damage, and returns whether it is. Any other one ends the survey.
+func (s *survey) damaged(err error) bool {
+	if !isDamage(err) {
+		s.err = cmp.Or(s.err, err)
+		return false
 	}
-	var segments []format.Segment
+	s.tool.damaged(s.bucket, err)
+	return true
+}
+
+// findSegments returns all segments in a directory whose manifest is lost. Some may be garbage that compaction has
+// copied.
+func (s *survey) findSegments() (segments []format.Segment) {
+	var names []string
+	names, s.err = s.tool.fsys.List(s.dir)
 	for _, name := range names {
 		if !format.IsSegment(name) {
 			continue
 		}
+		var h format.Header
 		f, err := s.tool.openFile(filepath.Join(s.dir, name))
-		if err != nil {
-			return err
-		}
-		h, _, err := format.ReadHeader(f.reader())
-		_ = f.Close() // a failed close loses no data
 		if err == nil {
+			h, _, err = format.ReadHeader(f.reader())
+			_ = f.Close() // a failed close loses no data
+		}
+		if s.damaged(err); err == nil {
 			s.bucket = h.Bucket
 			segments = append(segments, format.Segment{Number: h.Number, Salt: h.Salt, Extended: h.Extended})
-		} else if !isDamage(err) {
-			return err
-		} else {
-			s.tool.damaged(s.bucket, err)
 		}
 	}
-	return s.readSegments(segments)
+	return segments
 }
 
-func (s *survey) readSegments(segments []format.Segment) error {
+func (s *survey) readSegments(segments []format.Segment) {
 	// First open all of them, because another process may remove some during the reads.
-	files, errs := make([]*toolFile, len(segments)), make([]error, len(segments))
+	files := make([]*toolFile, len(segments))
 	for i, segment := range segments {
-		if files[i], errs[i] = s.tool.openFile(segmentPath(s.dir, segment.Number)); errs[i] == nil {
-			s.files = append(s.files, files[i])
+		if f, err := s.tool.openFile(segmentPath(s.dir, segment.Number)); err == nil {
+			files[i], s.files = f, append(s.files, f)
 			if segment.Size > 0 {
-				mapAll(files[i].File, files[i].size)
+				mapAll(f.File, f.size)
 			}
+		} else if !errors.Is(err, fs.ErrNotExist) {
+			s.damaged(err)
 		}
 	}
 	for i, segment := range segments {
-		if err := s.readSegment(segment, files[i], errs[i]); err != nil {
-			return err
+		if f := files[i]; f == nil {
+			s.lose(&store.CorruptError{File: segmentPath(s.dir, segment.Number), Reason: "expected a segment, found no file"})
+		} else if s.err == nil {
+			s.readSegment(segment, f)
 		}
 	}
-	return nil
 }
 
 // last returns the newest revision before a segment. Without a manifest the order of segments is
@@ -136,14 +142,15 @@ func (s *survey) last() uint64 {
 	return s.found[len(s.found)-1].revision
 }
 
-// lose reports damage with its lost revisions: some, or all up to the next intact one.
+// lose is like damaged, with the lost revisions: some, or all up to the next intact one.
 func (s *survey) lose(err error, revisions ...uint64) {
 	l := loss{damage: len(s.tool.report.Damage), revisions: revisions}
 	if len(revisions) == 0 && len(s.found) > 0 {
 		l.after = s.found[len(s.found)-1].revision
 	}
-	s.lost = append(s.lost, l)
-	s.tool.damaged(s.bucket, err)
+	if s.damaged(err) {
+		s.lost = append(s.lost, l)
+	}
 }
 
 // finish removes trimmed records, sorts the others and computes the lost revisions.
@@ -188,59 +195,41 @@ func (s *survey) finish() {
 
 // readSegment reads a segment. Frames and index list the same records. So a record can be saved if
 // it is intact and one of them lists it.
-func (s *survey) readSegment(segment format.Segment, f *toolFile, err error) error {
-	name := segmentPath(s.dir, segment.Number)
-	if errors.Is(err, fs.ErrNotExist) {
-		s.lose(&store.CorruptError{File: name, Reason: "expected a segment, found no file"})
-		return nil
-	}
-	if err != nil {
-		return err
-	}
+func (s *survey) readSegment(segment format.Segment, f *toolFile) {
 	r := f.reader()
 	frames := &format.Scanner{Reader: r, Salt: segment.Salt, Newest: s.last()}
-	h, start, err := format.CheckHeader(r, s.bucket, segment)
+	if h, start, err := format.CheckHeader(r, s.bucket, segment); err == nil {
+		s.config, s.configFrom, frames.At = h.Config, f.name, start
+	} else if s.skip(frames, err); frames.At < frames.Size {
+		s.damaged(err)
+	} else { // unreadable
+		s.lose(err)
+	}
 	switch {
-	case err == nil:
-		s.config, s.configFrom, frames.At = h.Config, name, start
-	case !isDamage(err):
-		return err
+	case s.manifest == nil: // a sealed segment has no torn tail, and this may be one
+		s.readFrames(f, frames, frames.Next)
+	case segment.Size == 0:
+		s.readFrames(f, frames, frames.NextActive)
 	default:
-		if err := frames.Skip(); err != nil {
-			return err
+		r.Size = min(r.Size, segment.Index)
+		indexed, err := s.readIndex(f, segment)
+		if !s.damaged(err) {
+			s.readIndexed(frames, indexed)
+			return
 		}
-		if frames.At < frames.Size {
-			s.tool.damaged(s.bucket, err)
-		} else { // unreadable
-			s.lose(err)
+		s.readFrames(f, frames, frames.NextSealed)
+		if r.Size < segment.Index {
+			s.lose(r.Corrupt(r.Size, "expected frames up to byte %d, found the end of the file", segment.Index))
 		}
 	}
-	if s.manifest == nil { // a sealed segment has no torn tail, and this may be one
-		return s.readFrames(f, frames, frames.Next)
+}
+
+// skip moves a scanner past the bytes for which it has returned an error, if that is damage.
+func (s *survey) skip(frames *format.Scanner, err error) {
+	if isDamage(err) {
+		err = frames.Skip()
 	}
-	if segment.Size == 0 {
-		if err = s.readFrames(f, frames, frames.NextActive); err != format.ErrTorn {
-			return err
-		}
-		s.tool.report.TornTails = append(s.tool.report.TornTails, TornTail{s.bucket, name, frames.At, f.size - frames.At})
-		return nil
-	}
-	indexed, err := s.readIndex(f, segment)
-	if err != nil && !isDamage(err) {
-		return err
-	}
-	r.Size = min(r.Size, segment.Index)
-	if err == nil {
-		return s.readIndexed(frames, indexed)
-	}
-	s.tool.damaged(s.bucket, err)
-	if err := s.readFrames(f, frames, frames.NextSealed); err != nil {
-		return err
-	}
-	if r.Size < segment.Index {
-		s.lose(r.Corrupt(r.Size, "expected frames up to byte %d, found the end of the file", segment.Index))
-	}
-	return nil
+	s.err = cmp.Or(s.err, err)
 }
 
 // readIndex returns the records that the index of a segment lists.
@@ -264,66 +253,53 @@ func (s *survey) readIndex(f *toolFile, segment format.Segment) (indexed []found
 	return indexed, err
 }
 
-// eachFrame calls use with each frame that next returns, and with each damage. The scanner has passed them by then.
-func eachFrame(frames *format.Scanner, next func() (*format.Frame, error), use func(at int64, f *format.Frame, damage error) error) error {
-	for {
-		at := frames.At
-		frame, damage := next()
-		err := damage
-		if isDamage(damage) {
-			err = frames.Skip()
-		}
-		if err == nil {
-			err = use(at, frame, damage)
-		}
-		if err == io.EOF {
-			return nil
-		} else if err != nil {
-			return err
-		}
-	}
-}
-
 // readIndexed reads the frames of a segment with an intact index. Only damaged records are lost.
-func (s *survey) readIndexed(frames *format.Scanner, indexed []found) error {
-	return eachFrame(frames, frames.NextSealed, func(at int64, frame *format.Frame, damage error) error {
+func (s *survey) readIndexed(frames *format.Scanner, indexed []found) {
+	for s.err == nil && frames.At < frames.Size {
+		at := frames.At
+		frame, damage := frames.NextSealed()
+		s.skip(frames, damage)
 		n, _ := slices.BinarySearchFunc(indexed, frames.At, func(r found, end int64) int { return cmp.Compare(int64(r.offset), end) })
 		records := indexed[:n]
 		indexed = indexed[n:]
 		if damage == nil && !slices.EqualFunc(records, frame.Entries, func(r found, e format.Entry) bool { return r.location == locate(&e) }) {
 			damage = frames.Corrupt(at, "expected the records that the index lists")
 		}
-		if damage != nil {
-			return s.readRecords(records, damage)
+		if damage == nil {
+			s.found = append(s.found, records...)
+		} else {
+			s.readRecords(records, damage)
 		}
-		s.found = append(s.found, records...)
-		return nil
-	})
+	}
 }
 
 // readRecords reads the records in a damaged part of a segment.
-func (s *survey) readRecords(records []found, damage error) error {
+func (s *survey) readRecords(records []found, damage error) {
 	var lost []uint64
 	for _, r := range records {
-		if _, err := r.read(); err == nil {
-			s.found = append(s.found, r)
-		} else if isDamage(err) {
+		if _, err := r.read(); isDamage(err) {
 			lost = append(lost, r.revision)
 		} else {
-			return err
+			s.found, s.err = append(s.found, r), cmp.Or(s.err, err)
 		}
 	}
 	if len(lost) > 0 {
 		s.lose(damage, lost...)
 	} else {
-		s.tool.damaged(s.bucket, damage)
+		s.damaged(damage)
 	}
-	return nil
 }
 
 // readFrames reads the frames of a segment without an intact index.
-func (s *survey) readFrames(f *toolFile, frames *format.Scanner, next func() (*format.Frame, error)) error {
-	return eachFrame(frames, next, func(_ int64, frame *format.Frame, damage error) error {
+func (s *survey) readFrames(f *toolFile, frames *format.Scanner, next func() (*format.Frame, error)) {
+	for s.err == nil {
+		frame, err := next()
+		if err == format.ErrTorn {
+			s.tool.report.TornTails = append(s.tool.report.TornTails, TornTail{s.bucket, f.name, frames.At, f.size - frames.At})
+		}
+		if err == io.EOF || err == format.ErrTorn {
+			return
+		}
 		if frame != nil { // a damaged frame returns the records before the damage
 			for _, e := range frame.Entries {
 				if err := s.tool.checkKey(frames.Reader, &e); err != nil {
@@ -334,11 +310,9 @@ func (s *survey) readFrames(f *toolFile, frames *format.Scanner, next func() (*f
 			}
 			s.trimmed = append(s.trimmed, frame.Trimmed...)
 		}
-		if damage != nil {
-			s.lose(damage)
-		}
-		return nil
-	})
+		s.lose(err)
+		s.skip(frames, err)
+	}
 }
 
 func (s *survey) close() {
