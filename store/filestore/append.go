@@ -157,8 +157,5 @@ func (l *log) Publish() {
 	}
 	l.syncLater()
 	l.prepareLater()
-	if l.lock != nil && !l.visits.written.Load() {
-		l.visits.written.Store(true)
-		l.lock.patrol.add(l)
-	}
+	l.patrolLater()
 }

@@ -338,9 +338,6 @@ func (b *Backend) Close() error {
 	if b.closed.Swap(true) {
 		return nil
 	}
-	if b.lock != nil {
-		b.lock.patrol.end()
-	}
 	logs := slices.Collect(maps.Values(b.logs))
 	errs := make([]error, len(logs))
 	atonce.Do(len(logs), func(i int) { errs[i] = logs[i].Close() })

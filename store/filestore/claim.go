@@ -29,10 +29,10 @@ type claim struct {
 	dir      string
 	lock     io.Closer
 	token    string
-	text     []byte // of the marker
-	patrol   patrol
-	clean    bool      // the last opening ended with a complete Close, or there was none
-	progress *progress // for readers in other processes
+	text     []byte       // of the marker
+	held     atomic.Int32 // number of logs that hold descriptors
+	clean    bool         // the last opening ended with a complete Close, or there was none
+	progress *progress    // for readers in other processes
 }
 
 // process begins the tokens of this process, and openings is the number of them. claims has the

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore/format"
@@ -27,7 +28,7 @@ type log struct {
 	appender
 	teller teller
 	syncer syncer
-	visits visits
+	patrol patrol
 
 	changing sync.Mutex // guards the fields below
 	manifest *format.Manifest
@@ -269,10 +270,15 @@ func (l *log) Close() error {
 		return nil
 	}
 	l.Publish()
-	if l.syncer.timer != nil {
-		l.syncer.timer.Stop()
-	}
 	l.work.Wait()
+	for _, timer := range []*time.Timer{l.syncer.timer, l.patrol.timer} {
+		if timer != nil {
+			timer.Stop()
+		}
+	}
+	if l.patrol.holds.Load() {
+		l.lock.held.Add(-1)
+	}
 	var err error
 	if l.abandon(); l.needsRenewal() {
 		err = l.renew()

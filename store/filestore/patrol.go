@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// patrolPause is the time between two patrols, and thus the time without writes after which a
+	// patrolPause is the time between two visits, and thus the time without writes after which a
 	// bucket holds no descriptor.
 	patrolPause = time.Second / 2
 	// maxHeld is the number of buckets that hold a descriptor. Others open their file for each write
@@ -20,83 +20,55 @@ const (
 	maxHeld = 16
 )
 
-// A patrol visits the buckets with recent writes. It stops a bucket whose files nobody would find any
-// more, and closes the descriptors of idle ones. Without writes there is no patrol.
+// A patrol visits a log with recent writes. It stops the log if its files would not be found any
+// more, and closes its descriptors when it is idle. Without writes there is no patrol.
 type patrol struct {
-	mu    sync.Mutex
-	logs  []*log // on patrol, in the order of their first write
-	timer *time.Timer
-	ended bool
+	mu      sync.Mutex  // guards changes of the other fields
+	timer   *time.Timer // nil without a patrol
+	holds   atomic.Bool // the log counts among those that hold descriptors
+	written atomic.Bool // since the last visit
 }
 
-// visits are the state of a log for the patrol.
-type visits struct {
-	due     bool        // it is on patrol; guarded by patrol.mu
-	written atomic.Bool // since the last one
-}
-
-// add begins to visit a log. Publish calls it for the first write after a visit.
-func (p *patrol) add(l *log) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.ended || l.visits.due {
+// patrolLater is called after each write or sync, which may have opened a descriptor.
+func (l *log) patrolLater() {
+	p := &l.patrol
+	if l.lock == nil || p.written.Load() && p.holds.Load() || !l.begin() {
 		return
 	}
-	l.visits.due = true
-	if len(p.logs) == 0 {
-		p.timer = time.AfterFunc(patrolPause, p.visit)
-	}
-	if p.logs = append(p.logs, l); len(p.logs) > maxHeld {
-		p.logs[0].leavePatrol()
-		p.logs = p.logs[1:]
-	}
-}
-
-// visit visits all logs once.
-func (p *patrol) visit() {
-	p.mu.Lock()
-	logs := p.logs
-	p.mu.Unlock()
-	for _, l := range logs {
-		if l.visits.written.Load() && l.begin() {
-			_ = l.fail(l.withActive(func(seg *segment, _ int64) error { return seg.check() }))
-			l.work.Done()
-		}
-	}
+	defer l.work.Done()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	var busy []*log
-	for _, l := range p.logs {
-		if l.visits.written.Swap(false) && !l.closed.Load() {
-			busy = append(busy, l)
-		} else {
-			l.leavePatrol()
-		}
+	p.written.Store(true)
+	if p.timer == nil {
+		p.timer = time.AfterFunc(patrolPause, l.visit)
 	}
-	p.logs = busy
-	if len(busy) > 0 && !p.ended {
-		p.timer.Reset(patrolPause)
+	if !p.holds.Swap(true) && l.lock.held.Add(1) > maxHeld {
+		l.park()
 	}
 }
 
-// end ends all visits.
-func (p *patrol) end() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.ended = true
-	if p.timer != nil {
-		p.timer.Stop()
-	}
-}
-
-// leavePatrol closes the descriptor of the active segment. The patrol is locked.
-func (l *log) leavePatrol() {
-	l.visits.due = false
-	l.visits.written.Store(false)
+func (l *log) visit() {
 	if !l.begin() {
 		return
 	}
 	defer l.work.Done()
+	_ = l.fail(l.withActive(func(seg *segment, _ int64) error { return seg.check() }))
+	p := &l.patrol
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.written.Swap(false) {
+		p.timer.Reset(patrolPause)
+	} else {
+		p.timer = nil
+		l.park()
+	}
+}
+
+// park closes the descriptors of the log until they are needed. The patrol is locked.
+func (l *log) park() {
+	if l.patrol.holds.Swap(false) {
+		l.lock.held.Add(-1)
+	}
 	_ = l.withActive(func(seg *segment, _ int64) error { return seg.park() }) // optional
 	if l.changing.TryLock() {
 		defer l.changing.Unlock()

@@ -132,3 +132,28 @@ func TestDescriptorsOfManyBuckets(t *testing.T) {
 		})
 	}
 }
+
+// Each bucket notices within a second that its files are lost, however many others are written at the same time.
+func TestLostFilesOfManyBuckets(t *testing.T) {
+	needsMapping(t)
+	dir := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		backend := open(t, dir, filestore.Options{Sync: filestore.SyncNever()})
+		defer backend.Close()
+		var logs []store.ValueReader
+		for i := range 20 {
+			logs = append(logs, create(t, backend, fmt.Sprint("b", i)))
+		}
+		write := func(log store.ValueReader) error {
+			defer log.Publish()
+			return log.Append([]store.Record{{Revision: log.Newest() + 1, Operation: store.Put, Key: "k"}}, nil)
+		}
+		for _, log := range logs {
+			require.NoError(t, write(log))
+		}
+		require.NoError(t, os.RemoveAll(filepath.Join(dir, "1-b0")))
+		time.Sleep(time.Second)
+		require.ErrorIs(t, write(logs[0]), store.ErrDirectoryLost)
+		require.NoError(t, write(logs[1]))
+	})
+}

@@ -68,9 +68,7 @@ func (l *log) syncActive() error {
 		if end <= seg.synced.Load() {
 			return nil
 		}
-		if l.lock != nil {
-			defer l.lock.patrol.add(l) // the sync may open a descriptor
-		}
+		defer l.patrolLater()
 		return seg.sync(end)
 	}))
 }
