@@ -45,7 +45,6 @@ type follower struct {
 	messages chan *nats.Msg
 	backlog  time.Duration    // how much longer answers take, because they wait behind messages on a slow line
 	order    uint64           // of the last message from the consumer
-	coming   uint64           // how many more the stream had then
 	newest   uint64           // of the copy
 	received uint64           // all messages up to here have arrived, or vanished
 	pending  []store.Replayed // not in the copy
@@ -79,7 +78,7 @@ func (s *replicaSource) config(info *jetstream.StreamInfo) (kv.Config, error) {
 }
 
 const (
-	checkInterval = 10 * time.Second      // between looks for vanished messages if there are no new ones
+	checkInterval = 10 * time.Second      // between looks for vanished messages
 	answerTime    = 5 * time.Second       // for a request, which a server that starts or ends may drop
 	arrivalTime   = 20 * time.Millisecond // for a message, before the follower asks whether there is one
 	stallTime     = 2 * time.Second       // for a message that the stream has, until the consumer counts as lost
@@ -151,30 +150,35 @@ func (f *follower) follow(ctx context.Context) (err error) {
 	}
 	stop, err := f.consume(ctx, asking)
 	defer stop()
-	for timer := time.NewTimer(0); err == nil; {
-		check := false
-		select {
-		case m := <-f.messages:
-			err = f.receive(m)
-		case <-f.wake:
-			check = true
-		case <-timer.C:
-			check = true
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-		if err = errors.Join(err, f.receiveAll()); err == nil && f.coming > 0 && !check {
-			timer.Reset(arrivalTime) // they can vanish before they are sent
-		} else if err == nil {
-			err = f.advance(ctx, check)
-			timer.Reset(checkInterval - rand.N(checkInterval/10)) // many replicas ask in turn
-		}
+	if err == nil {
+		err = f.keepUp(ctx)
 	}
 	if errors.Is(err, errOtherStream) {
 		f.source.Created = time.Time{}
 	}
 	if errors.Is(err, context.DeadlineExceeded) && len(f.messages) > 0 {
 		f.backlog = 4 * (f.backlog + answerTime)
+	}
+	return err
+}
+
+// keepUp advances the copy whenever there is a reason.
+func (f *follower) keepUp(ctx context.Context) (err error) {
+	checks := time.Tick(checkInterval - rand.N(checkInterval/10)) // many replicas ask in turn
+	for check := true; err == nil; {
+		if err = f.advance(ctx, check); err != nil || len(f.pending) > 0 { // these are newer than the answer
+			continue
+		}
+		select {
+		case m := <-f.messages:
+			check, err = false, f.receive(m)
+		case <-f.wake:
+			check = true
+		case <-checks:
+			check = true
+		case <-ctx.Done():
+			return ctx.Err()
+		}
 	}
 	return err
 }
@@ -278,11 +282,9 @@ func (f *follower) consume(ctx, asking context.Context) (stop func(), err error)
 	if cfg.FilterSubjects = f.filters; len(f.filters) == 1 {
 		cfg.FilterSubject, cfg.FilterSubjects = f.filters[0], nil // then permissions can depend on the keys
 	}
-	c, err := f.stream.CreatePushConsumer(asking, cfg)
-	if err = errors.Join(err, sub.SetPendingLimits(-1, -1)); err == nil { // flow control limits them
-		f.messages, f.order, f.coming = messages, 0, c.CachedInfo().NumPending
-	}
-	return stop, err
+	f.messages, f.order = messages, 0
+	_, err = f.stream.CreatePushConsumer(asking, cfg)
+	return stop, errors.Join(err, sub.SetPendingLimits(-1, -1)) // flow control limits them
 }
 
 // receiveAll takes the messages that have arrived.
@@ -308,7 +310,7 @@ func (f *follower) receive(m *nats.Msg) error {
 		return errors.Join(errInterrupted, err) // messages were lost on the way
 	}
 	revision := meta.Sequence.Stream
-	f.coming, f.received = meta.NumPending, max(f.received, revision)
+	f.received = max(f.received, revision)
 	if revision <= f.newest {
 		return f.compare(revision, meta.Timestamp)
 	}
