@@ -198,15 +198,6 @@ func (w *write) check(ctx context.Context, b *kv.Bucket, cfg *kv.Config) error {
 	return nil
 }
 
-// checkRevision returns an error if the expected revision is not the newest one now.
-func (w *write) checkRevision(ctx context.Context, b *kv.Bucket) error {
-	newest, err := newestOf(ctx, b, w.key)
-	if err == nil && w.conditional && newest.Revision != w.revision {
-		err = &kv.RevisionError{Newest: newest.Revision, Err: kv.ErrRevisionMismatch}
-	}
-	return err
-}
-
 // newestOf returns the newest entry of a key without its value, marker or not. If the key has none,
 // it returns a zero entry.
 func newestOf(ctx context.Context, b *kv.Bucket, key string) (kv.Entry, error) {
