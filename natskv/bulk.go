@@ -61,45 +61,33 @@ func (a *api) sendMessages(ctx context.Context, b *kv.Bucket, w *wantedMessage, 
 
 // entries yields the entries that a client reads at once. The Delta of each is how many follow.
 func (w *wantedMessage) entries(ctx context.Context, b *kv.Bucket, upTo uint64) iter.Seq2[kv.Entry, error] {
-	s := &scanner{}
-	switch patterns := separatePatterns(b.Name(), w.MultiLast); {
-	case len(w.MultiLast) == 0:
-		s = w.following(ctx, b)
-	case len(patterns) == 0:
-	case w.UpToSeq > 0 || w.UpToTime != nil || w.Revision > 0:
-		return w.past(ctx, b, patterns, upTo)
-	default:
-		s = scan(ctx, b, patterns)
-	}
 	return func(yield func(kv.Entry, error) bool) {
+		s, isPast := &scanner{}, false
+		switch patterns := separatePatterns(b.Name(), w.MultiLast); {
+		case len(w.MultiLast) == 0:
+			s = w.following(ctx, b)
+		case len(patterns) == 0:
+		case w.UpToSeq > 0 || w.UpToTime != nil || w.Revision > 0:
+			s, isPast = scan(ctx, b, patterns, kv.ResumeFromRevision(max(w.Revision, 1)), kv.MetaOnly()), true
+		default:
+			s = scan(ctx, b, patterns)
+		}
+		past := map[string]uint64{} // the newest revision that each key had in the earlier state
 		for e := range s.entries {
-			if e.Delta = uint64(s.watcher.Remaining()); !yield(e, nil) {
+			if e.Delta = uint64(s.watcher.Remaining()); !isPast && !yield(e, nil) {
 				return
 			}
-		}
-		if s.err != nil {
-			yield(kv.Entry{}, s.err)
-		}
-	}
-}
-
-// past is entries for the newest revision that each key had in an earlier state.
-func (w *wantedMessage) past(ctx context.Context, b *kv.Bucket, patterns []string, upTo uint64) iter.Seq2[kv.Entry, error] {
-	return func(yield func(kv.Entry, error) bool) {
-		newest := map[string]uint64{}
-		s := scan(ctx, b, patterns, kv.ResumeFromRevision(max(w.Revision, 1)), kv.MetaOnly())
-		for e := range s.entries {
-			if e.Revision <= upTo && (w.UpToTime == nil || e.Created.Before(*w.UpToTime)) {
-				newest[e.Key] = e.Revision
+			if isPast && e.Revision <= upTo && (w.UpToTime == nil || e.Created.Before(*w.UpToTime)) {
+				past[e.Key] = e.Revision
 			}
 		}
 		if s.err != nil {
 			yield(kv.Entry{}, s.err)
 			return
 		}
-		for i, revision := range slices.Sorted(maps.Values(newest)) {
+		for i, revision := range slices.Sorted(maps.Values(past)) {
 			e, err := entryAt(ctx, b, ">", revision)
-			e.Delta = uint64(len(newest) - 1 - i)
+			e.Delta = uint64(len(past) - 1 - i)
 			if !errors.Is(err, errNoMessage) && !yield(e, err) { // it can be removed in the meantime
 				return
 			}

@@ -93,16 +93,6 @@ func (c *consumer) changed() {
 	}
 }
 
-// flush saves the groups that have changed.
-func (s *stream) flush() {
-	s.database.mu.Lock()
-	groups := s.groups
-	s.database.mu.Unlock()
-	for _, g := range groups {
-		g.flush()
-	}
-}
-
 // flush saves the group if it has changed. If that fails, a restart sends some entries again.
 func (g *group) flush() {
 	if g.moved.Load() {

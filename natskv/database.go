@@ -158,7 +158,12 @@ func (d *database) end() {
 	}
 	for _, s := range streams {
 		s.republish(nil)
-		s.flush()
+		d.mu.Lock()
+		groups := s.groups
+		d.mu.Unlock()
+		for _, g := range groups {
+			g.flush()
+		}
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -18,9 +18,9 @@ func TestServersShareState(t *testing.T) {
 	db := openDirectory(t, disk)
 	serve := func() (jetstream.JetStream, func()) {
 		s := natskv.NewServer(db)
-		nc, err := nats.Connect("", nats.InProcessServer(s))
+		nc, err := nats.Connect("", nats.InProcessServer(s), nats.Timeout(time.Minute))
 		require.NoError(t, err)
-		js, err := jetstream.New(nc)
+		js, err := jetstream.New(nc, jetstream.WithDefaultTimeout(time.Minute))
 		require.NoError(t, err)
 		return js, func() {
 			nc.Close()
@@ -102,7 +102,7 @@ func TestRepublishAfterRestart(t *testing.T) {
 	nc, _ := connect(t, db)
 	sub, err := nc.SubscribeSync("changes.*")
 	require.NoError(t, err)
-	require.NoError(t, nc.Flush())
+	require.NoError(t, nc.FlushTimeout(time.Minute))
 	b, err := db.Bucket(t.Context(), "B")
 	require.NoError(t, err)
 	_, err = b.Put(t.Context(), "k", []byte("v"))

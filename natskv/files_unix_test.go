@@ -3,11 +3,11 @@
 package natskv_test
 
 import (
+	"bufio"
 	"net"
 	"syscall"
 	"testing"
 
-	"github.com/nats-io/nats.go"
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
@@ -44,7 +44,11 @@ func TestLastFilesBelongToDatabase(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	go func() { _ = s.Serve(lastListener{l}) }()
-	_, err = nats.Connect("nats://" + l.Addr().String())
-	require.ErrorContains(t, err, "maximum connections exceeded")
+	conn, err := net.Dial("tcp", l.Addr().String()) // the greeting of a client could come too late on a busy machine
+	require.NoError(t, err)
+	defer conn.Close()
+	lines := bufio.NewScanner(conn)
+	require.True(t, lines.Scan() && lines.Scan(), lines.Err())
+	require.Equal(t, "-ERR 'maximum connections exceeded'", lines.Text())
 	require.EqualError(t, <-cut, "maximum connections exceeded")
 }

@@ -28,14 +28,11 @@ func TestMessageIDsOfConcurrentClients(t *testing.T) {
 	server := natskv.NewServer(db) // has the same IDs as the one of Connect
 	defer server.Close()
 	for i := range clients {
-		nc, err := natskv.Connect(db)
+		var opts []nats.Option
 		if i%2 == 1 {
-			nc, err = nats.Connect("", nats.InProcessServer(server))
+			opts = append(opts, nats.InProcessServer(server))
 		}
-		require.NoError(t, err)
-		defer nc.Close()
-		js, err := jetstream.New(nc)
-		require.NoError(t, err)
+		_, js := connect(t, db, opts...)
 		running.Go(func() {
 			var acks []jetstream.PubAckFuture
 			for i := range messages {

@@ -144,17 +144,21 @@ func TestLoadOfDurableConsumers(t *testing.T) {
 
 // Each of many watchers gets the changes of its key, and no others.
 func TestLoadOfWatchers(t *testing.T) {
-	onSites(t, func(t *testing.T, _ int, _ jetstream.JetStream, b jetstream.KeyValue) {
-		watchers := make([]jetstream.KeyWatcher, *loadWatchers)
-		for i := range watchers {
-			w, err := b.Watch(t.Context(), fmt.Sprint("k", i), jetstream.UpdatesOnly())
+	const each = 100 // a server limits the consumers of a bucket
+	onSites(t, func(t *testing.T, _ int, js jetstream.JetStream, _ jetstream.KeyValue) {
+		for i := range *loadWatchers / each {
+			b, err := js.CreateKeyValue(t.Context(), jetstream.KeyValueConfig{Bucket: fmt.Sprint("B", i), Storage: jetstream.MemoryStorage})
 			require.NoError(t, err)
-			watchers[i] = w
-		}
-		for i := 0; i < len(watchers); i += len(watchers) / 10 {
-			revision, err := b.Put(t.Context(), fmt.Sprint("k", i), nil)
-			require.NoError(t, err)
-			require.Equal(t, revision, (<-watchers[i].Updates()).Revision())
+			watchers := make([]jetstream.KeyWatcher, each)
+			for key := range watchers {
+				watchers[key], err = b.Watch(t.Context(), fmt.Sprint(key), jetstream.UpdatesOnly())
+				require.NoError(t, err)
+			}
+			for _, key := range []int{0, each - 1} {
+				revision, err := b.Put(t.Context(), fmt.Sprint(key), nil)
+				require.NoError(t, err)
+				require.Equal(t, revision, (<-watchers[key].Updates()).Revision())
+			}
 		}
 	})
 }
