@@ -48,7 +48,9 @@ func TestLastFilesBelongToDatabase(t *testing.T) {
 	require.NoError(t, err)
 	defer conn.Close()
 	lines := bufio.NewScanner(conn)
-	require.True(t, lines.Scan() && lines.Scan(), lines.Err())
+	for range 2 { // the first is the info
+		require.True(t, lines.Scan(), lines.Err())
+	}
 	require.Equal(t, "-ERR 'maximum connections exceeded'", lines.Text())
 	require.EqualError(t, <-cut, "maximum connections exceeded")
 }
