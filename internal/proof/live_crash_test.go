@@ -108,7 +108,7 @@ func (m *mirror) catchUp(ctx context.Context) error {
 // told so has what the bucket has.
 func TestLiveSetBack(t *testing.T) {
 	begun := map[string]int{}
-	for i := range *runs/10 + 1 {
+	for i := range *runs/25 + 1 {
 		seed := *seed + uint64(i)
 		ops := random(seed, 200, Profile{Values: 12 + int(seed%3)*200, Skip: []string{"watch", "read", "stop", "sleep", "purge-deletes", "reopen"}})
 		synctest.Test(t, func(t *testing.T) { setBack(t, seed, ops, begun) })

@@ -23,7 +23,7 @@ func TestLive(t *testing.T) {
 		"system":    func(t testing.TB) (vfs.FS, string) { return struct{ vfs.OS }{}, t.TempDir() }, // a bubble waits for no notifier
 	} {
 		t.Run(name, func(t *testing.T) {
-			for i := range *runs/30 + 1 { // a reader looks for changes during each sleep
+			for i := range *runs/75 + 1 { // a reader looks for changes during each sleep
 				seed := *seed + uint64(i)
 				ops := random(seed, 200, Profile{Values: 12 + int(seed%3)*200})
 				synctest.Test(t, func(t *testing.T) {

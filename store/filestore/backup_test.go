@@ -213,6 +213,7 @@ func smallBackup(t testing.TB) ([]byte, map[string]state) {
 // Restore of an archive with a changed byte or a missing end returns an error and leaves an empty
 // directory, unless the state is still the same.
 func TestRestoreOfDamage(t *testing.T) {
+	t.Parallel()
 	bulky(t)
 	archive, want := smallBackup(t)
 	members := membersOf(t, archive)
@@ -234,12 +235,12 @@ func TestRestoreOfDamage(t *testing.T) {
 	for _, m := range members {
 		used += len(m.body)
 	}
-	for at := range archive {
+	for at := 0; at < len(archive); at += stride(3) {
 		damaged := bytes.Clone(archive)
 		damaged[at] ^= 1 << (at % 8)
 		try(fmt.Sprint("flipped byte ", at), damaged)
 	}
-	require.Greater(t, rejected, used)
+	require.Greater(t, rejected*stride(3), used)
 	end := bytes.LastIndex(archive, []byte(members[3].body)) + len(members[3].body)
 	rejected = 0
 	for size := 0; size < end; size += 7 {

@@ -130,6 +130,7 @@ func (c *change) apply(t testing.TB, x *sound) *crashfs.FS {
 // removes it. Open returns an error or the original state, Verify reports the damage, and Repair
 // saves the other records. Without -crash.all it tries one bit of every seventh byte.
 func TestDamage(t *testing.T) {
+	t.Parallel()
 	x := newSound(t)
 	for _, file := range x.files {
 		if filepath.Base(file) == ".progress" { // only for readers of an open directory

@@ -89,6 +89,7 @@ func TestDamagedValueStaysLocal(t *testing.T) {
 // After a shortage of disk space or file descriptors, writes continue. During it, calls fail or
 // work without the resource.
 func TestTroubleThatPasses(t *testing.T) {
+	t.Parallel()
 	noDescriptors := func(disk *crashfs.FS) {
 		disk.Before(func(c crashfs.Call) {
 			switch c.Kind {
@@ -151,6 +152,7 @@ func TestTroubleThatPasses(t *testing.T) {
 //
 // One append can come back as a whole: the one that made the store fail permanently.
 func TestEachCallFails(t *testing.T) {
+	t.Parallel()
 	for i, c := range []struct {
 		name string
 		sync filestore.SyncPolicy

@@ -40,6 +40,7 @@ var policies = map[string]filestore.SyncPolicy{
 }
 
 func TestConformance(t *testing.T) {
+	t.Parallel()
 	for name, policy := range policies {
 		t.Run(name, func(t *testing.T) {
 			storetest.Run(t, func(t testing.TB) storetest.Place {

@@ -98,6 +98,7 @@ func dumped(t *testing.T, dump string) (data []byte) {
 // Both read the golden directories, a new one, its state after power cuts, and copies with a
 // flipped bit.
 func TestReader(t *testing.T) {
+	t.Parallel()
 	python, err := exec.LookPath("python3")
 	if err != nil {
 		t.Skip("python3 is not installed")

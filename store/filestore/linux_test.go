@@ -87,6 +87,7 @@ func TestNoDescriptors(t *testing.T) { runProcess(t, "no descriptors") }
 
 // The bucket also accepts writes again if it had no descriptor when they ran out.
 func TestNoDescriptorsForIdleBucket(t *testing.T) {
+	t.Parallel()
 	bulky(t)
 	needsMapping(t)
 	runProcess(t, "no descriptors, idle")

@@ -20,6 +20,7 @@ import (
 // A log stops when its files were removed, renamed, replaced or truncated by others. With SyncAlways no
 // write is acknowledged after that. With other policies writes end within a second.
 func TestLostFiles(t *testing.T) {
+	t.Parallel()
 	segment := func(dir string) string {
 		names, err := filepath.Glob(filepath.Join(dir, "1-b", "*.seg"))
 		require.NoError(t, err)
@@ -100,6 +101,7 @@ func descriptors(t *testing.T, dir string) (n int) {
 
 // Idle buckets hold no descriptor, and few are held by any number of buckets with writes.
 func TestDescriptorsOfManyBuckets(t *testing.T) {
+	t.Parallel()
 	bulky(t)
 	needsMapping(t)
 	for name, sync := range policies {

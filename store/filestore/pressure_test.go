@@ -37,6 +37,7 @@ func (b *bucket) fill() error {
 
 // A cache fills its disk, and everything expires. Then there is space again, also after a kill.
 func TestExpiryOnFullDisk(t *testing.T) {
+	t.Parallel()
 	bulky(t)
 	for name, limit := range fullDisks {
 		for policy, sync := range policies {
@@ -87,6 +88,7 @@ func isFull(err error) bool {
 
 // A bucket whose keys are overwritten for ever needs one and a half times the space of its live data.
 func TestSteadyState(t *testing.T) {
+	t.Parallel()
 	bulky(t)
 	for policy, sync := range policies {
 		t.Run(policy, func(t *testing.T) {
@@ -197,6 +199,7 @@ func TestReserveOnSmallDisk(t *testing.T) {
 
 // Tiny values can be deleted on a full disk, although a marker takes as much space as it frees.
 func TestDeletionOfTinyValues(t *testing.T) {
+	t.Parallel()
 	for name, limit := range fullDisks {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -61,13 +61,10 @@ func openProgress(fsys vfs.FS, dir string, write bool) *progress {
 	f, err := open(name)
 	if write && errors.Is(err, fs.ErrNotExist) {
 		if f, err = fsys.Create(name); err == nil {
-			_, err = f.WriteAt(make([]byte, 1<<12), 0)
+			_, _ = f.WriteAt(make([]byte, 1<<12), 0) // for the mappings of readers; otherwise tell extends it
 		}
 	}
 	if err != nil {
-		if f != nil {
-			_ = f.Close()
-		}
 		return nil
 	}
 	if !write {

@@ -204,11 +204,6 @@ func (s *segment) seal(size int64, tombstones int) {
 	}
 }
 
-// find returns the index of a revision in locations.
-func (s *segment) find(revision uint64) (at int, ok bool) {
-	return s.sparse.find(s.locations, revision)
-}
-
 // read returns a record. The value belongs to the caller.
 func (s *segment) read(l location) (store.Record, error) {
 	return format.ReadRecord(s.name, s.file, int64(l.offset), l.bytes(), l.revision)

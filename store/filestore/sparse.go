@@ -38,8 +38,9 @@ func newSparseIndex(locations []location) (x sparseIndex) {
 	return x
 }
 
-// find returns the index of a revision in the locations.
-func (x *sparseIndex) find(locations []location, revision uint64) (int, bool) {
+// find returns the index of a revision in the locations of a segment.
+func (s *segment) find(revision uint64) (int, bool) {
+	x, locations := &s.sparse, s.locations
 	if len(locations) == 0 || revision < locations[0].revision {
 		return 0, false
 	}
