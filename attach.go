@@ -1,6 +1,7 @@
 package kv
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -64,8 +65,8 @@ func (b *Bucket) attachmentError(op, name string, err error) error {
 		return err
 	case errors.Is(err, store.ErrNotFound):
 		return b.deleted()
-	case errors.Is(err, store.ErrClosed):
-		return ErrClosed
+	case errors.Is(err, store.ErrClosed): // the engine is closed before its log
+		return cmp.Or(b.engine.Err(), ErrClosed)
 	case errors.Is(err, store.ErrReadOnly), errors.Is(err, store.ErrFailed):
 		return fmt.Errorf("kv: %s %s to bucket %q: %w: %w", op, name, b.name, ErrReadOnly, err)
 	}

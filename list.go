@@ -62,7 +62,7 @@ func (b *Bucket) Keys(ctx context.Context, pattern string, opts ...ListOption) i
 
 // A listing is the state behind a loop.
 type listing struct {
-	selection
+	listOptions
 	b    *Bucket
 	view *mvcc.View
 	keys ordered.Range
@@ -89,12 +89,12 @@ func (b *Bucket) list(ctx context.Context, op, pattern string, opts []ListOption
 
 // parseList returns a listing without a view.
 func (b *Bucket) parseList(op, pattern string, opts []ListOption) (*listing, error) {
-	l := &listing{b: b, selection: selection{anyKey: b.engine.HasForeignKeys()}}
-	choose(&l.selection, opts, ListOption.list)
+	l := &listing{b: b}
+	l.anyKey = b.engine.HasForeignKeys()
+	invalid := l.parse(op, opts)
 	p, err := parsePattern(op, pattern, l.anyKey)
-	err = cmp.Or(err, l.check(op))
 	l.keys = ordered.Range{Pattern: p.Within(l.from, l.until), After: l.after, Reverse: l.reverse}
-	return l, err
+	return l, cmp.Or(err, invalid)
 }
 
 // entries yields the entries of versions up to the limit, or an error. It reports whether it has come to their end.

@@ -1,7 +1,6 @@
 package kv
 
 import (
-	"cmp"
 	"fmt"
 
 	"github.com/revkv/kv/internal/mvcc"
@@ -10,71 +9,94 @@ import (
 
 // A ListOption is an option of Entries, EntriesAt and Keys: [Prefix], [Between], [After], [Limit],
 // [Reverse], [MetaOnly] or [AnyKey].
-type ListOption interface{ list(*selection) }
+type ListOption interface{ list(*listOptions) error }
 
 // A WatchOption is an option of Watch and WatchFiltered: [Prefix], [Between], [IncludeHistory],
 // [UpdatesOnly], [IgnoreDeletes], [ResumeAfter], [ResumeFromRevision], [EveryRevision], [MetaOnly] or
 // [AnyKey].
-type WatchOption interface{ watch(*selection) }
+type WatchOption interface{ watch(*watchOptions) error }
 
-// A selection is what the options of a listing or a watch say.
+// A selection is what both listings and watches learn from their options.
 type selection struct {
 	from, until string // see subject.Pattern.Within
 	prefix      string
 	anyKey      bool
 	metaOnly    bool
+	fault       error // the first *OptionError
+}
 
+type listOptions struct {
+	selection
 	after   string
 	limit   int // 0 if there is none
 	reverse bool
-
-	watch    mvcc.WatchOptions // without the patterns
-	position string            // where a watch continues; empty if that is a revision or the beginning
-
-	fault *OptionError // of the first invalid option
 }
 
-// selector is every option of a listing or a watch.
-type selector func(*selection)
+type watchOptions struct {
+	selection
+	*mvcc.WatchOptions        // without the patterns
+	position           string // where the watch continues; empty if that is a revision or the beginning
+}
 
-func (f selector) list(s *selection)  { f(s) }
-func (f selector) watch(s *selection) { f(s) }
+// An option changes one of these.
+type (
+	selector    func(*selection)
+	listOption  func(*listOptions)
+	watchOption func(*watchOptions)
+)
 
-// choose applies the options that are not nil, each by way of its method.
-func choose[O comparable](s *selection, opts []O, apply func(O, *selection)) {
-	var none O
-	for _, o := range opts {
-		if o != none {
-			apply(o, s)
+func (f selector) list(o *listOptions) error      { f(&o.selection); return o.fault }
+func (f selector) watch(o *watchOptions) error    { f(&o.selection); return o.fault }
+func (f listOption) list(o *listOptions) error    { f(o); return o.fault }
+func (f watchOption) watch(o *watchOptions) error { f(o); return o.fault }
+
+// parse applies options up to the first invalid one.
+func (o *listOptions) parse(op string, opts []ListOption) error {
+	for _, opt := range opts {
+		if opt != nil && opt.list(o) != nil {
+			break
 		}
 	}
+	if o.after != "" && keyFault(o.after, o.anyKey) != "" {
+		o.reject("After", "is not a key: %q: %s", o.after, subject.CheckKey(o.after))
+	}
+	return o.finish(op)
 }
 
-// reject notes an invalid option.
+// parse applies options up to the first invalid one.
+func (o *watchOptions) parse(op string, opts []WatchOption) error {
+	o.WatchOptions = new(mvcc.WatchOptions)
+	for _, opt := range opts {
+		if opt != nil && opt.watch(o) != nil {
+			break
+		}
+	}
+	if o.History && o.UpdatesOnly {
+		o.reject("UpdatesOnly", "cannot be used with IncludeHistory")
+	}
+	return o.finish(op)
+}
+
+// reject notes an invalid option, unless it is not the first.
 func (s *selection) reject(option, format string, args ...any) {
-	s.fault = cmp.Or(s.fault, &OptionError{Option: option, Reason: fmt.Sprintf(format, args...)})
+	if s.fault == nil {
+		s.fault = &OptionError{Option: option, Reason: fmt.Sprintf(format, args...)}
+	}
 }
 
-// check returns the error of an invalid option, and narrows the bounds to the prefix.
-func (s *selection) check(op string) error {
-	if s.watch.History && s.watch.UpdatesOnly {
-		s.reject("UpdatesOnly", "cannot be used with IncludeHistory")
-	}
-	if reason := subject.CheckPrefix(s.prefix); reason != "" && !s.anyKey {
-		s.reject("Prefix", "is %q, and no key begins with that: %s", s.prefix, reason)
-	}
-	if s.after != "" && keyFault(s.after, s.anyKey) != "" {
-		s.reject("After", "is not a key: %q: %s", s.after, subject.CheckKey(s.after))
-	}
-	if s.fault != nil {
-		s.fault.Op = op
-		return s.fault
-	}
+// finish narrows the bounds to the prefix, and returns the error of an invalid option.
+func (s *selection) finish(op string) error {
 	if s.prefix != "" {
+		if reason := subject.CheckPrefix(s.prefix); reason != "" && !s.anyKey {
+			s.reject("Prefix", "is %q, and no key begins with that: %s", s.prefix, reason)
+		}
 		bounds := subject.Pattern{From: s.from, Until: s.until}.Within(s.prefix, subject.AfterPrefix(s.prefix))
 		s.from, s.until = bounds.From, bounds.Until
 	}
-	return nil
+	if e, ok := s.fault.(*OptionError); ok {
+		e.Op = op
+	}
+	return s.fault
 }
 
 // Prefix selects the keys that begin with prefix, which may end anywhere: with the pattern ">",
@@ -104,43 +126,49 @@ func MetaOnly() interface {
 	ListOption
 	WatchOption
 } {
-	return selector(func(s *selection) { s.metaOnly = true })
+	return metaOnly{}
 }
+
+// metaOnly is no selector, so that programs can compare options with it.
+type metaOnly struct{}
+
+func (metaOnly) list(o *listOptions) error   { o.metaOnly = true; return nil }
+func (metaOnly) watch(o *watchOptions) error { o.metaOnly = true; return nil }
 
 // After starts a listing behind a key, in the direction of the listing. The key need not exist. With
 // [Limit] it pages: pass the last key of the previous page, and "" for the first one.
 func After(key string) ListOption {
-	return selector(func(s *selection) { s.after = key })
+	return listOption(func(o *listOptions) { o.after = key })
 }
 
 // Limit ends a listing after n keys. n must be positive.
 func Limit(n int) ListOption {
-	return selector(func(s *selection) {
-		if s.limit = n; n <= 0 {
-			s.reject("Limit", "is %d, the least is 1", n)
+	return listOption(func(o *listOptions) {
+		if o.limit = n; n <= 0 {
+			o.reject("Limit", "is %d, the least is 1", n)
 		}
 	})
 }
 
 // Reverse lists keys in descending order.
 func Reverse() ListOption {
-	return selector(func(s *selection) { s.reverse = true })
+	return listOption(func(o *listOptions) { o.reverse = true })
 }
 
 // IncludeHistory makes a watch begin with all kept revisions, not only with the newest of each key.
 func IncludeHistory() WatchOption {
-	return selector(func(s *selection) { s.watch.History = true })
+	return watchOption(func(o *watchOptions) { o.History = true })
 }
 
 // UpdatesOnly makes a watch begin with the next write. It has no event with CaughtUp, as in the NATS
 // client.
 func UpdatesOnly() WatchOption {
-	return selector(func(s *selection) { s.watch.UpdatesOnly = true })
+	return watchOption(func(o *watchOptions) { o.UpdatesOnly = true })
 }
 
 // IgnoreDeletes leaves markers out of a watch.
 func IgnoreDeletes() WatchOption {
-	return selector(func(s *selection) { s.watch.IgnoreDeletes = true })
+	return watchOption(func(o *watchOptions) { o.IgnoreDeletes = true })
 }
 
 // ResumeFromRevision makes a watch begin with revision r: it delivers every kept revision from r
@@ -148,9 +176,9 @@ func IgnoreDeletes() WatchOption {
 // revision received, pass that plus one. Revisions below r are never delivered, even if they are
 // written later.
 func ResumeFromRevision(r uint64) WatchOption {
-	return selector(func(s *selection) {
-		if s.watch.From, s.watch.Log = r, true; r == 0 {
-			s.reject("ResumeFromRevision", "is 0, the first revision is 1")
+	return watchOption(func(o *watchOptions) {
+		if o.From, o.Log = r, true; r == 0 {
+			o.reject("ResumeFromRevision", "is 0, the first revision is 1")
 		}
 	})
 }
@@ -163,7 +191,7 @@ func ResumeFromRevision(r uint64) WatchOption {
 // A revision is enough for a program that keeps it in the same database, with [Bucket.Attach]. Elsewhere, [Resume] is
 // safer.
 func ResumeAfter(revision uint64) WatchOption {
-	return selector(func(s *selection) { s.watch.From, s.watch.Seen = revision+1, revision })
+	return watchOption(func(o *watchOptions) { o.From, o.Seen = revision+1, revision })
 }
 
 // Resume continues a watch behind a position that [Bucket.Position] has returned. It is [ResumeAfter] for programs that
@@ -171,7 +199,7 @@ func ResumeAfter(revision uint64) WatchOption {
 // revisions any more that the program has seen, or the program would miss something, the error matches
 // [ErrPositionLost], and the program starts over with an empty position.
 func Resume(position string) WatchOption {
-	return selector(func(s *selection) { s.position = position })
+	return watchOption(func(o *watchOptions) { o.position = position })
 }
 
 // EveryRevision makes a watch skip no revision that is written after it began. Without it, a watcher
@@ -182,9 +210,9 @@ func Resume(position string) WatchOption {
 // up. A new watch with [ResumeFromRevision] then continues with the revisions that the bucket still
 // has. limit must be positive. Expired revisions are skipped all the same.
 func EveryRevision(limit int) WatchOption {
-	return selector(func(s *selection) {
-		if s.watch.Limit = limit; limit <= 0 {
-			s.reject("EveryRevision", "is %d, the least is 1", limit)
+	return watchOption(func(o *watchOptions) {
+		if o.Limit = limit; limit <= 0 {
+			o.reject("EveryRevision", "is %d, the least is 1", limit)
 		}
 	})
 }
