@@ -136,20 +136,22 @@ func (w *Watcher) takeMissing(position, read uint64) {
 	w.ends = slices.CompactFunc(w.ends, func(a, b end) bool { return a.Version == b.Version }) // several patterns can match a key
 }
 
-// nextEnd returns the next of the ends that the watcher has missed, if it comes before a version or that is nil.
-func (w *Watcher) nextEnd(before *Version) (e Event, ok bool) {
-	if len(w.ends) == 0 || before != nil && w.ends[0].Revision >= before.Revision {
-		return Event{}, false
-	}
+// endsBefore reports whether the next of the ends that the watcher has missed comes before a version, which can be nil.
+func (w *Watcher) endsBefore(v *Version) bool {
+	return len(w.ends) > 0 && (v == nil || w.ends[0].Revision < v.Revision)
+}
+
+// nextEnd returns that end.
+func (w *Watcher) nextEnd() Event {
 	end := w.ends[0]
 	w.ends = w.ends[1:]
 	w.position = max(w.position, end.Revision)
 	if !end.gone && end.HasHeaders() {
 		if value, ok, err := w.s.Value(end.Version); ok && err == nil {
-			return Event{Version: end.Version, Value: value}, true
+			return Event{Version: end.Version, Value: value}
 		}
 	}
-	return endEvent(end.Version, w.position, end.gone), true
+	return endEvent(end.Version, w.position, end.gone)
 }
 
 // endEvent returns the news that the key of v is gone at a revision, by a marker or without one.

@@ -17,38 +17,39 @@ import (
 // Readers take no lock. Engine.mu serializes writers.
 type revisions struct {
 	index  *table
-	blocks atomic.Pointer[[]*block] // in rising order; readers never write to them
-	empty  int                      // blocks without versions
+	blocks atomic.Pointer[[]block] // in rising order; readers never write to them
+	empty  int                     // blocks without versions
 }
 
 // blockSize is how many revisions a block has.
 const blockSize = 256
 
+// A block is small, so that a search stays in the processor's cache: see BenchmarkPut. Readers do not copy it.
 type block struct {
 	number uint64 // its first revision divided by blockSize
-	used   int    // revisions that have a version; guarded by Engine.mu
-	kept   int    // revisions whose version was not dropped; guarded by Engine.mu
-	hashes [blockSize]atomic.Uint32
+	used   int32  // revisions that have a version; guarded by Engine.mu
+	kept   int32  // revisions whose version was not dropped; guarded by Engine.mu
+	hashes *[blockSize]atomic.Uint32
 }
 
-func (r *revisions) all() []*block {
+func (r *revisions) all() []block {
 	if all := r.blocks.Load(); all != nil {
 		return *all
 	}
 	return nil
 }
 
-func (r *revisions) set(blocks []*block) { r.blocks.Store(&blocks) }
+func (r *revisions) set(blocks []block) { r.blocks.Store(&blocks) }
 
 // add adds a revision, greater than all before, of a key with a hash.
 func (r *revisions) add(revision uint64, hash uint32) {
 	blocks := r.all()
 	if len(blocks) == 0 || blocks[len(blocks)-1].number != revision/blockSize {
-		blocks = append(blocks, &block{number: revision / blockSize}) // behind what readers look at
+		blocks = append(blocks, block{number: revision / blockSize, hashes: new([blockSize]atomic.Uint32)}) // behind what readers look at
 		r.set(blocks)
 		r.empty++
 	}
-	b := blocks[len(blocks)-1]
+	b := &blocks[len(blocks)-1]
 	b.hashes[revision%blockSize].Store(hash)
 	b.kept++
 	if b.used++; b.used == 1 {
@@ -72,7 +73,7 @@ func (r *revisions) keptAfter(revision uint64) (n int) {
 	}
 	blocks := r.all()
 	for _, b := range blocks[search(blocks, next):] {
-		n += b.kept
+		n += int(b.kept)
 	}
 	return n
 }
@@ -93,13 +94,13 @@ func (r *revisions) skipDropped(revision uint64) uint64 {
 // remove removes a revision.
 func (r *revisions) remove(revision uint64) {
 	blocks := r.all()
-	b := blocks[search(blocks, revision/blockSize)]
+	b := &blocks[search(blocks, revision/blockSize)]
 	b.hashes[revision%blockSize].Store(0)
 	if b.used--; b.used > 0 {
 		return
 	}
 	if r.empty++; r.empty > len(blocks)/8 { // copying the list for each block would take quadratic time
-		left := make([]*block, 0, len(blocks)-r.empty+1)
+		left := make([]block, 0, len(blocks)-r.empty+1)
 		for _, b := range blocks {
 			if b.used > 0 {
 				left = append(left, b)
@@ -113,7 +114,8 @@ func (r *revisions) remove(revision uint64) {
 // next returns the first version with a revision greater than one and at most another, or nil.
 func (r *revisions) next(after, last uint64) *Version {
 	blocks, revision := r.all(), after+1
-	for _, b := range blocks[search(blocks, revision/blockSize):] {
+	for i := search(blocks, revision/blockSize); i < len(blocks); i++ {
+		b := &blocks[i]
 		for revision = max(revision, b.number*blockSize); revision/blockSize == b.number; revision++ {
 			if revision > last {
 				return nil
@@ -135,21 +137,22 @@ func (r *revisions) next(after, last uint64) *Version {
 // the cache misses overlap: see BenchmarkWatchStart.
 func (r *revisions) touch(b *block, first uint64) {
 	for i := range b.hashes[first : first+batchSize] {
-		r.index.touch(b.hashes[first+uint64(i)].Load())
+		hash := b.hashes[first+uint64(i)].Load()
+		r.index.touch(hash)
+		r.index.touch(hash + 3) // the next cache line
 	}
 }
 
-// touchBlock reads what drop and remove change.
+// touchBlock reads what remove clears. If the hash stayed, next would look up each revision that is gone.
 func (r *revisions) touchBlock(revision uint64) {
 	blocks := r.all()
 	if i := search(blocks, revision/blockSize); i < len(blocks) {
-		blocks[i].hashes[0].Load() // beside the counts
 		blocks[i].hashes[revision%blockSize].Load()
 	}
 }
 
-// search returns the place of the first block with at least a number.
-func search(blocks []*block, number uint64) int {
+// search returns the index of the first block with at least a number.
+func search(blocks []block, number uint64) int {
 	if last := len(blocks) - 1; last >= 0 && number <= blocks[last].number { // usually no block behind it is missing
 		if i := last - int(min(blocks[last].number-number, uint64(last))); blocks[i].number == number {
 			return i

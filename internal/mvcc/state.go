@@ -59,9 +59,9 @@ func (w *Watcher) lookUp(state *View) {
 	w.few = slices.Compact(few) // several patterns can match a key
 }
 
-// nextOfState returns the next event, up to the one that the watcher has caught up. It is not ok if
+// nextOfState makes e, which is zero, the next event, up to the one that the watcher has caught up. It is not ok if
 // the state was closed, or the watcher has ended or continues without that event.
-func (w *Watcher) nextOfState() (e Event, ok bool, err error) {
+func (w *Watcher) nextOfState(e *Event) (ok bool, err error) {
 	state := w.state.Load()
 	if state == nil {
 		state = w.open()
@@ -72,23 +72,24 @@ func (w *Watcher) nextOfState() (e Event, ok bool, err error) {
 		}
 		v := w.first(state)
 		if w.Err() != nil || w.state.Load() != state { // v may not be the first: what is closed loses versions
-			return Event{}, false, nil
+			return false, nil
 		}
-		if e, ok := w.nextEnd(v); ok {
-			return e, true, nil
+		if w.endsBefore(v) {
+			*e = w.nextEnd()
+			return true, nil
 		}
 		if v == nil {
-			return Event{}, w.catchUp(state), nil
+			return w.catchUp(state), nil
 		}
 		if w.exists(state, v) {
-			if e, ok, err = w.event(v); err != nil {
-				return e, false, err
+			if ok, err = w.event(e, v); err != nil {
+				return false, err
 			}
 			if !ok && v.Op != store.Put && w.knows(v) { // the marker was removed since
-				e, ok = endEvent(v, v.Revision, false), true
+				*e, ok = endEvent(v, v.Revision, false), true
 			}
 		} else if newest := state.newestOf(v); v == newest && w.outlives(v) {
-			e, ok = endEvent(v, v.Revision, true), true
+			*e, ok = endEvent(v, v.Revision, true), true
 		}
 		w.position = v.Revision
 		w.left--
@@ -96,10 +97,10 @@ func (w *Watcher) nextOfState() (e Event, ok bool, err error) {
 			w.few = w.few[1:]
 		}
 		if ok {
-			return e, true, nil
+			return true, nil
 		}
 	}
-	return Event{}, false, nil
+	return false, nil
 }
 
 // first returns the first version of the rest of the state, or nil.
