@@ -104,10 +104,14 @@ func (c *claim) checkText() error {
 }
 
 // write writes to the existing marker. Only the token and the process number change, which matter while the
-// system runs. So it does no harm if the write is torn or lost.
+// system runs. So it does no harm if the write is torn or lost, except after a crash: another power cut would bring the
+// earlier token back, and live readers on other machines would miss the recovery.
 func (c *claim) write(text []byte) error {
 	return withFile(c.fsys.OpenWrite, markerPath(c.dir), func(f vfs.File) error {
 		_, err := f.WriteAt(text, 0)
+		if err == nil && !c.clean {
+			err = f.Sync()
+		}
 		return err
 	})
 }
