@@ -5,7 +5,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/revkv/kv/internal/header"
 	"github.com/revkv/kv/internal/mvcc"
 	"github.com/revkv/kv/internal/subject"
 	"github.com/revkv/kv/store"
@@ -38,8 +37,8 @@ type Op struct {
 	revision uint64
 	ttl      time.Duration
 	keepTTL  bool
-	headers  string       // as package header encodes them
-	fault    *OptionError // of an invalid option
+	headers  map[string][]string // nil if there are none
+	fault    *OptionError        // of an invalid option
 }
 
 // PutOp writes value under key.
@@ -252,11 +251,10 @@ func (b *Bucket) prepare(ctx context.Context, ops []Op, writes []mvcc.Write) (at
 		if op.checked {
 			w.If = mvcc.IfNewest
 		}
-		if op.headers != "" {
-			if w.Flags&store.HasHeaders != 0 {
-				_, w.Value, _ = header.Cut(w.Value)
-			}
-			w.Value, w.Flags = append([]byte(op.headers), w.Value...), w.Flags|store.HasHeaders
+		if op.headers != nil {
+			r := store.Record{Operation: w.Flags, Value: w.Value}
+			r.SetHeaders(op.headers)
+			w.Flags, w.Value = r.Operation, r.Value
 		}
 		if op.anyKey && subject.CheckKey(op.key) != "" && subject.CheckForeignKey(op.key) == "" {
 			w.Flags |= store.ForeignKey

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/revkv/kv/internal/header"
 	"github.com/revkv/kv/internal/mvcc"
 	"github.com/revkv/kv/store"
 )
@@ -70,8 +69,9 @@ func (b *Bucket) fill(e *Entry, v *mvcc.Version, value []byte) {
 	e.Bucket, e.Key, e.Value, e.Size, e.Revision, e.Operation = b.name, v.Key, value, int(v.Size), v.Revision, Operation(v.Op)
 	e.Created = time.Unix(0, b.engine.Created(v)).UTC()
 	if v.HasHeaders() {
-		text, value, _ := header.Cut(value)
-		e.Headers, e.Value, e.Size = header.Decode(text), value, len(value)
+		r := v.Record(value)
+		e.Headers, e.Value = r.Split()
+		e.Size = len(e.Value)
 	}
 	if at := b.engine.Expires(v); at != 0 {
 		e.Expires = time.Unix(0, at).UTC()

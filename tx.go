@@ -9,7 +9,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/revkv/kv/internal/header"
 	"github.com/revkv/kv/internal/mvcc"
 	"github.com/revkv/kv/store"
 )
@@ -126,7 +125,9 @@ func (tx *Tx) Write(op Op) error {
 		if err != nil {
 			return err
 		}
-		op.kind, op.value, op.headers = opPut, old.Value, cmp.Or(op.headers, header.Encode(old.Headers))
+		if op.kind, op.value = opPut, old.Value; op.headers == nil {
+			op.headers = old.Headers
+		}
 	}
 	ops, writes := []Op{op}, make([]mvcc.Write, 1)
 	at, err := tx.b.prepare(tx.ctx, ops, writes)

@@ -12,6 +12,8 @@ import (
 	"context"
 	"errors"
 	"iter"
+
+	"github.com/revkv/kv/internal/header"
 )
 
 // Errors that a Backend or a Log returns, possibly wrapped.
@@ -71,6 +73,24 @@ type Record struct {
 
 // Len returns the length of the key and the value.
 func (r *Record) Len() int { return len(r.Key) + len(r.Value) }
+
+// Split returns the headers of the record, or nil, and the value behind them.
+func (r *Record) Split() (headers map[string][]string, value []byte) {
+	if r.Operation&HasHeaders == 0 {
+		return nil, r.Value
+	}
+	text, value, _ := header.Cut(r.Value)
+	return header.Decode(text), value
+}
+
+// SetHeaders replaces the headers of the record, unless there are no new ones. A name is not empty and has no
+// colon, and neither names nor values have line breaks. The memory of the old value is not changed.
+func (r *Record) SetHeaders(headers map[string][]string) {
+	if text := header.Encode(headers); text != "" {
+		_, value := r.Split()
+		r.Value, r.Operation = append([]byte(text), value...), r.Operation|HasHeaders
+	}
+}
 
 // A Log keeps the records of one bucket.
 //

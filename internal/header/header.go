@@ -40,6 +40,20 @@ func Check(headers map[string][]string) (reason string) {
 	return ""
 }
 
+// Clone returns a copy of headers without the names that have no values, or nil if none is left.
+func Clone(headers map[string][]string) (own map[string][]string) {
+	for name, values := range headers {
+		if len(values) == 0 {
+			continue
+		}
+		if own == nil {
+			own = make(map[string][]string, len(headers))
+		}
+		own[name] = slices.Clone(values)
+	}
+	return own
+}
+
 // Encode returns valid headers as text, or "" if there are none. Names without values are left out.
 func Encode(headers map[string][]string) string {
 	var text strings.Builder
