@@ -86,7 +86,7 @@ var reasons = []struct{ name, peer, why string }{
 	{"Open", "engine=map", "revkv reads its files, and how much of them the system has in memory changes from round to round"},
 	{"Scan", "engine=buntdb", "revkv lists keys and looks up each entry, with its revision and times; BuntDB has the values in its tree"},
 	{"FileGet", "engine=bbolt", "most of the time waits for memory: the index, the revision, its key and its record. With 1,000 keys, which fit the processor's cache, revkv takes a third of the time of bbolt"},
-	{"FilePut/sync=never", "engine=pebble", "revkv looks up the newest revision of each key, and half of the time waits for memory; pebble looks up nothing. Passing each write to the operating system, so that a killed process loses nothing, takes a sixth"},
+	{"FilePut/sync=never", "engine=pebble", "revkv looks up the newest revision of each key, passes each write to the operating system, and compacts enough to stay below twice the live bytes; pebble does none of these"},
 }
 
 // reason returns why a benchmark is behind a peer, or nothing.

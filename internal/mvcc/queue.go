@@ -10,6 +10,11 @@ import (
 )
 
 // Writers to a durable log share appends: see package group.
+//
+// Without syncs, the leader's work is half of the processor time of a write. Moving it to the writers gained nothing in
+// BenchmarkFilePut with 64 goroutines on two processors: looking up their keys, reading their values, smaller groups, or no
+// groups and a spin lock. The leader's cache misses overlap, those of single writers do not, and compaction needs the second
+// processor.
 
 const (
 	// maxGroup limits the size of a group, so Engine.mu is held for about a millisecond.

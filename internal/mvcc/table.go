@@ -84,7 +84,8 @@ func (t *table) touch(hash uint32) {
 }
 
 // loadAll sets newest to the newest version of each key, or nil. It does so in steps without branches
-// that depend on a cache miss, so the misses of different keys overlap: see BenchmarkScan.
+// that depend on a cache miss, so the misses of different keys overlap: see BenchmarkScan. Ordered keys that led to their
+// versions would save another tenth, but keep overwritten and erased values in memory until the next listing.
 func (t *table) loadAll(keys []ordered.Key, newest []*Version) {
 	for i := range keys {
 		t.touch(keys[i].Hash)

@@ -11,7 +11,7 @@ import (
 )
 
 // Trimmed says which keys may have had older versions than the kept ones. A key with fewer versions than
-// Config.Depth has lost none, unless the depth was once smaller, or Remove has dropped some. These are
+// Config.Depth has lost none, unless the depth was once smaller, or Erase has dropped some. These are
 // rare events, so the engine notes them for the whole bucket, and the other writes cost nothing. The
 // configuration of the bucket has it on disk. A Trimmed never changes.
 //
@@ -113,13 +113,15 @@ func (e *Engine) setTrimmed(t *Trimmed) error {
 }
 
 // IsWhole reports whether key had no version before those that are kept, at least since it last was gone.
-func (e *Engine) IsWhole(key string) bool {
+func (e *Engine) IsWhole(key string) bool { return e.isWhole(key, e.trimmedNow()) }
+
+func (e *Engine) isWhole(key string, t *Trimmed) bool {
 	versions := e.historyOf(key, 0, nil)
 	n := len(versions)
 	if n == 0 || n >= e.config.Load().Depth || versions[n-1].Op != store.Put { // a marker can be what PurgeDeletes has left
 		return false
 	}
-	t, oldest := e.trimmedNow(), versions[n-1].Revision
+	oldest := versions[n-1].Revision
 	return !(n < len(t.Depth) && oldest <= t.Depth[n] || slices.Contains(t.Oldest, oldest))
 }
 
@@ -183,18 +185,20 @@ func (e *Engine) whatIsTrimmed() *Trimmed {
 type Past struct {
 	view     *View
 	revision uint64
-	complete bool // no version up to the revision is missing
+	trimmed  *Trimmed // for a followed log it takes a visit of all keys
+	complete bool     // no version up to the revision is missing
 	// Gone means that the bucket may have had other keys, whose markers are gone.
 	Gone bool
 }
 
 // Past returns the state at a revision that the view has reached.
 func (v *View) Past(revision uint64) *Past {
-	gone, complete := v.s.trimmedNow().Gone, v.IsComplete(revision)
+	t, complete := v.s.trimmedNow(), v.IsComplete(revision)
+	gone := t.Gone
 	if ttl := v.config.DeleteTTL; ttl > 0 { // until then, keys were deleted whose markers have expired
 		gone = max(gone, v.RevisionAt(time.Unix(0, v.opened).Add(-ttl)))
 	}
-	return &Past{view: v, revision: revision, complete: complete, Gone: !complete && revision < gone}
+	return &Past{view: v, revision: revision, trimmed: t, complete: complete, Gone: !complete && revision < gone}
 }
 
 // Changed yields the newest version, which can be a marker, of each key that was written since, in order.
@@ -214,5 +218,5 @@ func (p *Past) Before(newest *Version) (x *Version, ok bool) {
 	for x = p.view.upTo(newest, p.revision); x != nil && (p.view.hadExpired(x) || p.view.s.Expired(x)); {
 		x = p.view.upTo(x.older.Load(), p.revision)
 	}
-	return x, x != nil || p.complete || !p.Gone && p.view.s.IsWhole(newest.Key)
+	return x, x != nil || p.complete || !p.Gone && p.view.s.isWhole(newest.Key, p.trimmed)
 }
