@@ -70,7 +70,7 @@ func (a *app) files(how access) (string, error) {
 	case !isServerBackup(dir):
 		return dir, nil
 	case how != reading:
-		return "", onlyRead(dir)
+		return "", fmt.Errorf("%s is the backup of a server, and can only be read\nTo change its bucket: kv import %s --dir <new directory>", dir, quoted(dir))
 	}
 	return a.unpack(dir, func(*kv.Bucket) error { return nil })
 }

@@ -36,8 +36,8 @@ would execute.`
 		if *forServer {
 			return a.exportForServer(name)
 		}
-		return a.read(func(b place.Bucket) error {
-			write := func(w io.Writer) error { return a.exportAs(b, format.value, w) }
+		return a.withBucket(reading, func(p place.Place, b place.Bucket) error {
+			write := func(w io.Writer) error { return a.exportAs(p, b, format.value, w) }
 			switch {
 			case !isStdout(name):
 				return a.writeFile("export", name, 0, write)
@@ -60,9 +60,13 @@ func oneOf(formats ...load.Format) func(string) (load.Format, error) {
 }
 
 // exportAs writes the keys and their values in a format, or the whole bucket if there is none.
-func (a *app) exportAs(b place.Bucket, format load.Format, w io.Writer) error {
+func (a *app) exportAs(p place.Place, b place.Bucket, format load.Format, w io.Writer) error {
 	if format == "" {
-		return b.Export(a.ctx, w)
+		whole, err := p.Engine(a.ctx, a.bucket)
+		if err != nil {
+			return err
+		}
+		return whole.Export(a.ctx, w)
 	}
 	leftOut, err := load.Write(w, format, b.Entries(a.ctx, ">"))
 	if err == nil && leftOut > 0 {

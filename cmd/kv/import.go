@@ -11,7 +11,6 @@ import (
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/load"
 	"github.com/revkv/kv/cmd/kv/internal/place"
-	"github.com/revkv/kv/internal/header"
 	"github.com/revkv/kv/internal/jsonl"
 	"github.com/revkv/kv/store"
 )
@@ -185,12 +184,9 @@ func importAdvice(err error) error {
 
 // writeOf returns the write that repeats a revision.
 func writeOf(r store.Record) place.Write {
-	w := place.Write{Key: r.Key, Value: r.Value, AnyKey: r.Operation&store.ForeignKey != 0}
+	w := place.Write{Key: r.Key, AnyKey: r.Operation&store.ForeignKey != 0}
 	w.Method = map[store.Operation]place.Method{store.Put: place.Put, store.Delete: place.Delete, store.Purge: place.Purge}[r.Operation.Kind()]
-	if r.Operation&store.HasHeaders != 0 {
-		text, value, _ := header.Cut(r.Value)
-		w.Headers, w.Value = header.Decode(text), value
-	}
+	w.Headers, w.Value = r.Split()
 	if r.Deadline != 0 {
 		w.TTL, w.HasTTL = time.Until(time.Unix(0, r.Deadline)), true
 	}

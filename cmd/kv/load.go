@@ -105,9 +105,9 @@ func (l *loader) run(parse func(flags []string) error) (err error) {
 	case l.remove && len(l.last) == 0:
 		return inFile(l.name, errors.New("the file has no keys, and --delete would delete all"))
 	case l.dryRun:
-		err = l.app.read(l.sync)
+		err = l.app.withBucket(reading, l.sync)
 	default:
-		err = l.app.write(l.sync)
+		err = l.app.withBucket(writing, l.sync)
 	}
 	if err != nil {
 		return fmt.Errorf("%w%s%s", err, writtenBefore, count(l.result.Written, "key"))

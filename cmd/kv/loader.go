@@ -96,15 +96,15 @@ func (l *loader) isListed(key string) bool {
 }
 
 // sync writes the differences between the file and a bucket, or collects them for a dry run.
-func (l *loader) sync(b place.Bucket) error {
+func (l *loader) sync(p place.Place, b place.Bucket) error {
+	now := b
 	if l.limits.TTL && l.ttl == 0 { // a server does not tell which keys expire, but the copy of its bucket does
-		return place.Past(l.app.ctx, b, func(now *kv.Bucket) error { return l.compare(place.Local{Bucket: now}, b) })
+		copied, err := p.Engine(l.app.ctx, b.Name())
+		if err != nil {
+			return err
+		}
+		now = place.Local{Bucket: copied}
 	}
-	return l.compare(b, b)
-}
-
-// compare is sync with a bucket for reading.
-func (l *loader) compare(now, b place.Bucket) error {
 	l.differences = l.app.ui.NewTable("Differences in bucket "+b.Name(), "", "Key", "Value", "Before")
 	out := batch{write: func(writes []place.Write) error { return l.write(now, b, writes) }}
 	index := 0
@@ -112,7 +112,7 @@ func (l *loader) compare(now, b place.Bucket) error {
 		if index++; l.last[maphash.String(seed, p.Key)].index != index {
 			return nil
 		}
-		w := place.Write{Key: p.Key, Value: p.Value, TTL: l.ttl, HasTTL: l.ttl > 0, AnyKey: kv.CheckKey(p.Key) != nil}
+		w := place.Write{Method: place.Put, Key: p.Key, Value: p.Value, TTL: l.ttl, HasTTL: l.ttl > 0, AnyKey: kv.CheckKey(p.Key) != nil}
 		if l.keep {
 			w.Method = place.Create
 		}

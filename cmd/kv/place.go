@@ -96,15 +96,15 @@ func (a *app) askAndWrite(ask, write func(place.Bucket) error) error {
 
 // readAt calls f with a bucket whose past the engine can tell, and with its revision at a moment.
 func (a *app) readAt(at moment.Moment, f func(b *kv.Bucket, revision uint64) error) error {
-	return a.read(func(b place.Bucket) error {
-		return place.Past(a.ctx, b, func(b *kv.Bucket) (err error) {
-			if !at.Time.IsZero() {
-				if at.Revision, err = b.RevisionAt(a.ctx, at.Time); err != nil {
-					return err
-				}
-			}
-			return f(b, at.Revision)
-		})
+	return a.withBucket(reading, func(p place.Place, _ place.Bucket) error {
+		b, err := p.Engine(a.ctx, a.bucket)
+		if err == nil && !at.Time.IsZero() {
+			at.Revision, err = b.RevisionAt(a.ctx, at.Time)
+		}
+		if err != nil {
+			return err
+		}
+		return f(b, at.Revision)
 	})
 }
 
@@ -129,10 +129,14 @@ func checkAddress(url string) error {
 }
 
 // dial connects to the server.
-func (a *app) dial(opts ...nats.Option) (*place.Server, error) {
+func (a *app) dial() (*place.Server, error) {
 	url := a.url()
 	if err := checkAddress(url); err != nil {
 		return nil, err
+	}
+	var opts []nats.Option
+	if a.following {
+		opts = append(opts, nats.MaxReconnects(-1))
 	}
 	if a.credentials != "" {
 		opts = append(opts, nats.UserCredentials(a.credentials))
@@ -144,6 +148,7 @@ func (a *app) dial(opts ...nats.Option) (*place.Server, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cannot connect to %s: %w\n\"kv serve\" starts a server for the buckets in a directory.", address(url), err)
 	}
+	server.Follow = a.following
 	return server, nil
 }
 

@@ -158,19 +158,20 @@ first.`
 		if isPattern(args[1]) {
 			return usagef("undo takes one key; for several: %s", a.command("revert", a.bucket, args[1], "--at", "10m"))
 		}
-		return a.write(func(b place.Bucket) error { return a.undoKey(b, args[1]) })
+		return a.withBucket(writing, func(p place.Place, b place.Bucket) error { return a.undoKey(p, b, args[1]) })
 	}
 }
 
-func (a *app) undoKey(b place.Bucket, key string) error {
-	var changes []kv.Change
-	err := place.Past(a.ctx, b, func(b *kv.Bucket) error {
-		newest, err := b.Newest(a.ctx, key)
-		if err == nil {
-			changes, err = b.ChangesSince(a.ctx, key, newest.Revision-1)
-		}
+func (a *app) undoKey(p place.Place, b place.Bucket, key string) error {
+	past, err := p.Engine(a.ctx, a.bucket)
+	if err != nil {
 		return err
-	})
+	}
+	newest, err := past.Newest(a.ctx, key)
+	if err != nil {
+		return err
+	}
+	changes, err := past.ChangesSince(a.ctx, key, newest.Revision-1)
 	switch {
 	case errors.Is(err, kv.ErrHistoryTrimmed):
 		return hint(err, "To keep older values from now on: %s", a.command("edit", a.bucket, "--history", "5"))

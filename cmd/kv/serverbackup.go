@@ -1,7 +1,6 @@
 package main
 
 import (
-	"errors"
 	"fmt"
 	"io/fs"
 	"os"
@@ -9,8 +8,6 @@ import (
 	"strings"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/cmd/kv/internal/page"
-	"github.com/revkv/kv/cmd/kv/internal/place"
 	"github.com/revkv/kv/natskv"
 )
 
@@ -51,18 +48,3 @@ func (a *app) unpack(dir string, f func(*kv.Bucket) error) (temporary string, er
 		return f(b)
 	}, kv.SyncNever())
 }
-
-// onlyRead returns the error of a command that writes to a backup.
-func onlyRead(dir string) error {
-	return fmt.Errorf("%s is the backup of a server, and can only be read\nTo change its bucket: kv import %s --dir <new directory>", dir, quoted(dir))
-}
-
-// A backupSource shows a backup in the browser.
-type backupSource struct {
-	page.Source
-	dir string
-}
-
-func (s *backupSource) Name() string                        { return s.dir }
-func (s *backupSource) Locked() error                       { return errors.New("it is the backup of a server") }
-func (s *backupSource) Write(func(place.Place) error) error { return onlyRead(s.dir) }

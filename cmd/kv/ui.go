@@ -1,12 +1,13 @@
 package main
 
 import (
+	"errors"
+	"net"
 	"os/exec"
 	"runtime"
 
-	"github.com/nats-io/nats.go"
-
 	"github.com/revkv/kv/cmd/kv/internal/page"
+	"github.com/revkv/kv/cmd/kv/internal/place"
 )
 
 func (a *app) page(c *command) {
@@ -24,20 +25,22 @@ prints. Whoever has that address can read and change all buckets.`
 	c.Example = "  kv ui --open\n  kv ui --listen 127.0.0.1:8080\n  kv ui --server 127.0.0.1:4222"
 	address := c.Flags().String("listen", "127.0.0.1:0", "the `address`, which must be a loopback address; port 0 is any free one")
 	open := c.Flags().Bool("open", false, "open the page in the default browser")
-	c.run = func([]string) error { return a.servePage(*address, *open) }
+	c.run = func([]string) error {
+		l, err := listen(*address)
+		if err != nil {
+			return err
+		}
+		defer l.Close()
+		a.following = true
+		return a.withPlace(reading, func(p place.Place) error { return a.servePage(p, l, *open) })
+	}
 }
 
-func (a *app) servePage(address string, open bool) error {
-	l, err := listen(address)
-	if err != nil {
-		return err
+func (a *app) servePage(p place.Place, l net.Listener, open bool) error {
+	source := &page.Source{Place: p, Name: a.where(), IsDirectory: a.url() == ""}
+	if source.IsDirectory && isServerBackup(source.Name) {
+		source.ReadOnly = errors.New("it is the backup of a server")
 	}
-	defer l.Close()
-	source, err := a.pageSource()
-	if err != nil {
-		return err
-	}
-	a.atEnd(source.Close)
 	s := page.NewServer(source, l)
 	s.Add = a.command("add", "Bucket1", "--history", "5")
 	if open {
@@ -69,24 +72,4 @@ func openBrowser(url string) error {
 	}
 	go cmd.Wait() // releases its resources
 	return nil
-}
-
-// pageSource returns the buckets of the page: those of --server, or of the directory.
-func (a *app) pageSource() (page.Source, error) {
-	if a.url() != "" {
-		server, err := a.dial(nats.MaxReconnects(-1))
-		if err != nil {
-			return nil, err
-		}
-		return page.OpenServer(server, a.where()), nil
-	}
-	dir, err := a.files(reading)
-	if err != nil {
-		return nil, err
-	}
-	source, err := page.OpenDirectory(dir)
-	if isServerBackup(a.where()) {
-		source = &backupSource{source, a.where()}
-	}
-	return source, err
 }

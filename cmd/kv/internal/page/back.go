@@ -16,15 +16,8 @@ func (s *Server) moment(r *request) (any, error) {
 		return nil, requestErrorf("%v", err)
 	}
 	if !m.Time.IsZero() && r.status.Oldest > 0 && !m.Time.Before(r.status.OldestCreated) {
-		m.Revision = r.status.Newest
-		for e, err := range r.bucket.Watch(r.Context(), place.Watch{Pattern: ">", From: 1, MetaOnly: true}) {
-			if err != nil {
-				return nil, err
-			}
-			if e.Created.After(m.Time) {
-				m.Revision = e.Revision - 1 // lost revisions before it may be of that time
-				break
-			}
+		if m.Revision, err = r.bucket.RevisionAt(r.Context(), m.Time); err != nil {
+			return nil, err
 		}
 	}
 	switch {

@@ -39,9 +39,10 @@ func newSite(t *testing.T, fill func(*kv.DB)) *site {
 		require.NoError(t, db.Close())
 	}
 	s.change(fill)
-	source, err := OpenDirectory(dir)
+	db, err := kv.OpenReadOnly(dir, kv.Live())
 	require.NoError(t, err)
-	s.serve(source, "127.0.0.1:0")
+	t.Cleanup(func() { _ = db.Close() })
+	s.serve(&Source{Place: place.Directory(db), Name: dir, IsDirectory: true}, "127.0.0.1:0")
 	return s
 }
 
@@ -58,7 +59,9 @@ func newRemoteSite(t *testing.T, fill func(*kv.DB)) *site {
 	p, err := place.Connect(l.Addr().String())
 	require.NoError(t, err)
 	s := &site{t: t, change: func(f func(*kv.DB)) { f(db) }}
-	s.serve(OpenServer(p, l.Addr().String()), "127.0.0.1:0")
+	t.Cleanup(func() { _ = p.Close() })
+	p.Follow = true
+	s.serve(&Source{Place: p, Name: l.Addr().String()}, "127.0.0.1:0")
 	return s
 }
 
@@ -69,7 +72,7 @@ func everywhere(t *testing.T, test func(t *testing.T, newSite siteFunc)) {
 }
 
 // serve serves a source until the test ends or stop is called.
-func (s *site) serve(source Source, address string) {
+func (s *site) serve(source *Source, address string) {
 	s.t.Helper()
 	var l net.Listener
 	require.Eventually(s.t, func() (free bool) { // after a stop, another connection of the machine can have the port
@@ -89,10 +92,7 @@ func (s *site) serve(source Source, address string) {
 		require.NoError(s.t, <-ended)
 		ended <- nil // for a second call
 	}
-	s.t.Cleanup(func() {
-		s.stop()
-		_ = source.Close()
-	})
+	s.t.Cleanup(func() { s.stop() })
 }
 
 // bucket creates a bucket and puts pairs of keys and values.
@@ -136,7 +136,7 @@ func (s *site) revisions(bucket, key string) (list []revision) {
 
 // get returns a key at a revision.
 func (s *site) get(ctx context.Context, bucket, key string, revision uint64) (kv.Entry, error) {
-	b, err := s.source.Bucket(ctx, bucket)
+	b, err := s.source.Engine(ctx, bucket)
 	if err != nil {
 		return kv.Entry{}, err
 	}

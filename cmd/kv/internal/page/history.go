@@ -80,7 +80,7 @@ func (s *Server) isNew(r *request, oldest *kv.Entry) bool {
 	if oldest.Operation == kv.Purge || uint64(r.status.Values) == r.status.Newest {
 		return true
 	}
-	if _, ok := s.source.(*remote); ok && r.status.Bytes > examined {
+	if !s.source.IsDirectory && r.status.Bytes > examined {
 		return false
 	}
 	_, err := r.bucket.ChangesSince(r.Context(), oldest.Key, oldest.Revision-1)

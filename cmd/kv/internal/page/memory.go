@@ -33,7 +33,7 @@ const (
 
 // follow reads the values that are new in a bucket. If that fails, the bucket is forgotten, and the page has the
 // same error when it shows it.
-func (m *memory) follow(ctx context.Context, src Source, st *kv.Status) {
+func (m *memory) follow(ctx context.Context, src *Source, st *kv.Status) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s := m.buckets[st.Config.Bucket]
@@ -44,15 +44,16 @@ func (m *memory) follow(ctx context.Context, src Source, st *kv.Status) {
 		}
 		m.buckets[st.Config.Bucket] = s
 	}
-	if s.newest < st.Newest && (!src.IsCheap(st) || s.read(ctx, src, st.Config.Bucket) != nil) {
+	expensive := st.Bytes > seenSize/2 && src.NeedsCopy(st.Config.Bucket)
+	if s.newest < st.Newest && (expensive || s.read(ctx, src, st.Config.Bucket) != nil) {
 		s.keys, s.size = map[string][]kv.Entry{}, 0 // some may have been purged
 	}
 	s.newest = st.Newest
 }
 
 // read adds the revisions after the newest one.
-func (s *seen) read(ctx context.Context, src Source, bucket string) error {
-	b, err := src.Bucket(ctx, bucket)
+func (s *seen) read(ctx context.Context, src *Source, bucket string) error {
+	b, err := src.Engine(ctx, bucket)
 	if err != nil {
 		return err
 	}

@@ -40,7 +40,7 @@ func (s *Server) parse(sent *http.Request) (r *request, err error) {
 			return nil, err
 		}
 	}
-	if r.bucket.Bucket, err = s.source.Bucket(r.Context(), r.Get("bucket")); err == nil {
+	if r.bucket.Bucket, err = s.source.Engine(r.Context(), r.Get("bucket")); err == nil {
 		r.status, err = r.bucket.Status(r.Context())
 	}
 	r.at = min(r.at, r.status.Newest) // an old address can name a revision of a bucket that was created again

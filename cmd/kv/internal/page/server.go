@@ -9,7 +9,7 @@
 //	state.go      the buckets, sent again whenever one has changed
 //	listing.go    the tree of keys; search.go finds keys and values
 //	read.go       the value of a key at a revision, as a view, a difference or a file
-//	source.go     where buckets come from; directory.go and remote.go are the two kinds
+//	source.go     the buckets, and the lock of their directory
 //	history.go    the revisions of a key, and the newest ones of a bucket
 //	memory.go     values of buckets that keep no history
 //	back.go       bringing back an earlier state
@@ -41,7 +41,7 @@ var static embed.FS
 type Server struct {
 	Add string // the command that creates a bucket, for the page
 
-	source Source
+	source *Source
 	token  string
 	once   atomic.Pointer[string] // a token that is valid once
 	hosts  []string               // accepted in the header Host
@@ -49,7 +49,7 @@ type Server struct {
 }
 
 // NewServer returns a server for a listener on a loopback address.
-func NewServer(source Source, listener net.Listener) *Server {
+func NewServer(source *Source, listener net.Listener) *Server {
 	address := listener.Addr().(*net.TCPAddr)
 	hosts := []string{address.String(), fmt.Sprintf("localhost:%d", address.Port)}
 	if address.Port == 80 { // browsers leave it out

@@ -1,25 +1,54 @@
 package page
 
 import (
-	"context"
+	"errors"
+	"path/filepath"
+	"sync"
+	"time"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/place"
+	"github.com/revkv/kv/store/filestore/format"
+	"github.com/revkv/kv/store/filestore/vfs"
 )
 
-// A Source has the buckets that the page shows: those of a directory or of a server. The page reads both with the engine.
-type Source interface {
-	// Name returns the directory or the address, for people.
-	Name() string
-	// Locked returns why the page can only show, or nil.
-	Locked() error
-	// Buckets returns the statuses of all buckets in ascending order of name.
-	Buckets(ctx context.Context) ([]kv.Status, error)
-	// Bucket returns a bucket that has all writes that have returned. It accepts none itself.
-	Bucket(ctx context.Context, name string) (*kv.Bucket, error)
-	// IsCheap reports whether reading a bucket costs little, so that it can be read before the page shows it.
-	IsCheap(st *kv.Status) bool
-	// Write calls f with the buckets, which it can change.
-	Write(f func(place.Place) error) error
-	Close() error
+// A Source has the buckets that the page shows. Other programs can write them at any time.
+type Source struct {
+	place.Place        // follows the writes of others
+	Name        string // the directory or the address
+	IsDirectory bool   // Place only reads, and a write locks the directory for a moment
+	ReadOnly    error  // why the page can never write, or nil
+
+	locking sync.Mutex // held with the lock of the directory, so that the page does not take itself for another program
+}
+
+// locked returns why the page can only show, or nil. It tries the lock of a directory for a moment.
+func (s *Source) locked() error {
+	if !s.IsDirectory || s.ReadOnly != nil {
+		return s.ReadOnly
+	}
+	s.locking.Lock()
+	defer s.locking.Unlock()
+	lock, err := vfs.OS{}.Lock(filepath.Join(s.Name, format.MarkerName))
+	if err != nil {
+		return err
+	}
+	return lock.Close()
+}
+
+// write calls f with the buckets, which it can change.
+func (s *Source) write(f func(place.Place) error) error {
+	if s.ReadOnly != nil {
+		return s.ReadOnly
+	}
+	if !s.IsDirectory {
+		return f(s.Place)
+	}
+	s.locking.Lock()
+	defer s.locking.Unlock()
+	db, err := kv.Open(s.Name, kv.LockTimeout(time.Second))
+	if err != nil {
+		return err
+	}
+	return errors.Join(f(place.Directory(db)), db.Close())
 }

@@ -9,7 +9,7 @@ import (
 	"net/http"
 	"time"
 
-	"github.com/revkv/kv"
+	"github.com/revkv/kv/store/filestore/vfs"
 )
 
 // A bucketState is a bucket in the list of the page.
@@ -40,8 +40,8 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request) {
 	const interval = 100 * time.Millisecond // between looks for changes
 	const heartbeat = 10 * time.Second      // tells the page that the connection is alive
 	w.Header().Set("Content-Type", "text/event-stream")
-	now := state{Source: s.source.Name(), Add: s.Add, Buckets: []bucketState{}}
-	if err := s.source.Locked(); err != nil {
+	now := state{Source: s.source.Name, Add: s.Add, Buckets: []bucketState{}}
+	if err := s.source.locked(); err != nil {
 		now.Locked = lockedText(err)
 	}
 	var sent []byte
@@ -68,7 +68,7 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request) {
 }
 
 func lockedText(err error) string {
-	if errors.Is(err, kv.ErrLocked) {
+	if errors.Is(err, vfs.ErrLocked) {
 		return "Another program has the directory open, so this page only shows it. Changes appear as they happen."
 	}
 	return fmt.Sprintf("This page can only show the directory: %v.", err)

@@ -134,7 +134,7 @@ func (r *request) conflict(op, key string, shown, newest uint64) error {
 
 // inBucket calls f with the bucket of a request, which it can change.
 func (s *Server) inBucket(r *request, f func(place.Bucket) error) error {
-	return s.source.Write(func(p place.Place) error {
+	return s.source.write(func(p place.Place) error {
 		b, err := p.Bucket(r.Context(), r.bucket.Name())
 		if err != nil {
 			return err
@@ -146,7 +146,7 @@ func (s *Server) inBucket(r *request, f func(place.Bucket) error) error {
 // create creates a bucket.
 func (s *Server) create(w http.ResponseWriter, r *http.Request) {
 	name := r.URL.Query().Get("bucket")
-	send(w, written{}, s.source.Write(func(p place.Place) error {
+	send(w, written{}, s.source.write(func(p place.Place) error {
 		if _, err := p.Bucket(r.Context(), name); err == nil {
 			return requestErrorf("The bucket %s exists.", name)
 		}

@@ -4,33 +4,67 @@ import (
 	"context"
 	"errors"
 	"os"
-
-	"github.com/nats-io/nats.go"
+	"slices"
+	"sync/atomic"
+	"time"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/natskv"
 )
 
-// maxInMemory is the size in bytes of the largest bucket that is copied to memory.
-const maxInMemory = 256 << 20
+const (
+	maxInMemory = 256 << 20       // bytes of the largest bucket that is copied to memory
+	copyLife    = 5 * time.Minute // how long a copy stays after its last use
+)
 
-// A Copy follows a bucket on a server, so that the engine can answer what a server cannot: keys in order, and earlier
+// A bucketCopy follows a bucket on a server, so that the engine can answer what a server cannot: keys in order, and earlier
 // states. It has the same revisions, with their headers and deadlines.
-type Copy struct {
-	conn      *nats.Conn
-	replica   *natskv.Replica
+type bucketCopy struct {
+	*natskv.Replica
 	starting  string // the reason that the replica gives before it has met a problem
 	db        *kv.DB
-	temporary string // the directory of db, or "" in memory
+	temporary string       // the directory of db, or "" in memory
+	used      atomic.Int64 // in Unix seconds
 }
 
-// Copy begins to copy a bucket: to memory, or a large one to a temporary directory. The caller closes the copy.
-func (s *Server) Copy(ctx context.Context, name string) (*Copy, error) {
-	stream, err := s.js.Stream(ctx, "KV_"+name)
+// Engine implements [Place]. It waits as long as the first copying takes, but not for a server that has gone away.
+func (s *Server) Engine(ctx context.Context, name string) (*kv.Bucket, error) {
+	c, err := s.copyOf(ctx, name)
 	if err != nil {
 		return nil, bucketError("open bucket", name, err)
 	}
-	c := &Copy{conn: s.conn, db: kv.New()}
+	for {
+		c.used.Store(time.Now().Unix())
+		waiting, cancel := context.WithTimeout(ctx, patience)
+		err := c.Refresh(waiting)
+		cancel()
+		if err == nil {
+			break
+		}
+		state := c.State()
+		copying := s.conn.IsConnected() && (state.Connected || state.Reason == c.starting)
+		if !copying || ctx.Err() != nil || errors.Is(err, kv.ErrClosed) {
+			return nil, unavailable(err)
+		}
+	}
+	if !s.Follow {
+		_ = c.Close() // it never fails
+	}
+	return c.db.Bucket(ctx, c.Bucket())
+}
+
+// copyOf returns the copy of a bucket. A new one is in memory, or in a temporary directory if the bucket is large.
+func (s *Server) copyOf(ctx context.Context, name string) (*bucketCopy, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if c := s.copies[name]; c != nil {
+		return c, nil
+	}
+	stream, err := s.js.Stream(ctx, "KV_"+name)
+	if err != nil {
+		return nil, err
+	}
+	c := &bucketCopy{db: kv.New()}
 	if stream.CachedInfo().State.Bytes > maxInMemory {
 		if c.temporary, err = os.MkdirTemp("", "kv-copy-*"); err != nil {
 			return nil, err
@@ -39,48 +73,33 @@ func (s *Server) Copy(ctx context.Context, name string) (*Copy, error) {
 			return nil, errors.Join(err, os.RemoveAll(c.temporary))
 		}
 	}
-	if c.replica, err = natskv.OpenReplica(ctx, c.db, s.js, name); err != nil {
-		return nil, errors.Join(bucketError("open bucket", name, err), c.Close())
+	if c.Replica, err = natskv.OpenReplica(ctx, c.db, s.js, name); err != nil {
+		return nil, errors.Join(err, c.remove())
 	}
-	c.starting = c.replica.State().Reason
+	c.used.Store(time.Now().Unix())
+	c.starting, s.copies[name] = c.State().Reason, c
 	return c, nil
 }
 
-// Bucket returns the copy when it has everything that the server had at the call. It waits as long as the first copying
-// takes, but not for a server that has gone away.
-func (c *Copy) Bucket(ctx context.Context) (*kv.Bucket, error) {
-	for {
-		waiting, cancel := context.WithTimeout(ctx, patience)
-		err := c.replica.Refresh(waiting)
-		cancel()
-		if err == nil {
-			return c.db.Bucket(ctx, c.replica.Bucket())
-		}
-		state := c.replica.State()
-		copying := c.conn.IsConnected() && (state.Connected || state.Reason == c.starting)
-		if !copying || ctx.Err() != nil || errors.Is(err, kv.ErrClosed) {
-			return nil, unavailable(err)
+func (c *bucketCopy) remove() error { return errors.Join(c.db.Close(), os.RemoveAll(c.temporary)) }
+
+// keepCopies removes the copies of other buckets than these, and those that are not used any more.
+func (s *Server) keepCopies(buckets []kv.Status) (err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for name, c := range s.copies {
+		exists := slices.ContainsFunc(buckets, func(st kv.Status) bool { return st.Config.Bucket == name })
+		if !exists || time.Since(time.Unix(c.used.Load(), 0)) > copyLife {
+			err = errors.Join(err, c.remove())
+			delete(s.copies, name)
 		}
 	}
+	return err
 }
 
-// Close removes the copy.
-func (c *Copy) Close() error { return errors.Join(c.db.Close(), os.RemoveAll(c.temporary)) }
-
-// Past calls f with a bucket whose past the engine can tell. That of a server is copied.
-func Past(ctx context.Context, b Bucket, f func(*kv.Bucket) error) (err error) {
-	if b, ok := b.(Local); ok {
-		return f(b.Bucket)
-	}
-	c, err := b.(*Remote).server.Copy(ctx, b.Name())
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, c.Close()) }()
-	copied, err := c.Bucket(ctx)
-	if err != nil {
-		return err
-	}
-	_ = c.replica.Close() // it never fails, and f sees one state
-	return f(copied)
+// NeedsCopy implements [Place].
+func (s *Server) NeedsCopy(name string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.copies[name] == nil
 }

@@ -25,6 +25,12 @@ func (d directory) UpdateBucket(ctx context.Context, cfg kv.Config) (Bucket, err
 	return wrap(d.DB.UpdateBucket(ctx, cfg))
 }
 
+func (d directory) Engine(ctx context.Context, name string) (*kv.Bucket, error) {
+	return d.DB.Bucket(ctx, name)
+}
+
+func (d directory) NeedsCopy(string) bool { return false }
+
 func (d directory) Limits(cfg kv.Config) Limits {
 	return Limits{valueLimit(cfg, kv.MaxValueLength), true}
 }

@@ -14,7 +14,6 @@ package place
 import (
 	"context"
 	"fmt"
-	"io"
 	"iter"
 	"time"
 
@@ -31,6 +30,10 @@ type Place interface {
 	DeleteBucket(ctx context.Context, name string) error
 	// Limits returns what a bucket with a configuration accepts.
 	Limits(cfg kv.Config) Limits
+	// Engine returns a bucket for reading with the engine, which can tell its past. It has all writes that have returned.
+	Engine(ctx context.Context, name string) (*kv.Bucket, error)
+	// NeedsCopy reports whether Engine has to copy the bucket from a server first.
+	NeedsCopy(name string) bool
 }
 
 // Limits are what a bucket accepts.
@@ -63,8 +66,6 @@ type Bucket interface {
 	Entries(ctx context.Context, pattern string, opts ...kv.ListOption) iter.Seq2[kv.Entry, error]
 	// Watch yields entries in order of revision, markers included.
 	Watch(ctx context.Context, w Watch) iter.Seq2[kv.Entry, error]
-	// Export writes what kv.DB.Import reads.
-	Export(ctx context.Context, w io.Writer) error
 
 	Write(ctx context.Context, w Write) (revision uint64, err error)
 	// WriteAll makes writes of different keys, and returns how many before an error. Their order is not
@@ -87,16 +88,16 @@ type Watch struct {
 }
 
 // A Method says what a [Write] does.
-type Method int
+type Method string
 
 // The methods are those of [kv.Bucket].
 const (
-	Put Method = iota
-	Create
-	Update
-	Delete
-	Purge
-	Revert
+	Put    Method = "put"
+	Create Method = "create"
+	Update Method = "update"
+	Delete Method = "delete"
+	Purge  Method = "purge"
+	Revert Method = "revert"
 )
 
 // A Write is one write of a command.

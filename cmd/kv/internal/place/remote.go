@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"iter"
 	"maps"
 	"slices"
@@ -212,9 +211,4 @@ func (b *Remote) watch(ctx context.Context, w Watch, yield func(kv.Entry, error)
 		}
 	}
 	return nil
-}
-
-// Export implements [Bucket].
-func (b *Remote) Export(ctx context.Context, w io.Writer) error {
-	return Past(ctx, b, func(copied *kv.Bucket) error { return copied.Export(ctx, w) })
 }

@@ -31,8 +31,9 @@ func served(t *testing.T) (*kv.Bucket, *Remote) {
 	t.Cleanup(conn.Close)
 	js, err := jetstream.New(conn)
 	require.NoError(t, err)
-	remote, err := (&Server{conn, js}).Bucket(ctx, "b")
+	remote, err := (&Server{Follow: true, conn: conn, js: js, copies: map[string]*bucketCopy{}}).Bucket(ctx, "b")
 	require.NoError(t, err)
+	t.Cleanup(func() { _ = remote.(*Remote).server.Close() })
 	return b, remote.(*Remote)
 }
 
@@ -42,7 +43,9 @@ func TestServerHasHeadersAndDeadlines(t *testing.T) {
 		b, remote := served(t)
 		var want, got bytes.Buffer
 		require.NoError(t, b.Export(ctx, &want))
-		require.NoError(t, remote.Export(ctx, &got))
+		copied, err := remote.server.Engine(ctx, "b")
+		require.NoError(t, err)
+		require.NoError(t, copied.Export(ctx, &got))
 		require.Equal(t, want.String(), got.String())
 
 		history, err := remote.History(ctx, "user:1")
@@ -59,11 +62,8 @@ func TestServerHasHeadersAndDeadlines(t *testing.T) {
 		require.Len(t, watched, 2)
 		require.Equal(t, map[string][]string{"By": {"ann"}}, watched[0].Headers)
 
-		var changes []kv.Change
-		require.NoError(t, Past(ctx, remote, func(copied *kv.Bucket) (err error) {
-			changes, err = copied.ChangesSince(ctx, ">", 1)
-			return err
-		}))
+		changes, err := copied.ChangesSince(ctx, ">", 1)
+		require.NoError(t, err)
 		_, err = remote.TakeBack(ctx, changes)
 		require.NoError(t, err)
 		e, err := b.Get(ctx, "user:1")
@@ -77,7 +77,7 @@ func TestServerHasHeadersAndDeadlines(t *testing.T) {
 func TestErrorsOfForeignKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, remote := served(t)
-		_, err := remote.Write(t.Context(), Write{Key: "user:1", Value: make([]byte, 300), AnyKey: true})
+		_, err := remote.Write(t.Context(), Write{Method: Put, Key: "user:1", Value: make([]byte, 300), AnyKey: true})
 		require.ErrorContains(t, err, "exceeds maximum")
 		_, err = remote.Write(t.Context(), Write{Method: Update, Key: "user:1", Revision: 1, AnyKey: true})
 		require.Equal(t, &kv.RevisionError{Op: "update", Bucket: "b", Key: "user:1", Wanted: 1, Newest: 2, Err: kv.ErrRevisionMismatch}, err)
@@ -86,21 +86,32 @@ func TestErrorsOfForeignKeys(t *testing.T) {
 	})
 }
 
+// Create writes a key that the client would not accept, if it is new or has a marker.
+func TestCreateOfForeignKeys(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, remote := served(t)
+		for _, key := range []string{"user:1", "user:2"} {
+			w := Write{Method: Create, Key: key, Value: []byte("eve"), AnyKey: true}
+			_, err := remote.Write(t.Context(), w)
+			require.NoError(t, err)
+			_, err = remote.Write(t.Context(), w)
+			require.ErrorIs(t, err, kv.ErrKeyExists)
+		}
+	})
+}
+
 // A copy that cannot become current says so.
 func TestCopyDoesNotWaitForEver(t *testing.T) {
 	for name, end := range map[string]func(*Server) error{
-		"the connection": (*Server).Close,
+		"the connection": func(s *Server) error { s.conn.Close(); return nil },
 		"the bucket":     func(s *Server) error { return s.DeleteBucket(context.Background(), "b") },
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			_, remote := served(t)
-			c, err := remote.server.Copy(t.Context(), "b")
-			require.NoError(t, err)
-			defer c.Close()
-			_, err = c.Bucket(t.Context())
+			_, err := remote.server.Engine(t.Context(), "b")
 			require.NoError(t, err)
 			require.NoError(t, end(remote.server))
-			_, err = c.Bucket(t.Context())
+			_, err = remote.server.Engine(t.Context(), "b")
 			require.Error(t, err, name)
 		})
 	}

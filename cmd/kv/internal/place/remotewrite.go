@@ -3,6 +3,7 @@ package place
 import (
 	"context"
 	"errors"
+	"maps"
 	"sync/atomic"
 	"time"
 
@@ -14,51 +15,38 @@ import (
 )
 
 // Write implements [Bucket].
-func (b *Remote) Write(ctx context.Context, w Write) (revision uint64, err error) {
-	op := [...]string{"put", "create", "update", "delete", "purge", "revert"}[w.Method]
+func (b *Remote) Write(ctx context.Context, w Write) (uint64, error) {
 	mustExist := w.Method == Delete || w.Method == Purge || w.Method == Revert
 	if err := kv.CheckKey(w.Key); err != nil && !w.AnyKey && !mustExist {
 		return 0, err
 	}
-	switch w.Method {
-	case Create:
-		var opts []jetstream.KVCreateOpt
-		if w.HasTTL {
-			opts = append(opts, jetstream.KeyTTL(w.TTL))
+	if w.Method == Revert {
+		e, err := b.GetRevision(ctx, w.Key, w.Revision)
+		if err != nil {
+			return 0, err
 		}
-		revision, err = b.client.Create(ctx, w.Key, w.Value, opts...)
-	case Revert:
-		e, getting := b.GetRevision(ctx, w.Key, w.Revision)
-		if getting != nil {
-			return 0, getting
-		}
-		if w.Value = e.Value; w.Headers == nil {
-			w.Headers = e.Headers
-		}
-		w.Method, w.Revision = Put, 0
-		revision, err = b.publish(ctx, w)
-	default:
-		revision, err = b.publish(ctx, w)
+		w.Value, w.Headers, w.Revision = e.Value, e.Headers, 0
 	}
-	if err != nil {
-		return 0, b.keyError(op, w.Key, w.Revision, err)
+	revision, err := b.publish(ctx, w)
+	if errors.Is(err, kv.ErrKeyExists) {
+		if e, getting := b.message(ctx, "create", w.Key, 0); getting == nil && e.Operation != kv.Put {
+			w.Revision = e.Revision // a marker is no value
+			return b.publish(ctx, w)
+		}
 	}
-	return revision, nil
+	return revision, err
 }
 
 // publish writes a message as the client for buckets does. That has no headers, rejects some keys, and does not tell the
 // revisions of markers.
 func (b *Remote) publish(ctx context.Context, w Write) (uint64, error) {
-	msg := nats.NewMsg(b.subject(w.Key))
-	msg.Data = w.Value
-	for name, values := range w.Headers {
-		msg.Header[name] = values
-	}
+	msg := &nats.Msg{Subject: b.subject(w.Key), Data: w.Value, Header: nats.Header{}}
+	maps.Copy(msg.Header, w.Headers)
 	var opts []jetstream.PublishOpt
 	if w.HasTTL {
 		opts = append(opts, jetstream.WithMsgTTL(w.TTL))
 	}
-	if w.Method == Update || w.Revision > 0 {
+	if w.Method == Create || w.Method == Update || w.Revision > 0 {
 		opts = append(opts, jetstream.WithExpectLastSequencePerSubject(w.Revision))
 	}
 	switch w.Method {
@@ -70,7 +58,7 @@ func (b *Remote) publish(ctx context.Context, w Write) (uint64, error) {
 	}
 	ack, err := b.server.js.PublishMsg(ctx, msg, opts...)
 	if err != nil {
-		return 0, err
+		return 0, b.keyError(string(w.Method), w.Key, w.Revision, err)
 	}
 	return ack.Sequence, nil
 }
@@ -86,7 +74,7 @@ func (b *Remote) WriteAll(ctx context.Context, writes []Write) (int, error) {
 			_, err := b.Write(ctx, writes[i])
 			if err == nil {
 				done.Add(1)
-			} else if writes[i].Method == Create && errors.Is(err, kv.ErrKeyExists) {
+			} else if errors.Is(err, kv.ErrKeyExists) {
 				return nil
 			}
 			return err

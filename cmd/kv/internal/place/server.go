@@ -8,12 +8,14 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/natskv"
 )
 
 // patience is how long a server may take to accept a connection, or to answer one request.
@@ -21,8 +23,12 @@ const patience = 5 * time.Second
 
 // A Server is the buckets of a NATS server, or of a program that serves its own.
 type Server struct {
-	conn *nats.Conn
-	js   jetstream.JetStream
+	Follow bool // Engine can be called again, because copies stay current; otherwise they keep one state
+
+	conn   *nats.Conn
+	js     jetstream.JetStream
+	mu     sync.Mutex // guards copies
+	copies map[string]*bucketCopy
 }
 
 // Connect connects to a server, or to one of several whose addresses are separated by commas.
@@ -36,13 +42,13 @@ func Connect(url string, opts ...nats.Option) (*Server, error) {
 		conn.Close()
 		return nil, err
 	}
-	return &Server{conn, js}, nil
+	return &Server{conn: conn, js: js, copies: map[string]*bucketCopy{}}, nil
 }
 
-// Close ends the connection.
+// Close removes the copies, and ends the connection.
 func (s *Server) Close() error {
-	s.conn.Close()
-	return nil
+	defer s.conn.Close()
+	return s.keepCopies(nil)
 }
 
 // BucketNames implements [Place].
@@ -61,8 +67,11 @@ func (s *Server) Buckets(ctx context.Context) (all []kv.Status, err error) {
 	for st := range list.Status() {
 		all = append(all, statusOf(st))
 	}
+	if err := list.Error(); err != nil {
+		return nil, unavailable(err)
+	}
 	slices.SortFunc(all, func(a, b kv.Status) int { return strings.Compare(a.Config.Bucket, b.Config.Bucket) })
-	return all, unavailable(list.Error())
+	return all, s.keepCopies(all)
 }
 
 // Bucket implements [Place].
@@ -82,7 +91,7 @@ func (s *Server) Bucket(ctx context.Context, name string) (_ Bucket, err error) 
 
 // CreateBucket implements [Place].
 func (s *Server) CreateBucket(ctx context.Context, cfg kv.Config) (Bucket, error) {
-	return s.configure(ctx, "create bucket", s.js.CreateKeyValue, jetstream.KeyValueConfig{Bucket: cfg.Bucket}, cfg)
+	return s.configure(ctx, "create bucket", s.js.CreateKeyValue, jetstream.KeyValueConfig{}, cfg)
 }
 
 // UpdateBucket implements [Place]. What a server knows of the bucket beyond a [kv.Config], such as
@@ -103,8 +112,7 @@ func (s *Server) configure(
 	if cfg.DeleteMarkerTTL > 0 {
 		return nil, fmt.Errorf("%w: a server keeps the markers of deleted keys until they are purged", errors.ErrUnsupported)
 	}
-	c.Description, c.History, c.TTL, c.LimitMarkerTTL = cfg.Description, cfg.History, cfg.TTL, cfg.LimitMarkerTTL
-	c.MaxValueSize, c.MaxBytes, c.Metadata = cfg.MaxValueSize, cfg.MaxBytes, cfg.Metadata
+	natskv.SetClientConfig(&c, cfg)
 	if _, err := send(ctx, c); err != nil {
 		return nil, bucketError(op, cfg.Bucket, err)
 	}
@@ -127,19 +135,10 @@ const serverMetadata = "_nats."
 // statusOf returns a status of the client as one of the engine. Keys counts all keys, also those with a
 // marker, because a server does not tell them apart.
 func statusOf(s jetstream.KeyValueStatus) kv.Status {
-	c := s.Config()
-	metadata := maps.Clone(c.Metadata)
-	maps.DeleteFunc(metadata, func(name, _ string) bool { return strings.HasPrefix(name, serverMetadata) })
-	if len(metadata) == 0 {
-		metadata = nil
-	}
-	st := kv.Status{
-		Config: kv.Config{
-			Bucket: s.Bucket(), Description: c.Description, History: c.History, MaxValueSize: c.MaxValueSize, MaxBytes: c.MaxBytes,
-			TTL: c.TTL, LimitMarkerTTL: c.LimitMarkerTTL, Metadata: metadata,
-		},
-		Values: int(s.Values()), Bytes: int64(s.Bytes()),
-	}
+	st := kv.Status{Values: int(s.Values()), Bytes: int64(s.Bytes())}
+	natskv.SetEngineConfig(&st.Config, s.Config())
+	st.Config.Metadata = maps.Clone(st.Config.Metadata)
+	maps.DeleteFunc(st.Config.Metadata, func(name, _ string) bool { return strings.HasPrefix(name, serverMetadata) })
 	if s, ok := s.(*jetstream.KeyValueBucketStatus); ok {
 		info := s.StreamInfo()
 		st.Created, st.DiskSize = info.Created, int64(info.State.Bytes)
