@@ -69,7 +69,7 @@ func (rule bodyRule) check(body []byte) ([]byte, error) {
 	isEmpty := len(trimmed) == 0 || trimmed[0] == '{' && string(bytes.TrimSpace(trimmed[1:])) == "}"
 	switch {
 	case rule == noBody && !isEmpty:
-		return nil, apiError(400, codeNotEmpty, "expected an empty request payload")
+		return nil, apiError(400, 10038, "expected an empty request payload")
 	case rule == someBody && isEmpty:
 		return nil, errBadRequest
 	case rule == anyBody && !isEmpty && trimmed[0] != '{' && trimmed[0] != '[':
@@ -228,7 +228,7 @@ const (
 // checkLevel returns the error of a server if the value of levelHeader asks for a later one.
 func checkLevel(wanted string) error {
 	if level, err := strconv.Atoi(wanted); wanted != "" && (err != nil || level > apiLevel) {
-		return apiError(412, codeRequiredLevel, "JetStream minimum api level required")
+		return apiError(412, 10185, "JetStream minimum api level required")
 	}
 	return nil
 }
@@ -273,7 +273,7 @@ func badRequest(format string, args ...any) error {
 var (
 	errNoStream   = jetstream.ErrStreamNotFound.APIError()
 	errBadRequest = jetstream.ErrBadRequest.APIError()
-	errOtherName  = apiError(400, codeStreamMismatch, "stream name in subject does not match request")
+	errOtherName  = apiError(400, 10056, "stream name in subject does not match request")
 	errNameInUse  = apiError(400, jetstream.JSErrCodeStreamNameInUse, "stream name already in use with a different configuration")
 )
 

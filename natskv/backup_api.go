@@ -91,7 +91,7 @@ func (a *api) backUpStream(ctx context.Context, r *request) (any, error) {
 		return nil, err
 	}
 	if !broker.IsLiteral(wanted.Deliver) || strings.HasPrefix(wanted.Deliver, "$") {
-		return nil, apiError(400, codeSnapshotDeliver, "deliver subject not valid")
+		return nil, apiError(400, 10015, "deliver subject not valid")
 	}
 	var need needs
 	s, err := openSnapshot(a.ctx, b)
@@ -101,7 +101,7 @@ func (a *api) backUpStream(ctx context.Context, r *request) (any, error) {
 		}
 	}
 	if err != nil {
-		return nil, apiError(500, codeSnapshot, "snapshot failed: "+err.Error())
+		return nil, apiError(500, 10064, "snapshot failed: "+err.Error())
 	}
 	described := s.describe(&need, need.bytes/8) // for concurrent writes
 	c := &chunks{broker: a.broker, to: wanted.Deliver, size: min(max(cmp.Or(wanted.ChunkSize, 128<<10), 1<<10), 1<<20)}
@@ -198,7 +198,7 @@ func (a *api) restoreStream(ctx context.Context, r *request) (any, error) {
 		return nil, err
 	}
 	if _, err := a.bucket(ctx, r.stream); err == nil {
-		return nil, apiError(400, codeRestoreExists, "stream name already in use, cannot restore")
+		return nil, apiError(400, 10130, "stream name already in use, cannot restore")
 	}
 	cfg := engineConfig(kv.Config{}, client, set)
 	file, err := os.CreateTemp("", "natskv-restore-*")
@@ -219,7 +219,7 @@ func (a *api) restoreStream(ctx context.Context, r *request) (any, error) {
 }
 
 func restoreFailed(err error) error {
-	return apiError(500, codeRestore, "restore failed: "+err.Error())
+	return apiError(500, 10062, "restore failed: "+err.Error())
 }
 
 // receiveStream collects the chunks of a backup in the file of source, and then creates the bucket. It returns the subject

@@ -162,9 +162,9 @@ func checkSpace(c *jetstream.KeyValueConfig) error {
 	case c.MaxBytes < 1<<60:
 		return nil
 	case c.Storage == jetstream.MemoryStorage:
-		return apiError(500, codeInsufficientMemory, "insufficient memory resources available")
+		return apiError(500, 10028, "insufficient memory resources available")
 	}
-	return apiError(500, codeInsufficientResources, "insufficient storage resources available")
+	return apiError(500, 10047, "insufficient storage resources available")
 }
 
 // checkChange rejects changes that a server rejects.
@@ -183,7 +183,7 @@ func checkChange(have *kv.Config, c *jetstream.KeyValueConfig) error {
 func checkStored(c *jetstream.KeyValueConfig) error {
 	err := checkConfig(c, neededMetadataSize+metadataSize(userMetadata(c.Metadata)))
 	if err == nil && c.Replicas > 1 {
-		return apiError(500, codeReplicas, "replicas > 1 not supported in non-clustered mode")
+		return apiError(500, 10074, "replicas > 1 not supported in non-clustered mode")
 	}
 	return err
 }

@@ -21,11 +21,11 @@ func checkConsumer(r *request, stream string, cfg *jetstream.ConsumerConfig) err
 	case stream != r.stream:
 		return errOtherName
 	case strings.HasPrefix(r.subject, "CONSUMER.DURABLE.") && cfg.Durable == "":
-		return apiError(400, codeDurableMissing, "consumer expected to be durable but a durable name was not set")
+		return apiError(400, 10018, "consumer expected to be durable but a durable name was not set")
 	case cfg.Durable != "" && cfg.Durable != r.consumer:
-		return apiError(400, codeDurableMismatch, "consumer name in subject does not match durable name in request")
+		return apiError(400, 10017, "consumer name in subject does not match durable name in request")
 	case hasFilter && filter != cfg.FilterSubject:
-		return apiError(400, codeFilterMismatch, "Consumer create request did not match filtered subject from create subject")
+		return apiError(400, 10131, "Consumer create request did not match filtered subject from create subject")
 	case strings.ContainsAny(r.consumer, ".*>/\\ \t\r\n"):
 		return apiError(500, codeInvalidConfig, `consumer name can not contain '.', '*', '>', '\', '/'`)
 	case len(cfg.Description) > kv.MaxDescriptionLength:
@@ -59,23 +59,23 @@ func checkCombinations(cfg *jetstream.ConsumerConfig) error {
 	isPull := cfg.DeliverSubject == ""
 	switch {
 	case cfg.FilterSubject != "" && len(cfg.FilterSubjects) > 0:
-		return apiError(400, codeTwoFilters, "consumer cannot have both FilterSubject and FilterSubjects specified")
+		return apiError(400, 10136, "consumer cannot have both FilterSubject and FilterSubjects specified")
 	case slices.Contains(cfg.FilterSubjects, ""):
-		return apiError(400, codeEmptyFilter, "consumer filter in FilterSubjects cannot be empty")
+		return apiError(400, 10139, "consumer filter in FilterSubjects cannot be empty")
 	case broker.HasWildcard(cfg.DeliverSubject):
-		return apiError(400, codeDeliverWildcard, "consumer deliver subject has wildcards")
+		return apiError(400, 10079, "consumer deliver subject has wildcards")
 	case !isPull && !broker.IsLiteral(cfg.DeliverSubject), strings.HasPrefix(cfg.DeliverSubject, "$JS.API."):
 		return apiError(400, 10112, "invalid push consumer deliver subject")
 	case isPull && cfg.IdleHeartbeat > 0:
-		return apiError(400, codePullHeartbeat, "consumer idle heartbeat requires a push based consumer")
+		return apiError(400, 10088, "consumer idle heartbeat requires a push based consumer")
 	case isPull && cfg.FlowControl:
-		return apiError(400, codePullFlowControl, "consumer flow control requires a push based consumer")
+		return apiError(400, 10089, "consumer flow control requires a push based consumer")
 	case !isPull && cfg.MaxWaiting != 0:
-		return apiError(400, codePushMaxWaiting, "consumer in push mode can not set max waiting")
+		return apiError(400, 10080, "consumer in push mode can not set max waiting")
 	case cfg.IdleHeartbeat > 0 && cfg.IdleHeartbeat < 100*time.Millisecond:
-		return apiError(400, codeHeartbeat, "consumer idle heartbeat needs to be >= 100ms")
+		return apiError(400, 10083, "consumer idle heartbeat needs to be >= 100ms")
 	case cfg.FlowControl && cfg.IdleHeartbeat <= 0:
-		return apiError(400, codeFlowControl, "consumer with flow control also needs heartbeats")
+		return apiError(400, 10108, "consumer with flow control also needs heartbeats")
 	case slices.ContainsFunc(cfg.BackOff, func(d time.Duration) bool { return d < 0 }):
 		return apiError(400, 10184, "consumer backoff needs to be positive")
 	case cfg.AckWait < 0:
@@ -83,9 +83,9 @@ func checkCombinations(cfg *jetstream.ConsumerConfig) error {
 	case len(cfg.BackOff) > cfg.MaxDeliver && cfg.MaxDeliver > 0:
 		return apiError(400, 10116, "max deliver is required to be > length of backoff values")
 	case !isPull && cfg.MaxAckPending > 0 && cfg.AckPolicy == jetstream.AckNonePolicy:
-		return apiError(400, codeMaxAckPending, "consumer requires ack policy for max ack pending")
+		return apiError(400, 10082, "consumer requires ack policy for max ack pending")
 	case strings.HasPrefix(cfg.DeliverSubject, subjectPrefix):
-		return apiError(400, codeCycle, "consumer deliver subject forms a cycle")
+		return apiError(400, 10081, "consumer deliver subject forms a cycle")
 	}
 	return checkStart(cfg)
 }
@@ -107,7 +107,7 @@ func checkStart(cfg *jetstream.ConsumerConfig) error {
 	default:
 		return nil
 	}
-	return apiError(400, codeStart, "consumer delivery policy is deliver "+policy+", but optional "+start)
+	return apiError(400, 10094, "consumer delivery policy is deliver "+policy+", but optional "+start)
 }
 
 // setDefaults fills in defaults like a server.
@@ -153,7 +153,7 @@ func (c *consumer) checkChange(cfg *jetstream.ConsumerConfig) error {
 	case cfg.DeliverSubject == "":
 		return invalidConsumer("can not update push consumer to pull based")
 	case len(c.waiting) > 0:
-		return apiError(400, codeConsumerInUse, "consumer name already in use")
+		return apiError(400, 10013, "consumer name already in use")
 	}
 	return nil
 }

@@ -99,7 +99,7 @@ func (s *stream) patterns(cfg *jetstream.ConsumerConfig) (patterns []string, err
 			return nil, err
 		}
 		if pattern == "" {
-			return nil, apiError(400, codeFilterNotSubset, "consumer filter subject is not a valid subset of the interest subjects")
+			return nil, apiError(400, 10093, "consumer filter subject is not a valid subset of the interest subjects")
 		}
 		patterns = append(patterns, pattern)
 	}

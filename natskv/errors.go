@@ -41,44 +41,15 @@ func unsupported(what, why string) error {
 	return &UnsupportedError{What: what, Why: why, Err: errors.ErrUnsupported}
 }
 
-// Error codes of a server. The client has names for few of them.
+// Error codes of a server that several errors share, and that the client has no names for. Any other code stands
+// next to its description.
 const (
-	codeSnapshotDeliver       jetstream.ErrorCode = 10015
-	codeConsumerInUse         jetstream.ErrorCode = 10013
-	codeDurableMismatch       jetstream.ErrorCode = 10017
-	codeDurableMissing        jetstream.ErrorCode = 10018
-	codeDeliverWildcard       jetstream.ErrorCode = 10079
-	codePushMaxWaiting        jetstream.ErrorCode = 10080
-	codePullHeartbeat         jetstream.ErrorCode = 10088
-	codePullFlowControl       jetstream.ErrorCode = 10089
-	codeInvalidJSON           jetstream.ErrorCode = 10025
-	codeInsufficientMemory    jetstream.ErrorCode = 10028
-	codeNotEmpty              jetstream.ErrorCode = 10038
-	codeInsufficientResources jetstream.ErrorCode = 10047
-	codeInvalidConfig         jetstream.ErrorCode = 10052
-	codeStreamMismatch        jetstream.ErrorCode = 10056
-	codeMessageDelete         jetstream.ErrorCode = 10057
-	codeNotExpectedStream     jetstream.ErrorCode = 10060
-	codeRestore               jetstream.ErrorCode = 10062
-	codeSnapshot              jetstream.ErrorCode = 10064
-	codeReplicas              jetstream.ErrorCode = 10074
-	codeStoreFailed           jetstream.ErrorCode = 10077
-	codePurge                 jetstream.ErrorCode = 10110
-	codeRollup                jetstream.ErrorCode = 10111
-	codeCycle                 jetstream.ErrorCode = 10081
-	codeMaxAckPending         jetstream.ErrorCode = 10082
-	codeHeartbeat             jetstream.ErrorCode = 10083
-	codeFilterNotSubset       jetstream.ErrorCode = 10093
-	codeStart                 jetstream.ErrorCode = 10094
-	codeFlowControl           jetstream.ErrorCode = 10108
-	codeRestoreExists         jetstream.ErrorCode = 10130
-	codeFilterMismatch        jetstream.ErrorCode = 10131
-	codeNegativeReplicas      jetstream.ErrorCode = 10133
-	codeTwoFilters            jetstream.ErrorCode = 10136
-	codeEmptyFilter           jetstream.ErrorCode = 10139
-	codeTTLInvalid            jetstream.ErrorCode = 10165
-	codeTTLDisabled           jetstream.ErrorCode = 10166
-	codeRequiredLevel         jetstream.ErrorCode = 10185
+	codeInvalidJSON      jetstream.ErrorCode = 10025
+	codeInvalidConfig    jetstream.ErrorCode = 10052
+	codeMessageDelete    jetstream.ErrorCode = 10057
+	codeStoreFailed      jetstream.ErrorCode = 10077
+	codeRollup           jetstream.ErrorCode = 10111
+	codeNegativeReplicas jetstream.ErrorCode = 10133
 )
 
 func apiError(status int, code jetstream.ErrorCode, description string) *jetstream.APIError {
@@ -89,8 +60,8 @@ var errInvalidPattern = fmt.Errorf("%w: %s", jetstream.ErrInvalidKey, "key canno
 
 // The errors of the client if a server rejects the TTL of a write.
 var (
-	errTTLDisabled = published(apiError(400, codeTTLDisabled, "per-message TTL is disabled"))
-	errTTLInvalid  = published(apiError(400, codeTTLInvalid, "invalid per-message TTL"))
+	errTTLDisabled = published(apiError(400, 10166, "per-message TTL is disabled"))
+	errTTLInvalid  = published(apiError(400, 10165, "invalid per-message TTL"))
 )
 
 // A foreignError is the error of the client, and also matches the cause from the engine.

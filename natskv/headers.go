@@ -153,7 +153,7 @@ func (m *message) check(ctx context.Context, b *kv.Bucket, cfg *kv.Config) error
 	case m.header > math.MaxUint16:
 		return apiError(400, 10097, "header size exceeds maximum allowed of 64k")
 	case m.stream != "" && m.stream != streamPrefix+b.Name():
-		return apiError(400, codeNotExpectedStream, "expected stream does not match")
+		return apiError(400, 10060, "expected stream does not match")
 	case m.never && !hasTTLs(cfg):
 		return errTTLDisabled
 	case m.never && cfg.TTL > 0:

@@ -211,7 +211,7 @@ func (a *api) purgeStream(ctx context.Context, r *request) (any, error) {
 		return nil, err
 	}
 	if cfg := b.Config(); settingsOf(&cfg).DenyPurge {
-		return nil, apiError(500, codePurge, "stream purge not permitted")
+		return nil, apiError(500, 10110, "stream purge not permitted")
 	}
 	pattern, err := patternOf(b.Name(), wanted.Filter)
 	if err != nil {
