@@ -1,7 +1,6 @@
 package natskv
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -17,7 +16,6 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/internal/header"
 	"github.com/revkv/kv/internal/jsonl"
 	"github.com/revkv/kv/internal/subject"
 	"github.com/revkv/kv/natskv/internal/archive"
@@ -143,7 +141,7 @@ func (s *streamSource) export(w io.Writer) error {
 	}
 	created := int64(0)
 	err = stream.Each(func(m *archive.Message) error {
-		r, never, err := recordOf(s.subjects, m)
+		r, never, err := recordOf(s.subjects, m, broker.ParseHeaders(m.Header))
 		if never && s.config.TTL > 0 {
 			err = unsupported(ttlHeader+": never", "the TTL of the bucket applies to every entry")
 		}
@@ -160,27 +158,25 @@ func (s *streamSource) export(w io.Writer) error {
 	return lines.Close()
 }
 
-// recordOf returns the revision that a message of a server is, and whether it is exempt from the TTL of the bucket. The
-// subjects of the bucket begin with a prefix.
-func recordOf(prefix string, m *archive.Message) (r store.Record, never bool, err error) {
+// recordOf returns the revision that a message of a server with these headers is, and whether it is exempt from the TTL
+// of the bucket. The subjects of the bucket begin with a prefix.
+func recordOf(prefix string, m *archive.Message, headers broker.Headers) (r store.Record, never bool, err error) {
 	key, ok := strings.CutPrefix(m.Subject, prefix)
 	if !ok {
 		return r, false, unsupported(fmt.Sprintf("subject %q", m.Subject), fmt.Sprintf("those of the bucket begin with %q", prefix))
 	}
-	w := write{value: m.Data}
-	h, _ := parseHeader(&broker.Message{Header: m.Header}, &w) // the server has accepted them
+	w, hasReason := write{value: m.Data}, headers[reasonHeader] != nil
+	h, _ := parseHeader(headers, &w) // the server has accepted them
 	r = store.Record{Revision: m.Sequence, Operation: store.Operation(w.operation), Key: key, Created: m.Time}
 	if w.operation == kv.Put {
 		r.Value = m.Data
 	}
-	if w.headers != nil {
-		r.Value, r.Operation = append([]byte(header.Encode(w.headers)), r.Value...), r.Operation|store.HasHeaders
-	}
+	r.SetHeaders(w.headers)
 	if subject.CheckKey(key) != "" {
 		r.Operation |= store.ForeignKey
 	}
 	if w.ttl > 0 {
-		if w.operation == kv.Purge && !bytes.Contains(m.Header, []byte(reasonHeader)) {
+		if w.operation == kv.Purge && !hasReason {
 			w.ttl -= userMarker
 		}
 		r.Deadline = m.Time + int64(w.ttl)

@@ -16,9 +16,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/internal/header"
 	"github.com/revkv/kv/natskv/internal/broker"
-	"github.com/revkv/kv/store"
 )
 
 // Clients back up and restore a stream in chunks, as "nats backup stream" and "nats backup restore stream" do:
@@ -115,15 +113,10 @@ func (a *api) backUpStream(ctx context.Context, r *request) (any, error) {
 func needsOf(ctx context.Context, b *kv.Bucket) (need needs, err error) {
 	cfg, s := b.Config(), scan(ctx, b, nil, kv.IncludeHistory(), kv.MetaOnly())
 	for e := range s.entries {
-		r := store.Record{Revision: e.Revision, Operation: store.Operation(e.Operation), Key: e.Key, Created: e.Created.UnixNano()}
-		if text := header.Encode(e.Headers); text != "" {
-			r.Operation, r.Value = r.Operation|store.HasHeaders, []byte(text)
+		if e.Expires.Sub(e.Created) == cfg.TTL {
+			e.Expires = time.Time{}
 		}
-		if !e.Expires.IsZero() && e.Expires.Sub(e.Created) != cfg.TTL {
-			r.Deadline = e.Expires.UnixNano()
-		}
-		m := messageOf(b.Name(), &r)
-		need.add(&m, e.Size, r.Deadline != 0)
+		need.add(&e)
 	}
 	return need, s.err
 }

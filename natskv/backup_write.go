@@ -9,13 +9,11 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/internal/header"
 	"github.com/revkv/kv/internal/jsonl"
 	"github.com/revkv/kv/natskv/internal/archive"
 	"github.com/revkv/kv/store"
@@ -108,9 +106,13 @@ func (s *snapshot) write(w io.Writer) (need needs, err error) {
 		if r, err = s.lines.Next(); err == io.EOF {
 			return need, stream.Close()
 		} else if err == nil {
-			m := messageOf(s.config.Bucket, &r)
-			need.add(&m, len(m.Data), r.Deadline != 0)
-			err = stream.Write(&m)
+			e := kv.Entry{Bucket: s.config.Bucket, Key: r.Key, Revision: r.Revision, Created: time.Unix(0, r.Created)}
+			e.Operation = kv.Operation(r.Operation.Kind())
+			e.Headers, e.Value = r.Split()
+			if r.Deadline != 0 {
+				e.Expires = time.Unix(0, r.Deadline)
+			}
+			err = stream.Write(need.add(&e))
 		}
 	}
 	return need, err
@@ -147,52 +149,32 @@ type needs struct {
 	ttl      bool   // of single messages
 }
 
-// add adds a message. Its data may be missing, so size is their length.
-func (n *needs) add(m *archive.Message, size int, ttl bool) {
+// add adds an entry, and returns the message that it is on a server. The entry can lack its value, and expires only if it
+// has a TTL of its own.
+func (n *needs) add(e *kv.Entry) *archive.Message {
 	const record, headerLength = 30, 4
+	lines := appendStoredLines(nil, e)
+	if ttl := e.Expires.Sub(e.Created); !e.Expires.IsZero() {
+		if n.ttl = true; e.Operation == kv.Purge && ttl%time.Second == 0 { // see userMarker
+			lines = appendLine(lines, reasonHeader, "MaxAge")
+		}
+		lines = appendLine(lines, ttlHeader, max((ttl+time.Second-1).Truncate(time.Second), time.Second).String())
+	}
+	m := &archive.Message{
+		Subject: subjectOf(e.Bucket, e.Key), Sequence: e.Revision, Time: e.Created.UnixNano(), Header: wholeHeader(lines), Data: bodyOf(e),
+	}
+	size := len(m.Header) + max(e.Size, len(m.Data))
 	n.messages++
-	n.bytes += uint64(record + len(m.Subject) + len(m.Header) + size)
+	n.bytes += uint64(record + len(m.Subject) + size)
 	if len(m.Header) > 0 {
 		n.bytes += headerLength
 	}
-	n.largest = max(n.largest, len(m.Header)+size)
-	n.ttl = n.ttl || ttl
+	n.largest = max(n.largest, size)
+	return m
 }
 
 // fit reports whether a stream accepts the messages.
 func (n *needs) fit(cfg *jetstream.StreamConfig) bool {
 	return (!n.ttl || cfg.AllowMsgTTL) && (cfg.MaxMsgSize <= 0 || n.largest <= int(cfg.MaxMsgSize)) &&
 		(cfg.MaxBytes <= 0 || n.bytes <= uint64(cfg.MaxBytes))
-}
-
-// messageOf returns the message that a revision is on a server.
-func messageOf(bucket string, r *store.Record) archive.Message {
-	m := archive.Message{Subject: subjectOf(bucket, r.Key), Sequence: r.Revision, Time: r.Created, Data: r.Value}
-	var own map[string][]string // headers of the entry
-	if r.Operation&store.HasHeaders != 0 {
-		text, value, _ := header.Cut(r.Value)
-		own = header.Decode(text)
-		m.Data = bodyOf(&kv.Entry{Operation: kv.Operation(r.Operation.Kind()), Value: value, Headers: own})
-		delete(own, bodyHeader)
-	}
-	ttl := time.Duration(r.Deadline - r.Created)
-	var lines []byte
-	add := func(name, value string) { lines = append(lines, name+": "+value+"\r\n"...) }
-	switch r.Operation.Kind() {
-	case store.Delete:
-		add(operationHeader, "DEL")
-	case store.Purge:
-		if r.Deadline != 0 && ttl%time.Second == 0 { // see userMarker
-			add(reasonHeader, "MaxAge")
-		} else {
-			add(operationHeader, "PURGE")
-		}
-		add(rollupHeader, jetstream.MsgRollupSubject)
-	}
-	lines = append(lines, strings.TrimSuffix(header.Encode(own), "\r\n")...)
-	if r.Deadline != 0 {
-		add(ttlHeader, max((ttl+time.Second-1).Truncate(time.Second), time.Second).String())
-	}
-	m.Header = wholeHeader(lines)
-	return m
 }

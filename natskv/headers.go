@@ -62,12 +62,11 @@ type publishedHeader struct {
 }
 
 // parseHeader reads the headers of a message into w. Those without a meaning for a bucket belong to
-// the entry, and so does the ID, as on a server. An empty one has no meaning, whatever its name.
-func parseHeader(in *broker.Message, w *write) (h publishedHeader, err error) {
-	if w.operation = kv.Put; len(in.Header) == 0 {
+// the entry, and so does the ID, as on a server. An empty one has no meaning, whatever its name. It takes over the map.
+func parseHeader(all broker.Headers, w *write) (h publishedHeader, err error) {
+	if w.operation = kv.Put; len(all) == 0 {
 		return h, nil
 	}
-	all := in.Headers()
 	take := func(name string) (value string) {
 		if value = all.Get(name); value != "" {
 			delete(all, name)

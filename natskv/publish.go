@@ -30,7 +30,7 @@ func (a *api) publish(from *broker.Conn, subject string, in *broker.Message) boo
 		return false
 	}
 	m := &message{write: write{key: key, value: bytes.Clone(in.Body), header: len(in.Header), anyKey: true}}
-	m.publishedHeader, m.err = parseHeader(in, &m.write)
+	m.publishedHeader, m.err = parseHeader(broker.ParseHeaders(in.Header), &m.write)
 	size, reply, trace, onlyTrace := m.size(), in.Reply, in.Trace, in.OnlyTraced()
 	if m.get(batchHeader) != "" && !onlyTrace {
 		a.answer(reply, a.stream(b).addToBatch(ctx, from, m))

@@ -153,34 +153,41 @@ func wholeHeader(lines []byte) []byte {
 	return slices.Concat([]byte(headerStart), lines, []byte("\r\n"))
 }
 
+func appendLine(h []byte, name, value string) []byte {
+	return append(append(append(append(h, name...), ": "...), value...), "\r\n"...)
+}
+
 // appendLines appends a line for each header of the message that an entry is. The conditions of the
 // write are not among them.
 func appendLines(h []byte, b *kv.Bucket, e *kv.Entry) []byte {
-	add := func(name, value string) { h = append(append(append(append(h, name...), ": "...), value...), "\r\n"...) }
-	switch e.Operation {
-	case kv.Delete:
-		add(operationHeader, "DEL")
-	case kv.Purge:
-		add(operationHeader, "PURGE") // also of expired keys: older clients do not know the reason
-		add(rollupHeader, jetstream.MsgRollupSubject)
-	}
-	for _, name := range slices.Sorted(maps.Keys(e.Headers)) {
-		if name == bodyHeader {
-			continue
-		}
-		for _, value := range e.Headers[name] {
-			add(name, value)
-		}
-	}
-	if e.Expires.IsZero() {
+	if h = appendStoredLines(h, e); e.Expires.IsZero() {
 		return h
 	}
 	ttl, cfg := e.Expires.Sub(e.Created), b.Config()
 	if e.Operation == kv.Purge && ttl%time.Second == 0 && ttl != cfg.DeleteMarkerTTL && (ttl != cfg.TTL || cfg.LimitMarkerTTL >= cfg.TTL) { // see userMarker
-		add(reasonHeader, "MaxAge")
+		h = appendLine(h, reasonHeader, "MaxAge")
 	}
 	if ttl != cfg.TTL {
-		add(ttlHeader, ttl.Round(time.Second).String())
+		h = appendLine(h, ttlHeader, ttl.Round(time.Second).String())
+	}
+	return h
+}
+
+// appendStoredLines is appendLines without the headers about expiry.
+func appendStoredLines(h []byte, e *kv.Entry) []byte {
+	switch e.Operation {
+	case kv.Delete:
+		h = appendLine(h, operationHeader, "DEL")
+	case kv.Purge:
+		h = appendLine(h, operationHeader, "PURGE") // also of expired keys: older clients do not know the reason
+		h = appendLine(h, rollupHeader, jetstream.MsgRollupSubject)
+	}
+	for _, name := range slices.Sorted(maps.Keys(e.Headers)) {
+		for _, value := range e.Headers[name] {
+			if name != bodyHeader {
+				h = appendLine(h, name, value)
+			}
+		}
 	}
 	return h
 }

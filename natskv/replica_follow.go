@@ -9,7 +9,6 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sort"
-	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -17,6 +16,7 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/natskv/internal/archive"
+	"github.com/revkv/kv/natskv/internal/broker"
 	"github.com/revkv/kv/store"
 )
 
@@ -314,15 +314,8 @@ func (f *follower) receive(m *nats.Msg) error {
 	if revision <= f.newest {
 		return f.compare(revision, meta.Timestamp)
 	}
-	var header strings.Builder
-	for name, values := range m.Header {
-		for _, value := range values {
-			header.WriteString("\r\n" + name + ": " + value)
-		}
-	}
-	r, never, err := recordOf(f.prefix, &archive.Message{
-		Subject: m.Subject, Sequence: revision, Time: meta.Timestamp.UnixNano(), Header: []byte(header.String()), Data: m.Data,
-	})
+	message := archive.Message{Subject: m.Subject, Sequence: revision, Time: meta.Timestamp.UnixNano(), Data: m.Data}
+	r, never, err := recordOf(f.prefix, &message, broker.Headers(m.Header))
 	switch ttl := f.source.TTL; {
 	case err != nil:
 		return err

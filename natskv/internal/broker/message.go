@@ -29,16 +29,19 @@ func (m *Message) Get(name string) string {
 	if !bytes.Contains(m.Header, []byte(name)) {
 		return ""
 	}
-	return m.Headers().Get(name)
+	return ParseHeaders(m.Header).Get(name)
 }
 
 // Headers has the values of headers by name.
 type Headers map[string][]string
 
-// Headers parses the headers of a message.
-func (m *Message) Headers() Headers {
+// ParseHeaders parses the Header of a message.
+func ParseHeaders(header []byte) Headers {
+	if len(header) == 0 {
+		return nil
+	}
 	all := Headers{}
-	for _, line := range strings.Split(string(m.Header), "\r\n")[1:] {
+	for _, line := range strings.Split(string(header), "\r\n")[1:] {
 		if name, value, _ := strings.Cut(line, ":"); line != "" {
 			all[name] = append(all[name], strings.TrimLeft(value, " \t"))
 		}

@@ -60,7 +60,7 @@ func (m *Message) trace(from *Conn) (ok bool) {
 	if to == "" || to == TraceDisabled {
 		return true
 	}
-	t := &Trace{to: to, headers: m.Headers(), size: len(m.Header) + len(m.Body)}
+	t := &Trace{to: to, headers: ParseHeaders(m.Header), size: len(m.Header) + len(m.Body)}
 	maps.DeleteFunc(t.headers, func(name string, _ []string) bool { return t.headers.Get(name) == "" })
 	t.only = slices.Contains([]string{"1", "true", "on"}, strings.ToLower(t.headers.Get(traceOnlyHeader)))
 	if !IsLiteral(to) || t.headers.Get("Nats-Trace-Origin-Account") != "" {
