@@ -14,6 +14,7 @@ import (
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/natskv/internal/broker"
@@ -35,10 +36,10 @@ type api struct {
 	ctx       context.Context // ends when the server is closed
 	cancel    context.CancelFunc
 	closing   sync.Once
-	writes    budget
-	working   chan struct{} // has an element for each call of aside
-	listeners sync.Map      // the keys are those of Serve
-	transfers sync.Map      // the *transfer of each backup or restore in progress, by ID
+	writes    *semaphore.Weighted // limits the bytes of the writes in progress
+	working   chan struct{}       // has an element for each call of aside
+	listeners sync.Map            // the keys are those of Serve
+	transfers sync.Map            // the *transfer of each backup or restore in progress, by ID
 
 	requests atomic.Uint64 // in JSON
 	errors   atomic.Uint64 // how many of them failed

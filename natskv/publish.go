@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"sync"
 
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -31,7 +30,7 @@ func (a *api) publish(from *broker.Conn, subject string, in *broker.Message) boo
 	}
 	m := &message{write: write{key: key, value: bytes.Clone(in.Body), header: len(in.Header), anyKey: true}}
 	m.publishedHeader, m.err = parseHeader(broker.ParseHeaders(in.Header), &m.write)
-	size, reply, trace, onlyTrace := m.size(), in.Reply, in.Trace, in.OnlyTraced()
+	reply, trace, onlyTrace := in.Reply, in.Trace, in.OnlyTraced()
 	if m.get(batchHeader) != "" && !onlyTrace {
 		a.answer(reply, a.stream(b).addToBatch(ctx, from, m))
 		return true
@@ -69,10 +68,11 @@ func (a *api) publish(from *broker.Conn, subject string, in *broker.Message) boo
 		from.Writing.Wait() // the conditions are for the state behind earlier messages
 		done(writeAll(ctx, b, onlyTrace, m))
 	default:
-		a.writes.take(size)
+		size := int64(m.size() + 8<<10) // with the request itself
+		_ = a.writes.Acquire(ctx, size) // ctx does not end
 		from.Writing.Add(1)
 		b.Submit(ctx, m.op(&cfg), func(revision uint64, err error) {
-			a.writes.free(size)
+			a.writes.Release(size)
 			from.Writing.Done()
 			done(revision, err)
 		})
@@ -150,29 +150,4 @@ func acknowledgement(bucket string, revision uint64, more string, err error) []b
 		return fmt.Appendf(nil, `{"error":%s,"stream":"%s%s","seq":0}`, broker.JSON(apiErrorOf(writeError(err))), streamPrefix, bucket)
 	}
 	return fmt.Appendf(make([]byte, 0, 64), `{"stream":"%s%s","seq":%d%s}`, streamPrefix, bucket, revision, more)
-}
-
-// A budget limits the bytes of the writes in progress.
-type budget struct {
-	mu    sync.Mutex
-	freed sync.Cond
-	used  int
-}
-
-// take blocks while too many bytes are in use.
-func (b *budget) take(n int) {
-	const limit = 4 << 20
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for b.used > limit {
-		b.freed.Wait()
-	}
-	b.used += n + 8<<10 // for the request itself
-}
-
-func (b *budget) free(n int) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.used -= n + 8<<10
-	b.freed.Signal()
 }

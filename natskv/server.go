@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/natskv/internal/broker"
@@ -46,8 +47,7 @@ type Server struct{ api *api }
 
 // NewServer returns a server. Until a client connects it has no goroutine.
 func NewServer(db *kv.DB) *Server {
-	a := &api{database: databaseOf(db), working: make(chan struct{}, 8)}
-	a.writes.freed.L = &a.writes.mu
+	a := &api{database: databaseOf(db), writes: semaphore.NewWeighted(4 * broker.MaxPayload), working: make(chan struct{}, 8)}
 	a.ctx, a.cancel = context.WithCancel(context.Background())
 	a.broker = broker.New(a, broker.Info{
 		ID: serverName, Name: serverName, Version: serverVersion, Host: "localhost", JetStream: true, APILevel: apiLevel,
