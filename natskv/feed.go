@@ -26,7 +26,7 @@ type feed struct {
 
 	mu    sync.Mutex     // taken after feeds.mu
 	watch *watch         // has caught up
-	pumps map[*pump]bool // true if the pump has no watch of its own any more
+	pumps map[*pump]bool // true if the pump is live: the feed sends to its channel, and it has no goroutine
 	tail  *news
 }
 
@@ -63,12 +63,7 @@ func sharedWatchers(b *kv.Bucket) (n int) {
 	for key, f := range feeds.of {
 		if key.source == b {
 			f.mu.Lock()
-			n-- // the feed's own
-			for _, shares := range f.pumps {
-				if shares {
-					n++
-				}
-			}
+			n += len(f.pumps) - 1
 			f.mu.Unlock()
 		}
 	}
@@ -76,32 +71,29 @@ func sharedWatchers(b *kv.Bucket) (n int) {
 }
 
 // join is called when the pump's watch has nothing unread. The first pump gives its watch to a new
-// feed, and is live. Another one notes where the feed is. It reads its own watch once more, since the
-// feed may have been ahead, and then continues in the feed.
-func (p *pump) join() (live bool) {
+// feed. Another one polls once more while the feed stands still, since that may have been ahead.
+// Unless it finds an event or an error, the feed sends its entries from then on.
+func (p *pump) join() (found bool, err error) {
 	feeds.mu.Lock()
 	defer feeds.mu.Unlock()
-	if p.ctx.Err() != nil {
-		return false
+	if err := p.ctx.Err(); err != nil {
+		return false, err
 	}
 	key := feedKey{p.source, strings.Join(p.patterns, " "), p.ignoreDeletes, p.metaOnly, p.resume, inBubble()}
 	f := feeds.of[key]
 	if f == nil {
 		f = &feed{feedKey: key, watch: p.handOver(), pumps: map[*pump]bool{p: true}, tail: &news{}}
-		feeds.of[key] = f
-		p.feed, p.next, p.live = f, f.tail, true
+		feeds.of[key], p.feed, p.next = f, f, f.tail
 		go f.run()
-		return true
+		return false, nil
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if p.next != nil {
+	if found, err = p.poll(&p.event); !found && err == nil {
 		p.handOver().end()
-		f.pumps[p] = true
-		return false
+		p.feed, p.next, f.pumps[p] = f, f.tail, true
 	}
-	p.feed, p.next, f.pumps[p] = f, f.tail, false
-	return false
+	return found, err
 }
 
 // leave is called when the watcher has ended or lags. Without watchers the feed ends too.
@@ -114,11 +106,11 @@ func (p *pump) leave() {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	delete(f.pumps, p)
-	if p.live {
+	if f.pumps[p] {
 		close(p.out)
 	}
-	p.live, p.next = false, nil
+	delete(f.pumps, p)
+	p.next = nil
 	if len(f.pumps) == 0 {
 		f.end()
 	}
@@ -172,14 +164,14 @@ func (f *feed) add(e *kv.Event) (more bool, err error) {
 
 // send sends new entries to the watchers that keep up. Others that are too far behind lose their place in the list.
 func (f *feed) send() {
-	for p := range f.pumps {
+	for p, live := range f.pumps {
 		switch {
-		case p.live:
+		case live:
 			for free := cap(p.out) - len(p.out); free > 0 && p.hasNext(); free-- {
 				p.out <- p.take()
 			}
 			if p.hasNext() {
-				p.live = false
+				f.pumps[p] = false
 				go p.run()
 			}
 		case p.next != nil && (f.tail.number-p.next.number > maxUnread || f.tail.bytes-p.next.bytes > maxUnreadBytes):
@@ -196,7 +188,8 @@ func (f *feed) read(p *pump) (e jetstream.KeyValueEntry, live bool) {
 	if p.next == nil {
 		return nil, false
 	}
-	if p.live = !p.hasNext(); p.live {
+	if !p.hasNext() {
+		f.pumps[p] = true
 		return nil, true
 	}
 	return p.take(), false

@@ -27,7 +27,6 @@ type pump struct {
 	event   kv.Event // the last one; a field because it escapes
 
 	feed *feed // nil until the pump joins one; guarded by feeds.mu
-	live bool  // the feed sends to out, otherwise startPump or run; guarded by feed.mu
 	next *news // where the pump is in the feed; nil if it is not, or has lagged; guarded by feed.mu
 }
 
@@ -108,15 +107,18 @@ func (p *pump) read() (e jetstream.KeyValueEntry, ok bool) {
 			continue
 		}
 		found, err := p.poll(&p.event)
+		if !found && err == nil {
+			found, err = p.join()
+		}
 		switch {
 		case err != nil:
 			p.cancel()
-		case found && p.event.CaughtUp:
-			return nil, true
-		case found:
-			return delivered(&p.event.Entry), true
-		case p.join():
+		case !found:
 			return nil, false
+		case p.event.CaughtUp:
+			return nil, true
+		default:
+			return delivered(&p.event.Entry), true
 		}
 	}
 	p.close()
