@@ -13,6 +13,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/natskv/internal/broker"
 )
 
 // Settings that the engine has no field for are stored in the metadata of the bucket. Defaults are
@@ -62,7 +63,7 @@ func engineConfig(cfg kv.Config, c *jetstream.KeyValueConfig, set streamSettings
 	cfg.LimitMarkerTTL = c.LimitMarkerTTL.Truncate(time.Second)
 	cfg.Metadata = userMetadata(c.Metadata)
 	if set != (streamSettings{}) {
-		cfg.Metadata[settingsKey] = jsonText(set)
+		cfg.Metadata[settingsKey] = string(broker.JSON(set))
 	}
 	if c.Storage == jetstream.MemoryStorage {
 		cfg.Metadata[storageKey] = memoryStorage
@@ -74,18 +75,12 @@ func engineConfig(cfg kv.Config, c *jetstream.KeyValueConfig, set streamSettings
 		cfg.Metadata[limitTTLKey] = c.LimitMarkerTTL.String()
 	}
 	if p := c.Placement; p != nil && (p.Cluster != "" || len(p.Tags) > 0) {
-		cfg.Metadata[placementKey] = jsonText(p)
+		cfg.Metadata[placementKey] = string(broker.JSON(p))
 	}
 	if c.RePublish != nil {
-		cfg.Metadata[republishKey] = jsonText(withSource(c.RePublish))
+		cfg.Metadata[republishKey] = string(broker.JSON(withSource(c.RePublish)))
 	}
 	return cfg
-}
-
-// jsonText returns a value as JSON. It must have only types that cannot fail.
-func jsonText(v any) string {
-	text, _ := json.Marshal(v)
-	return string(text)
 }
 
 // keyValueConfig returns the configuration of the bucket that a stream is. streamConfig does the opposite.
@@ -168,12 +163,16 @@ func checkSpace(c *jetstream.KeyValueConfig) error {
 }
 
 // checkChange rejects changes that a server rejects.
-func checkChange(have *kv.Config, c *jetstream.KeyValueConfig) error {
-	switch now := clientConfig(have); {
-	case c.Storage != now.Storage:
+func checkChange(have *kv.Config, c *jetstream.KeyValueConfig, set streamSettings) error {
+	switch old := settingsOf(have); {
+	case c.Storage != clientConfig(have).Storage:
 		return invalidStream("stream configuration update can not change storage type")
-	case c.LimitMarkerTTL == 0 && now.LimitMarkerTTL > 0:
+	case c.LimitMarkerTTL == 0 && (have.LimitMarkerTTL > 0 || old.AllowMsgTTL && !set.AllowMsgTTL):
 		return invalidStream("message TTL status can not be disabled")
+	case !old.AllowDelete && set.AllowDelete:
+		return invalidStream("stream configuration update can not cancel deny message deletes")
+	case old.DenyPurge && !set.DenyPurge:
+		return invalidStream("stream configuration update can not cancel deny purge")
 	}
 	return checkSpace(c)
 }

@@ -60,7 +60,7 @@ func databaseOf(db *kv.DB) *database {
 	}
 	maps.DeleteFunc(databases.of, func(_ weak.Pointer[kv.DB], d weak.Pointer[database]) bool { return d.Value() == nil })
 	d := &database{
-		db: db, manager: newManager(db), shared: shared{db: db},
+		db: db, manager: &manager{db: db}, shared: shared{db: db},
 		streams: map[*kv.Bucket]*stream{}, pushing: map[string][]*consumer{}, orphans: map[orphan]int{},
 	}
 	d.servers.Store(new([]*api))

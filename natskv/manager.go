@@ -17,15 +17,13 @@ import (
 
 // New returns the buckets of a database as a manager of the NATS client. Only the database needs
 // closing.
-func New(db *kv.DB) jetstream.KeyValueManager { return newManager(db) }
+func New(db *kv.DB) jetstream.KeyValueManager { return &manager{db: db} }
 
 // A manager is a jetstream.KeyValueManager.
 type manager struct {
 	db *kv.DB
 	mu sync.Mutex // held by update, from reading the old configuration to replacing it
 }
-
-func newManager(db *kv.DB) *manager { return &manager{db: db} }
 
 func (m *manager) KeyValue(ctx context.Context, name string) (jetstream.KeyValue, error) {
 	if err := checkCall(ctx, name); err != nil {
@@ -62,10 +60,11 @@ func (m *manager) DeleteKeyValue(ctx context.Context, name string) error {
 	return clientError(m.db.DeleteBucket(ctx, name), missing)
 }
 
-// request makes the checks of the client, and then calls add or update, which do the work of a server.
-func (m *manager) request(
-	ctx context.Context, cfg *jetstream.KeyValueConfig, serve func(context.Context, *jetstream.KeyValueConfig, streamSettings) (*bucket, error),
-) (jetstream.KeyValue, error) {
+// A configurer is add or update, which do the work of a server.
+type configurer func(context.Context, *jetstream.KeyValueConfig, streamSettings) (*kv.Bucket, error)
+
+// request makes the checks of the client, and then calls serve.
+func (m *manager) request(ctx context.Context, cfg *jetstream.KeyValueConfig, serve configurer) (jetstream.KeyValue, error) {
 	if err := checkCall(ctx, cfg.Bucket); err != nil {
 		return nil, err
 	}
@@ -82,11 +81,11 @@ func (m *manager) request(
 	if err != nil {
 		return nil, err
 	}
-	return b, nil
+	return newBucket(m.db, b), nil
 }
 
 // add creates a bucket, or returns an existing one with the same configuration.
-func (m *manager) add(ctx context.Context, cfg *jetstream.KeyValueConfig, set streamSettings) (*bucket, error) {
+func (m *manager) add(ctx context.Context, cfg *jetstream.KeyValueConfig, set streamSettings) (*kv.Bucket, error) {
 	if err := cmp.Or(checkSpace(cfg), checkStored(cfg)); err != nil {
 		return nil, err
 	}
@@ -102,11 +101,11 @@ func (m *manager) add(ctx context.Context, cfg *jetstream.KeyValueConfig, set st
 		return nil, clientError(err, nil)
 	}
 	databaseOf(m.db).republish(b)
-	return newBucket(m.db, b), nil
+	return b, nil
 }
 
 // update replaces the configuration of a bucket.
-func (m *manager) update(ctx context.Context, cfg *jetstream.KeyValueConfig, set streamSettings) (*bucket, error) {
+func (m *manager) update(ctx context.Context, cfg *jetstream.KeyValueConfig, set streamSettings) (*kv.Bucket, error) {
 	if err := checkConfig(cfg, metadataSize(sentMetadata(cfg.Metadata))); err != nil { // a server checks before and after it adds metadata
 		return nil, err
 	}
@@ -118,14 +117,14 @@ func (m *manager) update(ctx context.Context, cfg *jetstream.KeyValueConfig, set
 		return nil, clientError(err, missing)
 	}
 	have := b.Config()
-	if err := cmp.Or(checkStored(cfg), checkChange(&have, cfg), set.checkChange(settingsOf(&have), cfg)); err != nil {
+	if err := cmp.Or(checkStored(cfg), checkChange(&have, cfg, set)); err != nil {
 		return nil, err
 	}
 	if b, err = m.db.UpdateBucket(ctx, engineConfig(have, cfg, set)); err != nil {
 		return nil, clientError(err, missing)
 	}
 	databaseOf(m.db).republish(b)
-	return newBucket(m.db, b), nil
+	return b, nil
 }
 
 // checkCall returns the error of a call that the client would not send.

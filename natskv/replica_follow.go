@@ -199,7 +199,7 @@ func (f *follower) begin(ctx context.Context, info *jetstream.StreamInfo) error 
 	f.source, f.published, f.exempt, f.newest, f.received = source, false, false, 0, 0
 	f.log.Info("replica: copying the whole bucket", "bucket", f.name)
 	f.change(func(s *ReplicaState) { s.Copies++ })
-	f.copy, err = f.db.NewReplica(ctx, cfg, []byte(jsonText(source)))
+	f.copy, err = f.db.NewReplica(ctx, cfg, broker.JSON(source))
 	return err
 }
 

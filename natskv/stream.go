@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/natskv/internal/broker"
 )
 
 // On a server, a bucket is a stream, and its keys are subjects.
@@ -153,7 +154,7 @@ func bucketConfig(s *jetstream.StreamConfig) (*jetstream.KeyValueConfig, streamS
 	for field, value := range reflect.ValueOf(wanted).Fields() {
 		if !reflect.DeepEqual(value.Interface(), possible.FieldByIndex(field.Index).Interface()) {
 			setting, _, _ := strings.Cut(field.Tag.Get("json"), ",")
-			return nil, set, invalidStream("a bucket cannot have %s %s", setting, jsonText(value.Interface()))
+			return nil, set, invalidStream("a bucket cannot have %s %s", setting, broker.JSON(value.Interface()))
 		}
 	}
 	return c, set, nil

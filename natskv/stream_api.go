@@ -81,9 +81,7 @@ func (a *api) updateStream(ctx context.Context, r *request) (any, error) {
 }
 
 // configure creates or changes a bucket, and returns the info of its stream.
-func (a *api) configure(
-	ctx context.Context, r *request, f func(context.Context, *jetstream.KeyValueConfig, streamSettings) (*bucket, error),
-) (*wireInfo, error) {
+func (a *api) configure(ctx context.Context, r *request, f configurer) (*wireInfo, error) {
 	var wanted struct {
 		jetstream.StreamConfig
 		PersistMode string `json:"persist_mode"` // the client's type cannot read ""
@@ -106,7 +104,7 @@ func (a *api) configure(
 	if err != nil {
 		return nil, err
 	}
-	return a.describe(ctx, b.current.Load())
+	return a.describe(ctx, b)
 }
 
 func (a *api) streamInfo(ctx context.Context, r *request) (any, error) {

@@ -72,19 +72,6 @@ func (set *streamSettings) check(s *jetstream.StreamConfig) error {
 	return nil
 }
 
-// checkChange rejects changes that a server rejects.
-func (set *streamSettings) checkChange(have streamSettings, cfg *jetstream.KeyValueConfig) error {
-	switch {
-	case have.AllowMsgTTL && !set.AllowMsgTTL && cfg.LimitMarkerTTL == 0:
-		return invalidStream("message TTL status can not be disabled")
-	case !have.AllowDelete && set.AllowDelete:
-		return invalidStream("stream configuration update can not cancel deny message deletes")
-	case have.DenyPurge && !set.DenyPurge:
-		return invalidStream("stream configuration update can not cancel deny purge")
-	}
-	return nil
-}
-
 // maxDuplicates is how long a message with the same ID is a duplicate, if the client does not say.
 const maxDuplicates = 2 * time.Minute
 
