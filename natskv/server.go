@@ -49,9 +49,9 @@ type Server struct{ api *api }
 func NewServer(db *kv.DB) *Server {
 	a := &api{database: databaseOf(db), writes: semaphore.NewWeighted(4 * broker.MaxPayload), working: make(chan struct{}, 8)}
 	a.ctx, a.cancel = context.WithCancel(context.Background())
-	a.broker = broker.New(a, broker.Info{
-		ID: serverName, Name: serverName, Version: serverVersion, Host: "localhost", JetStream: true, APILevel: apiLevel,
-	})
+	a.broker = broker.New(a, broker.Info{ServerInfo: nats.ServerInfo{
+		ID: serverName, Name: serverName, Version: serverVersion, Host: "localhost", JetStream: true, JSApiLevel: apiLevel,
+	}})
 	return &Server{a}
 }
 

@@ -199,11 +199,7 @@ func (a *api) deleteStream(ctx context.Context, r *request) (any, error) {
 
 // purgeStream removes revisions without leaving a marker.
 func (a *api) purgeStream(ctx context.Context, r *request) (any, error) {
-	var wanted struct {
-		Filter string `json:"filter"`
-		Before uint64 `json:"seq"`  // only revisions below this one
-		Keep   int    `json:"keep"` // not the newest ones
-	}
+	var wanted jetstream.StreamPurgeRequest
 	b, err := a.readFor(ctx, r, &wanted)
 	if err != nil {
 		return nil, err
@@ -211,22 +207,22 @@ func (a *api) purgeStream(ctx context.Context, r *request) (any, error) {
 	if cfg := b.Config(); settingsOf(&cfg).DenyPurge {
 		return nil, apiError(500, 10110, "stream purge not permitted")
 	}
-	pattern, err := patternOf(b.Name(), wanted.Filter)
+	pattern, err := patternOf(b.Name(), wanted.Subject)
 	if err != nil {
 		return nil, err
 	}
 	st, err := b.Status(ctx)
 	last, purged := st.Newest, 0
 	switch {
-	case wanted.Keep > 0 && wanted.Before > 0 || wanted.Keep < 0:
+	case wanted.Keep > 0 && wanted.Sequence > 0:
 		return nil, errBadRequest
-	case wanted.Before > 0:
-		last = min(last, wanted.Before-1)
+	case wanted.Sequence > 0:
+		last = min(last, wanted.Sequence-1)
 	case wanted.Keep > 0:
 		var kept []uint64
-		kept, err = keptRevisions(ctx, b, wanted.Filter)
-		if last = 0; wanted.Keep < len(kept) {
-			last = kept[len(kept)-wanted.Keep-1]
+		kept, err = keptRevisions(ctx, b, wanted.Subject)
+		if last = 0; wanted.Keep < uint64(len(kept)) {
+			last = kept[len(kept)-int(wanted.Keep)-1]
 		}
 	}
 	if err == nil && pattern != "" && last > 0 {

@@ -13,6 +13,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/nats-io/nats.go"
 )
 
 // A Service answers messages besides the clients.
@@ -26,22 +28,10 @@ type Service interface {
 	Interest(subject string)
 }
 
-// An Info describes the server to clients. It has the fields that a server always sends, because
-// there are clients that need each of them.
+// An Info describes the server to clients.
 type Info struct {
-	ID         string `json:"server_id"`
-	Name       string `json:"server_name"`
-	Version    string `json:"version"`
-	Protocol   int    `json:"proto"`
-	Go         string `json:"go"`
-	Host       string `json:"host"`
-	Port       int    `json:"port"`
-	Headers    bool   `json:"headers"`
-	MaxPayload int    `json:"max_payload"`
-	JetStream  bool   `json:"jetstream"`
-	APILevel   int    `json:"api_lvl"`
-	ClientID   uint64 `json:"client_id"`
-	ClientIP   string `json:"client_ip,omitempty"`
+	nats.ServerInfo
+	Go string `json:"go"` // a server always sends it, and there are clients that need it
 }
 
 // A Broker passes messages between its connections and a service.
@@ -66,7 +56,7 @@ var ErrClosed = errors.New("server closed")
 
 // New returns a broker without connections.
 func New(s Service, info Info) *Broker {
-	info.Protocol, info.Go, info.Headers, info.MaxPayload = 1, runtime.Version(), true, MaxPayload
+	info.Proto, info.Go, info.Headers, info.MaxPayload = 1, runtime.Version(), true, MaxPayload
 	return &Broker{service: s, info: info, conns: map[*Conn]struct{}{}, routes: routes{}}
 }
 
@@ -134,7 +124,7 @@ func (b *Broker) add(c *Conn, info Info) error {
 	}
 	b.last++
 	b.conns[c] = struct{}{}
-	c.id, info.ClientID, c.subscriptions = b.last, b.last, map[string]*subscription{}
+	c.id, info.CID, c.subscriptions = b.last, b.last, map[string]*subscription{}
 	c.options = options{Verbose: true, Pedantic: true, Echo: true}
 	c.write("INFO " + string(JSON(info)))
 	return nil
