@@ -165,8 +165,8 @@ func recordOf(prefix string, m *archive.Message, headers broker.Headers) (r stor
 	if !ok {
 		return r, false, unsupported(fmt.Sprintf("subject %q", m.Subject), fmt.Sprintf("those of the bucket begin with %q", prefix))
 	}
-	w, hasReason := write{value: m.Data}, headers[reasonHeader] != nil
-	h, _ := parseHeader(headers, &w) // the server has accepted them
+	w, hasReason := message{write: write{value: m.Data}}, headers[reasonHeader] != nil
+	w.parse(headers) // the server has accepted them, so w.err does not count
 	r = store.Record{Revision: m.Sequence, Operation: store.Operation(w.operation), Key: key, Created: m.Time}
 	if w.operation == kv.Put {
 		r.Value = m.Data
@@ -181,5 +181,5 @@ func recordOf(prefix string, m *archive.Message, headers broker.Headers) (r stor
 		}
 		r.Deadline = m.Time + int64(w.ttl)
 	}
-	return r, h.never, nil
+	return r, w.never, nil
 }

@@ -83,6 +83,16 @@ func engineConfig(cfg kv.Config, c *jetstream.KeyValueConfig, set streamSettings
 	return cfg
 }
 
+// stored decodes a setting that is in the metadata as JSON. One that is missing or invalid is zero.
+func stored[T any](cfg *kv.Config, key string) (zero T) {
+	if text := cfg.Metadata[key]; text != "" {
+		if v := new(T); json.Unmarshal([]byte(text), v) == nil {
+			return *v
+		}
+	}
+	return zero
+}
+
 // keyValueConfig returns the configuration of the bucket that a stream is. streamConfig does the opposite.
 func keyValueConfig(s *jetstream.StreamConfig) (*jetstream.KeyValueConfig, error) {
 	name, isBucket := strings.CutPrefix(s.Name, streamPrefix)
@@ -111,9 +121,7 @@ func clientConfig(cfg *kv.Config) jetstream.KeyValueConfig {
 	if cfg.Metadata[storageKey] == memoryStorage {
 		c.Storage = jetstream.MemoryStorage
 	}
-	if placement := cfg.Metadata[placementKey]; placement != "" && json.Unmarshal([]byte(placement), &c.Placement) != nil {
-		c.Placement = nil
-	}
+	c.Placement = stored[*jetstream.Placement](cfg, placementKey)
 	c.Metadata[neededMetadata] = "0"
 	if settingsOf(cfg).AllowAtomic {
 		c.Metadata[neededMetadata] = "2"

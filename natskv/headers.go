@@ -49,8 +49,10 @@ var errNoSchedules = apiError(400, 10188, "message schedules is disabled")
 // markers has the values of operationHeader and reasonHeader that make a message a marker.
 var markers = map[string]kv.Operation{"DEL": kv.Delete, "Remove": kv.Delete, "PURGE": kv.Purge, "Purge": kv.Purge, "MaxAge": kv.Purge}
 
-// A publishedHeader is what the headers of a message say besides the write.
-type publishedHeader struct {
+// A message is what a client has published to a bucket: a write, and what its headers say besides.
+type message struct {
+	write
+	err    error  // why a bucket does not accept the headers
 	stream string // that the client expects
 	rollup string // which older messages the client wants removed: "sub" for those of the subject, or "all"
 	never  bool   // expires
@@ -61,11 +63,11 @@ type publishedHeader struct {
 	lastID string  // the ID of the newest message
 }
 
-// parseHeader reads the headers of a message into w. Those without a meaning for a bucket belong to
+// parse reads the headers of a message. Those without a meaning for a bucket belong to
 // the entry, and so does the ID, as on a server. An empty one has no meaning, whatever its name. It takes over the map.
-func parseHeader(all broker.Headers, w *write) (h publishedHeader, err error) {
-	if w.operation = kv.Put; len(all) == 0 {
-		return h, nil
+func (m *message) parse(all broker.Headers) {
+	if m.operation = kv.Put; len(all) == 0 {
+		return
 	}
 	take := func(name string) (value string) {
 		if value = all.Get(name); value != "" {
@@ -75,25 +77,25 @@ func parseHeader(all broker.Headers, w *write) (h publishedHeader, err error) {
 	}
 	for _, name := range [...]string{reasonHeader, operationHeader} {
 		if operation, ok := markers[all.Get(name)]; ok {
-			w.operation = operation
+			m.operation = operation
 			take(name)
 		}
 	}
-	h.stream, h.of, h.lastID = take(streamHeader), take(lastRevisionOfHeader), take(lastIDHeader)
+	m.stream, m.of, m.lastID = take(streamHeader), take(lastRevisionOfHeader), take(lastIDHeader)
 	if value := take(lastHeader); value != "" {
-		h.last = new(parseRevision(value))
+		m.last = new(parseRevision(value))
 	}
 	if value := take(lastRevisionHeader); value != "" {
-		w.conditional, w.revision = h.of == "", parseRevision(value)
-	} else if h.of != "" {
-		err = apiError(400, 10193, "missing sequence for expected last sequence per subject")
+		m.conditional, m.revision = m.of == "", parseRevision(value)
+	} else if m.of != "" {
+		m.err = apiError(400, 10193, "missing sequence for expected last sequence per subject")
 	}
 	if value := take(ttlHeader); strings.EqualFold(value, "never") {
-		h.never = true
-	} else if w.ttl = parseTTL(value); w.ttl <= 0 && value != "" {
-		w.ttl, err = 0, errTTLInvalid
+		m.never = true
+	} else if m.ttl = parseTTL(value); m.ttl <= 0 && value != "" {
+		m.ttl, m.err = 0, errTTLInvalid
 	}
-	if h.rollup = strings.ToLower(all.Get(rollupHeader)); w.operation == kv.Purge {
+	if m.rollup = strings.ToLower(all.Get(rollupHeader)); m.operation == kv.Purge {
 		take(rollupHeader) // each purge has it
 	}
 	take("Nats-Request-Info") // of the connection
@@ -102,18 +104,17 @@ func parseHeader(all broker.Headers, w *write) (h publishedHeader, err error) {
 	}
 	for name := range all {
 		if name == "" || all.Get(name) != "" && strings.HasPrefix(name, "Nats-Expected-") { // a condition of a later server
-			err = cmp.Or(err, badRequest("header %q is not supported", name))
+			m.err = cmp.Or(m.err, badRequest("header %q is not supported", name))
 		} else if all.Get(name) != "" {
-			err = cmp.Or(err, unavailable[name])
+			m.err = cmp.Or(m.err, unavailable[name])
 		}
 	}
-	if w.operation != kv.Put && len(w.value) > 0 {
-		all[bodyHeader] = []string{base64.StdEncoding.EncodeToString(w.value)}
+	if m.operation != kv.Put && len(m.value) > 0 {
+		all[bodyHeader] = []string{base64.StdEncoding.EncodeToString(m.value)}
 	}
 	if len(all) > 0 {
-		w.headers = all
+		m.headers = all
 	}
-	return h, err
 }
 
 // bodyOf returns the body of the message that an entry is.
@@ -167,7 +168,7 @@ func (m *message) check(ctx context.Context, b *kv.Bucket, cfg *kv.Config) error
 	return m.write.check(ctx, b, cfg)
 }
 
-func (h *publishedHeader) isConditional() bool { return h.of != "" || h.last != nil || h.lastID != "" }
+func (m *message) isConditional() bool { return m.of != "" || m.last != nil || m.lastID != "" }
 
 var errWrongLast = apiError(400, 10164, "wrong last sequence")
 

@@ -29,7 +29,7 @@ func (a *api) publish(from *broker.Conn, subject string, in *broker.Message) boo
 		return false
 	}
 	m := &message{write: write{key: key, value: bytes.Clone(in.Body), header: len(in.Header), anyKey: true}}
-	m.publishedHeader, m.err = parseHeader(broker.ParseHeaders(in.Header), &m.write)
+	m.parse(broker.ParseHeaders(in.Header))
 	reply, trace, onlyTrace := in.Reply, in.Trace, in.OnlyTraced()
 	if m.get(batchHeader) != "" && !onlyTrace {
 		a.answer(reply, a.stream(b).addToBatch(ctx, from, m))
@@ -78,13 +78,6 @@ func (a *api) publish(from *broker.Conn, subject string, in *broker.Message) boo
 		})
 	}
 	return true
-}
-
-// A message is what a client has published to a bucket.
-type message struct {
-	write
-	publishedHeader
-	err error // why a bucket does not accept the headers
 }
 
 // get returns the value of a header that belongs to the entry, or "".

@@ -3,7 +3,6 @@ package natskv
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"regexp"
@@ -112,11 +111,7 @@ func (r *republisher) send(e *kv.Entry) {
 
 // republishOf returns the setting of a bucket, or nil.
 func republishOf(cfg *kv.Config) *jetstream.RePublish {
-	var set jetstream.RePublish
-	if text := cfg.Metadata[republishKey]; text == "" || json.Unmarshal([]byte(text), &set) != nil {
-		return nil
-	}
-	return &set
+	return stored[*jetstream.RePublish](cfg, republishKey)
 }
 
 // withSource returns a setting with the default source.

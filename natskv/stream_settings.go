@@ -2,7 +2,6 @@ package natskv
 
 import (
 	"cmp"
-	"encoding/json"
 	"math"
 	"slices"
 	"strings"
@@ -45,12 +44,7 @@ func settingsFrom(s *jetstream.StreamConfig) streamSettings {
 }
 
 // settingsOf returns the stored settings of a bucket.
-func settingsOf(cfg *kv.Config) (set streamSettings) {
-	if text := cfg.Metadata[settingsKey]; text == "" || json.Unmarshal([]byte(text), &set) != nil {
-		return streamSettings{}
-	}
-	return set
-}
+func settingsOf(cfg *kv.Config) streamSettings { return stored[streamSettings](cfg, settingsKey) }
 
 // check returns the error of a server for settings that contradict each other, and one for what a
 // bucket cannot do.
