@@ -13,6 +13,7 @@ require (
 	github.com/schollz/progressbar/v3 v3.19.1 // progress of long commands
 	github.com/spf13/cobra v1.10.2 // commands, help and completion
 	github.com/spf13/pflag v1.0.10 // flags
+	github.com/xhit/go-str2duration/v2 v2.2.0 // durations with days and weeks
 	golang.org/x/sync v0.25.0 // concurrent requests to a server
 	golang.org/x/term v0.47.0 // tells terminals from files
 	golang.org/x/text v0.42.0 // encodings of files for kv load

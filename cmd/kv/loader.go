@@ -225,8 +225,8 @@ type batch struct {
 }
 
 func (b *batch) add(w place.Write) (err error) {
-	const most = 1 << 20 // bytes, except for the last value
-	if b.keys[w.Key] || len(b.writes) == place.Batch || b.bytes > most {
+	const mostWrites, mostBytes = 1000, 1 << 20 // that share a sync of the disk, except for the last value
+	if b.keys[w.Key] || len(b.writes) == mostWrites || b.bytes > mostBytes {
 		err = b.flush(nil)
 	}
 	if b.keys == nil {

@@ -9,8 +9,6 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/nats-io/nats.go"
-
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/moment"
 	"github.com/revkv/kv/cmd/kv/internal/place"
@@ -20,7 +18,7 @@ import (
 
 // url returns the address of the server, or "" if the buckets are in a directory.
 func (a *app) url() string {
-	if a.server != "" || a.directory != "" || a.serving { // KV_SERVER can be the address of "kv serve" itself
+	if a.server != "" || a.directory != "" || a.is("serve") { // KV_SERVER can be the address of "kv serve" itself
 		return a.server
 	}
 	return os.Getenv("KV_SERVER")
@@ -134,21 +132,13 @@ func (a *app) dial() (*place.Server, error) {
 	if err := checkAddress(url); err != nil {
 		return nil, err
 	}
-	var opts []nats.Option
-	if a.following {
-		opts = append(opts, nats.MaxReconnects(-1))
-	}
-	if a.credentials != "" {
-		opts = append(opts, nats.UserCredentials(a.credentials))
-	}
-	server, err := place.Connect(url, opts...)
+	server, err := place.Connect(url, a.credentials, a.is("ui"))
 	if invalid, ok := errors.AsType[*neturl.Error](err); ok {
 		err = invalid.Err // without the address, which may have a password
 	}
 	if err != nil {
 		return nil, fmt.Errorf("cannot connect to %s: %w\n\"kv serve\" starts a server for the buckets in a directory.", address(url), err)
 	}
-	server.Follow = a.following
 	return server, nil
 }
 

@@ -51,7 +51,11 @@ func (a *app) revertKey(key string, revision uint64) error {
 		a.ui.Remarkf("Revision: %d\n\n%s\n", e.Revision, ui.Cell(e.Value))
 		return a.confirm("Really revert to revision %d?", revision)
 	}, func(b place.Bucket) error {
-		if _, err := b.Write(a.ctx, place.Write{Method: place.Revert, Key: key, Revision: revision}); err != nil {
+		e, err := b.GetRevision(a.ctx, key, revision) // it can have been purged during the question
+		if err == nil {
+			_, err = b.Write(a.ctx, place.Write{Method: place.Put, Key: key, Value: e.Value, Headers: e.Headers, AnyKey: true})
+		}
+		if err != nil {
 			return err
 		}
 		return a.showHistory(b, key)

@@ -27,13 +27,11 @@ const (
 
 // An app is one run of the program, and so of one command.
 type app struct {
-	ctx       context.Context
-	ui        *ui.Screen
-	line      []string       // the command line
-	words     []string       // the command and its arguments, without flags; nil until the command runs
-	serving   bool           // the command is serve
-	following bool           // the command is ui, which follows the buckets of a server until it is interrupted
-	cleanups  []func() error // of open and temporary files
+	ctx      context.Context
+	ui       *ui.Screen
+	line     []string       // the command line
+	words    []string       // the command and its arguments, without flags; nil until the command runs
+	cleanups []func() error // of open and temporary files
 
 	// What many commands have on their command line.
 	bucket      string        // the argument <bucket>, or --into
@@ -87,6 +85,9 @@ func run(ctx context.Context, args []string, screen *ui.Screen) int {
 	}
 	return statusFailed
 }
+
+// is reports whether a command is running.
+func (a *app) is(command string) bool { return argument(a.words, 0, "") == command }
 
 // isAny reports whether an error has one of some causes.
 func isAny(err error, causes ...error) bool {

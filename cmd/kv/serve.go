@@ -39,7 +39,6 @@ the background, and a power cut can take the last writes.`
 			return err
 		}
 		defer l.Close()
-		a.serving = true
 		return a.withDB(creating, func(db *kv.DB) error { return a.serveDB(db, l) }, policy)
 	}
 }

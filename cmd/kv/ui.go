@@ -31,7 +31,6 @@ prints. Whoever has that address can read and change all buckets.`
 			return err
 		}
 		defer l.Close()
-		a.following = true
 		return a.withPlace(reading, func(p place.Place) error { return a.servePage(p, l, *open) })
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"io"
 	"maps"
 	"slices"
+
+	"github.com/revkv/kv/cmd/kv/internal/ui"
 )
 
 // A shape is how a JSON file is built: one object whose fields are keys, records one after another, or a list of records.
@@ -167,13 +169,5 @@ func textOf(value any) []byte {
 	if text, ok := value.(string); ok {
 		return []byte(text)
 	}
-	return jsonOf(value)
-}
-
-func jsonOf(value any) []byte {
-	var out bytes.Buffer
-	encoder := json.NewEncoder(&out)
-	encoder.SetEscapeHTML(false)
-	_ = encoder.Encode(value) // texts, and values that were decoded, have no errors
-	return bytes.TrimSuffix(out.Bytes(), []byte("\n"))
+	return ui.Compact(value)
 }

@@ -3,7 +3,6 @@ package load
 import (
 	"encoding/base64"
 	"encoding/csv"
-	"encoding/json"
 	"fmt"
 	"io"
 	"iter"
@@ -13,6 +12,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/ui"
 )
 
 // binary begins the base64 of a value that a file cannot have as text.
@@ -49,11 +49,11 @@ func Write(w io.Writer, format Format, entries iter.Seq2[kv.Entry, error]) (left
 		case format == CSV:
 			_ = table.Write([]string{protect(e.Key), protect(value)})
 		case format == JSONL:
-			_, err = fmt.Fprintf(w, "{\"key\":%s,\"value\":%s}\n", jsonOf(e.Key), valueJSON(value))
+			_, err = fmt.Fprintf(w, "{\"key\":%s,\"value\":%s}\n", ui.Compact(e.Key), valueJSON(value))
 		case format == JSON && strings.EqualFold(e.Key, "key"):
 			err = fmt.Errorf("an object with the field \"key\" has another meaning: use --format jsonl")
 		case format == JSON:
-			_, err = fmt.Fprintf(w, "%s%s: %s", before, jsonOf(e.Key), valueJSON(value))
+			_, err = fmt.Fprintf(w, "%s%s: %s", before, ui.Compact(e.Key), valueJSON(value))
 			before = ",\n  "
 		case !variable.MatchString(e.Key):
 			err = fmt.Errorf("%s cannot be the name of a variable: use --format csv or json", quote(e.Key))
@@ -102,11 +102,8 @@ func protect(cell string) string {
 
 // valueJSON returns the JSON of which [textOf] returns the text: that itself, if it is JSON, or a string.
 func valueJSON(text string) []byte {
-	var value any
-	decoder := json.NewDecoder(strings.NewReader(text))
-	decoder.UseNumber()
-	if decoder.Decode(&value) == nil && string(textOf(value)) == text {
+	if string(textOf(ui.Parse([]byte(text)))) == text {
 		return []byte(text)
 	}
-	return jsonOf(text)
+	return ui.Compact(text)
 }

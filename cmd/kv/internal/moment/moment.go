@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/xhit/go-str2duration/v2"
 )
 
 // A Moment is a time, or a revision if that is zero.
@@ -57,22 +59,10 @@ var (
 
 // Duration is time.ParseDuration with days and weeks, as "nats kv" has them, and with units as words: "1 day".
 func Duration(text string) (time.Duration, error) {
-	return time.ParseDuration(daysAndWeeks.ReplaceAllStringFunc(units.Replace(text), func(part string) string {
-		last := len(part) - 1
-		hours, err := strconv.ParseFloat(part[:last], 64)
-		if err != nil {
-			return part
-		}
-		if hours *= 24; part[last] == 'w' {
-			hours *= 7
-		}
-		return strconv.FormatFloat(hours, 'f', -1, 64) + "h"
-	}))
+	return str2duration.ParseDuration(units.Replace(text))
 }
 
 var units = strings.NewReplacer(
 	" ", "", "weeks", "w", "week", "w", "days", "d", "day", "d", "hours", "h", "hour", "h",
 	"minutes", "m", "minute", "m", "min", "m", "seconds", "s", "second", "s", "sec", "s",
 )
-
-var daysAndWeeks = regexp.MustCompile(`[0-9.]+[dw]`)

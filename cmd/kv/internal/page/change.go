@@ -2,13 +2,14 @@ package page
 
 import (
 	"bytes"
-	"encoding/json"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
-	"strconv"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/revkv/kv/cmd/kv/internal/ui"
 )
 
 // A difference is one place at which two values differ, as short as it can be shown.
@@ -31,7 +32,7 @@ const (
 func differences(before, after []byte) []difference {
 	var list []difference
 	if isDocument(before) && isDocument(after) {
-		list = compare(nil, "", parseJSON(before), parseJSON(after))
+		list = compare(nil, "", ui.Parse(before), ui.Parse(after))
 	}
 	if len(list) == 0 && isLines(before) && isLines(after) {
 		list = lineDifferences(before, after)
@@ -77,59 +78,38 @@ func differenceOf(path string, before, after []byte) difference {
 	return difference{path, shortText(before, begin), shortText(after, begin)}
 }
 
-// parseJSON parses a valid document. Numbers keep their digits.
-func parseJSON(value []byte) (document any) {
-	d := json.NewDecoder(bytes.NewReader(value))
-	d.UseNumber()
-	_ = d.Decode(&document)
-	return document
-}
-
 // compare adds the differences of two documents to a list until that is long enough.
 func compare(list []difference, path string, from, to any) []difference {
-	if len(list) > summaryLimit {
-		return list
-	}
 	fields, ok1 := from.(map[string]any)
-	others, ok2 := to.(map[string]any)
-	if ok1 && ok2 {
+	otherFields, ok2 := to.(map[string]any)
+	elements, ok3 := from.([]any)
+	otherElements, ok4 := to.([]any)
+	switch {
+	case len(list) > summaryLimit:
+	case ok1 && ok2:
 		names := maps.Clone(fields)
-		maps.Copy(names, others)
+		maps.Copy(names, otherFields)
 		for _, name := range slices.Sorted(maps.Keys(names)) {
-			a, inFrom := fields[name]
-			b, inTo := others[name]
 			below := strings.TrimPrefix(path+"."+name, ".")
+			a, inFrom := fields[name]
+			b, inTo := otherFields[name]
 			switch {
 			case !inFrom:
-				list = append(list, differenceOf(below, nil, documentText(b)))
+				list = append(list, differenceOf(below, nil, ui.Compact(b)))
 			case !inTo:
-				list = append(list, differenceOf(below, documentText(a), nil))
+				list = append(list, differenceOf(below, ui.Compact(a), nil))
 			default:
 				list = compare(list, below, a, b)
 			}
 		}
-		return list
-	}
-	elements, ok1 := from.([]any)
-	otherElements, ok2 := to.([]any)
-	if ok1 && ok2 && len(elements) == len(otherElements) {
+	case ok3 && ok4 && len(elements) == len(otherElements):
 		for i := range elements {
-			list = compare(list, path+"["+strconv.Itoa(i)+"]", elements[i], otherElements[i])
+			list = compare(list, fmt.Sprintf("%s[%d]", path, i), elements[i], otherElements[i])
 		}
-		return list
-	}
-	if a, b := documentText(from), documentText(to); !bytes.Equal(a, b) {
-		list = append(list, differenceOf(path, a, b))
+	case !reflect.DeepEqual(from, to):
+		list = append(list, differenceOf(path, ui.Compact(from), ui.Compact(to)))
 	}
 	return list
-}
-
-func documentText(document any) []byte {
-	var b bytes.Buffer
-	e := json.NewEncoder(&b)
-	e.SetEscapeHTML(false)
-	_ = e.Encode(document) // it was decoded
-	return bytes.TrimSpace(b.Bytes())
 }
 
 // shortText returns a value in one line from an offset on. Of a binary value it returns the size.

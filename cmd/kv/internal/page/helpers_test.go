@@ -56,11 +56,10 @@ func newRemoteSite(t *testing.T, fill func(*kv.DB)) *site {
 	server := natskv.NewServer(db)
 	go server.Serve(l)
 	t.Cleanup(server.Close)
-	p, err := place.Connect(l.Addr().String())
+	p, err := place.Connect(l.Addr().String(), "", true)
 	require.NoError(t, err)
 	s := &site{t: t, change: func(f func(*kv.DB)) { f(db) }}
 	t.Cleanup(func() { _ = p.Close() })
-	p.Follow = true
 	s.serve(&Source{Place: p, Name: l.Addr().String()}, "127.0.0.1:0")
 	return s
 }

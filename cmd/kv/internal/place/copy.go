@@ -47,7 +47,7 @@ func (s *Server) Engine(ctx context.Context, name string) (*kv.Bucket, error) {
 			return nil, unavailable(err)
 		}
 	}
-	if !s.Follow {
+	if !s.follow {
 		_ = c.Close() // it never fails
 	}
 	return c.db.Bucket(ctx, c.Bucket())

@@ -2,8 +2,8 @@ package place
 
 import (
 	"context"
+	"errors"
 	"iter"
-	"slices"
 
 	"github.com/revkv/kv"
 )
@@ -97,7 +97,7 @@ func (w *Write) op() kv.Op {
 	if w.Revision > 0 {
 		deletes = append(deletes, kv.LastRevision(w.Revision))
 	}
-	if w.AnyKey || w.Method == Revert { // that key exists
+	if w.AnyKey {
 		puts, deletes = append(puts, kv.AnyKey()), append(deletes, kv.AnyKey())
 	}
 	switch w.Method {
@@ -109,36 +109,29 @@ func (w *Write) op() kv.Op {
 		return kv.DeleteOp(w.Key, deletes...)
 	case Purge:
 		return kv.PurgeOp(w.Key, deletes...)
-	case Revert:
-		return kv.RevertOp(w.Key, w.Revision, puts...)
 	}
 	return kv.PutOp(w.Key, w.Value, puts...)
 }
 
-// Batch is how many writes share a sync of the disk.
-const Batch = 1000
-
 // WriteAll implements [Bucket].
-func (b Local) WriteAll(ctx context.Context, writes []Write) (done int, err error) {
-	for some := range slices.Chunk(writes, Batch) {
-		ops := make([]kv.Op, len(some))
-		for i := range some {
-			ops[i] = some[i].op()
-		}
-		if _, err := b.Apply(ctx, ops...); err != nil {
-			return done, err
-		}
-		done += len(some)
-	}
-	return done, nil
+func (b Local) WriteAll(ctx context.Context, writes []Write) (int, error) {
+	return apply(ctx, b, writes, (*Write).op)
 }
 
 // TakeBack implements [Bucket].
 func (b Local) TakeBack(ctx context.Context, changes []kv.Change) (int, error) {
-	ops := make([]kv.Op, len(changes))
-	for i := range changes {
-		ops[i] = changes[i].Revert()
+	return apply(ctx, b, changes, func(c *kv.Change) kv.Op { return c.Revert() })
+}
+
+// apply writes an operation for each element of a list, or none.
+func apply[T any](ctx context.Context, b Local, list []T, op func(*T) kv.Op) (int, error) {
+	ops := make([]kv.Op, len(list))
+	for i := range list {
+		ops[i] = op(&list[i])
 	}
 	revisions, err := b.Apply(ctx, ops...)
+	if e, ok := errors.AsType[*kv.BatchError](err); ok {
+		err = e.Err // it names the key, and the position means nothing to a person
+	}
 	return len(revisions), err
 }

@@ -68,10 +68,10 @@ type Bucket interface {
 	Watch(ctx context.Context, w Watch) iter.Seq2[kv.Entry, error]
 
 	Write(ctx context.Context, w Write) (revision uint64, err error)
-	// WriteAll makes writes of different keys, and returns how many before an error. Their order is not
-	// defined. Create is for keys that had no value: on a server, it leaves out those that have got one since.
+	// WriteAll makes writes of different keys, and returns how many. In a directory that is all or none. On a server their
+	// order is not defined, and Create leaves out keys that have got a value.
 	WriteAll(ctx context.Context, writes []Write) (int, error)
-	// TakeBack takes back changes of kv.Bucket.ChangesSince, and returns how many. In a directory that is all or none. If a
+	// TakeBack takes back changes of kv.Bucket.ChangesSince, as WriteAll writes. If a
 	// key has changed since, the error matches kv.ErrRevisionMismatch.
 	TakeBack(ctx context.Context, changes []kv.Change) (int, error)
 	PurgeDeletes(ctx context.Context, olderThan time.Duration) error
@@ -97,7 +97,6 @@ const (
 	Update Method = "update"
 	Delete Method = "delete"
 	Purge  Method = "purge"
-	Revert Method = "revert"
 )
 
 // A Write is one write of a command.
@@ -105,7 +104,7 @@ type Write struct {
 	Method   Method
 	Key      string
 	Value    []byte
-	Revision uint64        // of Update and Revert; of Delete and Purge, if it is not 0, the newest one of the key
+	Revision uint64        // of Update; of Delete and Purge, if it is not 0, the newest one of the key
 	TTL      time.Duration // none if HasTTL is false
 	HasTTL   bool
 	Headers  map[string][]string

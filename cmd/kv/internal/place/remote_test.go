@@ -31,7 +31,7 @@ func served(t *testing.T) (*kv.Bucket, *Remote) {
 	t.Cleanup(conn.Close)
 	js, err := jetstream.New(conn)
 	require.NoError(t, err)
-	remote, err := (&Server{Follow: true, conn: conn, js: js, copies: map[string]*bucketCopy{}}).Bucket(ctx, "b")
+	remote, err := (&Server{follow: true, conn: conn, js: js, copies: map[string]*bucketCopy{}}).Bucket(ctx, "b")
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = remote.(*Remote).server.Close() })
 	return b, remote.(*Remote)

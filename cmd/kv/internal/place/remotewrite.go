@@ -16,16 +16,8 @@ import (
 
 // Write implements [Bucket].
 func (b *Remote) Write(ctx context.Context, w Write) (uint64, error) {
-	mustExist := w.Method == Delete || w.Method == Purge || w.Method == Revert
-	if err := kv.CheckKey(w.Key); err != nil && !w.AnyKey && !mustExist {
+	if err := kv.CheckKey(w.Key); err != nil && !w.AnyKey && w.Method != Delete && w.Method != Purge {
 		return 0, err
-	}
-	if w.Method == Revert {
-		e, err := b.GetRevision(ctx, w.Key, w.Revision)
-		if err != nil {
-			return 0, err
-		}
-		w.Value, w.Headers, w.Revision = e.Value, e.Headers, 0
 	}
 	revision, err := b.publish(ctx, w)
 	if errors.Is(err, kv.ErrKeyExists) {

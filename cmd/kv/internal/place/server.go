@@ -23,17 +23,25 @@ const patience = 5 * time.Second
 
 // A Server is the buckets of a NATS server, or of a program that serves its own.
 type Server struct {
-	Follow bool // Engine can be called again, because copies stay current; otherwise they keep one state
-
 	conn   *nats.Conn
 	js     jetstream.JetStream
+	follow bool
 	mu     sync.Mutex // guards copies
 	copies map[string]*bucketCopy
 }
 
 // Connect connects to a server, or to one of several whose addresses are separated by commas.
-func Connect(url string, opts ...nats.Option) (*Server, error) {
-	conn, err := nats.Connect(url, append([]nats.Option{nats.Name("kv"), nats.Timeout(patience), nats.MaxReconnects(3)}, opts...)...)
+// The file with credentials can be "". With follow, the connection is restored for ever, and copies of buckets stay
+// current. Otherwise they keep one state, and Engine returns each only once.
+func Connect(url, credentials string, follow bool) (*Server, error) {
+	opts := []nats.Option{nats.Name("kv"), nats.Timeout(patience), nats.MaxReconnects(3)}
+	if follow {
+		opts = append(opts, nats.MaxReconnects(-1))
+	}
+	if credentials != "" {
+		opts = append(opts, nats.UserCredentials(credentials))
+	}
+	conn, err := nats.Connect(url, opts...)
 	if err != nil {
 		return nil, err
 	}
@@ -42,7 +50,7 @@ func Connect(url string, opts ...nats.Option) (*Server, error) {
 		conn.Close()
 		return nil, err
 	}
-	return &Server{conn: conn, js: js, copies: map[string]*bucketCopy{}}, nil
+	return &Server{conn: conn, js: js, follow: follow, copies: map[string]*bucketCopy{}}, nil
 }
 
 // Close removes the copies, and ends the connection.

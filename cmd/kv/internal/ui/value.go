@@ -3,6 +3,7 @@ package ui
 import (
 	"bytes"
 	"encoding/base64"
+	"encoding/json"
 	"fmt"
 	"strings"
 	"time"
@@ -51,6 +52,23 @@ func Cell(value []byte) string {
 		return string(runes)
 	}
 	return string(runes[:end]) + "..." + string(runes[len(runes)-end:])
+}
+
+// Parse returns a value as a document of JSON, whose numbers keep their digits, or nil if it begins with none.
+func Parse(value []byte) (document any) {
+	d := json.NewDecoder(bytes.NewReader(value))
+	d.UseNumber()
+	_ = d.Decode(&document) // a syntax error leaves it nil
+	return document
+}
+
+// Compact returns a text or a parsed document as JSON. Equal ones give equal bytes.
+func Compact(document any) []byte {
+	var b bytes.Buffer
+	e := json.NewEncoder(&b)
+	e.SetEscapeHTML(false)
+	_ = e.Encode(document) // these have no errors
+	return bytes.TrimSpace(b.Bytes())
 }
 
 // Time returns a local time.
