@@ -156,6 +156,20 @@ func TestBackupThatFails(t *testing.T) {
 				return len(p), nil
 			})), context.Canceled)
 		}
+		// A writer with a buffer can take all bytes, and fail to pass them on.
+		for failing := 1; ; failing++ {
+			writes := 0
+			err := b.backend.Backup(t.Context(), writerFunc(func(p []byte) (int, error) {
+				if writes++; writes == failing {
+					return len(p), full
+				}
+				return len(p), nil
+			}))
+			if writes < failing {
+				break
+			}
+			require.ErrorIs(t, err, full, "write %d", failing)
+		}
 		require.Equal(t, open, disk.Unclosed())
 
 		file, at := locate(t, disk, b.want[25].Value)

@@ -47,8 +47,11 @@ func writeTar(w io.Writer, name string, file io.Reader, size int64) error {
 	copy(h[148:], fmt.Sprintf("%06o\x00 ", tarSum(&h)))
 	padding := make([]byte, tarPadding(size))
 	member := io.MultiReader(bytes.NewReader(h[:]), io.LimitReader(file, size), bytes.NewReader(padding))
-	_, err := io.CopyN(w, member, tarBlock+size+tarPadding(size))
-	return unexpected(err)
+	n, err := io.Copy(w, member) // CopyN would drop an error of the last write
+	if err == nil && n < tarBlock+size+tarPadding(size) {
+		err = io.ErrUnexpectedEOF
+	}
+	return err
 }
 
 // endTar ends an archive.
