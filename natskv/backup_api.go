@@ -145,7 +145,7 @@ func (c *chunks) send(s *snapshot, cfg *jetstream.StreamConfig) {
 		}
 	}
 	w := bufio.NewWriterSize(c, c.size)
-	need, err := s.write(w)
+	need, err := s.write(w, cfg.AllowMsgTTL) // needsOf does not see all
 	if err = cmp.Or(err, w.Flush()); err == nil && !need.fit(cfg) {
 		err = errors.New("the bucket has changed during the backup: try again")
 	}

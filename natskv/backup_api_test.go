@@ -68,3 +68,28 @@ func TestSilentClients(t *testing.T) {
 	require.NoError(t, err)
 	require.Empty(t, files)
 }
+
+// Entries do not show a TTL of their own if that of the bucket ends first, and markers do not show the size of a body. The
+// description of the stream, which a client gets first, fits the messages all the same.
+func TestBackupFitsItsDescription(t *testing.T) {
+	inBubbles(t, func(t *testing.T, db *kv.DB) {
+		nc, js := connect(t, db)
+		b, err := db.CreateBucket(t.Context(), kv.Config{Bucket: "B", TTL: time.Hour, MaxBytes: 1000})
+		require.NoError(t, err)
+		_, err = b.Put(t.Context(), "k", nil, kv.KeyTTL(2*time.Hour))
+		require.NoError(t, err)
+		marker := &nats.Msg{Subject: "$KV.B.gone", Header: nats.Header{"KV-Operation": {"DEL"}}, Data: make([]byte, 1000)}
+		_, err = js.PublishMsg(t.Context(), marker)
+		require.NoError(t, err)
+
+		chunks := make(chan *nats.Msg, 100)
+		_, err = nc.ChanSubscribe("chunks", chunks)
+		require.NoError(t, err)
+		require.NoError(t, nc.Publish("$JS.API.STREAM.SNAPSHOT.KV_B", []byte(`{"deliver_subject":"chunks"}`)))
+		last := <-chunks
+		for len(last.Data) > 0 {
+			last = <-chunks
+		}
+		require.Equal(t, "204", last.Header.Get("Status"), last.Header.Get("Description"))
+	})
+}

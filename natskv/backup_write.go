@@ -56,7 +56,7 @@ func writeBackup(ctx context.Context, b *kv.Bucket, dir string) (err error) {
 			err = errors.Join(err, os.Remove(file.Name()))
 		}
 	}()
-	need, err := s.write(file)
+	need, err := s.write(file, true)
 	if err == nil {
 		err = file.Sync()
 	}
@@ -98,8 +98,9 @@ func openSnapshot(ctx context.Context, b *kv.Bucket) (*snapshot, error) {
 	return s, nil
 }
 
-// write writes the stream of the bucket, and returns what the messages need.
-func (s *snapshot) write(w io.Writer) (need needs, err error) {
+// write writes the stream of the bucket, and returns what the messages need. Without allTTLs, it leaves out the TTL
+// of an entry if that of the bucket ends first.
+func (s *snapshot) write(w io.Writer, allTTLs bool) (need needs, err error) {
 	stream, err := archive.NewWriter(w, &s.state)
 	for err == nil {
 		var r store.Record
@@ -109,7 +110,7 @@ func (s *snapshot) write(w io.Writer) (need needs, err error) {
 			e := kv.Entry{Bucket: s.config.Bucket, Key: r.Key, Revision: r.Revision, Created: time.Unix(0, r.Created)}
 			e.Operation = kv.Operation(r.Operation.Kind())
 			e.Headers, e.Value = r.Split()
-			if r.Deadline != 0 {
+			if r.Deadline != 0 && (allTTLs || s.config.TTL == 0 || r.Deadline-r.Created < int64(s.config.TTL)) {
 				e.Expires = time.Unix(0, r.Deadline)
 			}
 			err = stream.Write(need.add(&e))
