@@ -185,7 +185,7 @@ func (c *Copy) watch() error {
 	if err != nil {
 		return err
 	}
-	w, err := c.b.watch(context.Background(), "copy", mvcc.WatchOptions{Patterns: set, Seen: c.seen, From: c.seen + 1})
+	w, err := c.b.watch(context.Background(), "copy", mvcc.WatchOptions{Patterns: set, Seen: c.seen, From: c.seen + 1, Fresh: c.seen == 0})
 	if err != nil {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -409,5 +410,23 @@ func TestRevisionAtBeforeCreation(t *testing.T) {
 		revision, err := b.RevisionAt(ctx, time.Date(2020, 1, 3, 0, 0, 0, 0, time.UTC))
 		require.NoError(t, err)
 		require.ErrorIs(t, errOf(b.GetAt(ctx, "a", revision)), want, name)
+	}
+}
+
+// The race detector finds nothing when writers drop versions that a view of the past retains.
+func TestGetAtDuringWrites(t *testing.T) {
+	db := kv.New()
+	defer db.Close()
+	b, err := db.CreateBucket(t.Context(), kv.Config{Bucket: "b"})
+	require.NoError(t, err)
+	var writer sync.WaitGroup
+	defer writer.Wait()
+	writer.Go(func() {
+		for range 50_000 {
+			_, _ = b.Put(t.Context(), "k", nil)
+		}
+	})
+	for range 50_000 {
+		_, _ = b.GetAt(t.Context(), "k", 1)
 	}
 }

@@ -63,7 +63,19 @@ func BenchmarkQueue(b *testing.B) {
 			_, err = queue.Delete(b.Context(), key)
 			require.NoError(b, err)
 		}
-		b.Run("engine=kv/finished="+name, func(b *testing.B) {
+		for range queue.Keys(b.Context(), ">") { // sorts them
+		}
+		b.Run("engine=kv/by=watcher/finished="+name, func(b *testing.B) {
+			for b.Loop() {
+				w, err := queue.Watch(b.Context(), "key.>", kv.IgnoreDeletes())
+				require.NoError(b, err)
+				e, err := w.Next(b.Context())
+				require.NoError(b, err)
+				require.Equal(b, "key.open", e.Key)
+				w.Stop()
+			}
+		})
+		b.Run("engine=kv/by=listing/finished="+name, func(b *testing.B) {
 			for b.Loop() {
 				for e, err := range queue.Entries(b.Context(), "key.>", kv.Limit(1)) {
 					require.NoError(b, err)

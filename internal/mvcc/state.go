@@ -12,7 +12,7 @@ import (
 func (w *Watcher) open() (state *View) {
 	now := w.s.now() // first, so that settle leaves nothing that had expired then
 	w.s.settle()
-	w.few, w.left = nil, -1
+	w.few, w.left, w.values = nil, -1, false
 	w.s.mu.Lock()
 	if w.Err() == nil {
 		w.takeMissing(w.position, w.position) // before the state, which may have a key again
@@ -21,6 +21,8 @@ func (w *Watcher) open() (state *View) {
 		w.known = w.position
 		w.low.Store(w.position)
 		w.high.Store(state.revision)
+		c := &w.s.counts // a queue has many more markers than values
+		w.values = (w.IgnoreDeletes || w.Fresh) && !w.History && w.position == 0 && c.Markers > c.Keys/2
 		if w.Patterns.Patterns[0] == subject.All && w.s.started && now < w.s.due.Load() {
 			switch {
 			case w.History || w.s.depth == 1:
@@ -31,7 +33,7 @@ func (w *Watcher) open() (state *View) {
 		}
 	}
 	w.s.mu.Unlock()
-	if state != nil && !slices.ContainsFunc(w.Patterns.Patterns, func(p subject.Pattern) bool { return !p.Bounded() }) {
+	if state != nil && (w.values || !slices.ContainsFunc(w.Patterns.Patterns, func(p subject.Pattern) bool { return !p.Bounded() })) {
 		w.lookUp(state)
 	}
 	return state
@@ -46,11 +48,11 @@ const maxFew = 1 << 14
 func (w *Watcher) lookUp(state *View) {
 	few := []*Version{}
 	for _, p := range w.Patterns.Patterns {
-		for v := range state.versionsOf(p, w.History) {
+		for v := range state.versionsOf(p, w.History, !w.values) {
 			if v.Revision > w.position {
 				few = append(few, v)
 			}
-			if len(few) > maxFew {
+			if len(few) > maxFew && !w.values {
 				return
 			}
 		}
@@ -166,6 +168,9 @@ func (w *Watcher) Remaining() int {
 		if state == nil { // it was given up
 			w.open()
 			continue
+		}
+		if w.values { // markers count
+			w.few, w.left, w.values = nil, -1, false
 		}
 		if w.left >= 0 {
 			break
