@@ -156,11 +156,11 @@ func checkStoredConfig(bucket string, data []byte) error {
 // defaultConfig returns a configuration for a bucket whose own is lost: the earlier one, or one that
 // removes no revisions.
 func defaultConfig(bucket string, earlier []byte) []byte {
-	cfg, err := decodeConfig(earlier) // without the mark of an import, which was completed since
+	cfg, err := decodeConfig(earlier)
 	if err != nil {
 		cfg.Config, _ = Config{Bucket: bucket, History: MaxHistory}.normal("repair")
 	}
-	cfg.Trimmed = nil // revisions may be missing
+	cfg.Importing, cfg.Trimmed = false, nil // the import was completed since, and revisions may be missing
 	data, _ := cfg.encode()
 	return data
 }

@@ -181,17 +181,17 @@ func (b *Bucket) commit(ctx context.Context, ops []Op, writes []mvcc.Write) (fir
 // The caller limits how many writes are in progress.
 func (b *Bucket) Submit(ctx context.Context, op Op, done func(revision uint64, err error)) {
 	ops, writes := []Op{op}, make([]mvcc.Write, 1)
-	if at, err := b.prepare(ctx, ops, writes); err != nil {
-		_, err = b.commitError(ops, at, err)
-		done(0, err)
-		return
-	}
-	b.engine.Submit(writes, func(revision uint64, err error) {
+	report := func(revision uint64, err error) {
 		if err != nil {
 			_, err = b.commitError(ops, -1, err)
 		}
 		done(revision, err)
-	})
+	}
+	if _, err := b.prepare(ctx, ops, writes); err != nil {
+		report(0, err)
+	} else {
+		b.engine.Submit(writes, report)
+	}
 }
 
 // commitError returns the error of a commit, and the index of the operation that it is about or -1.

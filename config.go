@@ -99,7 +99,10 @@ func (c *Config) check(op string) error {
 	invalid := func(field, format string, args ...any) error {
 		return &BucketError{Op: op, Bucket: c.Bucket, Field: field, Reason: fmt.Sprintf(format, args...), Err: ErrInvalidConfig}
 	}
-	metadata, metadataLength := checkStrings(c.Metadata)
+	metadata, metadataLength := true, 0
+	for k, v := range c.Metadata {
+		metadata, metadataLength = metadata && utf8.ValidString(k) && utf8.ValidString(v), metadataLength+len(k)+len(v)
+	}
 	switch {
 	case c.History > MaxHistory:
 		return &BucketError{
@@ -122,16 +125,6 @@ func (c *Config) check(op string) error {
 		return invalid("Metadata", "is not valid UTF-8")
 	}
 	return nil
-}
-
-// checkStrings reports whether all keys and values are UTF-8, and returns their length.
-func checkStrings(m map[string]string) (valid bool, length int) {
-	valid = true
-	for k, v := range m {
-		length += len(k) + len(v)
-		valid = valid && utf8.ValidString(k) && utf8.ValidString(v)
-	}
-	return valid, length
 }
 
 // difference returns the name of a field that is different in other, and says how, or "".
@@ -162,11 +155,12 @@ func (c *Config) engine() mvcc.Config {
 // A storedConfig is what the backend stores for a bucket.
 type storedConfig struct {
 	Config
-	Created int64         `json:"created,omitempty"` // in nanoseconds since 1970
-	Copied  bool          `json:"copied,omitempty"`  // see Bucket.copied
-	Trimmed *mvcc.Trimmed `json:"trimmed,omitempty"` // nil if that is not known
-	Source  *[]byte       `json:"source,omitempty"`  // of a replica; nil for other buckets
-	Stored  string        `json:"stored,omitempty"`  // the name in the backend if it is another one
+	Importing bool          `json:"importing,omitempty"` // the bucket is not complete
+	Created   int64         `json:"created,omitempty"`   // in nanoseconds since 1970
+	Copied    bool          `json:"copied,omitempty"`    // see Bucket.copied
+	Trimmed   *mvcc.Trimmed `json:"trimmed,omitempty"`   // nil if that is not known
+	Source    *[]byte       `json:"source,omitempty"`    // of a replica; nil for other buckets
+	Stored    string        `json:"stored,omitempty"`    // the name in the backend if it is another one
 }
 
 // A laterConfig is what the backend stores for configurations with the last two fields. Releases without these reject the

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"iter"
+	"maps"
 	"runtime"
 	"time"
 
@@ -33,7 +34,7 @@ type Copy struct {
 	reverted uint64                // mvcc.Engine.Reverted when the watcher began
 	watcher  *Watcher              // nil before the first update, and after an error
 	cleanup  runtime.Cleanup       // ends the watcher when the copy is unreachable
-	unsure   map[string]bool       // keys of which the watcher has said nothing before it has caught up
+	unsure   map[string]copied     // keys of which the watcher has said nothing before it has caught up
 	pending  *Event                // that a function did not take
 }
 
@@ -69,6 +70,7 @@ func (c *Copy) Resume(position string, keys iter.Seq[string]) {
 	for key := range keys {
 		c.keys[key] = copied{}
 	}
+	c.unsure = maps.Clone(c.keys)
 	c.seen, _ = c.b.RevisionOf(position) // or it starts over, and compares
 }
 
@@ -90,7 +92,7 @@ func (c *Copy) Update(ctx context.Context) error {
 		c.startOver()
 		b, err := c.b.db.Bucket(ctx, c.b.name)
 		if errors.Is(err, ErrBucketNotFound) {
-			return cmp.Or(c.removeAll(), c.b.deleted())
+			return cmp.Or(c.caughtUp(), c.b.deleted()) // with nothing
 		}
 		if err != nil {
 			return err
@@ -190,10 +192,7 @@ func (c *Copy) watch() error {
 		return err
 	}
 	c.cleanup = runtime.AddCleanup(c, (*mvcc.Watcher).Abandon, w.watcher)
-	c.watcher, c.unsure = w, make(map[string]bool, len(c.keys))
-	for key := range c.keys {
-		c.unsure[key] = true
-	}
+	c.watcher = w
 	return nil
 }
 
@@ -203,7 +202,7 @@ func (c *Copy) startOver() {
 		c.watcher.Stop()
 		c.cleanup.Stop()
 	}
-	c.watcher, c.pending, c.seen = nil, nil, 0
+	c.watcher, c.pending, c.seen, c.unsure = nil, nil, 0, maps.Clone(c.keys)
 }
 
 func (c *Copy) apply(e *Event) error {
@@ -294,14 +293,5 @@ func (c *Copy) remove(key string) error {
 	}
 	c.ends.Delete(keyEnd{k.expires, key})
 	delete(c.keys, key)
-	return nil
-}
-
-func (c *Copy) removeAll() error {
-	for key := range c.keys {
-		if err := c.remove(key); err != nil {
-			return err
-		}
-	}
 	return nil
 }

@@ -44,10 +44,7 @@ import (
 // An error of w is wrapped. ctx is checked before each line. After an error the export is
 // incomplete, and Import rejects it.
 func (b *Bucket) Export(ctx context.Context, w io.Writer) error {
-	if err := b.ready(ctx); err != nil {
-		return err
-	}
-	if err := notNil("export", "w", w); err != nil {
+	if err := cmp.Or(b.ready(ctx), notNil("export", "w", w)); err != nil {
 		return err
 	}
 	cfg := b.cfg.Load()
@@ -66,14 +63,9 @@ func (b *Bucket) Export(ctx context.Context, w io.Writer) error {
 
 // export writes all lines.
 func (b *Bucket) export(ctx context.Context, versions iter.Seq[*mvcc.Version], cfg Config, newest uint64, lines *jsonl.Writer) error {
-	wrap := func(err error) error {
-		if err != nil {
-			err = fmt.Errorf("kv: export bucket %q: %w", b.name, err)
-		}
-		return err
-	}
+	op := fmt.Sprintf("export bucket %q", b.name)
 	if err := lines.Header(cfg, newest, b.hasExtended(versions)); err != nil {
-		return wrap(err)
+		return storeError(op, err)
 	}
 	for v := range versions {
 		value, _, err := b.engine.Value(v)
@@ -84,13 +76,13 @@ func (b *Bucket) export(ctx context.Context, versions iter.Seq[*mvcc.Version], c
 			return err
 		}
 		if err := lines.Record(v.Record(value)); err != nil {
-			return wrap(err)
+			return storeError(op, err)
 		}
 	}
 	if err := cmp.Or(ctx.Err(), b.engine.Err()); err != nil {
 		return err
 	}
-	return wrap(lines.Close())
+	return storeError(op, lines.Close())
 }
 
 // hasExtended reports whether one of versions has headers or a key that only a server accepts.

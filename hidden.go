@@ -13,36 +13,16 @@ import (
 
 // An import, or a new copy of a replica, fills a bucket that is hidden until it is complete. A crash leaves nothing of it.
 
-// An importedConfig is what the backend stores as the configuration of a bucket until its import is
-// complete.
-type importedConfig struct {
-	Config
-	Importing bool `json:"importing"`
-}
-
 // isImport reports whether a stored configuration is that of an import that was not completed.
 func isImport(config []byte) bool {
-	var mark struct {
-		Importing bool `json:"importing"`
-	}
-	return json.Unmarshal(config, &mark) == nil && mark.Importing
-}
-
-// removeImport removes what a crash has left of an import. A read-only database ignores it.
-func (db *DB) removeImport(name string) error {
-	if db.readOnly() != nil {
-		return nil
-	}
-	if err := db.backend.Delete(name); err != nil {
-		return fmt.Errorf("kv: remove incomplete import of bucket %q: %w", name, err)
-	}
-	return nil
+	var c storedConfig
+	return json.Unmarshal(config, &c) == nil && c.Importing
 }
 
 // beginImport creates a bucket that is not visible. One with a source is a replica. If it will replace another one, the backend
 // has it under another name.
 func (db *DB) beginImport(op string, cfg Config, source *[]byte) (*Bucket, error) {
-	marked, err := json.Marshal(importedConfig{cfg, true})
+	marked, err := storedConfig{Config: cfg, Importing: true}.encode()
 	if err != nil {
 		return nil, err
 	}

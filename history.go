@@ -109,10 +109,7 @@ func (b *Bucket) PurgeDeletes(ctx context.Context, markerAge time.Duration) erro
 // that it is worth the writing. It returns when that is done. The database compacts in the background
 // all the time, so Compact is for programs that are about to close it. In memory it does nothing.
 func (b *Bucket) Compact(ctx context.Context) error {
-	if err := checkContext(ctx); err != nil {
-		return err
-	}
-	if err := cmp.Or(b.engine.Err(), b.db.readOnly()); err != nil {
+	if err := cmp.Or(checkContext(ctx), b.engine.Err(), b.db.readOnly()); err != nil {
 		return err
 	}
 	err := b.engine.Compact(ctx)
@@ -135,10 +132,7 @@ func (b *Bucket) Compact(ctx context.Context) error {
 // revision is 5 in any case. If ctx ends or the disk is full, the remaining keys are unchanged.
 func (b *Bucket) Erase(ctx context.Context, pattern string, last uint64) (n int, err error) {
 	p, err := parsePattern("erase", pattern, b.engine.HasForeignKeys())
-	if err != nil {
-		return 0, err
-	}
-	if err := checkContext(ctx); err != nil {
+	if err := cmp.Or(err, checkContext(ctx)); err != nil {
 		return 0, err
 	}
 	return b.engine.Erase(ctx, p, last)

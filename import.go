@@ -44,7 +44,7 @@ import (
 // other calls only while it creates the bucket. ctx is checked before each read of r, and does not
 // end one that blocks. Close does not wait for r: the import ends with [ErrClosed].
 func (db *DB) Import(ctx context.Context, r io.Reader) (*Bucket, error) {
-	return db.importAs(ctx, nil, r)
+	return db.importAs(ctx, "", r)
 }
 
 // ImportAs is [DB.Import] for a bucket that gets another name.
@@ -52,18 +52,13 @@ func (db *DB) ImportAs(ctx context.Context, name string, r io.Reader) (*Bucket, 
 	if err := checkBucketName(opImport, name); err != nil {
 		return nil, err
 	}
-	return db.importAs(ctx, &name, r)
+	return db.importAs(ctx, name, r)
 }
 
-// importAs imports a bucket under a name, or under its own if that is nil.
-func (db *DB) importAs(ctx context.Context, name *string, r io.Reader) (*Bucket, error) {
-	if err := checkContext(ctx); err != nil {
-		return nil, err
-	}
-	if err := notNil("import", "r", r); err != nil {
-		return nil, err
-	}
-	if _, err := db.writableBucket(""); err != nil {
+// importAs imports a bucket under a name, or under its own if that is empty.
+func (db *DB) importAs(ctx context.Context, name string, r io.Reader) (*Bucket, error) {
+	_, unwritable := db.writableBucket("")
+	if err := cmp.Or(checkContext(ctx), notNil("import", "r", r), unwritable); err != nil {
 		return nil, err
 	}
 	in := &importer{db: db, ctx: ctx, input: r}
@@ -95,14 +90,12 @@ type importer struct {
 }
 
 // run imports a bucket, or leaves nothing behind, also if the input panics.
-func (in *importer) run(name *string) (err error) {
+func (in *importer) run(name string) (err error) {
 	cfg, err := in.header()
 	if err != nil {
 		return err
 	}
-	if name != nil {
-		cfg.Bucket = *name
-	}
+	cfg.Bucket = cmp.Or(name, cfg.Bucket)
 	if in.b, err = in.db.beginImport(opImport, cfg, nil); err != nil {
 		return err
 	}

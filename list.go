@@ -76,10 +76,7 @@ const present = math.MaxUint64
 func (b *Bucket) list(ctx context.Context, op, pattern string, opts []ListOption, at uint64) (*listing, error) {
 	l, err := b.parseList(op, pattern, opts)
 	if err == nil {
-		err = b.ready(ctx)
-	}
-	if err == nil {
-		l.view, err = b.engine.View()
+		l.view, err = b.view(ctx)
 	}
 	if err == nil {
 		err = l.view.Prepare(ctx, &l.keys, at < l.view.Revision())

@@ -143,7 +143,8 @@ func (l *live) load(name string) (*Bucket, error) {
 	b := newBucket(l.db, cfg)
 	b.tail = &follower{b: b, log: log, config: log.Config()}
 	b.engine.Follow(l.db.readOnly())
-	if err = b.engine.Load(log, cfg.engine(), health{b}); err == nil {
+	b.engine.Init(log, cfg.engine(), health{b})
+	if err = b.engine.Read(); err == nil {
 		err = b.tail.update()
 	}
 	if err == nil {

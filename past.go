@@ -26,10 +26,7 @@ import (
 // What has expired stays gone: a revision that has expired by a TTL of its own counts as one that never
 // was. [Bucket.RevisionAt] returns the revision of a time.
 func (b *Bucket) GetAt(ctx context.Context, key string, revision uint64) (e Entry, err error) {
-	if err := b.ready(ctx); err != nil {
-		return Entry{}, b.keyFirst("get", key, err)
-	}
-	view, err := b.engine.View()
+	view, err := b.view(ctx)
 	if err != nil {
 		return Entry{}, b.keyFirst("get", key, err)
 	}
@@ -97,10 +94,7 @@ func (b *Bucket) EntriesAt(ctx context.Context, pattern string, revision uint64,
 // [Bucket.EntriesAt]. Before the first write it is 0. If revisions of that time are not kept, it may be
 // one of them that was written a little later, but before the next kept one.
 func (b *Bucket) RevisionAt(ctx context.Context, t time.Time) (uint64, error) {
-	if err := b.ready(ctx); err != nil {
-		return 0, err
-	}
-	view, err := b.engine.View()
+	view, err := b.view(ctx)
 	if err != nil {
 		return 0, err
 	}

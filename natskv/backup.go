@@ -40,15 +40,8 @@ const (
 // After an error there is no bucket. If a file is damaged, the error matches [kv.ErrCorrupt], and names the file and the
 // offset in the uncompressed data. If the stream is not a bucket, or is encrypted, it is an [*UnsupportedError]. If the database
 // has a bucket of that name, it matches [kv.ErrBucketExists].
-func ImportBackup(ctx context.Context, db *kv.DB, name, dir string) (*kv.Bucket, error) {
-	b, err := importBackup(ctx, db, name, dir)
-	if err != nil {
-		return nil, fmt.Errorf("import backup: %w", err)
-	}
-	return b, nil
-}
-
-func importBackup(ctx context.Context, db *kv.DB, name, dir string) (*kv.Bucket, error) {
+func ImportBackup(ctx context.Context, db *kv.DB, name, dir string) (_ *kv.Bucket, err error) {
+	defer describe(&err, "import backup")
 	file := filepath.Join(dir, backupConfigName)
 	text, err := os.ReadFile(file)
 	if err != nil {

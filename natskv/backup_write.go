@@ -27,14 +27,8 @@ import (
 // small for that, the backup has a greater one. A server rejects values above its max_payload, which is 1 MiB by default.
 //
 // If the directory has a backup, the error matches [fs.ErrExist]. After an error or a crash it has none.
-func WriteBackup(ctx context.Context, b *kv.Bucket, dir string) error {
-	if err := writeBackup(ctx, b, dir); err != nil {
-		return fmt.Errorf("back up bucket %q: %w", b.Name(), err)
-	}
-	return nil
-}
-
-func writeBackup(ctx context.Context, b *kv.Bucket, dir string) (err error) {
+func WriteBackup(ctx context.Context, b *kv.Bucket, dir string) (err error) {
+	defer describe(&err, "back up bucket %q", b.Name())
 	config := filepath.Join(dir, backupConfigName)
 	if _, err := os.Lstat(config); !errors.Is(err, fs.ErrNotExist) {
 		return errors.Join(err, fmt.Errorf("%s: %w", config, fs.ErrExist))

@@ -162,3 +162,10 @@ func writeError(err error) error {
 	}
 	return fmt.Errorf("%w: %w", err, jetstream.ErrKeyRevisionMismatch)
 }
+
+// describe puts an operation in front of an error, unless that is nil.
+func describe(err *error, format string, args ...any) {
+	if *err != nil {
+		*err = fmt.Errorf("%s: %w", fmt.Sprintf(format, args...), *err)
+	}
+}

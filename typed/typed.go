@@ -105,29 +105,25 @@ func (b *Bucket[T]) GetAt(ctx context.Context, key string, revision uint64) (Ent
 
 // Put is [kv.Bucket.Put].
 func (b *Bucket[T]) Put(ctx context.Context, key string, value T, opts ...kv.PutOption) (uint64, error) {
-	data, err := b.Encode(key, value)
-	if err != nil {
-		return 0, err
-	}
-	return b.Bucket.Put(ctx, key, data, opts...)
+	return b.write(ctx, key, value, func(data []byte) kv.Op { return kv.PutOp(key, data, opts...) })
 }
 
 // Create is [kv.Bucket.Create].
 func (b *Bucket[T]) Create(ctx context.Context, key string, value T, opts ...kv.PutOption) (uint64, error) {
-	data, err := b.Encode(key, value)
-	if err != nil {
-		return 0, err
-	}
-	return b.Bucket.Create(ctx, key, data, opts...)
+	return b.write(ctx, key, value, func(data []byte) kv.Op { return kv.CreateOp(key, data, opts...) })
 }
 
 // Update is [kv.Bucket.Update].
 func (b *Bucket[T]) Update(ctx context.Context, key string, value T, revision uint64, opts ...kv.PutOption) (uint64, error) {
+	return b.write(ctx, key, value, func(data []byte) kv.Op { return kv.UpdateOp(key, data, revision, opts...) })
+}
+
+func (b *Bucket[T]) write(ctx context.Context, key string, value T, op func(data []byte) kv.Op) (uint64, error) {
 	data, err := b.Encode(key, value)
 	if err != nil {
 		return 0, err
 	}
-	return b.Bucket.Update(ctx, key, data, revision, opts...)
+	return b.Write(ctx, op(data))
 }
 
 // Edit is [kv.Bucket.Edit]. If the key has no value, that of old is zero. If the old value cannot be

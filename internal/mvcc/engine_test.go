@@ -651,7 +651,8 @@ func TestCloseAfterFailedOpen(t *testing.T) {
 		return nil
 	}
 	s := new(Engine)
-	require.Error(t, s.Load(halfRead{log, 1}, Config{Depth: 1}, healthy{}))
+	s.Init(halfRead{log, 1}, Config{Depth: 1}, healthy{})
+	require.Error(t, s.Read())
 	require.NoError(t, s.Close(errClosed))
 }
 

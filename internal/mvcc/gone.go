@@ -3,7 +3,6 @@ package mvcc
 import (
 	"cmp"
 	"slices"
-	"sync/atomic"
 
 	"github.com/revkv/kv/store"
 )
@@ -87,12 +86,6 @@ func (e *Engine) depart(newest ...*Version) (tell func()) {
 type end struct {
 	*Version
 	gone bool // see Event.Gone
-}
-
-// A mark is how far a watcher has come, for writers.
-type mark struct {
-	low  atomic.Uint64 // it has passed every revision up to here
-	high atomic.Uint64 // it may have delivered revisions up to here
 }
 
 // miss has the watcher deliver the end of a key, if it may have delivered the key. Engine.mu is held.

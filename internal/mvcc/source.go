@@ -16,7 +16,7 @@ import (
 //
 // [Engine.Apply] is the only way in.
 
-// Follow makes an engine follow a log, and reject commits and removals for a reason. Call it before Load or Init.
+// Follow makes an engine follow a log, and reject commits and removals for a reason. Call it before Init.
 // Follow(nil) ends that at any time, and then Start begins to expire versions.
 func (e *Engine) Follow(reason error) {
 	e.mu.Lock()
@@ -79,12 +79,7 @@ func (e *Engine) ValuesAfter(p *Part) int {
 func (e *Engine) Apply(p *Part) error {
 	writes := make([]Write, len(p.Records))
 	for i := range p.Records {
-		r := &p.Records[i]
-		v := e.newVersion(r.Value)
-		v.setRecord(&r.Record)
-		v.Size = max(v.Size, uint32(r.Size))
-		e.flags.Or(uint32(v.Flags))
-		writes[i] = Write{Key: v.Key, Value: r.Value, hash: hashOf(v.Key), version: v}
+		writes[i] = e.replay(&p.Records[i])
 	}
 	e.lock()
 	defer e.unlock()
@@ -246,33 +241,21 @@ func (e *Engine) Reverted() uint64 { return e.reverted.Load() }
 
 // serveLimited reads the values that watchers keep which must not skip a version. If a revision is missing, they end.
 func (e *Engine) serveLimited(writes []Write, newest uint64) {
-	var limited []*Watcher
-	for w := range e.watchers.open {
-		if w.Limit > 0 {
-			limited = append(limited, w)
-		}
-	}
-	if len(limited) == 0 {
-		return
-	}
+	isLimited := func(w *Watcher) bool { return w.Limit > 0 }
 	complete := newest == e.published.Load()+uint64(len(writes))
-	_ = e.unlocked(func() error {
-		for i := range writes {
-			if w := &writes[i]; complete && len(w.Value) == 0 && w.version.Size > 0 {
-				var err error
-				w.Value, err = e.values.Value(w.version.Revision)
-				complete = err == nil
+	if complete && slices.ContainsFunc(slices.Collect(maps.Keys(e.watchers.open)), isLimited) {
+		complete = e.unlocked(func() (err error) {
+			for i := 0; i < len(writes) && err == nil; i++ {
+				if w := &writes[i]; len(w.Value) == 0 && w.version.Size > 0 {
+					w.Value, err = e.values.Value(w.version.Revision)
+				}
 			}
-		}
-		return nil
-	})
-	if complete {
-		return
+			return err
+		}) == nil
 	}
 	for w := range e.watchers.open { // also those that were opened in the meantime
-		if w.Limit > 0 {
-			w.end(ErrLagged)
-			w.remove()
+		if !complete && isLimited(w) {
+			w.stop(ErrLagged)
 		}
 	}
 }

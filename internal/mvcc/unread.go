@@ -58,19 +58,11 @@ func (w *Watcher) leaveState(missed bool) (caughtUp bool) {
 	defer w.s.mu.Unlock()
 	switch {
 	case w.unread.lagging:
-		w.end(ErrLagged)
-		w.remove()
+		w.stop(ErrLagged)
 	case missed && !w.UpdatesOnly:
 		w.unread.events = append(w.unread.events, Event{})
 	}
 	return !missed
-}
-
-// catchUpLater has the watcher report that it has caught up behind the versions that are unread now.
-func (w *Watcher) catchUpLater() {
-	w.s.mu.Lock()
-	w.unread.events = append(w.unread.events, Event{})
-	w.s.mu.Unlock()
 }
 
 // nextUnread returns the next event. It is not ok if nothing is unread.
@@ -85,7 +77,9 @@ func (w *Watcher) nextUnread() (e Event, ok bool, err error) {
 		e = u.events[0]
 		u.events[0] = Event{}
 		u.events = u.events[1:]
-		if e.Version != nil && !e.Gone {
+		if e.Version == nil && w.missed { // it has caught up behind the versions that are unread now
+			u.events = append(u.events, Event{})
+		} else if e.Version != nil && !e.Gone {
 			u.count--
 			u.size -= e.size()
 		}
@@ -98,7 +92,6 @@ func (w *Watcher) nextUnread() (e Event, ok bool, err error) {
 		}
 		if e.Version == nil {
 			w.missed = false
-			w.catchUpLater()
 			continue
 		}
 		if w.s.Expired(e.Version) {

@@ -48,8 +48,7 @@ func (e *Engine) limitStates() {
 			continue
 		}
 		if idle = append(idle, state); w.Limit > 0 {
-			w.end(ErrLagged)
-			w.remove()
+			w.stop(ErrLagged)
 		}
 	}
 	if len(idle) > 0 {

@@ -42,14 +42,20 @@ func newPattern(text, reason string) (Pattern, string) {
 	if reason != "" {
 		return Pattern{}, reason
 	}
+	prefix := FixedPart(text)
+	return Pattern{text: text, Prefix: prefix, Exact: prefix == text}, ""
+}
+
+// FixedPart returns the text of a pattern up to its first wildcard.
+func FixedPart(text string) string {
 	for start := 0; start < len(text); {
 		token, _, _ := strings.Cut(text[start:], ".")
 		if token == "*" || token == ">" {
-			return Pattern{text: text, Prefix: text[:start]}, ""
+			return text[:start]
 		}
 		start += len(token) + 1
 	}
-	return Pattern{text: text, Prefix: text, Exact: true}, ""
+	return text
 }
 
 func checkPattern(text string) (reason string) {
@@ -100,11 +106,8 @@ func (p *Pattern) inBounds(key string) bool { return key >= p.From && (p.Until =
 
 // Bounds returns From and Until, or the bounds that follow from Prefix if these are closer.
 func (p *Pattern) Bounds() (from, until string) {
-	from, until = max(p.From, p.Prefix), AfterPrefix(p.Prefix)
-	if until == "" || p.Until != "" && p.Until < until {
-		until = p.Until
-	}
-	return from, until
+	b := p.Within(p.Prefix, AfterPrefix(p.Prefix))
+	return b.From, b.Until
 }
 
 // OnlyBounds reports whether all keys between the bounds match p.
@@ -125,18 +128,22 @@ func (p Pattern) Match(key string) bool {
 	case p.OnlyBounds(): // the loop would find the same: see BenchmarkList
 		return true
 	}
-	text, rest := p.text[len(p.Prefix):], key[len(p.Prefix):]
-	for more := true; more; {
-		var want, have string
-		var moreKey bool
-		want, text, more = strings.Cut(text, ".")
-		if want == ">" {
+	return Match(p.text[len(p.Prefix):], key[len(p.Prefix):])
+}
+
+// Match reports whether a key, or any subject of NATS, matches the text of a pattern.
+func Match(text, key string) bool {
+	for {
+		want, textRest, moreText := strings.Cut(text, ".")
+		have, keyRest, moreKey := strings.Cut(key, ".")
+		switch {
+		case want == ">":
+			return true
+		case want != "*" && want != have, moreText != moreKey:
+			return false
+		case !moreText:
 			return true
 		}
-		have, rest, moreKey = strings.Cut(rest, ".")
-		if want != "*" && want != have || more != moreKey {
-			return false
-		}
+		text, key = textRest, keyRest
 	}
-	return true
 }

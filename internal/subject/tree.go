@@ -74,28 +74,7 @@ func without[T comparable](list []T, value T) []T {
 }
 
 // Match calls f for each value whose pattern matches key.
-func (t *Tree[T]) Match(key string, f func(T)) { t.root.match(key, f) }
-
-func (n *node[T]) match(key string, f func(T)) {
-	for _, value := range n.rest {
-		f(value)
-	}
-	if len(n.tokens) == 0 {
-		return
-	}
-	token, key, more := strings.Cut(key, ".")
-	for _, child := range [...]*node[T]{n.tokens["*"], n.tokens[token]} {
-		switch {
-		case child == nil:
-		case more:
-			child.match(key, f)
-		default:
-			for _, value := range child.values {
-				f(value)
-			}
-		}
-	}
-}
+func (t *Tree[T]) Match(key string, f func(T)) { t.root.covering(key, f) }
 
 // Covering calls f for each value whose pattern matches every key that p matches.
 func (t *Tree[T]) Covering(p Pattern, f func(T)) { t.root.covering(p.text, f) }
@@ -104,10 +83,10 @@ func (n *node[T]) covering(text string, f func(T)) {
 	for _, value := range n.rest {
 		f(value)
 	}
-	token, text, more := strings.Cut(text, ".")
-	if token == ">" {
+	if len(n.tokens) == 0 || text == ">" {
 		return
 	}
+	token, text, more := strings.Cut(text, ".")
 	children := [2]*node[T]{n.tokens["*"]}
 	if token != "*" {
 		children[1] = n.tokens[token]

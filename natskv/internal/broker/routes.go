@@ -4,6 +4,8 @@ import (
 	"iter"
 	"strings"
 	"sync/atomic"
+
+	"github.com/revkv/kv/internal/subject"
 )
 
 const maxSubscriptions = 1 << 17 // of a connection
@@ -24,18 +26,6 @@ type subscription struct {
 // subscriptions there are: "", "a.", "a.b." and "a.b.c".
 type routes map[string][]*subscription
 
-// fixedPart returns the key of a subject.
-func fixedPart(subject string) string {
-	for start := 0; start < len(subject); {
-		token, _, _ := strings.Cut(subject[start:], ".")
-		if token == "*" || token == ">" {
-			return subject[:start]
-		}
-		start += len(token) + 1
-	}
-	return subject
-}
-
 // subscribe begins a subscription, unless its connection has one with that ID.
 func (b *Broker) subscribe(sub *subscription) error {
 	defer b.service.Interest(sub.subject) // without the lock
@@ -46,7 +36,7 @@ func (b *Broker) subscribe(sub *subscription) error {
 	case len(all) >= maxSubscriptions:
 		return errMaxSubscriptions
 	default:
-		key := fixedPart(sub.subject)
+		key := subject.FixedPart(sub.subject)
 		all[sub.id], sub.at, b.routes[key] = sub, len(b.routes[key]), append(b.routes[key], sub)
 	}
 	return nil
@@ -61,7 +51,7 @@ func (b *Broker) unsubscribe(sub *subscription) {
 		return
 	}
 	delete(sub.conn.subscriptions, sub.id)
-	key := fixedPart(sub.subject)
+	key := subject.FixedPart(sub.subject)
 	subs, last := b.routes[key], len(b.routes[key])-1
 	subs[sub.at] = subs[last]
 	subs[sub.at].at = sub.at
@@ -105,21 +95,7 @@ func (b *Broker) WantedAlone(subject string) bool {
 }
 
 // Match reports whether a subject matches a pattern.
-func Match(pattern, subject string) bool {
-	for {
-		want, pRest, pMore := strings.Cut(pattern, ".")
-		have, sRest, sMore := strings.Cut(subject, ".")
-		switch {
-		case want == ">":
-			return true
-		case want != "*" && want != have, pMore != sMore:
-			return false
-		case !pMore:
-			return true
-		}
-		pattern, subject = pRest, sRest
-	}
-}
+func Match(pattern, text string) bool { return subject.Match(pattern, text) }
 
 // IsPattern reports whether a client may subscribe to a subject.
 func IsPattern(subject string) bool {
@@ -131,4 +107,4 @@ func IsPattern(subject string) bool {
 func IsLiteral(subject string) bool { return IsPattern(subject) && !HasWildcard(subject) }
 
 // HasWildcard reports whether a token of a subject is a wildcard.
-func HasWildcard(subject string) bool { return fixedPart(subject) != subject }
+func HasWildcard(text string) bool { return subject.FixedPart(text) != text }
