@@ -43,10 +43,9 @@ type optional[T any] struct {
 // option adds such a flag to a command.
 func option[T any](c *command, name, usage string, parse func(string) (T, error)) *optional[T] {
 	o := &optional[T]{}
-	c.Flags().Func(name, usage, func(text string) (err error) {
+	c.Flags().Func(name, usage, func(text string) error {
 		o.given = true
-		o.value, err = parse(text)
-		return err
+		return parsed(&o.value, parse)(text)
 	})
 	return o
 }

@@ -149,13 +149,19 @@ func (a *app) repeat(b place.Bucket, in load.Input) error {
 
 // eachWrite calls f with the write that repeats each line of an export. Lines that have expired are left out.
 func eachWrite(in load.Input, f func(place.Write) error) error {
+	methods := map[store.Operation]place.Method{store.Put: place.Put, store.Delete: place.Delete, store.Purge: place.Purge}
 	lines := jsonl.NewChangeReader(unmarked(in()), kv.MaxValueLength)
 	for {
 		r, err := lines.Next()
 		if err == io.EOF {
 			return nil
 		}
-		if w := writeOf(r); err == nil && (!w.HasTTL || w.TTL > 0) {
+		w := place.Write{Method: methods[r.Operation.Kind()], Key: r.Key, AnyKey: r.Operation&store.ForeignKey != 0}
+		w.Headers, w.Value = r.Split()
+		if r.Deadline != 0 {
+			w.TTL, w.HasTTL = time.Until(time.Unix(0, r.Deadline)), true
+		}
+		if err == nil && (!w.HasTTL || w.TTL > 0) {
 			err = f(w)
 		}
 		if err != nil {
@@ -180,15 +186,4 @@ func importAdvice(err error) error {
 		return hint(err, "Lines without the first one can be written to a bucket that exists, with --into.\n"+other)
 	}
 	return err
-}
-
-// writeOf returns the write that repeats a revision.
-func writeOf(r store.Record) place.Write {
-	w := place.Write{Key: r.Key, AnyKey: r.Operation&store.ForeignKey != 0}
-	w.Method = map[store.Operation]place.Method{store.Put: place.Put, store.Delete: place.Delete, store.Purge: place.Purge}[r.Operation.Kind()]
-	w.Headers, w.Value = r.Split()
-	if r.Deadline != 0 {
-		w.TTL, w.HasTTL = time.Until(time.Unix(0, r.Deadline)), true
-	}
-	return w
 }

@@ -152,10 +152,13 @@ func (l *loader) advice(parse func(flags []string) error, err error) string {
 		if !ok {
 			return
 		}
-		var keys []string // that work
+		var keys []string // that work, and so need no second column
+		hasKey := func(columns string) bool {
+			return slices.ContainsFunc(strings.Split(columns, ","), func(column string) bool { return slices.Contains(keys, column) })
+		}
 		for _, flags := range e.Try {
 			isKey := flags[0] == "--key"
-			if len(lines) >= some || slices.Contains(before, flags[0]) || isKey && (len(lines) == some-1 || extends(flags[1], keys)) {
+			if len(lines) >= some || slices.Contains(before, flags[0]) || isKey && (len(lines) == some-1 || hasKey(flags[1])) {
 				continue // the last line is left for --number-rows
 			}
 			all, found := slices.Concat(before, flags), len(lines)
@@ -173,9 +176,4 @@ func (l *loader) advice(parse func(flags []string) error, err error) string {
 		return ""
 	}
 	return " This " + works + ":" + strings.Join(lines, "")
-}
-
-// extends reports whether a key of two columns has one that is a key alone.
-func extends(key string, keys []string) bool {
-	return slices.ContainsFunc(strings.Split(key, ","), func(column string) bool { return slices.Contains(keys, column) })
 }

@@ -64,7 +64,9 @@ func (l *loader) check(add func(load.Pair) error) (err error) {
 
 // add remembers a pair.
 func (l *loader) add(p load.Pair) error {
-	if e, ok := errors.AsType[*kv.KeyError](kv.CheckKey(p.Key)); ok && !l.isListed(p.Key) {
+	// The rules for new keys do not apply to one that kv has written to the file, and that a server accepts.
+	isListed := l.file.Format == load.KV && l.Prefix == "" && subject.CheckForeignKey(p.Key) == ""
+	if e, ok := errors.AsType[*kv.KeyError](kv.CheckKey(p.Key)); ok && !isListed {
 		const most = 5
 		if l.wrong++; l.wrong <= most {
 			reason := fmt.Sprintf("key %q: %s", ui.Cell([]byte(p.Text)), e.Reason)
@@ -88,11 +90,6 @@ func (l *loader) add(p load.Pair) error {
 		delete(l.last, hash)
 	}
 	return nil
-}
-
-// isListed reports whether kv has written a key to the file, and a server accepts it. The rules for new keys do not apply.
-func (l *loader) isListed(key string) bool {
-	return l.file.Format == load.KV && l.Prefix == "" && subject.CheckForeignKey(key) == ""
 }
 
 // sync writes the differences between the file and a bucket, or collects them for a dry run.

@@ -21,8 +21,7 @@ func (a *app) put(c *command) {
 	c.Short = "Put a value into a key"
 	c.Long = "Put a value into a key, and show the new revision." + valueHelp
 	c.Example = "  kv put Bucket1 Key1 Value1\n  kv put Bucket1 photo < photo.jpg"
-	w := c.addWrite(place.Put)
-	c.run = func(args []string) error { return a.putValue(args, *w) }
+	c.addWrite(place.Put)
 }
 
 func (a *app) create(c *command) {
@@ -30,8 +29,7 @@ func (a *app) create(c *command) {
 	c.Short = "Put a value into a key that has none"
 	c.Long = "Put a value into a key that is new, deleted, purged or expired." + valueHelp + " On a terminal it is also the default."
 	c.Example = "  kv create Bucket1 leader node-1 --ttl 30s"
-	w := c.addWrite(place.Create)
-	c.run = func(args []string) error { return a.putValue(args, *w) }
+	c.addWrite(place.Create)
 }
 
 func (a *app) update(c *command) {
@@ -53,11 +51,12 @@ default, means that the key must have none.` + valueHelp
 	}
 }
 
-// addWrite adds the flags of a command that writes a value, and returns the write that they change.
+// addWrite makes a command write a value, and returns the write that its flags change.
 func (c *command) addWrite(method place.Method) *place.Write {
 	w := &place.Write{Method: method}
 	c.Flags().Func("ttl", "expire the key after this `duration`, such as 90s or 7d", parsed(&w.TTL, parseTTL))
 	c.addFlags("json")
+	c.run = func(args []string) error { return c.app.putValue(args, *w) }
 	return w
 }
 

@@ -63,23 +63,19 @@ func nameIndex(names []string, name string) int {
 // record passes on a record with its fields. Its key is text, or a number of JSON.
 func (f *File) record(line int, fields map[string]any, whole any) error {
 	f.number++
-	text := func(name string) string {
-		switch value := fields[name].(type) {
-		case string:
-			return strings.TrimSpace(value)
-		case json.Number:
-			return value.String()
-		}
-		return ""
-	}
 	var key []string
 	if f.Number {
 		key = []string{strconv.Itoa(f.number)}
 	}
 	for _, i := range f.key {
-		if key = append(key, text(f.names[i])); text(f.names[i]) == "" {
+		text, _ := fields[f.names[i]].(string)
+		if number, ok := fields[f.names[i]].(json.Number); ok {
+			text = number.String()
+		}
+		if text = strings.TrimSpace(text); text == "" {
 			return f.orOtherKeys(lineErrorf(line, "the key is missing: %s has neither text nor a number", quote(f.names[i])))
 		}
+		key = append(key, text)
 	}
 	if f.value >= 0 {
 		var ok bool

@@ -251,10 +251,9 @@ func (f *File) Notes() (notes []string) {
 // notef adds a note, unless there are many.
 func (f *File) notef(format string, args ...any) {
 	const most = 10
-	switch {
-	case len(f.notes) < most:
+	if len(f.notes) < most {
 		f.notes = append(f.notes, fmt.Sprintf(format, args...))
-	case len(f.notes) == most:
+	} else if len(f.notes) == most {
 		f.notes = append(f.notes, "...")
 	}
 }

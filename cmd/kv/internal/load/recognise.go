@@ -91,9 +91,8 @@ func (f *File) findShape(text []byte) error {
 	for err == nil && d.More() {
 		var name json.Token
 		if name, err = d.Token(); err == nil {
-			var value json.RawMessage
 			f.first = append(f.first, fmt.Sprint(name))
-			err = d.Decode(&value)
+			err = d.Decode(new(json.RawMessage))
 		}
 	}
 	_, end := d.Token() // of the object, if it is complete

@@ -106,9 +106,8 @@ func (t *table) isNote(r row) (bool, error) {
 	if alone {
 		t.below = append(t.below, r)
 	}
-	note := t.below[0]
-	if text := note.text(); !alone || kv.CheckKey(text) == nil {
-		return false, t.either(note.line, quote(text)+" is alone in its row: is it a note, or data?")
+	if note := t.below[0]; !alone || kv.CheckKey(note.text()) == nil {
+		return false, t.either(note.line, quote(note.text())+" is alone in its row: is it a note, or data?")
 	}
 	return true, nil
 }

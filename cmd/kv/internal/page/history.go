@@ -24,11 +24,8 @@ type revision struct {
 	Before *uint64 `json:"before"`
 	// Changes summarizes the difference to the revision before, or to no value if that is not known. It is
 	// empty if a value is too large.
-	Changes []difference `json:"changes"`
-
+	Changes []difference        `json:"changes"`
 	Headers map[string][]string `json:"headers,omitempty"`
-
-	isPut bool
 }
 
 // history returns what is known of a key, oldest first.
@@ -45,12 +42,12 @@ func (s *Server) history(r *request, key string) ([]revision, error) {
 	for i, e := range append(entries, kept...) {
 		next := revision{
 			Key: key, Revision: e.Revision, Operation: e.Operation.String(), Created: e.Created, Expires: e.Expires,
-			Size: e.Size, Kept: i >= len(entries), Changes: []difference{}, Headers: e.Headers, isPut: e.Operation == kv.Put,
+			Size: e.Size, Kept: i >= len(entries), Changes: []difference{}, Headers: e.Headers,
 		}
 		if i > 0 || next.Kept && s.isNew(r, &e) {
 			next.Before = new(before.Revision)
 		}
-		if tooLarge := next.isPut && e.Value == nil || before.Operation == kv.Put && before.Value == nil; !tooLarge {
+		if tooLarge := e.Operation == kv.Put && e.Value == nil || before.Operation == kv.Put && before.Value == nil; !tooLarge {
 			next.Changes = differences(before.Value, e.Value)
 		}
 		list, before = append(list, next), e

@@ -31,17 +31,11 @@ type row struct {
 	Created  time.Time `json:"created,omitzero"`
 	Size     int       `json:"size"`
 	Value    string    `json:"value,omitempty"` // the beginning of a short one
-	Keys     int       `json:"keys,omitempty"`  // of a folder, up to countLimit
+	Keys     int       `json:"keys,omitempty"`  // of a folder, as far as browse counts
 }
 
-const (
-	// countLimit is how many keys of a folder are counted.
-	countLimit = 1000
-	// usualRows is how many rows a level has without a limit, and rowLimit how many at most.
-	usualRows, rowLimit = 200, 5000
-	// pastKeys sorts behind all keys, or as a suffix behind those of a folder.
-	pastKeys = "\xff"
-)
+// pastKeys sorts behind all keys, or as a suffix behind those of a folder.
+const pastKeys = "\xff"
 
 // keys lists keys: the levels "open" with "limit" rows each, or those that "search" finds. With "at" it lists
 // those of an earlier revision.
@@ -87,7 +81,8 @@ func (r *request) entries(opts ...kv.ListOption) iter.Seq2[kv.Entry, error] {
 
 // level returns the first rows behind a prefix. Short values begin shortly before a text that was searched.
 func (r *request) level(prefix, searched, wanted string, rows iter.Seq2[row, error]) (level, error) {
-	const longest, previews = 1024, 500 // bytes of a value that is read, and how many are
+	const longest, previews = 1024, 500   // bytes of a value that is read, and how many are
+	const usualRows, rowLimit = 200, 5000 // of a level without a limit, and at most
 	limit, _ := strconv.Atoi(wanted)
 	if limit <= 0 {
 		limit = usualRows
@@ -114,6 +109,7 @@ func rowOf(e kv.Entry) row {
 // browse yields the keys and folders behind a prefix, which is empty or ends in a dot. A folder with a single
 // key is shown as that key. It takes one seek for each folder, however many keys that has.
 func (r *request) browse(prefix string) iter.Seq2[row, error] {
+	const countLimit = 1000 // how many keys of a folder are counted
 	return func(yield func(row, error) bool) {
 		for after, seek := "", true; seek; {
 			seek = false

@@ -24,16 +24,13 @@ type seen struct {
 	size    int
 }
 
-const (
-	// seenSize is how many bytes of values a memory has of each bucket.
-	seenSize = 16 << 20
-	// seenKeys is how many keys are read when a bucket is first shown.
-	seenKeys = 1000
-)
+// seenSize is how many bytes of values a memory has of each bucket.
+const seenSize = 16 << 20
 
 // follow reads the values that are new in a bucket. If that fails, the bucket is forgotten, and the page has the
 // same error when it shows it.
 func (m *memory) follow(ctx context.Context, src *Source, st *kv.Status) {
+	const seenKeys = 1000 // how many are read when a bucket is first shown
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	s := m.buckets[st.Config.Bucket]

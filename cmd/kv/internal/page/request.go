@@ -76,33 +76,29 @@ type failure struct {
 
 // send sends a file, or as JSON another result or an error.
 func send(w http.ResponseWriter, result any, err error) {
+	if f, ok := result.(file); ok && err == nil {
+		f.send(w)
+		return
+	}
 	w.Header().Set("Content-Type", "application/json")
 	if err != nil {
 		f := failure{Error: strings.TrimPrefix(err.Error(), "kv: ")}
 		if e, ok := errors.AsType[*kv.RevisionError](err); ok {
 			f.Newest = e.Newest
 		}
-		w.WriteHeader(statusOf(err))
+		switch { // the page reacts to conflicts and locks
+		case errors.Is(err, kv.ErrRevisionMismatch):
+			w.WriteHeader(http.StatusConflict)
+		case errors.Is(err, kv.ErrLocked):
+			w.WriteHeader(http.StatusLocked)
+		case errors.Is(err, errRequest):
+			w.WriteHeader(http.StatusBadRequest)
+		default:
+			w.WriteHeader(kvhttp.Status(err))
+		}
 		result = f
 	}
-	if f, ok := result.(file); ok {
-		f.send(w)
-		return
-	}
 	_ = json.NewEncoder(w).Encode(result) // the page has gone if this fails
-}
-
-// statusOf returns the status of an error. The page reacts to conflicts and locks.
-func statusOf(err error) int {
-	switch {
-	case errors.Is(err, kv.ErrRevisionMismatch):
-		return http.StatusConflict
-	case errors.Is(err, kv.ErrLocked):
-		return http.StatusLocked
-	case errors.Is(err, errRequest):
-		return http.StatusBadRequest
-	}
-	return kvhttp.Status(err)
 }
 
 // errRequest is an error of the page, or of a value that a person has typed.

@@ -9,11 +9,9 @@ import (
 	"github.com/revkv/kv/textkey"
 )
 
-// valueSearchSize is the size up to which a search of a bucket finds values too.
-const valueSearchSize = 16 << 20
-
 // search yields the keys that a text finds.
 func (r *request) search(text string) iter.Seq2[row, error] {
+	const valueSearchSize = 16 << 20 // of a bucket, up to which a search finds values too
 	var opts []kv.ListOption
 	if isPattern(text) || r.status.Bytes > valueSearchSize {
 		opts = append(opts, kv.MetaOnly())

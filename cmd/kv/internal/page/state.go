@@ -41,8 +41,10 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request) {
 	const heartbeat = 10 * time.Second      // tells the page that the connection is alive
 	w.Header().Set("Content-Type", "text/event-stream")
 	now := state{Source: s.source.Name, Add: s.Add, Buckets: []bucketState{}}
-	if err := s.source.locked(); err != nil {
-		now.Locked = lockedText(err)
+	if err := s.source.locked(); errors.Is(err, vfs.ErrLocked) {
+		now.Locked = "Another program has the directory open, so this page only shows it. Changes appear as they happen."
+	} else if err != nil {
+		now.Locked = fmt.Sprintf("This page can only show the directory: %v.", err)
 	}
 	var sent []byte
 	var last time.Time
@@ -65,13 +67,6 @@ func (s *Server) events(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
-}
-
-func lockedText(err error) string {
-	if errors.Is(err, vfs.ErrLocked) {
-		return "Another program has the directory open, so this page only shows it. Changes appear as they happen."
-	}
-	return fmt.Sprintf("This page can only show the directory: %v.", err)
 }
 
 // update replaces the buckets of a state. After an error the old ones stay.

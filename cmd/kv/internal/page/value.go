@@ -27,16 +27,12 @@ type view struct {
 	Headers  map[string][]string `json:"headers,omitempty"`
 }
 
-const (
-	// viewLimit is how many bytes of text the page shows at first, and fullLimit at most.
-	viewLimit = 64 << 10
-	fullLimit = 8 << 20
-	// dumpLimit is how many bytes of a value are shown as bytes.
-	dumpLimit = 8 << 10
-)
+// viewLimit is how many bytes of text the page shows at first.
+const viewLimit = 64 << 10
 
 // viewOf returns a value in one of its views, or in the best one.
 func viewOf(value []byte, wanted string, full bool) view {
+	const fullLimit, dumpLimit = 8 << 20, 8 << 10 // the most bytes that are shown as text, and as bytes
 	v := view{Views: viewsOf(value), Size: len(value)}
 	if v.View = v.Views[0]; slices.Contains(v.Views, wanted) {
 		v.View = wanted
@@ -77,8 +73,7 @@ func cut(value []byte, limit int) ([]byte, bool) {
 }
 
 // viewsOf returns the views that make sense for a value.
-func viewsOf(value []byte) []string {
-	var views []string
+func viewsOf(value []byte) (views []string) {
 	if imageType(value) != "" {
 		views = append(views, "image")
 	}
@@ -136,10 +131,8 @@ type comparison struct {
 
 // compareValues compares two values line by line. JSON is indented before.
 func compareValues(from, to []byte) comparison {
-	const (
-		sizeLimit = 16 << 20
-		lineLimit = 2000
-	)
+	const sizeLimit = 16 << 20
+	const lineLimit = 2000
 	c := comparison{Lines: []line{}}
 	switch {
 	case bytes.Equal(from, to):

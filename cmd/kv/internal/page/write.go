@@ -13,9 +13,6 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/place"
 )
 
-// maxBody is the size of a request. The page sends files too.
-const maxBody = 256 << 20
-
 // written is the answer to a write.
 type written struct {
 	Revision uint64 `json:"revision"`
@@ -24,6 +21,7 @@ type written struct {
 // write writes the body as the value of a key, or deletes the key, if "last" is its newest revision. The value
 // keeps the deadline of the one before, and its headers unless there are new ones.
 func (s *Server) write(r *request) (any, error) {
+	const maxBody = 256 << 20 // the page sends files too
 	if r.Has("delete") {
 		return s.replace(r, kv.Entry{Operation: kv.Delete})
 	}
@@ -59,12 +57,12 @@ func (s *Server) write(r *request) (any, error) {
 func parseHeaders(text string) (map[string][]string, error) {
 	headers := map[string][]string{}
 	for line := range strings.Lines(text) {
-		name, value, ok := strings.Cut(strings.TrimSpace(line), ":")
-		if name == "" && !ok {
+		if line = strings.TrimSpace(line); line == "" {
 			continue
 		}
+		name, value, ok := strings.Cut(line, ":")
 		if name = strings.TrimSpace(name); name == "" || !ok {
-			return nil, requestErrorf("A header is a name and a value, such as Author: ann. This is none: %q", strings.TrimSpace(line))
+			return nil, requestErrorf("A header is a name and a value, such as Author: ann. This is none: %q", line)
 		}
 		headers[name] = append(headers[name], strings.TrimSpace(value))
 	}
@@ -97,7 +95,7 @@ func (s *Server) revert(r *request) (any, error) {
 			return nil, r.conflict("undo", r.key, r.last, 0)
 		case list[i].Before == nil:
 			return nil, requestErrorf("The bucket has not kept the value before.")
-		case i > 0 && list[i-1].isPut:
+		case i > 0 && list[i-1].Operation == kv.Put.String():
 			r.to = list[i-1].Revision
 		}
 	}
