@@ -101,25 +101,21 @@ func (l *loader) run(parse func(flags []string) error) (err error) {
 	if err := l.check(l.add); err != nil {
 		return inFile(l.name, fmt.Errorf("%w\nNothing was written.%s", err, l.advice(parse, err)))
 	}
-	switch {
-	case l.remove && len(l.last) == 0:
+	if l.remove && len(l.last) == 0 {
 		return inFile(l.name, errors.New("the file has no keys, and --delete would delete all"))
-	case l.dryRun:
-		err = l.app.withBucket(reading, l.sync)
-	default:
-		err = l.app.withBucket(writing, l.sync)
 	}
-	if err != nil {
+	how := writing
+	if l.dryRun {
+		how = reading
+	}
+	if err := l.app.withBucket(how, l.sync); err != nil {
 		return fmt.Errorf("%w%s%s", err, writtenBefore, count(l.result.Written, "key"))
 	}
 	return l.show()
 }
 
-// Reasons to stop trying flags.
-var (
-	errRepeats = errors.New("a key repeats")
-	errEnough  = errors.New("enough was read")
-)
+// errEnough ends a try of flags on a large file.
+var errEnough = errors.New("enough was read")
 
 // advice returns command lines that load the file in spite of an error. It tries the flags that the error names, and then
 // those of the next error. Of a large file it reads only a part.
@@ -140,7 +136,7 @@ func (l *loader) advice(parse func(flags []string) error, err error) string {
 			if err := l.add(p); err != nil || l.twice == 0 || !slices.Contains(flags, "--key") {
 				return err
 			}
-			return errRepeats
+			return errors.New("a key repeats")
 		})
 	}
 	server := l.app.server // it can have a password

@@ -60,13 +60,6 @@ func (c *command) addWrite(method place.Method) *place.Write {
 	return w
 }
 
-// A revisionDocument is a new revision as --json shows it.
-type revisionDocument struct {
-	Bucket   string `json:"bucket"`
-	Key      string `json:"key"`
-	Revision uint64 `json:"revision"`
-}
-
 // putValue writes the value of a command line, whose arguments are a bucket, a key and perhaps a value. It
 // shows the value, unless that was read from standard input, and the new revision.
 func (a *app) putValue(args []string, w place.Write) (err error) {
@@ -95,7 +88,7 @@ func (a *app) putValue(args []string, w place.Write) (err error) {
 		case err != nil:
 			return a.writeAdvice(w, isArgument, err)
 		case a.json:
-			return a.ui.JSON(revisionDocument{a.bucket, w.Key, revision})
+			return a.ui.JSON(object{"bucket": a.bucket, "key": w.Key, "revision": revision})
 		case isArgument:
 			a.ui.Printf("%s\n", ui.Value(w.Value))
 		}

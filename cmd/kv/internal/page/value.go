@@ -33,7 +33,17 @@ const viewLimit = 64 << 10
 // viewOf returns a value in one of its views, or in the best one.
 func viewOf(value []byte, wanted string, full bool) view {
 	const fullLimit, dumpLimit = 8 << 20, 8 << 10 // the most bytes that are shown as text, and as bytes
-	v := view{Views: viewsOf(value), Size: len(value)}
+	v := view{Size: len(value)}
+	if imageType(value) != "" {
+		v.Views = append(v.Views, "image")
+	}
+	if isDocument(value) {
+		v.Views = append(v.Views, "json")
+	}
+	if isText(value) {
+		v.Views = append(v.Views, "text")
+	}
+	v.Views = append(v.Views, "bytes")
 	if v.View = v.Views[0]; slices.Contains(v.Views, wanted) {
 		v.View = wanted
 	}
@@ -70,20 +80,6 @@ func cut(value []byte, limit int) ([]byte, bool) {
 		limit--
 	}
 	return value[:limit], true
-}
-
-// viewsOf returns the views that make sense for a value.
-func viewsOf(value []byte) (views []string) {
-	if imageType(value) != "" {
-		views = append(views, "image")
-	}
-	if isDocument(value) {
-		views = append(views, "json")
-	}
-	if isText(value) {
-		views = append(views, "text")
-	}
-	return append(views, "bytes")
 }
 
 func isText(value []byte) bool { return utf8.Valid(value) && !bytes.ContainsRune(value, 0) }
