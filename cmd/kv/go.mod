@@ -7,7 +7,7 @@ require (
 	github.com/jedib0t/go-pretty/v6 v6.8.3 // tables
 	github.com/mattn/go-runewidth v0.0.16 // the width of characters in tables
 	github.com/nats-io/nats.go v1.56.0 // kv --server
-	github.com/revkv/kv v0.0.0-20261223100737-7b32618916a2
+	github.com/revkv/kv v0.0.0-20261225201421-ec397617311a
 	github.com/revkv/kv/natskv v0.0.0-20261223100756-e4a7b6729d1d // kv serve
 	github.com/rogpeppe/go-internal v1.16.0 // kv diff; scripts that test the commands
 	github.com/schollz/progressbar/v3 v3.19.1 // progress of long commands
