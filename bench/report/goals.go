@@ -83,6 +83,7 @@ var reasons = []struct{ name, peer, why string }{
 	{"Put", "engine=nats-server", "the client, which is the same, takes two thirds of the time of a call or more: see engine=client"},
 	{"WatchStart", "engine=buntdb", "revkv delivers entries in order of revision, each with its time; BuntDB reads its tree"},
 	{"FilePut/sync=always", "engine=pebble", "both wait for the same disk"},
+	{"FilePut/sync=always", "engine=append", "both wait for the same disk"},
 	{"Open", "engine=map", "revkv reads its files, and how much of them the system has in memory changes from round to round"},
 	{"Scan", "engine=buntdb", "revkv lists keys and looks up each entry, with its revision and times; BuntDB has the values in its tree"},
 	{"FileGet", "engine=bbolt", "most of the time waits for memory: the index, the revision, its key and its record. With 1,000 keys, which fit the processor's cache, revkv takes a third of the time of bbolt"},
