@@ -75,11 +75,23 @@ func TestFault(t *testing.T) {
 		for what, fault := range diskFaults {
 			t.Run(name+"/"+what, func(t *testing.T) {
 				t.Parallel()
-				ops := random(*seed, 100, Profile{Skip: []string{"watch", "read", "stop"}, Values: 600})
+				ops := lookBeforeCopies(random(*seed, 100, Profile{Skip: []string{"watch", "read", "stop"}, Values: 600}))
 				shorten(t, ops, func(ops []kvtest.Op) error { return failSome(t, ops, policy, fault) })
 			})
 		}
 	}
+}
+
+// lookBeforeCopies reads the buckets before each copy. Limit markers are late after a fault, and a copy without them has
+// other revisions than the model's. The read shows that they are missing: see checkError.
+func lookBeforeCopies(ops []kvtest.Op) (all []kvtest.Op) {
+	for _, op := range ops {
+		if op.Do == "copy-bucket" {
+			all = append(all, kvtest.Op{Do: "dump"}, kvtest.Op{Do: "dump", Bucket: "other"})
+		}
+		all = append(all, op)
+	}
+	return all
 }
 
 // A bucket can be deleted when the disk is full, which frees space.
