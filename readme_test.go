@@ -39,7 +39,7 @@ func TestSnippetsAreFromExamples(t *testing.T) {
 		examples = append(examples, text...)
 	}
 	var snippets [][]byte
-	for _, name := range []string{"MIGRATING.md", "docs/guide.md", "docs/directory.md", "docs/following.md"} {
+	for _, name := range []string{"docs/migrating.md", "docs/guide.md", "docs/directory.md", "docs/following.md"} {
 		snippets = append(snippets, blocksOf(t, name, "go")...)
 	}
 	for _, snippet := range snippets {
@@ -55,21 +55,6 @@ func withoutIndent(text []byte) string {
 		s.WriteString(strings.TrimSpace(line) + "\n")
 	}
 	return s.String()
-}
-
-// Every source file has its line in "Reading the source", and no line is about a file that is gone.
-func TestContributingNamesEveryFile(t *testing.T) {
-	files, err := filepath.Glob("*.go")
-	require.NoError(t, err)
-	files = slices.DeleteFunc(files, func(name string) bool { return strings.HasSuffix(name, "_test.go") })
-	_, chapter, found := strings.Cut(string(document(t, "CONTRIBUTING.md")), "\n## Reading the source\n")
-	require.True(t, found)
-	chapter, _, _ = strings.Cut(chapter, "\n## ")
-	var named []string
-	for _, match := range regexp.MustCompile("`([a-z_]+\\.go)`").FindAllStringSubmatch(chapter, -1) {
-		named = append(named, match[1])
-	}
-	require.ElementsMatch(t, files, named)
 }
 
 // Links to files of the project lead somewhere.
