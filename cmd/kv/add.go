@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/cmd/kv/internal/place"
+	"github.com/revkv/kv/cmd/kv/internal/backend"
 )
 
 func (a *app) add(c *command) {
@@ -22,7 +22,7 @@ another one, that is an error.`
 	configured := c.addConfig()
 	c.addFlags("json")
 	c.run = func([]string) error {
-		return a.withPlace(creating, func(p place.Place) error {
+		return a.withBackend(creating, func(p backend.Backend) error {
 			b, err := p.CreateBucket(a.ctx, configured(kv.Config{Bucket: a.bucket}))
 			if errors.Is(err, kv.ErrBucketExists) {
 				return hint(err, "To change its configuration, use the same flags with: %s", a.command("edit", a.bucket))
@@ -45,10 +45,10 @@ If a shorter history or TTL removes revisions, the command asks first.`
 	configured := c.addConfig()
 	c.addFlags("force", "json")
 	c.run = func([]string) error {
-		if err := a.read(func(b place.Bucket) error { return a.confirmLimits(b, configured(b.Config())) }); err != nil {
+		if err := a.read(func(b backend.Bucket) error { return a.confirmLimits(b, configured(b.Config())) }); err != nil {
 			return err
 		}
-		return a.withBucket(writing, func(p place.Place, b place.Bucket) error {
+		return a.withBucket(writing, func(p backend.Backend, b backend.Bucket) error {
 			b, err := p.UpdateBucket(a.ctx, configured(b.Config()))
 			if err != nil {
 				return err
@@ -59,13 +59,13 @@ If a shorter history or TTL removes revisions, the command asks first.`
 }
 
 // confirmLimits asks a question if a bucket would not keep all its revisions with another configuration.
-func (a *app) confirmLimits(b place.Bucket, cfg kv.Config) error {
+func (a *app) confirmLimits(b backend.Bucket, cfg kv.Config) error {
 	old := b.Config()
 	if shorter := cfg.TTL > 0 && (old.TTL == 0 || cfg.TTL < old.TTL); a.force || !shorter && cfg.History >= old.History {
 		return nil
 	}
 	surplus, kept := 0, map[string]int{} // of keys whose oldest revisions have been counted
-	for e, err := range b.Watch(a.ctx, place.Watch{Pattern: ">", From: 1, MetaOnly: true}) {
+	for e, err := range b.Watch(a.ctx, backend.Watch{Pattern: ">", From: 1, MetaOnly: true}) {
 		switch {
 		case err != nil:
 			return err
@@ -129,7 +129,7 @@ is sent to the server.`
 	c.run = func([]string) error {
 		return a.withDB(writing, func(db *kv.DB) error {
 			_, err := db.Promote(a.ctx, a.bucket)
-			return a.missingBucket(place.Directory(db), err)
+			return a.missingBucket(backend.Directory(db), err)
 		})
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/cmd/kv/internal/place"
+	"github.com/revkv/kv/cmd/kv/internal/backend"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
 )
 
@@ -21,7 +21,7 @@ func (a *app) info(c *command) {
 	c.run = func([]string) error { return a.read(a.showInfo) }
 }
 
-func (a *app) showInfo(b place.Bucket) error {
+func (a *app) showInfo(b backend.Bucket) error {
 	st, err := b.Status(a.ctx)
 	if err != nil {
 		return err

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/backend"
 	"github.com/revkv/kv/cmd/kv/internal/load"
-	"github.com/revkv/kv/cmd/kv/internal/place"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
 	"github.com/revkv/kv/internal/subject"
 )
@@ -25,7 +25,7 @@ type loader struct {
 	name   string
 	input  load.Input
 	file   *load.File
-	limits place.Limits
+	limits backend.Limits
 
 	checked
 	result      loadDocument
@@ -73,7 +73,7 @@ func (l *loader) add(p load.Pair) error {
 			l.invalid = append(l.invalid, &load.LineError{Line: p.Line, Reason: reason, Try: [][]string{{"--encode-keys"}}})
 		}
 	}
-	if err := l.limits.Check(place.Write{Key: p.Key, Value: p.Value}); err != nil {
+	if err := l.limits.Check(backend.Write{Key: p.Key, Value: p.Value}); err != nil {
 		return &load.LineError{Line: p.Line, Reason: err.Error()}
 	}
 	hash := maphash.String(seed, p.Key)
@@ -93,25 +93,25 @@ func (l *loader) add(p load.Pair) error {
 }
 
 // sync writes the differences between the file and a bucket, or collects them for a dry run.
-func (l *loader) sync(p place.Place, b place.Bucket) error {
+func (l *loader) sync(p backend.Backend, b backend.Bucket) error {
 	now := b
 	if l.limits.TTL && l.ttl == 0 { // a server does not tell which keys expire, but the copy of its bucket does
 		copied, err := p.Engine(l.app.ctx, b.Name())
 		if err != nil {
 			return err
 		}
-		now = place.Local{Bucket: copied}
+		now = backend.Local{Bucket: copied}
 	}
 	l.differences = l.app.ui.NewTable("Differences in bucket "+b.Name(), "", "Key", "Value", "Before")
-	out := batch{write: func(writes []place.Write) error { return l.write(now, b, writes) }}
+	out := batch{write: func(writes []backend.Write) error { return l.write(now, b, writes) }}
 	index := 0
 	err := out.flush(l.file.Each(func() {}, func(p load.Pair) error {
 		if index++; l.last[maphash.String(seed, p.Key)].index != index {
 			return nil
 		}
-		w := place.Write{Method: place.Put, Key: p.Key, Value: p.Value, TTL: l.ttl, HasTTL: l.ttl > 0, AnyKey: kv.CheckKey(p.Key) != nil}
+		w := backend.Write{Method: backend.Put, Key: p.Key, Value: p.Value, TTL: l.ttl, HasTTL: l.ttl > 0, AnyKey: kv.CheckKey(p.Key) != nil}
 		if l.keep {
-			w.Method = place.Create
+			w.Method = backend.Create
 		}
 		return out.add(w)
 	}))
@@ -120,7 +120,7 @@ func (l *loader) sync(p place.Place, b place.Bucket) error {
 	}
 	for e, err := range withPrefix(now.Entries(l.app.ctx, ">", kv.MetaOnly()), l.Prefix) {
 		if _, inFile := l.last[maphash.String(seed, e.Key)]; err == nil && !inFile {
-			err = out.add(place.Write{Method: place.Delete, Key: e.Key})
+			err = out.add(backend.Write{Method: backend.Delete, Key: e.Key})
 		}
 		if err != nil {
 			return err
@@ -131,7 +131,7 @@ func (l *loader) sync(p place.Place, b place.Bucket) error {
 
 // write makes those writes that change something. They are all deletions, or none. A key that expires is written again,
 // which renews it.
-func (l *loader) write(now, b place.Bucket, writes []place.Write) error {
+func (l *loader) write(now, b backend.Bucket, writes []backend.Write) error {
 	const mostShown = 20
 	entries, errs := make([]kv.Entry, len(writes)), make([]error, len(writes))
 	var reads sync.WaitGroup // a server answers them together
@@ -140,7 +140,7 @@ func (l *loader) write(now, b place.Bucket, writes []place.Write) error {
 	}
 	reads.Wait()
 	expires, total := l.ttl > 0 || b.Config().TTL > 0, &l.result.Written
-	var changing []place.Write
+	var changing []backend.Write
 	for i, w := range writes {
 		e, what := entries[i], "changed"
 		switch {
@@ -148,7 +148,7 @@ func (l *loader) write(now, b place.Bucket, writes []place.Write) error {
 			what = "new"
 		case errs[i] != nil:
 			return errs[i]
-		case w.Method == place.Delete:
+		case w.Method == backend.Delete:
 			what, total = "deleted", &l.result.Deleted
 		case l.keep, bytes.Equal(e.Value, w.Value) && !expires && e.Expires.IsZero():
 			l.result.Unchanged++
@@ -215,13 +215,13 @@ func (l *loader) show() error {
 
 // A batch collects writes of different keys, because their order is not defined.
 type batch struct {
-	write  func([]place.Write) error
-	writes []place.Write
+	write  func([]backend.Write) error
+	writes []backend.Write
 	keys   map[string]bool
 	bytes  int
 }
 
-func (b *batch) add(w place.Write) (err error) {
+func (b *batch) add(w backend.Write) (err error) {
 	const mostWrites, mostBytes = 1000, 1 << 20 // that share a sync of the disk, except for the last value
 	if b.keys[w.Key] || len(b.writes) == mostWrites || b.bytes > mostBytes {
 		err = b.flush(nil)

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/cmd/kv/internal/place"
+	"github.com/revkv/kv/cmd/kv/internal/backend"
 )
 
 func (a *app) lock(c *command) {
@@ -40,8 +40,8 @@ is interrupted. The exit status is that of the command.`
 		ctx := a.ctx
 		a.ctx = context.WithoutCancel(ctx)
 		const pause = 200 * time.Millisecond
-		err := l.write(place.Create)
-		for ; errors.Is(err, kv.ErrKeyExists) && !*try; err = l.write(place.Create) {
+		err := l.write(backend.Create)
+		for ; errors.Is(err, kv.ErrKeyExists) && !*try; err = l.write(backend.Create) {
 			if !sleep(ctx, pause) {
 				return ctx.Err()
 			}
@@ -88,7 +88,7 @@ func (l *lease) run(ctx context.Context, command []string) error {
 	if lost := context.Cause(ctx); errors.Is(lost, errLost) {
 		return lost
 	}
-	return errors.Join(err, l.write(place.Delete))
+	return errors.Join(err, l.write(backend.Delete))
 }
 
 var errLost = errors.New("the lock was lost, and the command was interrupted")
@@ -100,7 +100,7 @@ func (l *lease) renew(ctx context.Context, lose func(error)) {
 	late := time.AfterFunc(left(), func() { lose(fmt.Errorf("%w: it could not be renewed in time", errLost)) })
 	defer late.Stop()
 	for sleep(ctx, l.ttl/4) {
-		if err := l.write(place.Update); err == nil {
+		if err := l.write(backend.Update); err == nil {
 			late.Reset(left())
 		} else if errors.Is(err, kv.ErrRevisionMismatch) || left() < l.ttl/4 {
 			lose(fmt.Errorf("%w: %w", errLost, err))
@@ -109,12 +109,12 @@ func (l *lease) renew(ctx context.Context, lose func(error)) {
 }
 
 // write writes the key, if this program has written its newest revision.
-func (l *lease) write(method place.Method) error {
-	w := place.Write{Method: method, Key: l.key, Revision: l.revision}
-	if method != place.Delete {
+func (l *lease) write(method backend.Method) error {
+	w := backend.Write{Method: method, Key: l.key, Revision: l.revision}
+	if method != backend.Delete {
 		w.Value, w.TTL, w.HasTTL = l.value, l.ttl, true
 	}
-	return l.app.write(func(b place.Bucket) error {
+	return l.app.write(func(b backend.Bucket) error {
 		began := time.Now()
 		revision, err := b.Write(l.app.ctx, w)
 		if err == nil {

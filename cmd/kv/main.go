@@ -10,7 +10,7 @@
 //	command.go    what all commands share: arguments and completion; flags.go has their flags
 //	usage.go      the help, and what was meant by an invalid command line
 //	advice.go     errors, with what to do about them
-//	place.go      the buckets of the directory or of a server
+//	backend.go      the buckets of the directory or of a server
 //	directory.go  finding and opening the directory; serverbackup.go reads backups of a server
 //	files.go      files that commands read and write
 //	add.go        add, edit, promote

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/backend"
 	"github.com/revkv/kv/cmd/kv/internal/moment"
-	"github.com/revkv/kv/cmd/kv/internal/place"
 )
 
 // moment returns the revision that a bucket had at a time that a person has typed. If that is the newest, it is 0.
@@ -85,7 +85,7 @@ func (s *Server) back(r *request) (any, error) {
 		}
 	}
 	p.Newest += uint64(p.Count)
-	return p, s.inBucket(r, func(b place.Bucket) error {
+	return p, s.inBucket(r, func(b backend.Bucket) error {
 		_, err := b.TakeBack(r.Context(), changes)
 		return err
 	})

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/cmd/kv/internal/place"
+	"github.com/revkv/kv/cmd/kv/internal/backend"
 	"github.com/revkv/kv/natskv"
 )
 
@@ -42,7 +42,7 @@ func newSite(t *testing.T, fill func(*kv.DB)) *site {
 	db, err := kv.OpenReadOnly(dir, kv.Live())
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = db.Close() })
-	s.serve(&Source{Place: place.Directory(db), Name: dir, IsDirectory: true}, "127.0.0.1:0")
+	s.serve(&Source{Backend: backend.Directory(db), Name: dir, IsDirectory: true}, "127.0.0.1:0")
 	return s
 }
 
@@ -56,11 +56,11 @@ func newRemoteSite(t *testing.T, fill func(*kv.DB)) *site {
 	server := natskv.NewServer(db)
 	go server.Serve(l)
 	t.Cleanup(server.Close)
-	p, err := place.Connect(l.Addr().String(), "", true)
+	p, err := backend.Connect(l.Addr().String(), "", true)
 	require.NoError(t, err)
 	s := &site{t: t, change: func(f func(*kv.DB)) { f(db) }}
 	t.Cleanup(func() { _ = p.Close() })
-	s.serve(&Source{Place: p, Name: l.Addr().String()}, "127.0.0.1:0")
+	s.serve(&Source{Backend: p, Name: l.Addr().String()}, "127.0.0.1:0")
 	return s
 }
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/cmd/kv/internal/place"
+	"github.com/revkv/kv/cmd/kv/internal/backend"
 )
 
 // A memory has seen values of buckets that keep only one revision of a key, which is the default. So the page
@@ -54,7 +54,7 @@ func (s *seen) read(ctx context.Context, src *Source, bucket string) error {
 	if err != nil {
 		return err
 	}
-	for e, err := range (place.Local{Bucket: b}).Watch(ctx, place.Watch{Pattern: ">", From: s.newest + 1}) {
+	for e, err := range (backend.Local{Bucket: b}).Watch(ctx, backend.Watch{Pattern: ">", From: s.newest + 1}) {
 		if err != nil || s.size > seenSize {
 			return err
 		}

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/cmd/kv/internal/place"
+	"github.com/revkv/kv/cmd/kv/internal/backend"
 	"github.com/revkv/kv/kvhttp"
 )
 
@@ -19,7 +19,7 @@ type request struct {
 	*http.Request
 	url.Values // its parameters
 
-	bucket place.Local
+	bucket backend.Local
 	status kv.Status
 	key    string
 
