@@ -218,8 +218,8 @@ func TestMatch(t *testing.T) {
 		b := newBroker()
 		c := dial(t, b)
 		require.Empty(t, c.talk("SUB %s 1\n", row.pattern))
-		assert.Equal(t, row.want, b.Wanted(row.subject), "%s %s", row.pattern, row.subject)
-		assert.Equal(t, row.pattern == row.subject, b.WantedAlone(row.subject), "%s %s", row.pattern, row.subject)
+		assert.Equal(t, row.want, b.HasSubscriber(row.subject), "%s %s", row.pattern, row.subject)
+		assert.Equal(t, row.pattern == row.subject, b.HasLiteralSubscriber(row.subject), "%s %s", row.pattern, row.subject)
 		require.Empty(t, c.talk("UNSUB 1\n"))
 		assert.Empty(t, b.routes)
 	}

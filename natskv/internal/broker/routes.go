@@ -79,16 +79,16 @@ func (b *Broker) matching(subject string) iter.Seq[*subscription] {
 	}
 }
 
-// Wanted reports whether there is a subscription to a subject.
-func (b *Broker) Wanted(subject string) bool {
+// HasSubscriber reports whether there is a subscription to a subject.
+func (b *Broker) HasSubscriber(subject string) bool {
 	for range b.matching(subject) {
 		return true
 	}
 	return false
 }
 
-// WantedAlone reports whether there is a subscription without wildcards to a subject.
-func (b *Broker) WantedAlone(subject string) bool {
+// HasLiteralSubscriber reports whether there is a subscription without wildcards to a subject.
+func (b *Broker) HasLiteralSubscriber(subject string) bool {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
 	return len(b.routes[subject]) > 0

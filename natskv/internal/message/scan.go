@@ -1,5 +1,4 @@
-// Package scan finds single revisions of a bucket, and reads its present entries in order of revision.
-package scan
+package message
 
 import (
 	"cmp"
@@ -19,19 +18,19 @@ type Scanner struct {
 	Err     error       // why entries has ended early
 }
 
-// Patterns returns a scanner of the keys that match one of the patterns. The caller ranges over its entries.
-func Patterns(ctx context.Context, b *kv.Bucket, patterns []string, opts ...kv.WatchOption) *Scanner {
+// Scan returns a scanner of the keys that match one of the patterns. The caller ranges over its entries.
+func Scan(ctx context.Context, b *kv.Bucket, patterns []string, opts ...kv.WatchOption) *Scanner {
 	w, err := b.WatchFiltered(ctx, patterns, append(opts, kv.AnyKey())...)
 	return &Scanner{ctx, w, err}
 }
 
-// Filter is scan for the filter of a client.
-func Filter(ctx context.Context, b *kv.Bucket, filter string, opts ...kv.WatchOption) *Scanner {
+// ScanFilter is Scan for the filter of a client.
+func ScanFilter(ctx context.Context, b *kv.Bucket, filter string, opts ...kv.WatchOption) *Scanner {
 	pattern, err := streamcfg.PatternOf(b.Name(), filter)
 	if err != nil || pattern == "" {
 		return &Scanner{Err: err}
 	}
-	return Patterns(ctx, b, []string{pattern}, opts...)
+	return Scan(ctx, b, []string{pattern}, opts...)
 }
 
 // Entries yields the entries, and then ends the scanner.
@@ -66,7 +65,7 @@ func (s *Scanner) Last() (last kv.Entry, err error) {
 
 // EntryAt returns the entry of a revision, marker or not, if its key matches a pattern.
 func EntryAt(ctx context.Context, b *kv.Bucket, pattern string, revision uint64, opts ...kv.WatchOption) (kv.Entry, error) {
-	e, err := Patterns(ctx, b, []string{pattern}, append(opts, kv.ResumeFromRevision(max(revision, 1)))...).First()
+	e, err := Scan(ctx, b, []string{pattern}, append(opts, kv.ResumeFromRevision(max(revision, 1)))...).First()
 	if err == nil && e.Revision != revision {
 		return kv.Entry{}, jserr.ErrNoMessage
 	}
@@ -89,7 +88,7 @@ func LastEntry(ctx context.Context, b *kv.Bucket, filter string, opts ...kv.Watc
 			return e, nil
 		}
 	}
-	return Patterns(ctx, b, []string{pattern}, opts...).Last()
+	return Scan(ctx, b, []string{pattern}, opts...).Last()
 }
 
 func IsDeleted(b *kv.Bucket) bool {

@@ -1,4 +1,4 @@
-package jsopt
+package natsgo
 
 import (
 	"errors"
@@ -154,14 +154,14 @@ func TestUnknownOption(t *testing.T) {
 		"known":                 {[]LaterOption{meta}, ""},
 		"unknown field":         {[]LaterOption{meta, colour}, "one sets colour"},
 		"unknown and wrapped":   {[]LaterOption{laterPointer{colour}}, "one sets colour"},
-		"no function":           {[]LaterOption{laterNumber(7)}, "jsopt.laterNumber is no option of the client"},
-		"embedded out of reach": {[]LaterOption{laterHidden{meta}}, "jsopt.laterHidden is no option of the client"},
-		"nothing inside":        {[]LaterOption{laterPointer{}}, "jsopt.laterPointer is no option of the client"},
-		"nil function":          {[]LaterOption{laterFunc(nil)}, "jsopt.laterFunc is no option of the client"},
-		"nil pointer":           {[]LaterOption{(*laterPointer)(nil)}, "*jsopt.laterPointer is no option of the client"},
-		"other kind":            {[]LaterOption{meta, other}, "jsopt.otherFunc is of another kind"},
+		"no function":           {[]LaterOption{laterNumber(7)}, "natsgo.laterNumber is no option of the client"},
+		"embedded out of reach": {[]LaterOption{laterHidden{meta}}, "natsgo.laterHidden is no option of the client"},
+		"nothing inside":        {[]LaterOption{laterPointer{}}, "natsgo.laterPointer is no option of the client"},
+		"nil function":          {[]LaterOption{laterFunc(nil)}, "natsgo.laterFunc is no option of the client"},
+		"nil pointer":           {[]LaterOption{(*laterPointer)(nil)}, "*natsgo.laterPointer is no option of the client"},
+		"other kind":            {[]LaterOption{meta, other}, "natsgo.otherFunc is of another kind"},
 		"field of another type": {[]LaterOption{typed}, "metaOnly is of type int"},
-		"strange function":      {[]LaterOption{strangeFunc(func(int) error { return nil })}, "jsopt.strangeFunc is no option"},
+		"strange function":      {[]LaterOption{strangeFunc(func(int) error { return nil })}, "natsgo.strangeFunc is no option"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var set bool
