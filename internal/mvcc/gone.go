@@ -25,60 +25,21 @@ import (
 func (e *Engine) relate(v, previous *Version, since uint64) {
 	switch {
 	case e.loading: // earlier values may have been trimmed
-		v.since, v.announced = 1, v.Deadline == 0
-	case previous.exists():
+		v.since, v.outlastsOlder = 1, v.Deadline == 0
+	case previous.isKept():
 		v.since = previous.since
-		if e.isAnnounced(previous) {
+		if e.expiry.isAnnounced(previous) {
 			ends := e.Expires(previous)
-			v.announced = ends != 0 && ends <= e.Expires(v)
+			v.outlastsOlder = ends != 0 && ends <= e.Expires(v)
 		}
 	default:
-		v.since, v.announced = cmp.Or(since, v.Revision), since == 0
+		v.since, v.outlastsOlder = cmp.Or(since, v.Revision), since == 0
 	}
 }
-
-// isAnnounced reports whether v, the newest version of a key, expires no earlier than all values of the key before it. Then
-// the deadlines tell every follower that the key has ended.
-func (e *Engine) isAnnounced(v *Version) bool { return v.announced && v.Revision > e.retimed.Load() }
 
 // isErased reports whether v ends before the deadline that its followers know.
 func (e *Engine) isErased(v *Version) bool {
-	return v.Op == store.Put && (!e.Expired(v) || v.Revision <= e.retimed.Load())
-}
-
-// forget makes positions too old if followers that continue there would miss that keys have ended by a revision, given the
-// newest versions of the keys. Engine.mu is held.
-func (e *Engine) forget(by uint64, newest ...*Version) {
-	for _, v := range newest {
-		if e.isErased(v) {
-			e.outdate(by + 1)
-		} else if v.since < v.Revision {
-			e.outdate(v.Revision)
-		}
-	}
-}
-
-// depart is called before keys end without a revision, given their newest versions. When these are dropped, the caller
-// calls tell, and then watchers know. A watcher that reads in between reads again. Engine.mu is held.
-func (e *Engine) depart(newest ...*Version) (tell func()) {
-	ends := make([]end, len(newest))
-	for i, v := range newest {
-		if ends[i].Version = v; v.Op == store.Put {
-			ends[i] = end{&Version{Key: v.Key, Op: store.Purge, Revision: v.Revision, Created: v.Created, since: v.since}, true}
-			if e.isErased(v) {
-				ends[i].Revision = 0
-			}
-		}
-	}
-	e.departures.Add(1)
-	return func() {
-		if len(e.watchers.open) > 0 {
-			for _, end := range ends {
-				e.watchers.matching.Match(end.Key, func(w *Watcher) { w.miss(end) })
-			}
-		}
-		e.departures.Add(1)
-	}
+	return v.Op == store.Put && (!e.Expired(v) || v.Revision <= e.expiry.retimedUpTo.Load())
 }
 
 // An end is how a watcher learns that a key is gone: by its marker, or by one that the bucket never had. That has no
@@ -140,7 +101,7 @@ func (w *Watcher) nextEnd() Event {
 	w.ends = w.ends[1:]
 	w.position = max(w.position, end.Revision)
 	if !end.gone && end.HasHeaders() {
-		if value, ok, err := w.s.Value(end.Version); ok && err == nil {
+		if value, ok, err := w.engine.Value(end.Version); ok && err == nil {
 			return Event{Version: end.Version, Value: value}
 		}
 	}
@@ -167,4 +128,50 @@ func (w *Watcher) knows(v *Version) bool {
 
 // outlives reports whether the watcher may have delivered a value that does not end with v, the newest version of the
 // key, which has expired.
-func (w *Watcher) outlives(v *Version) bool { return w.knows(v) && !w.s.isAnnounced(v) }
+func (w *Watcher) outlives(v *Version) bool { return w.knows(v) && !w.engine.expiry.isAnnounced(v) }
+
+// removeKey drops all versions of a key without writing a revision. Expiry, Erase, PurgeDeletes
+// and Apply all remove keys here. Unless followers learn of the removal in another way (announced),
+// it invalidates their positions and notifies the watchers. Engine.mu is held.
+//
+// A caller that appends the removal to the log first calls invalidatePositions before that append.
+func (e *Engine) removeKey(newest *Version, announced bool) {
+	if !announced {
+		e.invalidatePositions(e.index.published.Load(), newest)
+		e.watchers.departures.begin() // a watcher that reads during the removal reads again
+		defer e.watchers.departures.end()
+	}
+	e.index.beginDrops()
+	for newest.kept > 1 { // oldest first, so that no older version takes the place of the newest
+		e.drop(newest.oldestKept(), newest)
+	}
+	e.drop(newest, newest)
+	e.index.endDrops()
+	if !announced && len(e.watchers.open) > 0 {
+		end := e.endOf(newest)
+		e.watchers.matching.Match(end.Key, func(w *Watcher) { w.miss(end) })
+	}
+}
+
+// invalidatePositions invalidates the positions from which a follower would miss that a key was
+// removed at a revision. Engine.mu is held.
+func (e *Engine) invalidatePositions(at uint64, newest *Version) {
+	switch {
+	case e.isErased(newest):
+		e.positions.invalidateBelow(at + 1)
+	case newest.since < newest.Revision:
+		e.positions.invalidateBelow(newest.Revision)
+	}
+}
+
+// endOf returns how watchers learn that a key is removed, given its newest version.
+func (e *Engine) endOf(newest *Version) end {
+	if newest.Op != store.Put {
+		return end{Version: newest}
+	}
+	marker := &Version{Key: newest.Key, Op: store.Purge, Created: newest.Created, since: newest.since}
+	if !e.isErased(newest) {
+		marker.Revision = newest.Revision
+	}
+	return end{Version: marker, gone: true}
+}

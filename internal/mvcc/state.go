@@ -10,29 +10,29 @@ import (
 
 // open opens a state behind the position. It returns nil if the watcher has ended.
 func (w *Watcher) open() (state *View) {
-	now := w.s.now() // first, so that settle leaves nothing that had expired then
-	w.s.settle()
+	now := w.engine.clock.now() // first, so that expireDue leaves nothing that had expired then
+	w.engine.expireDue()
 	w.few, w.left, w.values = nil, -1, false
-	w.s.mu.Lock()
+	w.engine.mu.Lock()
 	if w.Err() == nil {
 		w.takeMissing(w.position, w.position) // before the state, which may have a key again
-		state = w.s.openView(now)
+		state = w.engine.openView(now)
 		w.state.Store(state)
 		w.known = w.position
 		w.low.Store(w.position)
 		w.high.Store(state.revision)
-		c := &w.s.counts // a queue has many more markers than values
+		c := &w.engine.index.counts // a queue has many more markers than values
 		w.values = (w.IgnoreDeletes || w.Fresh) && !w.History && w.position == 0 && c.Markers > c.Keys/2
-		if w.Patterns.Patterns[0] == subject.All && w.s.started && now < w.s.due.Load() {
+		if w.Patterns.Patterns[0] == subject.All && w.engine.expiry.started && now < w.engine.expiry.due.Load() {
 			switch {
-			case w.History || w.s.depth == 1:
-				w.left = w.s.revisions.keptAfter(w.position)
+			case w.History || w.engine.index.depth == 1:
+				w.left = w.engine.index.revisions.keptAfter(w.position)
 			case w.position == 0:
-				w.left = w.s.counts.Keys
+				w.left = w.engine.index.counts.Keys
 			}
 		}
 	}
-	w.s.mu.Unlock()
+	w.engine.mu.Unlock()
 	if state != nil && (w.values || !slices.ContainsFunc(w.Patterns.Patterns, func(p subject.Pattern) bool { return !p.Bounded() })) {
 		w.lookUp(state)
 	}
@@ -123,11 +123,11 @@ func (w *Watcher) exists(state *View, v *Version) bool {
 	if newest == nil { // the engine is closed
 		return false
 	}
-	hadExpired := newest.dropped.Load() != 0 && state.config.expires(w.s.Created(newest)) <= w.s.now() // by an earlier TTL
-	if !hadExpired && !w.s.Expired(newest) {
-		return newest == v || !w.s.Expired(v)
+	hadExpired := newest.dropped.Load() != 0 && state.config.expires(w.engine.Created(newest)) <= w.engine.clock.now() // by an earlier TTL
+	if !hadExpired && !w.engine.Expired(newest) {
+		return newest == v || !w.engine.Expired(v)
 	}
-	if now := w.s.newest(v.Key); now != nil && now.Revision > state.revision {
+	if now := w.engine.index.visible(v.Key); now != nil && now.Revision > state.revision {
 		w.missed = true
 	}
 	return false

@@ -1,0 +1,30 @@
+package mvcc
+
+import "sync/atomic"
+
+// A seqlock lets lock-free readers detect a concurrent change: its counter is odd during one.
+// Writers hold Engine.mu, and may nest begin and end.
+type seqlock struct {
+	counter atomic.Uint64
+	nesting int
+}
+
+func (s *seqlock) begin() {
+	s.nesting++
+	if s.nesting == 1 {
+		s.counter.Add(1)
+	}
+}
+
+func (s *seqlock) end() {
+	s.nesting--
+	if s.nesting == 0 {
+		s.counter.Add(1)
+	}
+}
+
+// read returns the argument for unchanged.
+func (s *seqlock) read() uint64 { return s.counter.Load() }
+
+// unchanged reports whether no change was in progress at any time since read.
+func (s *seqlock) unchanged(read uint64) bool { return read%2 == 0 && s.counter.Load() == read }
