@@ -51,6 +51,10 @@ func TestConditions(t *testing.T) {
 		{"Range: bytes=1-2|If-Range: WRITTEN", 206, 204, 204, 204},
 		{"Range: bytes=1-2|If-Range: BEFORE", 200, 204, 204, 204},
 		{"Range: bytes=1-2|If-None-Match: TAG", 304, 412, 412, 204},
+		{"Range: items=1-2", 200, 204, 204, 204},
+		{"Range: Bytes=1-2", 206, 204, 204, 204},
+		{"If-Modified-Since: WRITTEN|If-Modified-Since: WRITTEN", 200, 204, 204, 204},
+		{"If-Unmodified-Since: BEFORE|If-Unmodified-Since: BEFORE", 200, 204, 204, 204},
 		{"Content-Range: bytes 0-2/5", 200, 400, 204, 400},
 	} {
 		for _, request := range []struct {
@@ -120,4 +124,66 @@ func TestKeysOfOtherClients(t *testing.T) {
 	require.Equal(t, "ann", c.send("GET", "/user:1", "").Body.String())
 	require.Equal(t, 204, c.send("DELETE", "/user:1", "").Code)
 	require.Equal(t, 400, c.send("PUT", "/user:2", "eve").Code)
+}
+
+// Histories, listings and event streams evaluate preconditions too. TAG is the ETag of the history.
+func TestConditionsOfCollections(t *testing.T) {
+	c := client{t, &kvhttp.Handler{Bucket: newBucket(t, kv.New(), kv.Config{History: 5})}}
+	c.send("PUT", "/color", "red")
+	c.send("DELETE", "/color", "")
+	tag := c.send("GET", "/color?history", "").Header().Get("ETag")
+	for _, row := range []struct {
+		header        string
+		history, list int
+	}{
+		{"If-None-Match: TAG", 304, 200},
+		{"If-None-Match: W/TAG", 304, 200},
+		{`If-None-Match: "other", ""`, 200, 200},
+		{"If-None-Match: *", 304, 304},
+		{"If-Match: TAG", 200, 412},
+		{"If-Match: W/TAG", 412, 412},
+		{`If-Match: ""`, 412, 412},
+		{"If-Match: *", 200, 200},
+		{"If-Unmodified-Since: Sat, 29 Oct 1994 19:43:31 GMT", 200, 200},
+	} {
+		header := strings.ReplaceAll(row.header, "TAG", tag)
+		for _, method := range []string{"GET", "HEAD"} {
+			require.Equal(t, row.history, c.send(method, "/color?history", "", header).Code, header)
+			require.Equal(t, row.list, c.send(method, "/", "", header).Code, header)
+			require.Equal(t, 404, c.send(method, "/none?history", "", header).Code, header)
+			require.Equal(t, 400, c.send(method, "/?limit=x", "", header).Code, header)
+		}
+		require.Equal(t, row.list, c.send("HEAD", "/", "", header, "Accept: text/event-stream").Code, header)
+	}
+	require.Equal(t, 204, c.send("POST", "/color?undo", "", "If-Match: "+tag).Code, "the tag also names the newest revision")
+	require.Equal(t, 412, c.send("POST", "/color?undo", "", "If-Match: "+tag).Code)
+}
+
+// A history changes without a new revision when its older revisions expire.
+func TestETagOfShrinkingHistory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := client{t, &kvhttp.Handler{Bucket: newBucket(t, kv.New(), kv.Config{History: 5, TTL: time.Hour})}}
+		c.send("PUT", "/color", "red")
+		time.Sleep(40 * time.Minute)
+		c.send("PUT", "/color", "blue")
+		condition := "If-None-Match: " + c.send("GET", "/color?history", "").Header().Get("ETag")
+		require.Equal(t, 304, c.send("GET", "/color?history", "", condition).Code)
+		time.Sleep(40 * time.Minute)
+		w := c.send("GET", "/color?history", "", condition)
+		require.Equal(t, 200, w.Code)
+		require.NotContains(t, w.Body.String(), "red")
+	})
+}
+
+// A request that fails without its preconditions reports that failure.
+func TestErrorsPrecedeConditions(t *testing.T) {
+	db := kv.New()
+	b := newBucket(t, db, kv.Config{})
+	_, err := b.PutString(t.Context(), "user:1", "ann", kv.AnyKey())
+	require.NoError(t, err)
+	c := client{t, &kvhttp.Handler{Bucket: b}}
+	require.Equal(t, 400, c.send("PUT", "/user:2", "eve", "If-Match: *").Code)
+	require.NoError(t, db.Close())
+	require.Equal(t, 503, c.send("GET", "/", "", "If-None-Match: *").Code)
+	require.Equal(t, 503, c.send("HEAD", "/", "").Code)
 }

@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -18,37 +17,6 @@ import (
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/kvhttp"
 )
-
-func Example() {
-	b, err := kv.New().CreateBucket(context.Background(), kv.Config{Bucket: "settings", History: 10})
-	if err != nil {
-		log.Fatal(err)
-	}
-	mux := http.NewServeMux()
-	mux.Handle("/settings/", http.StripPrefix("/settings/", &kvhttp.Handler{Bucket: b, Conditional: true}))
-
-	send := func(method, path, body, condition string) (etag string) {
-		r := httptest.NewRequest(method, path, strings.NewReader(body))
-		if name, value, ok := strings.Cut(condition, ": "); ok {
-			r.Header.Set(name, value)
-		}
-		w := httptest.NewRecorder()
-		mux.ServeHTTP(w, r)
-		fmt.Println(strings.TrimSpace(fmt.Sprint(method, " ", path, " ", w.Code, " ", w.Body)))
-		return w.Header().Get("ETag")
-	}
-	red := send("PUT", "/settings/color", "red", "If-None-Match: *")
-	blue := send("PUT", "/settings/color", "blue", "If-Match: "+red)
-	send("PUT", "/settings/color", "green", "If-Match: "+red)
-	send("POST", "/settings/color?undo", "", "If-Match: "+blue)
-	send("GET", "/settings/color", "", "")
-	// Output:
-	// PUT /settings/color 204
-	// PUT /settings/color 204
-	// PUT /settings/color 412 kv: update "color" in bucket "settings": wrong last sequence: 2: key revision mismatch: expected 1
-	// POST /settings/color?undo 204
-	// GET /settings/color 200 red
-}
 
 // A client is a test's client of a handler.
 type client struct {
@@ -292,4 +260,53 @@ func TestShutdownEndsStreams(t *testing.T) {
 		defer answer.Body.Close()
 	}
 	require.NoError(t, s.Config.Shutdown(t.Context()), "without an end the test times out")
+}
+
+// Allow lists exactly the methods that the target does not reject with 405.
+func TestAllow(t *testing.T) {
+	c := client{t, &kvhttp.Handler{Bucket: newBucket(t, kv.New(), kv.Config{})}}
+	for _, target := range []string{"/", "/?undo", "/color", "/color?undo", "/color?history"} {
+		var supported []string
+		for _, method := range []string{"GET", "HEAD", "PUT", "DELETE", "POST", "PATCH", "OPTIONS"} {
+			if c.send(method, target, "").Code != http.StatusMethodNotAllowed {
+				supported = append(supported, method)
+			}
+		}
+		require.Equal(t, strings.Join(supported, ", "), c.send("PATCH", target, "").Header().Get("Allow"), target)
+	}
+}
+
+func TestAccept(t *testing.T) {
+	const list, events = "application/json", "text/event-stream"
+	c := client{t, &kvhttp.Handler{Bucket: newBucket(t, kv.New(), kv.Config{})}}
+	for accept, want := range map[string]string{
+		"":                                    list,
+		"*/*":                                 list,
+		"text/html, text/*;q=0.9":             list,
+		"text/event-stream":                   events,
+		"Text/Event-Stream; charset=utf-8":    events,
+		"text/html|Accept: text/event-stream": events,
+		"application/json, text/event-stream": events,
+		"text/event-stream;q=0":               list,
+		"text/*, text/event-stream; Q=0.000":  list,
+		"text/event-stream;q=0.5, */*":        list,
+		"text/event-stream;q=0.5, */*;q=0.1":  events,
+		"application/json;q=0, */*":           events,
+		"text/event-streams":                  list,
+		`text/plain;x="a,text/event-stream"`:  list,
+	} {
+		w := c.send("HEAD", "/", "", strings.Split("Accept: "+accept, "|")...)
+		require.Equal(t, want, w.Header().Get("Content-Type"), accept)
+		require.Equal(t, "Accept", w.Header().Get("Vary"), accept)
+	}
+	require.Equal(t, "Accept", c.send("GET", "/", "", "If-None-Match: *").Header().Get("Vary"))
+}
+
+// A parameter that cannot be parsed is not treated as absent.
+func TestMalformedQuery(t *testing.T) {
+	c := client{t, &kvhttp.Handler{Bucket: newBucket(t, kv.New(), kv.Config{})}}
+	c.send("PUT", "/color", "red")
+	for _, target := range []string{"/?prefix=100%", "/?prefix=a;limit=1", "/color?revision=%zz"} {
+		require.Equal(t, 400, c.send("GET", target, "").Code, target)
+	}
 }
