@@ -31,7 +31,7 @@ func TestReadmeProgramIsTheExample(t *testing.T) {
 func TestSnippetsAreFromExamples(t *testing.T) {
 	files, err := filepath.Glob("example*_test.go")
 	require.NoError(t, err)
-	files = append(files, "kvhttp/kvhttp_test.go", "typed/typed_test.go", "typed/map_test.go", "textkey/textkey_test.go")
+	files = append(files, "kvhttp/example_test.go", "typed/typed_test.go", "typed/map_test.go", "textkey/textkey_test.go")
 	var examples []byte
 	for _, name := range files {
 		text, err := os.ReadFile(name)
