@@ -20,12 +20,18 @@ const (
 	poolSize  = 1 << 20 // a power of two, larger than the window of compressors
 )
 
-func newDataset(keys int) *dataset {
-	d := &dataset{keys: make([]string, keys), pool: make([]byte, poolSize+valueSize)}
-	for i := range d.keys {
-		d.keys[i] = fmt.Sprintf("tenant.%03d.order.%010d", i%1000, i)
+// newDataset returns n keys below a thousand prefixes.
+func newDataset(n int) *dataset {
+	keys := make([]string, n)
+	for i := range keys {
+		keys[i] = fmt.Sprintf("tenant.%03d.order.%010d", i%1000, i)
 	}
-	rand.New(rand.NewPCG(1, 2)).Shuffle(keys, func(i, j int) { d.keys[i], d.keys[j] = d.keys[j], d.keys[i] })
+	rand.New(rand.NewPCG(1, 2)).Shuffle(n, func(i, j int) { keys[i], keys[j] = keys[j], keys[i] })
+	return datasetOf(keys)
+}
+
+func datasetOf(keys []string) *dataset {
+	d := &dataset{keys: keys, pool: make([]byte, poolSize+valueSize)}
 	for i := range d.copies {
 		for _, key := range d.keys {
 			d.copies[i] = append(d.copies[i], strings.Clone(key))

@@ -46,6 +46,15 @@ type scanner interface {
 	scan(visit func(key string, value []byte) error) error
 }
 
+type rangeScanner interface {
+	// scanRange calls visit with up to limit entries, in order, beginning with the key start, until visit fails.
+	scanRange(start string, limit int, visit func(key string, value []byte) error) error
+}
+
+type deleter interface {
+	delete(key string) error
+}
+
 type watchable interface {
 	// watch delivers current entries and then new ones, or only new ones. The pattern is one of NATS.
 	watch(pattern string, updatesOnly bool) (watcher, error)
@@ -102,6 +111,7 @@ const (
 // engines has all engines by name.
 var engines = map[string]func(options) (engine, error){
 	"kv":          openKV,
+	"kv-lazy":     openLazyKV,
 	"natskv":      openNATSKV,
 	"connect":     openConnect,
 	"client":      openClientAlone,

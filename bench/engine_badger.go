@@ -62,6 +62,27 @@ func (b *badgerEngine) list(prefix string, visit func(string) error) error {
 	})
 }
 
+// scanRange does not prefetch values, which is slower for short ranges of small values.
+func (b *badgerEngine) scanRange(start string, limit int, visit func(string, []byte) error) error {
+	opts := badger.DefaultIteratorOptions
+	opts.PrefetchValues = false
+	return b.db.View(func(txn *badger.Txn) error {
+		it := txn.NewIterator(opts)
+		defer it.Close()
+		for it.Seek(bytesOf(start)); it.Valid() && limit > 0; it.Next() {
+			value, err := it.Item().ValueCopy(nil)
+			if err != nil {
+				return err
+			}
+			if err := visit(string(it.Item().Key()), value); err != nil {
+				return err
+			}
+			limit--
+		}
+		return nil
+	})
+}
+
 func (b *badgerEngine) fill(write func(func(string, []byte) error) error) error {
 	batch := b.db.NewWriteBatch()
 	defer batch.Cancel()

@@ -65,6 +65,19 @@ func (b *bboltEngine) get(key string) (value []byte, err error) {
 	return value, err
 }
 
+func (b *bboltEngine) scanRange(start string, limit int, visit func(string, []byte) error) error {
+	return b.db.View(func(tx *bolt.Tx) error {
+		cursor := tx.Bucket(bboltBucket).Cursor()
+		for key, value := cursor.Seek(bytesOf(start)); key != nil && limit > 0; key, value = cursor.Next() {
+			if err := visit(string(key), bytes.Clone(value)); err != nil {
+				return err
+			}
+			limit--
+		}
+		return nil
+	})
+}
+
 func (b *bboltEngine) fill(write func(func(string, []byte) error) error) error {
 	tx, err := b.db.Begin(true)
 	if err != nil {

@@ -11,8 +11,7 @@ import (
 // buntEngine has the default options, except for the sync policy. BuntDB keeps keys and values in memory, appends
 // writes to a file, and shrinks files of more than 32 MB.
 //
-// Values are strings. Converting a value to a string is the copy that each engine makes on put. Strings do not
-// change, so get needs no copy.
+// Values are strings. The conversions from and to bytes are the copies that every engine makes.
 type buntEngine struct{ db *buntdb.DB }
 
 func openBuntDB(o options) (engine, error) {
@@ -61,7 +60,7 @@ func (b *buntEngine) create(key string, value []byte) error {
 func (b *buntEngine) get(key string) (value []byte, err error) {
 	err = b.db.View(func(tx *buntdb.Tx) error {
 		v, err := tx.Get(key)
-		value = bytesOf(v)
+		value = []byte(v)
 		return err
 	})
 	if errors.Is(err, buntdb.ErrNotFound) {
@@ -89,6 +88,25 @@ func (b *buntEngine) scan(visit func(string, []byte) error) error {
 			err = visit(key, []byte(value))
 			return err == nil
 		}), err)
+	})
+}
+
+func (b *buntEngine) scanRange(start string, limit int, visit func(string, []byte) error) error {
+	return b.db.View(func(tx *buntdb.Tx) error {
+		var visitErr error
+		err := tx.AscendGreaterOrEqual("", start, func(key, value string) bool {
+			visitErr = visit(key, []byte(value))
+			limit--
+			return visitErr == nil && limit > 0
+		})
+		return errors.Join(err, visitErr)
+	})
+}
+
+func (b *buntEngine) delete(key string) error {
+	return b.db.Update(func(tx *buntdb.Tx) error {
+		_, err := tx.Delete(key)
+		return err
 	})
 }
 

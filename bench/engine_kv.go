@@ -13,8 +13,16 @@ type kvEngine struct {
 	bucket *kv.Bucket
 }
 
-func openKV(o options) (engine, error) {
-	db, err := openDB(o)
+func openKV(o options) (engine, error) { return openKVWith(o) }
+
+// lazyGarbage is the share of garbage at which revkv's directory grows about as large as pebble's in BenchmarkSpace.
+const lazyGarbage = 0.7
+
+// openLazyKV opens revkv with as little compaction as pebble does, to compare the two at equal disk space.
+func openLazyKV(o options) (engine, error) { return openKVWith(o, kv.CompactAt(lazyGarbage)) }
+
+func openKVWith(o options, extra ...kv.OpenOption) (engine, error) {
+	db, err := openDB(o, extra...)
 	if err != nil {
 		return nil, err
 	}
@@ -25,14 +33,14 @@ func openKV(o options) (engine, error) {
 	return &kvEngine{db, b}, nil
 }
 
-func openDB(o options) (*kv.DB, error) {
+func openDB(o options, extra ...kv.OpenOption) (*kv.DB, error) {
 	if o.inMemory() {
 		return kv.New(), nil
 	}
 	if o.sync == syncNever {
-		return kv.Open(o.dir, kv.SyncNever())
+		extra = append(extra, kv.SyncNever())
 	}
-	return kv.Open(o.dir)
+	return kv.Open(o.dir, extra...)
 }
 
 func (e *kvEngine) put(key string, value []byte) error {
@@ -91,6 +99,23 @@ func (e *kvEngine) scan(visit func(string, []byte) error) error {
 		}
 	}
 	return nil
+}
+
+func (e *kvEngine) scanRange(start string, limit int, visit func(string, []byte) error) error {
+	for entry, err := range e.bucket.Entries(context.Background(), ">", kv.Between(start, ""), kv.Limit(limit)) {
+		if err != nil {
+			return err
+		}
+		if err := visit(entry.Key, entry.Value); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (e *kvEngine) delete(key string) error {
+	_, err := e.bucket.Delete(context.Background(), key)
+	return err
 }
 
 func (e *kvEngine) watch(pattern string, updatesOnly bool) (watcher, error) {

@@ -68,4 +68,21 @@ func (m *memdbEngine) list(prefix string, visit func(string) error) error {
 	return nil
 }
 
+func (m *memdbEngine) scanRange(start string, limit int, visit func(string, []byte) error) error {
+	rows, err := m.db.Txn(false).LowerBound(memdbTable, "id", start)
+	if err != nil {
+		return err
+	}
+	for range limit {
+		row, ok := rows.Next().(*memdbRow)
+		if !ok {
+			break
+		}
+		if err := visit(row.Key, bytes.Clone(row.value)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func (m *memdbEngine) close() error { return nil }

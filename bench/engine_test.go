@@ -58,6 +58,16 @@ func testEngine(t *testing.T, name string, o options) {
 	if _, ok := e.engine.(scanner); ok {
 		require.NoError(t, e.scan())
 	}
+	if r, ok := e.engine.(rangeScanner); ok {
+		for start, want := range map[string][]string{sorted[10]: sorted[10:15], sorted[keys-2]: sorted[keys-2:]} {
+			var got []string
+			require.NoError(t, r.scanRange(start, 5, func(key string, _ []byte) error {
+				got = append(got, key)
+				return nil
+			}))
+			require.Equal(t, want, got)
+		}
+	}
 	if _, ok := e.engine.(watchable); ok {
 		require.NoError(t, e.catchUp())
 		watchers, err := e.watch(2, ">")
@@ -78,11 +88,20 @@ func testEngine(t *testing.T, name string, o options) {
 	}
 	require.NoError(t, e.share(4, keys, (*trial).puts))
 	require.NoError(t, e.share(4, keys, (*trial).gets))
+	requireOwnValue(t, e)
 	require.NoError(t, e.finish())
 	if !o.inMemory() {
 		require.NoError(t, e.reopen(o))
 		require.NoError(t, e.finish())
 	}
+}
+
+// requireOwnValue checks that an engine returns a copy, which the caller may change.
+func requireOwnValue(t *testing.T, e *trial) {
+	value, err := e.get(e.data.keys[0])
+	require.NoError(t, err)
+	clear(value)
+	require.NoError(t, e.check())
 }
 
 // A faulty engine is kv with a defect in one method. It ignores a key or the oldest revision.

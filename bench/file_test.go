@@ -67,22 +67,26 @@ func BenchmarkOpen(b *testing.B) {
 	})
 }
 
-// BenchmarkSpace overwrites random keys, four times as many as there are. It reports the largest size of the
-// directory, as a multiple of the bytes of keys and values.
+// BenchmarkSpace overwrites random keys without syncs, four times as many as there are, which is long enough for
+// compaction to count. It also reports the largest size of the directory, as a multiple of the bytes of keys and values.
 func BenchmarkSpace(b *testing.B) {
 	data := newDataset(size(200_000))
-	each(b, []string{"kv", "pebble", "buntdb"}, func(b *testing.B, engine string) {
-		t := openFiles(b, engine, data)
-		require.NoError(b, t.reopen(t.options))
-		ops := 4 * len(data.keys)
-		for b.Loop() {
-			stop := watchDisk(t.options.dir)
-			require.NoError(b, t.share(1, ops, (*trial).puts))
-			most, err := stop()
-			require.NoError(b, err)
-			b.ReportMetric(float64(most)/float64(data.bytes()), "disk/live")
-		}
-		b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*ops), "ns/op")
-		require.NoError(b, t.finish())
-	})
+	ops := 4 * len(data.keys)
+	for _, writers := range []int{1, 64} {
+		b.Run(fmt.Sprintf("goroutines=%d", writers), func(b *testing.B) {
+			each(b, []string{"kv", "kv-lazy", "pebble", "buntdb"}, func(b *testing.B, engine string) {
+				t := openFiles(b, engine, data)
+				require.NoError(b, t.reopen(t.options))
+				for b.Loop() {
+					stop := watchDisk(t.options.dir)
+					require.NoError(b, t.share(writers, ops, (*trial).puts))
+					most, err := stop()
+					require.NoError(b, err)
+					b.ReportMetric(float64(most)/float64(data.bytes()), "disk/live")
+				}
+				b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*ops), "ns/op")
+				require.NoError(b, t.finish())
+			})
+		})
+	}
 }

@@ -65,6 +65,32 @@ func BenchmarkCreate(b *testing.B) {
 	})
 }
 
+// BenchmarkDelete deletes all keys, in another order than they were created. An operation is one key.
+func BenchmarkDelete(b *testing.B) {
+	const stride = 7919 // a prime, so that every key has its turn
+	data := newDataset(size(200_000))
+	each(b, []string{"kv", "buntdb"}, func(b *testing.B, engine string) {
+		for b.Loop() {
+			b.StopTimer()
+			t, err := newTrial(engines[engine], options{}, data)
+			require.NoError(b, err)
+			require.NoError(b, t.fill())
+			runtime.GC()
+			b.StartTimer()
+			for i := range data.keys {
+				if err := t.engine.(deleter).delete(data.key(i*stride%len(data.keys), 0)); err != nil {
+					b.Fatal(err)
+				}
+			}
+			b.StopTimer()
+			require.NoError(b, t.list(nil, ""))
+			require.NoError(b, t.close())
+			b.StartTimer()
+		}
+		b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*len(data.keys)), "ns/op")
+	})
+}
+
 // BenchmarkHeap reports the heap per key, without the bytes of keys and values. The first listing may build an
 // index, so the heap is measured before and after it.
 func BenchmarkHeap(b *testing.B) {

@@ -11,8 +11,8 @@ import (
 	"github.com/revkv/kv"
 )
 
-// These benchmarks measure what a call pays for others: for other buckets, for keys that are gone, and for keys that expire
-// at the same time. The right answer is nothing.
+// These benchmarks measure isolation: how much a call is slowed by other buckets, by deleted keys, and by keys that expire
+// at the same time.
 
 func bucketOf(b *testing.B, db *kv.DB, name string) *kv.Bucket {
 	bucket, err := db.EnsureBucket(b.Context(), kv.Config{Bucket: name})
@@ -116,24 +116,6 @@ func BenchmarkStorm(b *testing.B) {
 			require.NoError(b, <-done)
 			require.NoError(b, db.Close())
 			b.ReportMetric(slowest.Seconds()*1000, "slowest-ms")
-		}
-	})
-}
-
-// BenchmarkFirstList reads the first key of a million after an opening, which sorts them.
-func BenchmarkFirstList(b *testing.B) {
-	t := openFiles(b, "kv", newDataset(size(1_000_000)))
-	b.Run("engine=kv", func(b *testing.B) {
-		for b.Loop() {
-			b.StopTimer()
-			require.NoError(b, t.reopen(t.options))
-			b.StartTimer()
-			for _, err := range t.engine.(*kvEngine).bucket.Keys(b.Context(), ">", kv.Limit(1)) {
-				require.NoError(b, err)
-			}
-			b.StopTimer()
-			require.NoError(b, t.close())
-			b.StartTimer()
 		}
 	})
 }
