@@ -137,7 +137,7 @@ func TestServerMistakes(t *testing.T) {
 
 	url, _ := serve(t, filepath.Join(t.TempDir(), "served"))
 	require.Zero(t, runOn(t, url, "", "add", "B").status)
-	require.Contains(t, runOn(t, url, "", "edit", "B", "--history", "99").err, "history too large: the most is 64")
+	require.Contains(t, runOn(t, url, "", "edit", "B", "--history", "99").err, "history too large: the maximum is 64")
 }
 
 func TestCheckAddress(t *testing.T) {

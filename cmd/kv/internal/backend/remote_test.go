@@ -7,7 +7,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/nats-io/nats.go/jetstream"
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
@@ -29,9 +28,9 @@ func served(t *testing.T) (*kv.Bucket, *Remote) {
 	conn, err := natskv.Connect(db)
 	require.NoError(t, err)
 	t.Cleanup(conn.Close)
-	js, err := jetstream.New(conn)
+	server, err := newServer(conn, "", true)
 	require.NoError(t, err)
-	remote, err := (&Server{follow: true, conn: conn, js: js, copies: map[string]*bucketCopy{}}).Bucket(ctx, "b")
+	remote, err := server.Bucket(ctx, "b")
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = remote.(*Remote).server.Close() })
 	return b, remote.(*Remote)

@@ -56,7 +56,7 @@ func newRemoteSite(t *testing.T, fill func(*kv.DB)) *site {
 	server := natskv.NewServer(db)
 	go server.Serve(l)
 	t.Cleanup(server.Close)
-	p, err := backend.Connect(l.Addr().String(), "", true)
+	p, err := backend.Connect(backend.ConnectOptions{URL: l.Addr().String(), Follow: true})
 	require.NoError(t, err)
 	s := &site{t: t, change: func(f func(*kv.DB)) { f(db) }}
 	t.Cleanup(func() { _ = p.Close() })
