@@ -1,0 +1,92 @@
+package main
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// A selection names one benchmark of revkv for a table or the chart. The first benchmark that has all parts of the name
+// counts.
+type selection struct{ label, name string }
+
+// summarized are the rows of the first table.
+var summarized = []selection{
+	{"Get in memory, 8 goroutines", "Get/engine=kv/goroutines=8"},
+	{"Put in memory, 8 goroutines", "Put/engine=kv/goroutines=8"},
+	{"Create in memory, 8 goroutines", "Create/engine=kv/goroutines=8"},
+	{"List all keys in order", "List/engine=kv/keys=all"},
+	{"List the 100 keys of a prefix", "List/engine=kv/keys=prefix"},
+	{"Read all entries in order", "Scan/engine=kv"},
+	{"Read the initial entries of a watcher", "WatchStart/engine=kv"},
+	{"Put with 100 watchers", "Watch/engine=kv/watchers=100"},
+	{"Get from a directory, 1 goroutine", "FileGet/engine=kv/goroutines=1"},
+	{"Unsynced Put, 1 writer", "FilePut/engine=kv/sync=never/goroutines=1"},
+	{"Unsynced Put, 64 writers", "FilePut/engine=kv/sync=never/goroutines=64"},
+	{"Sustained unsynced Put at pebble's disk space, 1 writer", "Space/engine=kv-lazy/goroutines=1"},
+	{"Sustained unsynced Put at pebble's disk space, 64 writers", "Space/engine=kv-lazy/goroutines=64"},
+	{"Synced Put, 1 writer", "FilePut/engine=kv/sync=always/goroutines=1"},
+	{"Synced Put, 64 writers", "FilePut/engine=kv/sync=always/goroutines=64"},
+	{"Synced transactions on 10,000 keys, 64 writers", "Transact/engine=kv/sync=true/accounts=10000/goroutines=64"},
+	{"Synced transactions on 2 keys, 64 writers", "Transact/engine=kv/sync=true/accounts=2/goroutines=64"},
+}
+
+// peerEngines are the engines that a user would choose instead of revkv. Baselines such as the map are not among them.
+var peerEngines = []string{"buntdb", "go-memdb", "bbolt", "pebble", "badger", "nats-server"}
+
+// find returns the key of the first timed benchmark that has all parts of a name.
+func (r *results) find(name string) (key, bool) {
+	at := slices.IndexFunc(r.keys, func(k key) bool { return k.unit == seconds && has(k.name, name) })
+	if at < 0 {
+		return key{}, false
+	}
+	return r.keys[at], true
+}
+
+// has reports whether name begins with the first of the slash-separated parts, and contains the others in any order.
+func has(name, parts string) bool {
+	all := strings.Split(name, "/")
+	wanted := strings.Split(parts, "/")
+	if all[0] != wanted[0] {
+		return false
+	}
+	for _, part := range wanted[1:] {
+		if !slices.Contains(all, part) {
+			return false
+		}
+	}
+	return true
+}
+
+// A comparison is how a figure of revkv relates to that of one peer.
+type comparison struct {
+	peer  string
+	speed spread // above 1, revkv is better
+}
+
+// compare compares a figure with that of each peer that has it.
+func (r *results) compare(k key) ([]comparison, error) {
+	var all []comparison
+	for _, peer := range peerEngines {
+		other := k.of(peer)
+		if r.figures[other] == nil {
+			continue
+		}
+		speed, err := r.speed(k, other)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, comparison{peer, speed})
+	}
+	return all, nil
+}
+
+// checkComplete fails if the summary or the chart names a benchmark that a complete run does not have.
+func (r *results) checkComplete() error {
+	for _, s := range slices.Concat(summarized, charted) {
+		if _, ok := r.find(s.name); !ok {
+			return fmt.Errorf("there is no benchmark %s", s.name)
+		}
+	}
+	return nil
+}
