@@ -15,8 +15,8 @@ import (
 //	                                                             #c -> 4
 //
 // Readers take no lock. Engine.mu serializes writers.
-type revisions struct {
-	index  *table
+type revisionIndex struct {
+	index  *hashTable
 	blocks atomic.Pointer[[]block] // in rising order; readers never write to them
 	empty  int                     // blocks without versions
 }
@@ -32,17 +32,17 @@ type block struct {
 	hashes *[blockSize]atomic.Uint32
 }
 
-func (r *revisions) all() []block {
+func (r *revisionIndex) all() []block {
 	if all := r.blocks.Load(); all != nil {
 		return *all
 	}
 	return nil
 }
 
-func (r *revisions) set(blocks []block) { r.blocks.Store(&blocks) }
+func (r *revisionIndex) set(blocks []block) { r.blocks.Store(&blocks) }
 
 // add adds a revision, greater than all before, of a key with a hash.
-func (r *revisions) add(revision uint64, hash uint32) {
+func (r *revisionIndex) add(revision uint64, hash uint32) {
 	blocks := r.all()
 	if len(blocks) == 0 || blocks[len(blocks)-1].number != revision/blockSize {
 		blocks = append(blocks, block{number: revision / blockSize, hashes: new([blockSize]atomic.Uint32)}) // behind what readers look at
@@ -58,13 +58,13 @@ func (r *revisions) add(revision uint64, hash uint32) {
 }
 
 // drop notes that the version of a revision was dropped.
-func (r *revisions) drop(revision uint64) {
+func (r *revisionIndex) drop(revision uint64) {
 	blocks := r.all()
 	blocks[search(blocks, revision/blockSize)].kept--
 }
 
 // keptAfter returns how many versions with a greater revision are kept. Engine.mu is held.
-func (r *revisions) keptAfter(revision uint64) (n int) {
+func (r *revisionIndex) keptAfter(revision uint64) (n int) {
 	next := revision/blockSize + 1
 	for v := r.next(revision, next*blockSize-1); v != nil; v = r.next(v.Revision, next*blockSize-1) {
 		if v.dropped.Load() == 0 {
@@ -80,7 +80,7 @@ func (r *revisions) keptAfter(revision uint64) (n int) {
 
 // skipDropped returns a revision, or a greater one if the blocks up to there have only versions
 // that were dropped. Views can retain many.
-func (r *revisions) skipDropped(revision uint64) uint64 {
+func (r *revisionIndex) skipDropped(revision uint64) uint64 {
 	blocks := r.all()
 	for _, b := range blocks[search(blocks, (revision+1)/blockSize):] {
 		revision = max(revision+1, b.number*blockSize) - 1
@@ -92,7 +92,7 @@ func (r *revisions) skipDropped(revision uint64) uint64 {
 }
 
 // remove removes a revision.
-func (r *revisions) remove(revision uint64) {
+func (r *revisionIndex) remove(revision uint64) {
 	blocks := r.all()
 	b := &blocks[search(blocks, revision/blockSize)]
 	b.hashes[revision%blockSize].Store(0)
@@ -112,7 +112,7 @@ func (r *revisions) remove(revision uint64) {
 }
 
 // next returns the first version with a revision greater than one and at most another, or nil.
-func (r *revisions) next(after, last uint64) *Version {
+func (r *revisionIndex) next(after, last uint64) *Version {
 	blocks, revision := r.all(), after+1
 	for i := search(blocks, revision/blockSize); i < len(blocks); i++ {
 		b := &blocks[i]
@@ -120,7 +120,7 @@ func (r *revisions) next(after, last uint64) *Version {
 			if revision > last {
 				return nil
 			}
-			if revision%batchSize == 0 {
+			if revision%readAhead == 0 {
 				r.touch(b, revision%blockSize)
 			}
 			if hash := b.hashes[revision%blockSize].Load(); hash != 0 {
@@ -135,8 +135,8 @@ func (r *revisions) next(after, last uint64) *Version {
 
 // touch reads the slots of the next revisions into the processor's cache. No branch depends on them, so
 // the cache misses overlap: see BenchmarkWatchStart.
-func (r *revisions) touch(b *block, first uint64) {
-	for i := range b.hashes[first : first+batchSize] {
+func (r *revisionIndex) touch(b *block, first uint64) {
+	for i := range b.hashes[first : first+readAhead] {
 		hash := b.hashes[first+uint64(i)].Load()
 		r.index.touch(hash)
 		r.index.touch(hash + 3) // the next cache line
@@ -144,7 +144,7 @@ func (r *revisions) touch(b *block, first uint64) {
 }
 
 // touchBlock reads what remove clears. If the hash stayed, next would look up each revision that is gone.
-func (r *revisions) touchBlock(revision uint64) {
+func (r *revisionIndex) touchBlock(revision uint64) {
 	blocks := r.all()
 	if i := search(blocks, revision/blockSize); i < len(blocks) {
 		blocks[i].hashes[revision%blockSize].Load()

@@ -11,7 +11,7 @@ import (
 //
 // It is cut into shards that grow one at a time, so an insertion never copies the whole table. A
 // removed key leaves a tombstone, and a full shard is replaced by one without tombstones.
-type table struct {
+type hashTable struct {
 	shards [256]atomic.Pointer[shard] // by the first 8 bits of the hash
 	count  int                        // keys
 }
@@ -45,7 +45,7 @@ var (
 func hashOf(key string) uint32 { return max(uint32(maphash.String(seed, key)), 1) }
 
 // load returns the newest version of key, or nil.
-func (t *table) load(hash uint32, key string) *Version {
+func (t *hashTable) load(hash uint32, key string) *Version {
 	if p := t.shards[hash>>24].Load(); p != nil {
 		_, v := p.find(hash, key)
 		return v
@@ -54,7 +54,7 @@ func (t *table) load(hash uint32, key string) *Version {
 }
 
 // at returns the version of a revision, or nil if it is not linked. Its key has a hash.
-func (t *table) at(hash uint32, revision uint64) *Version {
+func (t *hashTable) at(hash uint32, revision uint64) *Version {
 	p := t.shards[hash>>24].Load()
 	if p == nil {
 		return nil
@@ -74,14 +74,14 @@ func (t *table) at(hash uint32, revision uint64) *Version {
 }
 
 // touch reads the first slot for a hash.
-func (t *table) touch(hash uint32) {
+func (t *hashTable) touch(hash uint32) {
 	if p := t.shards[hash>>24].Load(); p != nil {
 		p.slots[hash&uint32(len(p.slots)-1)].newest.Load()
 	}
 }
 
 // first returns the first version with a hash, or nil.
-func (t *table) first(hash uint32) *Version {
+func (t *hashTable) first(hash uint32) *Version {
 	p := t.shards[hash>>24].Load()
 	if p == nil {
 		return nil
@@ -106,7 +106,7 @@ func (p *shard) find(hash uint32, key string) (*slot, *Version) {
 }
 
 // store makes v the newest version of its key.
-func (t *table) store(hash uint32, v *Version) {
+func (t *hashTable) store(hash uint32, v *Version) {
 	p := t.shards[hash>>24].Load()
 	if p == nil || p.used >= len(p.slots)*7/8 {
 		p = t.rebuild(hash)
@@ -123,7 +123,7 @@ func (t *table) store(hash uint32, v *Version) {
 }
 
 // remove removes a key, which must be in the table.
-func (t *table) remove(hash uint32, key string) {
+func (t *hashTable) remove(hash uint32, key string) {
 	p := t.shards[hash>>24].Load()
 	s, _ := p.find(hash, key)
 	s.newest.Store(tombstone)
@@ -134,7 +134,7 @@ func (t *table) remove(hash uint32, key string) {
 }
 
 // rebuild replaces the shard of hash by one that is between a quarter and half full.
-func (t *table) rebuild(hash uint32) *shard {
+func (t *hashTable) rebuild(hash uint32) *shard {
 	old, size := t.shards[hash>>24].Load(), 8
 	if old == nil {
 		old = new(shard)
@@ -155,7 +155,7 @@ func (t *table) rebuild(hash uint32) *shard {
 }
 
 // all yields the hash and the newest version of every key that is in the table during the whole iteration.
-func (t *table) all() iter.Seq2[uint32, *Version] {
+func (t *hashTable) all() iter.Seq2[uint32, *Version] {
 	return func(yield func(uint32, *Version) bool) {
 		for i := range t.shards {
 			p := t.shards[i].Load()

@@ -18,9 +18,9 @@ type Counts struct {
 // by key, and by revision. Readers take no lock. Engine.mu serializes writers, and guards the
 // fields that are not safe for concurrent use.
 type index struct {
-	keys      keys      // the revision logs in key order
-	table     table     // from a key to its newest version
-	revisions revisions // from a revision to its version
+	ordered   [treeKinds]orderedKeys // the revision logs in key order
+	table     hashTable              // from a key to its newest version
+	revisions revisionIndex          // from a revision to its version
 
 	published atomic.Uint64 // the newest revision that readers see
 	flags     atomic.Uint32 // the union of the flags of all versions that were ever added
@@ -40,8 +40,9 @@ func (x *index) clear() {
 		x.table.shards[i].Store(nil)
 	}
 	x.revisions.blocks.Store(nil)
-	x.keys[valued].forget()
-	x.keys[marked].forget()
+	for kind := range x.ordered {
+		x.ordered[kind].reset()
+	}
 }
 
 // setDepth sets the depth. No key has more kept versions.
@@ -95,7 +96,11 @@ func (x *index) link(hash uint32, v, previous *Version) {
 	}
 	x.counts.Values++
 	x.counts.Bytes += v.bytes()
-	v.push(previous)
+	if previous != nil {
+		previous.log.push(v)
+	} else {
+		new(revisionLog).push(v)
+	}
 	x.setNewest(hash, previous, v)
 	x.revisions.add(v.Revision, hash)
 }
@@ -125,37 +130,21 @@ func (x *index) drop(v, newest *Version, firstView uint64) {
 	x.counts.Values--
 	x.counts.Bytes -= v.bytes()
 	if v == newest {
-		x.moveKey(v.Key, treeOf(v), absent)
+		x.noteChange(treeOf(v), v.Key)
 	}
 	v.dropped.Store(firstView)
 	x.revisions.drop(v.Revision)
 }
 
-// unlink removes a dropped version from its revision log.
+// unlink removes a dropped version from the index.
 func (x *index) unlink(v *Version) {
 	if v.ring == nil { // revert has unlinked it
 		return
 	}
 	x.revisions.remove(v.Revision)
-	older, newer := v.older.Load(), v.ring
-	if newer.Revision <= v.Revision { // v is the newest of its key
-		if older != nil {
-			older.ring = v.ring
-			older.kept = 0
-		}
-		x.setNewest(hashOf(v.Key), v, older)
-		return
+	if wasNewest := v.log.unlink(v); wasNewest {
+		x.setNewest(hashOf(v.Key), v, v.older.Load())
 	}
-	newer.older.Store(older)
-	switch {
-	case older != nil:
-		older.ring = newer
-	case newer.ring == v: // newer is the newest, and now the only one
-		newer.ring = newer
-	default:
-		v.log.newest.Load().ring = newer
-	}
-	v.ring = nil // a reader that holds v must not keep newer versions alive
 }
 
 // revert makes the newest kept version of a key take the place of lost, which was the newest and
@@ -176,18 +165,15 @@ func (x *index) revert(lost *Version) {
 	}
 }
 
-// setNewest replaces the newest version of a key. Old is nil for a new key, and newest is nil if
-// the key has no version left.
+// setNewest updates the hash table and the trees for a new head of a revision log. Old is nil for a
+// new key, and newest is nil if the key has no version left.
 func (x *index) setNewest(hash uint32, old, newest *Version) {
-	v := newest
-	if newest != nil {
-		x.table.store(hash, newest)
-	} else {
-		v = old
-		x.table.remove(hash, old.Key)
+	if newest == nil {
+		x.table.remove(hash, old.Key) // old was dropped, so the key has left its tree
+		return
 	}
-	v.log.newest.Store(newest)
-	from, to := absent, absent
+	x.table.store(hash, newest)
+	from, to := noTree, noTree
 	if old.isKept() {
 		from = treeOf(old)
 	}
@@ -195,17 +181,24 @@ func (x *index) setNewest(hash uint32, old, newest *Version) {
 		to = treeOf(newest)
 	}
 	if from != to {
-		x.moveKey(v.Key, from, to)
+		x.noteChange(from, newest.Key)
+		x.noteChange(to, newest.Key)
 	}
 }
 
-// moveKey logs that a key has left a tree or entered one.
-func (x *index) moveKey(key string, from, to int) {
-	for _, i := range [...]int{from, to} {
-		if i != absent {
-			x.keys[i].log(key, max(x.table.count, 1024))
-		}
+// noteChange records that a key has entered or left a tree.
+func (x *index) noteChange(kind treeKind, key string) {
+	if kind != noTree {
+		x.ordered[kind].noteChange(key, max(x.table.count, maxBatch))
 	}
+}
+
+// treeSize returns how many keys belong in a tree.
+func (x *index) treeSize(kind treeKind) int {
+	if kind == markerTree {
+		return x.counts.Markers
+	}
+	return x.counts.Keys - x.counts.Markers
 }
 
 // A cursor is a position in the hash table, for calls that change many keys in batches. The zero
@@ -217,7 +210,7 @@ type cursor struct {
 }
 
 // done reports whether the cursor is at the end.
-func (c *cursor) done() bool { return c.part == len(table{}.shards) }
+func (c *cursor) done() bool { return c.part == len(hashTable{}.shards) }
 
 // visit calls f with the newest version of each key from a cursor on, until f has enough or a batch
 // is complete. Keys that are added between two calls may be left out. One call visits all keys of a

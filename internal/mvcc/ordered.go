@@ -4,153 +4,281 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
+
+	"github.com/revkv/kv/store"
 )
 
-// keys has the revision logs in two trees: those of keys with a value, which listings have, and apart from them those with a marker. So a
-// listing does not pass what is gone, however much that is.
-type keys [2]sorted
+// A treeKind names one of the two B-trees of an index. Deleted keys have a tree of their own, so a
+// listing never passes them, however many there are.
+type treeKind int
 
-// sorted has some of the keys in order. Sorting a key costs more than the rest of a write, so writers leave it to readers.
-// They only log the keys whose state changes. Changes are numbered, and a view has the number at which it was opened, so a
-// reader gets the keys exactly as the view sees them:
+const (
+	valueTree  treeKind = iota // keys whose newest version is a value
+	markerTree                 // keys whose newest version is a marker
+	noTree
+
+	treeKinds = int(noTree)
+)
+
+// treeOf returns which tree holds a key, given its newest version or nil.
+func treeOf(newest *Version) treeKind {
+	switch {
+	case newest == nil:
+		return noTree
+	case newest.Op == store.Put:
+		return valueTree
+	default:
+		return markerTree
+	}
+}
+
+// orderedKeys maintains one B-tree of revision logs, and its snapshots.
 //
-//	changes      ... 7 a   8 b   9 a   10 c
-//	list         has those before 8
-//	view         opened at 10: its list is the other one with b and a, as it sees them
-type sorted struct {
-	sorting sync.Mutex // held by the reader that changes the list; taken before Engine.mu
+// Inserting a key into the tree costs more than the rest of a write (BenchmarkCreate), so writers
+// only append the key to a list of changes. The next ordered read merges the changes into the tree.
+// A bucket that is never listed has neither the tree nor the list.
+//
+// Changes are numbered, and a view records the next number when it is opened. Its snapshot is the
+// current tree after each key between the two numbers was looked up in the view:
+//
+//	changes    ... 7 a   8 b   9 a   10 c
+//	tree       includes the changes before 8
+//	view       opened at 10: the tree, with b and a as the view sees them
+//
+// If the tree is in use, the reader merges into a copy-on-write clone, which becomes the current
+// tree. Otherwise it merges in place (BenchmarkInsertScan).
+type orderedKeys struct {
+	merging sync.Mutex // held by the reader that merges changes; taken before Engine.mu
 
 	// Engine.mu guards these fields.
-	list    *tree    // never changed: readers change a clone
-	at      uint64   // the list has the changes before this one; less than first if there is none
-	first   uint64   // number of changes[0]
-	changes []string // keys whose state has changed
-	logging bool     // a view was opened since the list was forgotten
+	current *sharedTree // nil before the first merge, and after reset
+	merged  uint64      // current includes the changes before this number
+	first   uint64      // the number of changes[0]
+	changes []string    // keys that have entered or left the tree
+	logging bool        // a view was opened since the last reset
 }
 
-// log logs that a key has changed. With more changes than a limit, sorting all keys again is faster.
-func (s *sorted) log(key string, limit int) {
-	if !s.logging {
-		s.first++
+// A sharedTree is a tree with a reference count. It is immutable while it has users.
+type sharedTree struct {
+	*tree
+	users atomic.Int32 // the open views that hold it, and the walks in progress
+}
+
+func (t *sharedTree) acquire() { t.users.Add(1) }
+func (t *sharedTree) release() { t.users.Add(-1) }
+
+// noteChange records that a key has entered or left the tree. Beyond limit changes, building a new
+// tree is cheaper than merging, so the tree is discarded.
+func (o *orderedKeys) noteChange(key string, limit int) {
+	if !o.logging {
+		o.first++
 		return
 	}
-	if s.changes = append(s.changes, key); len(s.changes) <= limit {
+	o.changes = append(o.changes, key)
+	if len(o.changes) <= limit {
 		return
 	}
-	if s.trim(s.at); len(s.changes) > limit/2 { // else only old views needed them
-		s.forget()
+	o.discardChanges(o.merged) // only old views need these
+	if len(o.changes) > limit/2 {
+		o.reset()
 	}
 }
 
-// trim drops the changes before a number, unless there are none.
-func (s *sorted) trim(number uint64) {
-	if number > s.first {
-		s.changes = s.changes[number-s.first:]
-		s.first = number
+// discardChanges discards the changes before a number.
+func (o *orderedKeys) discardChanges(before uint64) {
+	if before > o.first {
+		o.changes = o.changes[before-o.first:]
+		o.first = before
 	}
-	if len(s.changes) == 0 {
-		s.changes = nil // a reader may still use the old ones
+	if len(o.changes) == 0 {
+		o.changes = nil // the array may be large
 	}
 }
 
-// forget drops the list. The next reader sorts all keys again.
-func (s *sorted) forget() {
-	s.first += uint64(len(s.changes))
-	s.list, s.changes, s.logging = nil, nil, false
+// reset discards the tree and all changes. The next ordered read builds a new tree.
+func (o *orderedKeys) reset() {
+	o.first += uint64(len(o.changes))
+	o.current = nil
+	o.changes = nil
+	o.logging = false
 }
 
-// next returns the number of the next change, and the list if it has all before that. From then on, changes are logged.
-func (s *sorted) next() (number uint64, list *tree) {
-	s.logging, number = true, s.first+uint64(len(s.changes))
-	if s.at == number {
-		list = s.list
+// snapshot is called for each new view. It returns the number of the next change, and acquires the
+// current tree if that includes all earlier changes.
+func (o *orderedKeys) snapshot() (number uint64, t *sharedTree) {
+	o.logging = true
+	number = o.first + uint64(len(o.changes))
+	if o.current == nil || o.merged != number {
+		return number, nil
 	}
-	return number, list
+	o.current.acquire()
+	return number, o.current
 }
 
-// tree returns a tree as v sees it, or nil if the view or the engine is closed.
-func (v *View) tree(which int) *tree {
-	if t := v.trees[which].Load(); t != nil || v.engine.Err() != nil {
-		return t
+// changesUntil returns the keys in which the current tree can differ from the tree at a number. It
+// is not ok if they are unknown.
+func (o *orderedKeys) changesUntil(number uint64) (keys []string, ok bool) {
+	from, to := min(o.merged, number), max(o.merged, number)
+	if o.current == nil || from < o.first {
+		return nil, false
 	}
-	e, s, n := v.engine, &v.engine.index.keys[which], v.changes[which]
-	s.sorting.Lock()
-	defer s.sorting.Unlock()
-	e.mu.Lock()
-	list, from, to := s.list, min(s.at, n), max(s.at, n)
-	complete := from >= s.first
-	var changes []string
-	size := [...]int{valued: e.index.counts.Keys - e.index.counts.Markers, marked: e.index.counts.Markers}[which]
-	if complete {
-		changes, size = s.changes[from-s.first:to-s.first], int(to-from)
+	return o.changes[from-o.first : to-o.first], true
+}
+
+// canAdvanceTo reports whether the tree at a number can become the current one: it is not older,
+// and all later changes are known.
+func (o *orderedKeys) canAdvanceTo(number uint64) bool {
+	return o.logging && number >= o.first && (o.current == nil || number >= o.merged)
+}
+
+// acquireTree returns the view's snapshot of a tree, or nil if the view or the engine is closed.
+// The caller releases it. Until then it does not change, even if the view is closed.
+func (v *View) acquireTree(kind treeKind) *sharedTree {
+	v = v.base
+	if v.trees[kind].Load() == nil {
+		v.mergeChanges(kind)
 	}
-	e.mu.Unlock()
-	if !complete || list == nil {
-		list = newTree()
-	} else {
-		list = clone(list)
-	}
-	items := v.items(which, changes, !complete, size)
-	if !complete {
-		insertSorted(list, items)
-		items = nil
-	}
-	for _, it := range items {
-		if it.log != nil {
-			list.ReplaceOrInsert(it)
-		} else {
-			list.Delete(it)
-		}
-	}
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	// The state of a watcher can be closed at any time. Then it has lost versions, and the tree keys.
-	if e.Err() != nil || !slices.ContainsFunc(e.views.open, func(x *View) bool { return x.number == v.number }) {
+	t := v.trees[kind].Load()
+	if t == nil {
 		return nil
 	}
-	v.trees[which].Store(list)
-	if n > s.at && n >= s.first {
-		s.list, s.at = list, n
-		s.trim(min(n, e.views.open[0].changes[which]))
+	t.acquire()
+	if v.trees[kind].Load() != t { // the view has released it, so a merge may be changing it
+		t.release()
+		return nil
 	}
-	return list
+	return t
 }
 
-// items returns the items of some keys, or of all keys of a tree, in order. These are about size. One that is not in the
-// tree has no log.
-func (v *View) items(which int, names []string, all bool, size int) []item {
-	items := make([]item, 0, size)
-	if all {
-		for _, newest := range v.engine.index.table.all() {
-			if treeOf(v.upTo(newest, v.revision)) == which {
-				items = append(items, item{newest.Key, newest.log})
-			}
-		}
+// mergeChanges gives the view its snapshot of a tree, unless the view is closed.
+func (v *View) mergeChanges(kind treeKind) {
+	e, number := v.engine, v.changeNumbers[kind]
+	o := &e.index.ordered[kind]
+	o.merging.Lock()
+	defer o.merging.Unlock()
+
+	e.mu.Lock()
+	t, merged := o.current, o.merged
+	changed, incremental := o.changesUntil(number)
+	size := e.index.treeSize(kind)
+	e.mu.Unlock()
+	if v.isClosed() || v.trees[kind].Load() != nil {
+		return
 	}
-	for _, name := range names {
-		it := item{key: name}
-		if x := v.upTo(v.engine.index.newest(name), v.revision); treeOf(x) == which {
-			it.log = x.log
-		}
-		items = append(items, it)
+
+	var few [4]item
+	items := few[:0]
+	if incremental {
+		items = v.appendItems(items, kind, changed)
+	} else {
+		items = v.allItems(kind, size)
+	}
+	if v.isClosed() { // a closed view loses versions, so the items may be wrong
+		return
 	}
 	sortItems(items)
+
+	switch {
+	case !incremental:
+		t = &sharedTree{tree: buildTree(items)}
+	case number == merged:
+	case number > merged && t.users.Load() == 0: // and new views do not take an outdated tree
+		applyItems(t.tree, items)
+	default:
+		t = &sharedTree{tree: cloneTree(t.tree)}
+		applyItems(t.tree, items)
+	}
+
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if o.canAdvanceTo(number) {
+		o.current = t
+		o.merged = number
+		o.discardChanges(min(number, e.views.oldestChange(kind)))
+	} else if incremental && o.current != nil {
+		// The view is older than the current tree, and shares nodes with it. A new clone owns none
+		// of them, so later merges copy them.
+		o.current = &sharedTree{tree: cloneTree(o.current.tree)}
+	}
+	if !v.isClosed() {
+		t.acquire()
+		v.trees[kind].Store(t)
+	}
+}
+
+// allItems returns the items of a tree as the view sees it, in any order. Size is a hint.
+func (v *View) allItems(kind treeKind, size int) []item {
+	items := make([]item, 0, size)
+	for _, newest := range v.engine.index.table.all() {
+		if treeOf(v.upTo(newest, v.revision)) == kind {
+			items = append(items, item{newest.Key, newest.log})
+		}
+	}
 	return items
 }
 
-// Prepare sorts the keys for a walk, unless the context ends. After the bucket was opened that takes about as long as
-// opening it (BenchmarkFirstList), and is done for later views too. Sorting while opening would make programs that never
-// list pay that time, and 26 bytes for each key. After an error the view is closed.
-func (v *View) Prepare(ctx context.Context, r *Range, others bool) error {
-	if r.Pattern.Exact || v.isSorted(valued) && (!others || v.isSorted(marked)) {
+// appendItems appends an item for each key. It has no log if the key is not in the tree as the
+// view sees it.
+func (v *View) appendItems(items []item, kind treeKind, keys []string) []item {
+	items = slices.Grow(items, len(keys))
+	for _, key := range keys {
+		it := item{key: key}
+		if newest := v.upTo(v.engine.index.newest(key), v.revision); treeOf(newest) == kind {
+			it.log = newest.log
+		}
+		items = append(items, it)
+	}
+	return items
+}
+
+// applyItems inserts the items that have a log, and deletes the others.
+func applyItems(t *tree, items []item) {
+	for _, it := range items {
+		if it.log != nil {
+			t.ReplaceOrInsert(it)
+		} else {
+			t.Delete(it)
+		}
+	}
+}
+
+// buildTree returns a tree of sorted items. Ascending inserts leave the nodes half full, so it
+// inserts every other item and then fills the gaps. It does so in chunks, whose keys stay in the
+// CPU cache for both passes (BenchmarkFirstList).
+func buildTree(items []item) *tree {
+	t := newTree()
+	for chunk := range slices.Chunk(items, 4096) {
+		prefetchKeys(chunk)
+		for _, first := range [...]int{1, 0} {
+			for i := first; i < len(chunk); i += 2 {
+				t.ReplaceOrInsert(chunk[i])
+			}
+		}
+	}
+	return t
+}
+
+// Prepare builds the trees that a listing of a range needs, unless the context ends first. Markers
+// says whether it also needs deleted keys, as a listing of the past does. After an error the view
+// is closed; the work continues for later views.
+//
+// The first listing after opening a bucket takes about as long as the opening (BenchmarkFirstList).
+// Building the tree while opening would cost programs that never list that time, and 26 bytes a key.
+func (v *View) Prepare(ctx context.Context, r *Range, markers bool) error {
+	if ctx.Done() == nil || r.Pattern.Exact {
+		return nil
+	}
+	if v.mergeIsQuick(valueTree) && (!markers || v.mergeIsQuick(markerTree)) {
 		return nil
 	}
 	done := make(chan struct{})
 	go func() {
-		if v.tree(valued); others {
-			v.tree(marked)
+		defer close(done)
+		v.mergeChanges(valueTree)
+		if markers {
+			v.mergeChanges(markerTree)
 		}
-		close(done)
 	}()
 	select {
 	case <-done:
@@ -164,13 +292,16 @@ func (v *View) Prepare(ctx context.Context, r *Range, others bool) error {
 	}
 }
 
-// isSorted reports whether sorted returns at once, or almost.
-func (v *View) isSorted(which int) bool {
-	if v.trees[which].Load() != nil {
+// mergeIsQuick reports whether mergeChanges has at most one batch of keys to merge.
+func (v *View) mergeIsQuick(kind treeKind) bool {
+	if v.trees[kind].Load() != nil {
 		return true
 	}
-	s, n := &v.engine.index.keys[which], v.changes[which]
-	v.engine.mu.Lock()
-	defer v.engine.mu.Unlock()
-	return v.engine.index.table.count <= maxBatch || min(s.at, n) >= s.first && max(s.at, n)-min(s.at, n) <= maxBatch
+	e := v.engine
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if changed, ok := e.index.ordered[kind].changesUntil(v.changeNumbers[kind]); ok {
+		return len(changed) <= maxBatch
+	}
+	return e.index.table.count <= maxBatch
 }

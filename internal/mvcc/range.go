@@ -9,20 +9,20 @@ import (
 	"github.com/revkv/kv/internal/subject"
 )
 
-// A Range says which keys a walk has.
+// A Range selects keys, and their order.
 type Range struct {
 	Pattern subject.Pattern
-	After   string // only keys behind this one, in the direction of the walk; empty if all
+	After   string // only keys after this one, in the order of the range; empty for all
 	Reverse bool
+
+	// Expected is how many keys the caller expects to read, or 0 if that is unknown. It only limits
+	// the read-ahead.
+	Expected int
 }
 
-// bounds returns from which key up to, but without, which one a range goes. An empty string is no bound.
+// bounds returns the half-open interval of the range. An empty string is no bound.
 func (r *Range) bounds() (from, until string) {
-	p := r.Pattern
-	if p.Exact { // not the keys that begin with it
-		p = p.Within("", p.Prefix+"\x00")
-	}
-	from, until = p.Bounds()
+	from, until = r.Pattern.Bounds()
 	switch {
 	case r.After == "":
 	case r.Reverse && (until == "" || r.After < until):
@@ -33,41 +33,60 @@ func (r *Range) bounds() (from, until string) {
 	return from, until
 }
 
-// batches puts the items of a tree that are in the range into b, some at a time, and yields how many. The tree can be nil.
-// Only the last key of a batch is compared with the end; AscendRange would read each one. If yield got a slice, b would
-// be on the heap.
-func (r *Range) batches(t *tree, b *[batchSize]item, yield func(n int) bool) {
+// contains reports whether a key is in the range.
+func (r *Range) contains(key string) bool {
 	from, until := r.bounds()
-	behind := func(i int) bool {
+	return key >= from && (until == "" || key < until) && r.Pattern.Match(key)
+}
+
+// readAhead is how many keys or revisions are looked up at a time. The lookups are cache misses,
+// which the CPU overlaps if they are close together (BenchmarkScan). It divides blockSize.
+const readAhead = 64
+
+// A batch is the buffer of a walk.
+type batch [readAhead]item
+
+// batches copies the items of a tree that are in the range to b, in order, and calls yield with
+// their number whenever b is full. Passing a slice instead would move b to the heap.
+//
+// Only the last key of a batch is compared with the end of the range. BTreeG.AscendRange would read
+// every key.
+func (r *Range) batches(t *tree, b *batch, yield func(n int) bool) {
+	from, until := r.bounds()
+	pastEnd := func(i int) bool {
 		if r.Reverse {
 			return b[i].key < from
 		}
 		return until != "" && b[i].key >= until
 	}
-	n, all := 0, r.Pattern.OnlyBounds()
-	flush := func() bool {
+	n, expected := 0, r.Expected
+	size := nextBatchSize(expected)
+	flush := func() (more bool) {
 		items := b[:n]
-		n = 0
-		more := !behind(len(items) - 1)
+		more = !pastEnd(n - 1)
 		if !more {
-			items = items[:sort.Search(len(items), behind)]
+			items = items[:sort.Search(n, pastEnd)]
 		}
-		if r.Reverse && b[0].key == until && len(items) > 0 { // the tree cannot begin behind a key
+		if r.Reverse && len(items) > 0 && items[0].key == until { // the tree has no exclusive start
 			items = slices.Delete(items, 0, 1)
 		}
-		if !all {
-			touchKeys(items)
+		if !r.Pattern.OnlyBounds() {
+			prefetchKeys(items)
 			items = slices.DeleteFunc(items, func(it item) bool { return !r.Pattern.Match(it.key) })
 		}
+		expected -= n
+		size = nextBatchSize(expected)
+		n = 0
 		return yield(len(items)) && more
 	}
 	add := func(it item) bool {
-		b[n] = it
+		// Copying the whole struct would stall on store forwarding (BenchmarkList).
+		b[n].key = it.key
+		b[n].log = it.log
 		n++
-		return n < batchSize || flush()
+		return n < size || flush()
 	}
 	switch {
-	case t == nil:
 	case !r.Reverse && from == "":
 		t.Ascend(add)
 	case !r.Reverse:
@@ -82,18 +101,17 @@ func (r *Range) batches(t *tree, b *[batchSize]item, yield func(n int) bool) {
 	}
 }
 
-// touchKeys reads keys into the processor's cache. The misses overlap: see BenchmarkList.
-func touchKeys(items []item) {
-	var sum byte
-	for _, it := range items {
-		sum += it.key[0]
+// nextBatchSize returns how many items to read ahead if the caller expects to read some more.
+func nextBatchSize(expected int) int {
+	if expected <= 0 {
+		return readAhead
 	}
-	runtime.KeepAlive(sum)
+	return min(expected, readAhead)
 }
 
-// walk yields the items of batches one by one.
+// walk yields the items of a tree that are in the range, in order.
 func (r *Range) walk(t *tree, yield func(item) bool) {
-	var b [batchSize]item
+	var b batch
 	r.batches(t, &b, func(n int) bool {
 		for _, it := range b[:n] {
 			if !yield(it) {
@@ -104,44 +122,31 @@ func (r *Range) walk(t *tree, yield func(item) bool) {
 	})
 }
 
-// walk yields the keys in a range that have a value in the view. With others, it also has those with a marker, or
-// with a value in the past.
-func (v *View) walk(r *Range, others bool, yield func(item) bool) {
-	if key := r.Pattern.Prefix; r.Pattern.Exact {
-		if x := v.engine.index.newest(key); x != nil && r.has(key) {
-			yield(item{key, x.log})
-		}
-		return
-	}
-	if others || v.asOf < v.revision {
-		if markers := v.tree(marked); markers != nil && markers.Len() > 0 {
-			merge(*r, v.tree(valued), markers, yield)
-			return
-		}
-	}
-	r.walk(v.tree(valued), yield)
-}
-
-// has reports whether a key is in the range.
-func (r *Range) has(key string) bool {
-	from, until := r.bounds()
-	return key >= from && (until == "" || key < until) && r.Pattern.Match(key)
-}
-
-// merge is Range.walk for two trees with different keys.
-func merge(r Range, a, b *tree, yield func(item) bool) {
-	next, stop := iter.Pull(func(yield func(item) bool) { r.walk(b, yield) })
+// walkBoth is walk for the union of two trees that have no key in common.
+func (r Range) walkBoth(a, b *tree, yield func(item) bool) {
+	nextOfB, stop := iter.Pull(func(yield func(item) bool) { r.walk(b, yield) })
 	defer stop()
-	y, more := next()
-	ok := true
+	y, hasY := nextOfB()
+	more := true
 	r.walk(a, func(x item) bool {
-		for ; ok && more && (y.key < x.key) != r.Reverse; y, more = next() {
-			ok = yield(y)
+		for more && hasY && (y.key < x.key) != r.Reverse {
+			more = yield(y)
+			y, hasY = nextOfB()
 		}
-		ok = ok && yield(x)
-		return ok
+		more = more && yield(x)
+		return more
 	})
-	for ok && more && yield(y) {
-		y, more = next()
+	for more && hasY {
+		more = yield(y)
+		y, hasY = nextOfB()
 	}
+}
+
+// prefetchKeys reads keys into the CPU cache, so that the misses overlap (BenchmarkList).
+func prefetchKeys(items []item) {
+	var sum byte
+	for i := range items {
+		sum += items[i].key[0]
+	}
+	runtime.KeepAlive(sum) // or the compiler removes the loop
 }

@@ -41,7 +41,7 @@ func TestWalk(t *testing.T) {
 			return len(got) < limit
 		}
 		if both {
-			merge(r, trees[0], trees[1], yield)
+			r.walkBoth(trees[0], trees[1], yield)
 		} else {
 			r.walk(trees[0], yield)
 		}

@@ -1,67 +1,141 @@
 package mvcc
 
 import (
-	"slices"
 	"sync/atomic"
 
 	"github.com/google/btree"
-
-	"github.com/revkv/kv/store"
 )
 
-// A revisionLog is the revision log of one key: its newest version, which leads to the older ones. It stays the same while
-// the key has a linked version, so an overwrite changes no tree.
+// A revisionLog is the history of one key: its versions, newest first, trimmed to the history
+// depth. The revision logs of a bucket are the items of a B-tree that is ordered by key.
+//
+// A write pushes a version to the front of the log. A delete or purge pushes a marker, which is a
+// version like any other. Then the log is trimmed (see trim.go): it keeps at most Config.Depth
+// versions, and none that is older than a purge marker. With depth 3:
+//
+//	write           log of "foo"             trimmed
+//	1 put foo       1
+//	2 put foo       2 -> 1
+//	4 delete foo    4(delete) -> 2 -> 1
+//	5 put foo       5 -> 4(delete) -> 2      1
+//	8 purge foo     8(purge)                 2, 4, 5
+//
+// Trimming has two steps. A version is first dropped, which hides it from new readers. It is
+// unlinked as soon as no open [View] sees it, which is at once if there is none. A view that was
+// opened at revision 4 keeps 1, 2 and 4 linked, but not 5:
+//
+//	8(purge) -> [4(delete)] -> [2] -> [1]    [n] is dropped, and retained for the view
+//
+// A read at a revision follows the list to the first version that is not newer, so the view reads
+// 4, and all other readers read 8. There is no separate compaction.
+//
+// A log lives from the first write of its key until its last version is unlinked. That happens when
+// the key expires or is erased, or when its marker expires or is removed. A later write starts a
+// new log. The address of a log never changes, so an overwrite stores one pointer and leaves the
+// B-tree and its snapshots alone.
+//
+// Readers take no lock: they load newest, and follow Version.older. Writers hold Engine.mu. For
+// them the versions also form a ring in the opposite direction, so that trimming finds the oldest
+// version in constant time:
+//
+//	newest: 5 -older-> 4 -older-> 2
+//	        5 -ring--> 2 -ring--> 4 -ring--> 5
+//
+// Invariants:
+//   - Revisions decrease along older.
+//   - The newest version counts the kept ones in Version.kept. If it is dropped, all are.
+//   - An unlinked version keeps its link to older ones, so a reader that has reached it continues.
 type revisionLog struct {
 	newest atomic.Pointer[Version] // nil after the last version was unlinked
 }
 
-// A tree has revision logs in the order of their keys. One that a view has is never changed: see clone.
+// push links v in front of the other versions.
+func (l *revisionLog) push(v *Version) {
+	previous := l.newest.Load()
+	v.log = l
+	v.ring = v
+	v.kept = 1
+	if previous != nil {
+		v.ring = previous.ring
+		v.kept += previous.kept
+		previous.ring = v
+		v.older.Store(previous)
+	} else if v.older.Load() != nil { // set while v was planned, and unlinked since
+		v.older.Store(nil)
+	}
+	l.newest.Store(v)
+}
+
+// unlink removes a dropped version, and reports whether it was the newest.
+func (l *revisionLog) unlink(v *Version) (wasNewest bool) {
+	older, newer := v.older.Load(), v.ring
+	if newer.Revision <= v.Revision { // the ring wraps around
+		if older != nil {
+			older.ring = v.ring
+			older.kept = 0
+		}
+		l.newest.Store(older)
+		return true
+	}
+	newer.older.Store(older)
+	switch {
+	case older != nil:
+		older.ring = newer
+	case newer.ring == v: // newer is the only version left
+		newer.ring = newer
+	default:
+		l.newest.Load().ring = newer
+	}
+	v.ring = nil // a reader that holds v must not keep newer versions alive
+	return false
+}
+
+// at returns the newest version up to a revision among v and its older versions, or nil.
+func (v *Version) at(revision uint64) *Version {
+	for v != nil && v.Revision > revision {
+		v = v.older.Load()
+	}
+	return v
+}
+
+// oldestKept returns the oldest kept version of a key whose newest version, v, is kept. It never
+// walks the dropped versions at the end of the log, because views can retain many.
+func (v *Version) oldestKept() *Version {
+	oldest := v.ring
+	if oldest.isKept() {
+		return oldest
+	}
+	for x, left := v, v.kept; left > 0; x = x.older.Load() {
+		if x.isKept() {
+			oldest = x
+			left--
+		}
+	}
+	return oldest
+}
+
+// A tree is a B-tree of revision logs, ordered by key. Snapshots are copy-on-write clones: see
+// [orderedKeys].
 type tree = btree.BTreeG[item]
 
-// An item has its key beside the log, so searches and listings of keys read no version.
+// An item is a revision log in a tree. The key is stored beside the log, so searches and listings
+// of keys read no version.
 type item struct {
 	key string
 	log *revisionLog
 }
 
-// degree makes a full node 1,512 bytes, which just fits a size class of the allocator.
-const degree = 32
+// treeDegree makes a full node 1,512 bytes, which just fits a size class of the allocator.
+const treeDegree = 32
 
-func newTree() *tree { return btree.NewG(degree, func(a, b item) bool { return a.key < b.key }) }
-
-// clone clones a tree that others may read and clone too. Clone writes to its receiver, so it gets a copy.
-func clone(t *tree) *tree {
-	c := *t
-	return c.Clone()
+func newTree() *tree {
+	return btree.NewG(treeDegree, func(a, b item) bool { return a.key < b.key })
 }
 
-// insertSorted inserts sorted items into an empty tree. In ascending order that leaves the nodes half full, so a second
-// pass fills them. Both passes find the keys of a part in the processor's cache: see BenchmarkFirstList.
-func insertSorted(t *tree, items []item) {
-	for part := range slices.Chunk(items, 4096) {
-		touchKeys(part)
-		for _, first := range [...]int{1, 0} {
-			for i := first; i < len(part); i += 2 {
-				t.ReplaceOrInsert(part[i])
-			}
-		}
-	}
-}
-
-// There are two trees, so a listing does not pass what is gone, however much that is.
-const (
-	absent = iota - 1 // in neither
-	valued            // keys whose newest version is a value
-	marked            // keys whose newest version is a marker
-)
-
-// treeOf returns which tree has a key, given its newest version or nil.
-func treeOf(v *Version) int {
-	switch {
-	case v == nil:
-		return absent
-	case v.Op != store.Put:
-		return marked
-	}
-	return valued
+// cloneTree returns a copy-on-write clone of a tree that others may read and clone concurrently.
+// Unlike BTreeG.Clone it does not write to t. So t still owns the shared nodes, and must not be
+// changed while the clone is in use.
+func cloneTree(t *tree) *tree {
+	handle := *t
+	return handle.Clone()
 }

@@ -1,6 +1,7 @@
 package mvcc
 
 import (
+	"math"
 	"slices"
 	"sort"
 )
@@ -23,10 +24,22 @@ func (vs *openViews) add(v *View) {
 	vs.open = append(vs.open, v)
 }
 
-// remove unregisters a view.
-func (vs *openViews) remove(v *View) {
-	i := slices.Index(vs.open, v)
+// remove unregisters a view, and reports whether it was registered.
+func (vs *openViews) remove(v *View) bool {
+	i := sort.Search(len(vs.open), func(i int) bool { return vs.open[i].number >= v.number })
+	if i == len(vs.open) || vs.open[i] != v {
+		return false
+	}
 	vs.open = slices.Delete(vs.open, i, i+1)
+	return true
+}
+
+// oldestChange returns the number of the oldest change to a tree that an open view may need.
+func (vs *openViews) oldestChange(kind treeKind) uint64 {
+	if len(vs.open) == 0 {
+		return math.MaxUint64
+	}
+	return vs.open[0].changeNumbers[kind]
 }
 
 // retain hands a dropped version to an open view that sees it, and reports whether there is one.
