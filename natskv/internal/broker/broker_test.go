@@ -130,12 +130,12 @@ func TestSlowClient(t *testing.T) {
 		slow.write("SUB > 1\n")
 		synctest.Wait()
 		payload := strings.Repeat("x", MaxPayload)
-		for range maxUnread/MaxPayload + 2 {
+		for range maxPending/MaxPayload + 2 {
 			require.Empty(t, fast.talk("PUB a %d\n%s\n", len(payload), payload))
 		}
 		synctest.Wait()
 		require.Len(t, cut, 1)
-		require.Equal(t, errSlowReader, <-cut)
+		require.Equal(t, errSlowConsumer, <-cut)
 		b.mu.RLock()
 		defer b.mu.RUnlock()
 		assert.Len(t, b.conns, 1)

@@ -9,13 +9,12 @@ import (
 	"time"
 )
 
-// errSlowReader means that a reader has left too much unread.
-var errSlowReader = errors.New("it does not read what it has subscribed to")
+var errSlowConsumer = errors.New("slow consumer: the client does not read its messages fast enough")
 
-// idleBuffer is the most capacity that a buffer of an idle client keeps.
-const idleBuffer = 64 << 10
+// maxIdleBuffer is the largest capacity that a buffer of an idle client retains.
+const maxIdleBuffer = 64 << 10
 
-// A buffer holds bytes between any number of writers and one reader.
+// A buffer is a byte queue with any number of writers and one reader.
 type buffer struct {
 	limit int // of unread bytes
 
@@ -30,22 +29,23 @@ type buffer struct {
 
 func newBuffer(limit int) *buffer {
 	b := &buffer{limit: limit}
-	b.readable.L, b.writable.L = &b.mu, &b.mu
+	b.readable.L = &b.mu
+	b.writable.L = &b.mu
 	return b
 }
 
-// add appends to the unread bytes. It never blocks. If there are too many, it closes the buffer.
+// add appends without blocking. If the buffer is over its limit, add closes it instead.
 func (b *buffer) add(parts ...[]byte) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if !b.closed && b.data.Len() > b.limit {
 		b.closed = true
-		return errSlowReader
+		return errSlowConsumer
 	}
 	return b.append(parts...)
 }
 
-// Write blocks while there are too many unread bytes.
+// Write appends p. It blocks while the buffer is over its limit.
 func (b *buffer) Write(p []byte) (int, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -69,8 +69,7 @@ func (b *buffer) append(parts ...[]byte) error {
 	return nil
 }
 
-// Read blocks until there is something to read. The bytes that were written before the end can
-// still be read.
+// Read blocks until data is available. Data written before close can still be read.
 func (b *buffer) Read(p []byte) (int, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -84,7 +83,7 @@ func (b *buffer) Read(p []byte) (int, error) {
 		b.readable.Wait()
 	}
 	n := copy(p, b.data.Next(len(p)))
-	if b.data.Len() == 0 && b.data.Cap() > idleBuffer {
+	if b.data.Len() == 0 && b.data.Cap() > maxIdleBuffer {
 		b.data = bytes.Buffer{}
 	}
 	b.writable.Signal()
@@ -99,7 +98,7 @@ func (b *buffer) close() {
 	b.writable.Broadcast()
 }
 
-// setDeadline sets when reads fail. The zero time means never.
+// setDeadline sets the deadline of reads. The zero time means none.
 func (b *buffer) setDeadline(t time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// A pipe is the client's end of a connection within the process. Unlike that of net.Pipe it has
-// buffers, which halves the time of a request.
+// A pipe is the client's end of an in-process connection. Unlike net.Pipe it is buffered, which
+// halves the latency of a request.
 type pipe struct{ in, out *buffer }
 
 func (p *pipe) Read(b []byte) (int, error)  { return p.in.Read(b) }

@@ -7,10 +7,10 @@ import (
 	"time"
 )
 
-// A client can ask what becomes of a message, with these headers. The second one makes it a question only:
-// the message is not delivered, stored or executed.
+// A client requests a trace of a message with these headers. The second one makes it a dry run: the
+// message is not delivered, stored or executed.
 //
-//	Nats-Trace-Dest: inbox.7     gets an event with the steps of the message
+//	Nats-Trace-Dest: inbox.7     receives an event with the steps of the message
 //	Nats-Trace-Only: true
 const (
 	TraceHeader     = "Nats-Trace-Dest"
@@ -20,9 +20,12 @@ const (
 	TraceDisabled = "trace disabled"
 )
 
+// clientKind marks a connection in a trace as that of a client, not of a route or leaf node.
+const clientKind = 0
+
 // A Trace collects the steps of a message.
 type Trace struct {
-	only    bool // nothing but the trace may happen
+	only    bool // a dry run
 	to      string
 	headers Headers
 	size    int
@@ -32,7 +35,8 @@ type Trace struct {
 // OnlyTraced reports whether the message must not be delivered, stored or executed.
 func (m *Message) OnlyTraced() bool { return m.Trace != nil && m.Trace.only }
 
-// Add adds a step with its fields: names and values in turn. Empty values are left out. A nil Trace ignores it.
+// Add records a step. The fields are alternating names and values; empty values are omitted. Add
+// does nothing if t is nil.
 func (t *Trace) Add(kind string, fields ...any) {
 	if t == nil {
 		return
@@ -46,16 +50,17 @@ func (t *Trace) Add(kind string, fields ...any) {
 	t.steps = append(t.steps, step)
 }
 
-// reaches adds the step to a subscriber, and the reason if that does not get the message.
-func (t *Trace) reaches(sub *subscription, reason string) {
+// addEgress records the delivery to a subscriber, or the reason why there was none.
+func (t *Trace) addEgress(sub *subscription, reason string) {
 	if t != nil {
-		t.Add("eg", "kind", 0, "cid", sub.conn.id, "name", sub.conn.clientName(), "sub", sub.subject, "queue", sub.queue, "error", reason)
+		t.Add("eg", "kind", clientKind, "cid", sub.conn.id, "name", sub.conn.clientName(),
+			"sub", sub.subject, "queue", sub.queue, "error", reason)
 	}
 }
 
-// trace begins the trace of a message, if its headers ask for one. It returns false if nothing may happen,
-// because the trace cannot be sent.
-func (m *Message) trace(from *Conn) (ok bool) {
+// startTrace sets m.Trace if the headers request a trace. It returns false if the message must be
+// dropped, because it is a dry run whose trace cannot be sent.
+func (m *Message) startTrace(from *Conn) (ok bool) {
 	to := m.Get(TraceHeader)
 	if to == "" || to == TraceDisabled {
 		return true
@@ -66,17 +71,17 @@ func (m *Message) trace(from *Conn) (ok bool) {
 	if !IsLiteral(to) || t.headers.Get("Nats-Trace-Origin-Account") != "" {
 		return !t.only
 	}
-	t.Add("in", "kind", 0, "cid", from.id, "name", from.clientName(), "acc", "$G", "subj", m.Subject)
+	t.Add("in", "kind", clientKind, "cid", from.id, "name", from.clientName(), "acc", "$G", "subj", m.Subject)
 	m.Trace = t
 	return true
 }
 
-// sendTrace sends the event of a trace, with the fields of a server.
+// sendTrace sends the event of a trace, with the fields of nats-server.
 func (b *Broker) sendTrace(t *Trace) {
 	b.Send(&Message{Subject: t.to, Body: JSON(map[string]any{
 		"server": map[string]any{
 			"name": b.info.Name, "host": b.info.Host, "id": b.info.ID, "ver": b.info.Version, "jetstream": b.info.JetStream,
-			"seq": b.traces.Add(1), "time": time.Now().UTC(),
+			"seq": b.tracesSent.Add(1), "time": time.Now().UTC(),
 		},
 		"request": map[string]any{"header": t.headers, "msgsize": t.size},
 		"events":  t.steps,
