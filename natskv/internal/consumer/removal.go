@@ -1,0 +1,181 @@
+package consumer
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/natskv/internal/broker"
+	"github.com/revkv/kv/natskv/internal/jserr"
+	"github.com/revkv/kv/natskv/internal/message"
+)
+
+// removals detects delivered entries that leave the bucket. Such an entry cannot be redelivered,
+// so it must not count against MaxAckPending or stay in the saved state.
+//
+// A watcher reports the writes that trim or purge entries, and the ledger knows when they expire.
+// Only an Erase of old revisions or a new bucket configuration removes entries without notice. A
+// sweep of the whole ledger finds those.
+type removals struct {
+	watcher   *kv.Watcher // nil without acknowledgements; not read while the ledger is empty
+	swept     bucketState // at the last sweep
+	nextSweep time.Time
+}
+
+const (
+	sweepInterval     = time.Second // while MaxAckPending blocks a client
+	maxChangesPerStep = 256         // so that continuous writes do not delay deliveries
+	removedReason     = "Unacknowledged message was deleted"
+)
+
+func (r *removals) close() {
+	if r.watcher != nil {
+		r.watcher.Stop()
+	}
+}
+
+// watchRemovals starts or replaces the watcher for the keys that match patterns.
+func (c *Consumer) watchRemovals(patterns []string) error {
+	if !c.needsAcks() {
+		return nil
+	}
+	for key := range c.ledger.byKey {
+		if !slices.ContainsFunc(patterns, func(pattern string) bool { return broker.Match(pattern, key) }) {
+			patterns = nil // the key was delivered under an earlier filter, so watch all keys
+			break
+		}
+	}
+	w, err := c.set.bucket.WatchFiltered(context.Background(), patterns, kv.UpdatesOnly(), kv.MetaOnly(), kv.AnyKey())
+	if err != nil {
+		return jserr.ForWatch(err)
+	}
+	c.removals.close()
+	c.removals = removals{watcher: w}
+	c.sweep()
+	return nil
+}
+
+// removalsReady returns a channel that signals work for dropRemoved, or nil.
+func (c *Consumer) removalsReady() <-chan struct{} {
+	if c.ledger.isEmpty() {
+		return nil
+	}
+	return c.removals.watcher.Ready()
+}
+
+// dropRemoved forgets the deliveries that have expired or that recent writes have removed. It
+// reports whether there are more writes to look at.
+func (c *Consumer) dropRemoved() (more bool) {
+	for range maxChangesPerStep {
+		if c.ledger.isEmpty() {
+			return false
+		}
+		event, ok, err := c.removals.watcher.Poll()
+		if err != nil {
+			// A new watcher skips the unreadable revision. It fails only if the bucket is gone,
+			// which stops the consumer in its next step.
+			return c.watchRemovals(c.cursor.watch.Patterns) == nil
+		}
+		if !ok {
+			c.dropExpired()
+			return false
+		}
+		c.keyChanged(&event.Entry)
+	}
+	c.dropExpired()
+	return true
+}
+
+// keyChanged checks the deliveries of a key after a write. A write removes the oldest revisions.
+func (c *Consumer) keyChanged(e *kv.Entry) {
+	for _, d := range slices.Clone(c.ledger.byKey[e.Key]) {
+		if c.recheck(d) {
+			break
+		}
+	}
+	for _, d := range c.ledger.byKey[e.Key] {
+		if d.Revision < e.Revision { // older revisions expire with the newest one
+			c.ledger.setExpiry(d, earlier(d.expires, e.Expires))
+		}
+	}
+}
+
+func (c *Consumer) dropExpired() {
+	for {
+		d, ok := c.ledger.expiring.Min()
+		if !ok || !c.isDue(d.expires) {
+			return
+		}
+		if c.recheck(d) && !d.expires.IsZero() && !d.expires.After(c.now) {
+			c.ledger.setExpiry(d, c.now.Add(sweepInterval)) // the bucket's clock lags
+		}
+	}
+}
+
+func (c *Consumer) sweep() {
+	for _, d := range c.ledger.all() {
+		c.recheck(d)
+	}
+}
+
+func (c *Consumer) sweepIfChanged() {
+	state, err := stateOf(c.set.bucket)
+	if err == nil && state != c.removals.swept {
+		c.removals.swept = state
+		c.sweep()
+	}
+}
+
+func (c *Consumer) sweepPeriodically() {
+	if c.isDue(c.removals.nextSweep) {
+		c.sweepIfChanged()
+		c.removals.nextSweep = c.now.Add(sweepInterval)
+		c.setAlarm(c.removals.nextSweep)
+	}
+}
+
+// recheck reports whether the bucket still contains a delivered entry. If not, it forgets it.
+func (c *Consumer) recheck(d *delivery) (kept bool) {
+	kept, expires := lookUp(c.set.bucket, d.Key, d.Revision)
+	if kept {
+		c.ledger.setExpiry(d, expires)
+	} else {
+		c.forgetRemoved(d)
+	}
+	return kept
+}
+
+// forgetRemoved forgets a delivery whose entry has left the bucket. Unlike nats-server with AckAll,
+// it does not acknowledge earlier entries, which no client may have processed.
+func (c *Consumer) forgetRemoved(d *delivery) {
+	if c.ledger.exceeded[d.Revision] != nil {
+		c.ledger.remove(d)
+	} else {
+		c.settle(d)
+		c.advise(terminatedAdvisory, Receipt{Revision: d.Revision, Sequence: d.Sequence, Count: d.serverCount()}, removedReason)
+	}
+	c.Floor.Last = new(time.Now().UTC())
+	c.markDirty()
+	c.wakeUp()
+}
+
+// lookUp reports whether the bucket contains a revision of a key, and when that expires. After a
+// read error it assumes so, and the delivery of the entry reports the error.
+func lookUp(b *kv.Bucket, key string, revision uint64) (kept bool, expires time.Time) {
+	newest, err := message.Newest(context.Background(), b, key)
+	if err != nil || newest.Revision == revision {
+		return true, newest.Expires
+	}
+	e, err := message.EntryAt(context.Background(), b, key, revision, kv.MetaOnly())
+	return !errors.Is(err, jserr.ErrNoMessage), earlier(e.Expires, newest.Expires)
+}
+
+// earlier returns the earlier of two deadlines. The zero time means no deadline.
+func earlier(a, b time.Time) time.Time {
+	if a.IsZero() || !b.IsZero() && b.Before(a) {
+		return b
+	}
+	return a
+}
