@@ -60,7 +60,7 @@ func (r *Range) batches(t *tree, b *batch, yield func(n int) bool) {
 		return until != "" && b[i].key >= until
 	}
 	n, expected := 0, r.Expected
-	size := nextBatchSize(expected)
+	size := firstBatchSize(expected)
 	flush := func() (more bool) {
 		items := b[:n]
 		more = !pastEnd(n - 1)
@@ -99,6 +99,14 @@ func (r *Range) batches(t *tree, b *batch, yield func(n int) bool) {
 	if n > 0 {
 		flush()
 	}
+}
+
+// firstBatchSize is small if the caller has no limit, because many callers stop after one key.
+func firstBatchSize(expected int) int {
+	if expected <= 0 {
+		return readAhead / 4
+	}
+	return nextBatchSize(expected)
 }
 
 // nextBatchSize returns how many items to read ahead if the caller expects to read some more.
