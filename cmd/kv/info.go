@@ -33,13 +33,16 @@ func (a *app) showInfo(b backend.Bucket) error {
 	row := func(name string, value any) { a.ui.Printf("%*s: %v\n", names, name, value) }
 	cfg := st.Config
 	a.ui.Printf("Information for Key-Value Store Bucket %s created %s\n\n", cfg.Bucket, timeOr("at an unknown time", st.Created))
-	if a.url() != "" {
+	if a.onServer() {
 		row("Server", a.where())
 	} else {
 		row("Directory", a.where())
 	}
 	if cfg.Description != "" {
 		row("Description", a.ui.Wrap(cfg.Description, names+len(": ")))
+	}
+	if remote, ok := b.(*backend.Remote); ok && remote.Replicas() > 1 {
+		row("Replicas", remote.Replicas())
 	}
 	row("History Kept", cfg.History)
 	row("Values Stored", humanize.Comma(int64(st.Values)))
@@ -78,7 +81,7 @@ func timeOr(missing string, t time.Time) string {
 	return ui.Time(t)
 }
 
-// A bucketInfo is the status of a bucket as --json shows it.
+// A bucketInfo is the --json form of the status of a bucket.
 type bucketInfo struct {
 	Config   kv.Config `json:"config"`
 	Created  time.Time `json:"created,omitzero"`

@@ -4,25 +4,18 @@
 //	kv put Bucket1 Key1 Value1
 //	kv get Bucket1 Key1
 //
-// The files of the program are:
+// The manual is docs/cli.md in the repository. Each command is in a file that is named after it
+// or a related command (get.go also has history and diff). The shared parts are:
 //
-//	root.go       a run of the program, and exit statuses
-//	command.go    what all commands share: arguments and completion; flags.go has their flags
-//	usage.go      the help, and what was meant by an invalid command line
-//	advice.go     errors, with what to do about them
-//	backend.go      the buckets of the directory or of a server
-//	directory.go  finding and opening the directory; serverbackup.go reads backups of a server
-//	files.go      files that commands read and write
-//	add.go        add, edit, promote
-//	put.go        put, create, update
-//	get.go        get, history, diff
-//	del.go        del, purge, compact
-//	revert.go     revert, undo
-//	verify.go     verify, repair
-//	backup.go     backup, restore
-//	load.go       load; loader.go checks and writes the pairs, and package load reads the files
-//
-// Each other command has a file with its name.
+//	root.go       one run of the program, and exit statuses
+//	command.go    arguments and completion
+//	flags.go      shared flags, and parsers of their values
+//	usage.go      suggestions for an invalid command line
+//	advice.go     error messages with advice
+//	backend.go    opening a bucket, in a directory or on a server
+//	connect.go    the flags and errors of a connection to a server
+//	directory.go  locating and opening the directory
+//	files.go      input and output files
 package main
 
 import (

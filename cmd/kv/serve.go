@@ -7,7 +7,6 @@ import (
 	"net"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -53,10 +52,9 @@ func (a *app) serveDB(db *kv.DB, l net.Listener) error {
 		a.ui.Remarkf("%s  disconnected %s: %v", time.Now().Format(time.DateTime), client, reason)
 	})
 	defer context.AfterFunc(a.ctx, func() { l.Close() })()
-	served := filepath.Join(a.where(), servedFile)
-	if os.WriteFile(served, fmt.Appendf(nil, "%d %s", os.Getpid(), l.Addr()), 0o644) == nil { // it only helps a message
-		defer os.Remove(served)
-	}
+	info := serverInfo{pid: os.Getpid(), address: l.Addr().String(), auth: authNone}
+	_ = info.write(a.where()) // it only improves a message
+	defer os.Remove(filepath.Join(a.where(), servedFile))
 	a.ui.Remarkf("Listening on nats://%s", l.Addr())
 	a.ui.Remarkf("WARNING: no authentication, every program on this computer can read and change all buckets in %s", a.where())
 	if err := s.Serve(l); !errors.Is(err, net.ErrClosed) {
@@ -78,20 +76,52 @@ func parseSync(text string) (kv.OpenOption, error) {
 	return nil, errors.New("it can be always, never, or a time such as 100ms")
 }
 
-// servedFile has the process number and the address of a server for the buckets in a directory. Its name begins with a
-// dot, so the library ignores it.
+// servedFile tells other commands how to reach the "kv serve" that has locked a directory. It
+// contains the process ID, the address and the kind of authentication, separated by spaces. The
+// library ignores files whose names start with a dot.
 const servedFile = ".served"
 
-// servedAt returns the address of the server that has a directory open, given the error of its lock, or "".
-func servedAt(err error) string {
-	e, ok := errors.AsType[*store.LockedError](err)
+// Kinds of authentication, as servedFile names them.
+const (
+	authNone     = ""
+	authToken    = "token"
+	authPassword = "password"
+)
+
+// serverInfo is the content of servedFile.
+type serverInfo struct {
+	pid     int
+	address string
+	auth    string
+}
+
+func (s serverInfo) write(dir string) error {
+	text := strings.TrimSpace(fmt.Sprintf("%d %s %s", s.pid, s.address, s.auth))
+	return os.WriteFile(filepath.Join(dir, servedFile), []byte(text), 0o644)
+}
+
+// lockingServer returns the server that holds the lock of a directory, given the error of that
+// lock. It reports false if the holder is another program.
+func lockingServer(err error) (serverInfo, bool) {
+	locked, ok := errors.AsType[*store.LockedError](err)
 	if !ok {
-		return ""
+		return serverInfo{}, false
 	}
-	text, _ := os.ReadFile(filepath.Join(e.Dir, servedFile)) // empty if there is none
-	pid, address, _ := strings.Cut(string(text), " ")
-	if pid != strconv.Itoa(e.PID) { // that one was killed
-		return ""
+	var s serverInfo
+	text, _ := os.ReadFile(filepath.Join(locked.Dir, servedFile)) // empty if it is missing
+	_, _ = fmt.Sscan(string(text), &s.pid, &s.address, &s.auth)   // the last field is optional
+	// A killed server leaves its file behind.
+	return s, s.address != "" && s.pid == locked.PID
+}
+
+// listen listens on a loopback address. It rejects others, because nothing is encrypted.
+func listen(address string) (net.Listener, error) {
+	tcp, err := net.ResolveTCPAddr("tcp", address)
+	if err != nil {
+		return nil, usagef("--listen %s is not an address such as 127.0.0.1:8080", quoted(address))
 	}
-	return address
+	if !tcp.IP.IsLoopback() {
+		return nil, usagef("--listen %s would let other computers connect: use 127.0.0.1 or [::1]", quoted(address))
+	}
+	return net.ListenTCP("tcp", tcp)
 }

@@ -156,7 +156,7 @@ func TestSimilarKeys(t *testing.T) {
 		done(t, dir, "", "put", "B", key, "1")
 	}
 	for key, want := range map[string]string{
-		"col": "There is color, colors.red.", "COLOR": "There is color.", "none": "Keys in B: color, colors.red, size",
+		"col": "Similar keys: color, colors.red\n", "COLOR": "Similar keys: color\n", "none": "Keys in B: color, colors.red, size",
 	} {
 		var err bytes.Buffer
 		screen := &ui.Screen{In: strings.NewReader(""), Out: bufio.NewWriter(io.Discard), Err: &err, ErrTerminal: true}

@@ -10,19 +10,30 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// otherWords are what people type for a command that has another name.
-var otherWords = map[string][]string{
-	"put": {"set", "write", "store"}, "get": {"show", "read", "cat", "exists"}, "del": {"remove", "unset"}, "ls": {"keys", "buckets", "dir"},
-	"add": {"mkdir", "init"}, "info": {"stat", "status", "describe", "count"}, "revert": {"rollback", "rewind", "reset"}, "load": {"upload", "insert"}, "history": {"log"},
-	"export": {"mv", "move", "rename", "cp", "copy", "clone", "dump"}, "import": {"mv", "move", "rename", "cp", "copy", "clone"},
-	"repair": {"fix", "recover"}, "verify": {"check", "fsck"}, "ui": {"web", "browse"}, "watch": {"subscribe", "tail"},
+// synonyms are the names that other programs have for a command. They are only suggested.
+var synonyms = map[string][]string{
+	"add":     {"mkdir", "init"},
+	"del":     {"remove", "unset"},
+	"export":  {"mv", "move", "rename", "cp", "copy", "clone", "dump"},
+	"get":     {"show", "read", "cat", "exists"},
+	"history": {"log"},
+	"import":  {"mv", "move", "rename", "cp", "copy", "clone"},
+	"info":    {"stat", "status", "describe", "count"},
+	"load":    {"upload", "insert"},
+	"ls":      {"buckets", "dir"},
+	"put":     {"set", "write", "store"},
+	"repair":  {"fix", "recover"},
+	"revert":  {"rollback", "rewind", "reset"},
+	"ui":      {"web", "browse"},
+	"verify":  {"check", "fsck"},
+	"watch":   {"subscribe", "tail"},
 }
 
-// together matches the error of cobra for flags that exclude each other.
-var together = regexp.MustCompile(`\[([^\]]+)\] were all set$`)
+// exclusiveFlags matches the error of cobra for mutually exclusive flags.
+var exclusiveFlags = regexp.MustCompile(`\[([^\]]+)\] were all set$`)
 
-// explainLine adds to an error of cobra what was probably meant.
-func explainLine(cmd *cobra.Command, args []string, err error) error {
+// explainUsage adds a suggestion to an error of cobra.
+func explainUsage(cmd *cobra.Command, args []string, err error) error {
 	switch text := err.Error(); {
 	case strings.HasPrefix(text, "unknown command"):
 		return unknownCommand(cmd.Root(), args, err)
@@ -30,8 +41,9 @@ func explainLine(cmd *cobra.Command, args []string, err error) error {
 		return unknownFlag(cmd, "", fmt.Errorf("%w; put -- before an argument that begins with -", err))
 	case strings.HasPrefix(text, "unknown flag"):
 		return unknownFlag(cmd, strings.TrimPrefix(text, "unknown flag: --"), err)
-	case together.MatchString(text):
-		return fmt.Errorf("--%s cannot be used together", strings.ReplaceAll(together.FindStringSubmatch(text)[1], " ", " and --"))
+	case exclusiveFlags.MatchString(text):
+		names := strings.Fields(exclusiveFlags.FindStringSubmatch(text)[1])
+		return fmt.Errorf("--%s cannot be used together", strings.Join(names, " and --"))
 	}
 	return err
 }
@@ -39,7 +51,7 @@ func explainLine(cmd *cobra.Command, args []string, err error) error {
 // unknownFlag adds the flags of a command to an error, and other commands that have the unknown flag.
 func unknownFlag(cmd *cobra.Command, flag string, err error) error {
 	if !cmd.HasParent() {
-		return hint(err, "Flags of a command come behind it: kv ls --json")
+		return hint(err, "Flags of a command come after it: kv ls --json")
 	}
 	var names, others []string
 	cmd.LocalNonPersistentFlags().VisitAll(func(f *pflag.Flag) {
@@ -68,17 +80,17 @@ func unknownCommand(root *cobra.Command, args []string, err error) error {
 		cmd, _, err := root.Find([]string{word})
 		return err == nil && cmd != root
 	})
-	above := at > 0 && !slices.ContainsFunc(args[:at], func(word string) bool {
+	prefixed := at > 0 && !slices.ContainsFunc(args[:at], func(word string) bool {
 		return !slices.Contains([]string{"nats", "kv", "bucket", "buckets", "key", "keys"}, word)
 	})
-	var meant string // the commands that are called like this elsewhere
+	var meant string // the commands that have this synonym
 	for _, cmd := range root.Commands() {
-		if slices.Contains(otherWords[cmd.Name()], strings.ToLower(args[0])) {
+		if slices.Contains(synonyms[cmd.Name()], strings.ToLower(args[0])) {
 			meant += "\t" + cmd.Name() + "\n"
 		}
 	}
 	switch {
-	case above: // as in other programs: "nats kv get", "bucket add"
+	case prefixed: // as in other programs: "nats kv get", "bucket add"
 		return fmt.Errorf("%s\nThe command is the first word: kv %s", text, quoted(args[at:]...))
 	case at == 1:
 		return fmt.Errorf("%s\nThe command comes first: kv %s", text, quoted(append([]string{args[1], args[0]}, args[2:]...)...))
@@ -105,5 +117,5 @@ func rejectUnknownTopics(root *cobra.Command) {
 	completion.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
 }
 
-// helpWidth is that of a usual terminal. The texts of the help fit into it.
+// helpWidth is the width of a standard terminal, which every help text fits.
 const helpWidth = 80

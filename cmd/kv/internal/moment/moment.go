@@ -1,4 +1,5 @@
-// Package moment reads moments as people say them: yesterday, 10m, 2026-12-22 14:18, or the revision of a bucket.
+// Package moment parses points in the history of a bucket as users type them: yesterday, 10m,
+// 2026-12-22 14:18, or a revision.
 package moment
 
 import (
@@ -11,7 +12,7 @@ import (
 	"github.com/xhit/go-str2duration/v2"
 )
 
-// A Moment is a time, or a revision if that is zero.
+// A Moment is a time or, if Time is zero, a revision.
 type Moment struct {
 	Time     time.Time
 	Revision uint64
@@ -19,7 +20,8 @@ type Moment struct {
 
 var errMoment = errors.New("a moment is yesterday, 10m, 14:18, 2026-12-22, 2026-12-22 14:18, or a revision of the bucket such as 7")
 
-// Parse reads a moment. A day, a minute and a second include all of it, so yesterday is its end.
+// Parse parses a moment. A day, minute or second stands for its end, so that "yesterday" includes
+// all writes of that day.
 func Parse(text string, now time.Time) (Moment, error) {
 	if revision, err := strconv.ParseUint(text, 10, 64); err == nil {
 		return Moment{Revision: revision}, nil
@@ -38,18 +40,34 @@ func Parse(text string, now time.Time) (Moment, error) {
 	if clock.MatchString(words) {
 		words = today + " " + words
 	}
-	for layout, unit := range map[string]time.Duration{
-		time.DateTime: time.Second, "2006-01-02t15:04:05": time.Second, "2006-01-02t15:04:05z07:00": time.Second,
-		"2006-01-02 15:04": time.Minute, "2006-01-02t15:04": time.Minute, time.DateOnly: 24 * time.Hour,
-	} {
-		if t, err := time.ParseInLocation(strings.ToUpper(layout), strings.ToUpper(words), now.Location()); err == nil {
-			if t.Nanosecond() == 0 { // a time as tables show it includes the revisions of that second
-				t = t.Add(unit - 1)
-			}
-			return Moment{Time: t}, nil
+	for _, f := range formats {
+		t, err := time.ParseInLocation(f.layout, strings.ToUpper(words), now.Location())
+		if err != nil {
+			continue
 		}
+		switch {
+		case f.precision == day: // not always 24 hours
+			t = t.AddDate(0, 0, 1).Add(-time.Nanosecond)
+		case t.Nanosecond() == 0:
+			t = t.Add(f.precision - time.Nanosecond)
+		}
+		return Moment{Time: t}, nil
 	}
 	return Moment{}, errMoment
+}
+
+const day = 24 * time.Hour
+
+var formats = []struct {
+	layout    string
+	precision time.Duration
+}{
+	{time.RFC3339, time.Second},
+	{time.DateTime, time.Second},
+	{"2006-01-02T15:04:05", time.Second},
+	{"2006-01-02 15:04", time.Minute},
+	{"2006-01-02T15:04", time.Minute},
+	{time.DateOnly, day},
 }
 
 var (
@@ -57,7 +75,8 @@ var (
 	clock   = regexp.MustCompile(`^[0-9]{1,2}:[0-9]{2}(:[0-9]{2})?$`)
 )
 
-// Duration is time.ParseDuration with days and weeks, as "nats kv" has them, and with units as words: "1 day".
+// Duration is time.ParseDuration with the days and weeks of "nats kv", and with units as words,
+// as in "1 day".
 func Duration(text string) (time.Duration, error) {
 	return str2duration.ParseDuration(units.Replace(text))
 }

@@ -10,8 +10,8 @@ import (
 // A Progress is a progress bar on standard error, if that is a terminal.
 type Progress struct{ bar *progressbar.ProgressBar }
 
-// Progress shows a progress bar that counts bytes, until the screen shows something else. With a total it also shows a
-// percentage and the time that is left.
+// Progress shows a progress bar that counts bytes, until the next output. With a total it also
+// shows a percentage and the remaining time.
 func (s *Screen) Progress(what string, total int64) Progress {
 	s.endProgress()
 	s.progress = progressbar.NewOptions64(cmp.Or(total, -1),
@@ -28,7 +28,7 @@ func (s *Screen) Progress(what string, total int64) Progress {
 	return Progress{s.progress}
 }
 
-// endProgress removes the bar, which is not worth an error.
+// endProgress removes the bar. Errors of the terminal are ignored.
 func (s *Screen) endProgress() {
 	if s.progress != nil && s.ErrTerminal {
 		_ = s.progress.Clear()
@@ -45,7 +45,7 @@ func (p Progress) Set(done, total int64) {
 	_ = p.bar.Set64(done)
 }
 
-// Write counts bytes. They can be more than the total.
+// Write counts bytes. The count may exceed the total.
 func (p Progress) Write(b []byte) (int, error) {
 	_ = p.bar.Add(len(b))
 	return len(b), nil

@@ -1,7 +1,8 @@
 // Package ui writes text, tables and JSON, and asks questions.
 //
-// Keys, values and names can come from a damaged or hostile directory. So everything that the package
-// writes passes through [Printable], and cannot control a terminal. Only Screen.Out takes raw bytes.
+// Keys, values and names can come from a corrupt or hostile directory, so everything that the
+// package writes passes through [Printable] and cannot control a terminal. Only Screen.Out takes
+// raw bytes.
 package ui
 
 import (
@@ -32,7 +33,7 @@ type Screen struct {
 
 	Width int // of the terminal that shows Out, in characters; 0 if there is none
 
-	progress *progressbar.ProgressBar // the one that is shown, or nil
+	progress *progressbar.ProgressBar // the visible bar, or nil
 }
 
 // New returns a screen for three files.
@@ -44,9 +45,9 @@ func New(in, out, err *os.File) *Screen {
 	}
 	s.Width, _ = strconv.Atoi(os.Getenv("COLUMNS")) // 0 if it is not set
 	if s.OutTerminal {
-		const usual = 80
-		width, _, _ := term.GetSize(int(out.Fd())) // 0 if the terminal does not tell
-		s.Width = cmp.Or(width, s.Width, usual)
+		const defaultWidth = 80
+		width, _, _ := term.GetSize(int(out.Fd())) // 0 if unknown
+		s.Width = cmp.Or(width, s.Width, defaultWidth)
 	}
 	return s
 }
@@ -58,7 +59,7 @@ func (s *Screen) Printf(format string, args ...any) {
 
 // Remarkf writes a line to standard error.
 func (s *Screen) Remarkf(format string, args ...any) {
-	_ = s.Flush() // keeps the order on a terminal, and returns its error again
+	_ = s.Flush() // keeps the order on a terminal; the final Flush reports the error
 	_, _ = fmt.Fprintln(s.Err, Printable(fmt.Sprintf(format, args...)))
 }
 
@@ -83,7 +84,7 @@ func (s *Screen) json(v any, indent string) error {
 
 // JSONWriter returns a writer for lines of JSON. The escapes of [Printable] are also those of JSON.
 func (s *Screen) JSONWriter() io.Writer {
-	return transform.NewWriter(printer{s}, runes.ReplaceIllFormed()) // which passes on whole characters
+	return transform.NewWriter(printer{s}, runes.ReplaceIllFormed()) // never splits a character
 }
 
 // A printer writes whole characters to Out.
@@ -121,8 +122,8 @@ func (s *Screen) Confirm(ctx context.Context, question string) error {
 	return nil
 }
 
-// Interruptible returns a reader that fails when ctx ends. A read from a terminal or a pipe cannot be canceled, so it
-// continues in the background.
+// Interruptible returns a reader that fails when ctx is done. A read from a terminal or a pipe
+// cannot be canceled, so it continues in the background.
 func Interruptible(ctx context.Context, r io.Reader) io.Reader { return interruptible{ctx, r} }
 
 type interruptible struct {
@@ -131,7 +132,8 @@ type interruptible struct {
 }
 
 func (i interruptible) Read(p []byte) (int, error) {
-	data, done := make([]byte, len(p)), make(chan error, 1)
+	data := make([]byte, len(p))
+	done := make(chan error, 1)
 	go func() {
 		n, err := i.r.Read(data)
 		data = data[:n]

@@ -11,12 +11,12 @@ import (
 	"github.com/mattn/go-runewidth"
 )
 
-// A Table is as wide as its cells need, but not wider than the terminal: long cells are wrapped. If that would break
-// short words, each cell has a line of its own.
+// A Table wraps long cells to fit the terminal. If that would break short words, it prints one
+// line for each cell instead.
 type Table struct {
 	screen *Screen
 	title  string
-	rows   []table.Row // the first one is the header; text is escaped, so that it can be measured
+	rows   []table.Row // the header first; strings are already escaped
 }
 
 // NewTable returns an empty table.
@@ -51,7 +51,8 @@ func (t *Table) OmitEmpty(name string) {
 // Show writes the table.
 func (t *Table) Show() { t.screen.Printf("%s\n", t.Render()) }
 
-// ShowOf writes a table that has rows for the first of some keys, and says how many more there are. It writes no empty table.
+// ShowOf writes a table with rows for the first of a number of keys, and says how many are
+// omitted. It writes nothing for zero keys.
 func (t *Table) ShowOf(keys int) {
 	if keys > 0 {
 		t.Show()
@@ -80,7 +81,8 @@ func (t *Table) Render() string {
 
 // lines returns the text of a table with a line for each cell.
 func (t *Table) lines() string {
-	header, names := t.rows[0], 0
+	header := t.rows[0]
+	names := 0 // the width of the longest column name
 	for _, name := range header {
 		names = max(names, len(fmt.Sprint(name)))
 	}
@@ -95,53 +97,47 @@ func (t *Table) lines() string {
 	return b.String()
 }
 
-// wrap breaks lines at spaces if it can. WrapSoft alone lets wide characters stick out of a column.
+// wrap breaks lines at spaces if it can. WrapSoft alone lets wide characters overflow.
 func wrap(cell string, width int) string { return runewidth.Wrap(text.WrapSoft(cell, width), width) }
 
-// Wrap breaks the lines of a text for the terminal, less the width of what stands beside it. Further lines are
-// indented by that.
-func (s *Screen) Wrap(text string, beside int) string {
+// Wrap wraps text that starts at column indent of the terminal, and indents the following lines.
+func (s *Screen) Wrap(text string, indent int) string {
 	if s.Width == 0 {
 		return text
 	}
-	const least = 20
-	lines := strings.Split(wrap(text, max(least, s.Width-beside)), "\n")
+	const minWidth = 20
+	lines := strings.Split(wrap(text, max(minWidth, s.Width-indent)), "\n")
 	for i, line := range lines {
 		lines[i] = strings.TrimRight(line, " ")
 	}
-	return strings.Join(lines, "\n"+strings.Repeat(" ", beside))
+	return strings.Join(lines, "\n"+strings.Repeat(" ", indent))
 }
 
-// columns returns the widths of the columns. The widest ones are made narrower until the table fits, if it can. The
-// last one is made wider for a short title.
+// columnBorder is the width that each column needs indents its content.
+const columnBorder = 3
+
+// columns lays out the columns. It widens the last one for a short title, and narrows the widest
+// ones until the table fits the terminal. It reports false if the table cannot fit.
 func (t *Table) columns() (configs []table.ColumnConfig, fits bool) {
-	const border, short, shortTitle = 3, 20, 30
-	widths, least := make([]int, len(t.rows[0])), make([]int, len(t.rows[0])) // least is for the words of short cells
-	left := t.screen.Width - 1
-	for _, row := range t.rows {
-		for i, cell := range row {
-			shown := strings.ReplaceAll(fmt.Sprint(cell), "\t", "    ")
-			width := text.LongestLineLen(shown)
-			widths[i] = max(widths[i], width)
-			if width <= short {
-				least[i] = max(least[i], text.LongestLineLen(strings.ReplaceAll(shown, " ", "\n")))
-			}
-		}
-	}
-	title := text.LongestLineLen(t.title) + border
+	const maxTitleExcess = 30
+	widths, minimums := t.measure()
+	total := 0
 	for _, w := range widths {
-		left -= w + border
-		title -= w + border
+		total += w + columnBorder
 	}
+	unlimited := t.screen.Width == 0
+	spare := t.screen.Width - 1 - total
 	last := len(widths) - 1
-	if title > 0 && title <= shortTitle && (t.screen.Width == 0 || title <= left) {
-		widths[last] += title
-		left -= title
+
+	titleExcess := text.LongestLineLen(t.title) + columnBorder - total
+	if titleExcess > 0 && titleExcess <= maxTitleExcess && (unlimited || titleExcess <= spare) {
+		widths[last] += titleExcess
+		spare -= titleExcess
 	}
-	for ; t.screen.Width > 0 && left < 0; left++ {
+	for ; !unlimited && spare < 0; spare++ {
 		widest := -1
 		for i, w := range widths {
-			if w > least[i] && (widest < 0 || w >= widths[widest]) {
+			if w > minimums[i] && (widest < 0 || w >= widths[widest]) {
 				widest = i
 			}
 		}
@@ -150,12 +146,35 @@ func (t *Table) columns() (configs []table.ColumnConfig, fits bool) {
 		}
 		widths[widest]--
 	}
+
 	configs = make([]table.ColumnConfig, len(widths))
 	for i, w := range widths {
-		if configs[i].Number = i + 1; t.screen.Width > 0 {
-			configs[i].WidthMax, configs[i].WidthMaxEnforcer = w, wrap
+		configs[i].Number = i + 1
+		if !unlimited {
+			configs[i].WidthMax = w
+			configs[i].WidthMaxEnforcer = wrap
 		}
 	}
 	configs[last].WidthMin = widths[last]
 	return configs, true
+}
+
+// measure returns the natural width of each column, and the minimum that breaks no word of a short
+// cell.
+func (t *Table) measure() (widths, minimums []int) {
+	const shortCell = 20
+	widths = make([]int, len(t.rows[0]))
+	minimums = make([]int, len(t.rows[0]))
+	for _, row := range t.rows {
+		for i, cell := range row {
+			shown := strings.ReplaceAll(fmt.Sprint(cell), "\t", "    ")
+			width := text.LongestLineLen(shown)
+			widths[i] = max(widths[i], width)
+			if width <= shortCell {
+				longestWord := text.LongestLineLen(strings.ReplaceAll(shown, " ", "\n"))
+				minimums[i] = max(minimums[i], longestWord)
+			}
+		}
+	}
+	return widths, minimums
 }

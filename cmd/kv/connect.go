@@ -1,0 +1,294 @@
+package main
+
+import (
+	"cmp"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	neturl "net/url"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/nats-io/nats.go"
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/revkv/kv/cmd/kv/internal/backend"
+)
+
+// Environment variables that stand for flags. They keep secrets out of the list of processes. The
+// variables of the nats tool are not read, because they may be meant for another server.
+const (
+	envServer   = "KV_SERVER"
+	envUser     = "KV_USER"
+	envPassword = "KV_PASSWORD"
+	envToken    = "KV_TOKEN"
+)
+
+// A connectionFlag is a flag of the nats tool with a string value.
+type connectionFlag struct {
+	name  string
+	value *string
+	usage string
+}
+
+func (a *app) connectionFlags() []connectionFlag {
+	c := &a.connection
+	return []connectionFlag{
+		{"context", &c.Context, "connect with the nats context of this `name`"},
+		{"creds", &c.Creds, "a `file` with user credentials"},
+		{"user", &c.User, "the user `name`, or " + envUser},
+		{"password", &c.Password, "the `password`, or " + envPassword},
+		{"token", &c.Token, "the `token`, or " + envToken},
+		{"nkey", &c.NKey, "a `file` with the seed of an nkey"},
+		{"tlsca", &c.TLSCA, "a `file` with trusted certificate authorities"},
+		{"tlscert", &c.TLSCert, "a `file` with the client certificate"},
+		{"tlskey", &c.TLSKey, "a `file` with the key of the client certificate"},
+		{"js-domain", &c.Domain, "the JetStream `domain`"},
+	}
+}
+
+// addConnectionFlags adds the flags that select a server, with the names of the nats tool.
+func (a *app) addConnectionFlags(root *cobra.Command) {
+	flags := root.PersistentFlags()
+	flags.FuncP("server", "s", "the `address` of a server, or "+envServer, parsed(&a.server, notEmpty))
+	for _, f := range a.connectionFlags() {
+		if f.name == "creds" { // the only one that accepts an empty value
+			flags.StringVar(f.value, f.name, "", f.usage)
+			continue
+		}
+		flags.Func(f.name, f.usage, parsed(f.value, notEmpty))
+	}
+	flags.BoolVar(&a.connection.TLSFirst, "tlsfirst", false, "start with the TLS handshake")
+	root.SetGlobalNormalizationFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
+		return pflag.NormalizedName(cmp.Or(flagAliases[name], name))
+	})
+	root.MarkFlagsMutuallyExclusive("dir", "server")
+	root.MarkFlagsMutuallyExclusive("dir", "context")
+	root.MarkFlagsMutuallyExclusive("creds", "nkey")
+}
+
+// flagAliases are other spellings that the nats tool accepts.
+var flagAliases = map[string]string{"domain": "js-domain", "tls-first": "tlsfirst"}
+
+// givenConnectionFlags returns the connection flags of the command line other than --server, each
+// followed by its value.
+func (a *app) givenConnectionFlags() [][]string {
+	var given [][]string
+	for _, f := range a.connectionFlags() {
+		if *f.value != "" {
+			given = append(given, []string{"--" + f.name, *f.value})
+		}
+	}
+	if a.connection.TLSFirst {
+		given = append(given, []string{"--tlsfirst"})
+	}
+	return given
+}
+
+// rejectConnectionFlags fails if a command that uses a directory has flags for a server. Ignoring
+// them would apply the command to other buckets than the user means.
+func (a *app) rejectConnectionFlags() error {
+	for _, flag := range a.givenConnectionFlags() {
+		switch name := flag[0]; {
+		case name == "--creds": // scripts pass it whether or not KV_SERVER is set
+		case !a.is("serve"):
+			return usagef("%s needs a server: add --server or --context", name)
+		case !slices.Contains([]string{"--user", "--password", "--token"}, name):
+			return usagef("kv serve does not support %s", name)
+		}
+	}
+	return nil
+}
+
+// serverAddress returns the value of --server or KV_SERVER, or "" if neither applies.
+func (a *app) serverAddress() string {
+	// KV_SERVER can be the address of "kv serve" itself.
+	if a.server != "" || a.directory != "" || a.connection.Context != "" || a.is("serve") {
+		return a.server
+	}
+	return os.Getenv(envServer)
+}
+
+// url is serverAddress, or the name of the context.
+func (a *app) url() string { return cmp.Or(a.serverAddress(), a.connection.Context) }
+
+// onServer reports whether the command uses a server, and not a directory.
+func (a *app) onServer() bool { return a.serverAddress() != "" || a.connection.Context != "" }
+
+// dial connects to the server.
+func (a *app) dial() (*backend.Server, error) {
+	options, err := a.connectOptions()
+	if err != nil {
+		return nil, err
+	}
+	server, err := backend.Connect(options)
+	if err == nil {
+		return server, nil
+	}
+	if invalid, ok := errors.AsType[*neturl.Error](err); ok {
+		err = invalid.Err // without the address, which may contain a password
+	}
+	err = fmt.Errorf("cannot connect to %s: %w", a.where(), err)
+	if advice := connectAdvice(options, err); advice != "" {
+		return nil, hint(err, "%s", advice)
+	}
+	return nil, err
+}
+
+// connectOptions combines the flags and the environment, and checks the result.
+func (a *app) connectOptions() (backend.ConnectOptions, error) {
+	o := a.connection
+	o.URL = a.serverAddress()
+	o.Follow = a.is("ui") || a.is("watch")
+	if err := checkAddress(o.URL); err != nil {
+		return o, err
+	}
+	if strings.HasSuffix(o.Context, ".json") && exists(o.Context) {
+		path, err := filepath.Abs(o.Context)
+		if err != nil {
+			return o, err
+		}
+		o.Context = path
+	}
+
+	inAddress := userInfo.MatchString(o.URL)
+	if inAddress && o.User+o.Password+o.Token+o.NKey != "" { // the client would ignore the flags
+		return o, usagef("the address contains credentials, and so do the flags: remove one of them")
+	}
+	if !inAddress && o.Creds == "" && o.NKey == "" && (o.Context == "" || o.User != "") {
+		if err := credentialsFromEnv(&o); err != nil {
+			return o, err
+		}
+	}
+	switch {
+	case o.User != "" && o.Password == "": // the nats tool also takes this for a token
+		o.Token = o.User
+		o.User = ""
+	case o.User == "" && o.Password != "" && o.Context == "":
+		return o, usagef("a password needs --user or %s", envUser)
+	}
+	if (o.TLSCert == "") != (o.TLSKey == "") {
+		return o, usagef("--tlscert and --tlskey must be used together")
+	}
+	return o, nil
+}
+
+// credentialsFromEnv completes the user, password and token of o. Flags take precedence.
+func credentialsFromEnv(o *backend.ConnectOptions) error {
+	if o.User == "" && o.Token == "" {
+		o.User = os.Getenv(envUser)
+		o.Token = os.Getenv(envToken)
+	}
+	if o.Token == "" {
+		o.Password = cmp.Or(o.Password, os.Getenv(envPassword))
+	} else if o.User != "" || o.Password != "" {
+		return usagef("use either a token or a user with a password, in flags and in %s, %s and %s",
+			envToken, envUser, envPassword)
+	}
+	return nil
+}
+
+// checkAddress rejects addresses that the client accepts although no server can have them.
+func checkAddress(url string) error {
+	switch {
+	case strings.HasPrefix(url, "http://"), strings.HasPrefix(url, "https://"):
+		return usagef("%s is the address of a web page: that of a server looks like 127.0.0.1:4222", address(url))
+	case strings.HasSuffix(url, ":"): // the client would use its default port
+		return usagef("%s has no port", address(url))
+	}
+	return nil
+}
+
+// connectAdvice returns what to do about a failure to connect, or "".
+func connectAdvice(o backend.ConnectOptions, err error) string {
+	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
+	_, notTLS := errors.AsType[tls.RecordHeaderError](err)
+	network, isNetwork := errors.AsType[*net.OpError](err)
+	wantsTLS := o.TLSFirst || o.TLSCA != "" || o.TLSCert != "" || strings.Contains(o.URL, "tls://")
+	closed := isAny(err, io.EOF, syscall.ECONNRESET, syscall.EPIPE)
+	switch {
+	case isAny(err, nats.ErrAuthExpired, nats.ErrAuthRevoked, nats.ErrAccountAuthExpired):
+		return "The server does not accept these credentials any more."
+	case errors.Is(err, nats.ErrAuthorization) && hasCredentials(o):
+		return "The server rejected the credentials."
+	case errors.Is(err, nats.ErrAuthorization):
+		return fmt.Sprintf("The server requires credentials: --token or %s, --user with --password or %s,\n"+
+			"--nkey, --creds, or --context.", envToken, envPassword)
+	case errors.Is(err, nats.ErrSecureConnWanted):
+		return "The server does not offer TLS."
+	case untrusted:
+		return "The TLS certificate of the server cannot be verified. It must be valid for this host name,\n" +
+			"and --tlsca names its certificate authority."
+	case notTLS:
+		return "The server does not start with a TLS handshake. Try without --tlsfirst."
+	case errors.Is(err, nats.ErrTLS), isNetwork && network.Op == "remote error", closed && wantsTLS:
+		return "The TLS handshake failed. The server may require a client certificate that it trusts:\n" +
+			"--tlscert and --tlskey."
+	case isNetwork && network.Op == "read" && network.Timeout():
+		return "The server accepted the connection but sent nothing. If it expects the TLS handshake first,\n" +
+			"add --tlsfirst."
+	case (closed || errors.Is(err, nats.ErrNoServers)) && !wantsTLS && o.Context == "":
+		return `"kv serve" starts a server for the buckets in a directory.`
+	}
+	return ""
+}
+
+func hasCredentials(o backend.ConnectOptions) bool {
+	return o.User+o.Token+o.Creds+o.NKey+o.Context != "" || userInfo.MatchString(o.URL)
+}
+
+// userInfo matches the credentials in the address of a server: a user with a password, or a token.
+var userInfo = regexp.MustCompile(`((?:^|,)\s*(?:\w+://)?)([^:@/,]*)(:[^,]*)?@`)
+
+// address returns one or several server addresses without their passwords and tokens. The
+// addresses need not be valid.
+func address(server string) string {
+	return userInfo.ReplaceAllStringFunc(server, func(match string) string {
+		parts := userInfo.FindStringSubmatch(match)
+		scheme, user, password := parts[1], parts[2], parts[3]
+		if password == "" {
+			return scheme + "<token>@"
+		}
+		return scheme + user + ":<password>@"
+	})
+}
+
+// redacted returns a command line with placeholders for its secrets, for use in messages.
+func redacted(args []string) []string {
+	hasPassword := os.Getenv(envPassword) != "" || slices.ContainsFunc(args, func(arg string) bool {
+		return strings.HasPrefix(arg, "--pass")
+	})
+	redact := func(flag, value string) string {
+		switch {
+		case flag == "--password", flag == "--pass":
+			return "<password>"
+		case flag == "--token", flag == "--auth", flag == "--user" && !hasPassword:
+			return "<token>"
+		case flag == "--server", flag == "-s":
+			return address(value)
+		}
+		return value
+	}
+	safe := slices.Clone(args)
+	for i, arg := range args {
+		flag, value, joined := strings.Cut(arg, "=")
+		switch {
+		case arg == "--":
+			return safe
+		case i > 0 && redact(args[i-1], arg) != arg:
+			safe[i] = redact(args[i-1], arg)
+		case joined && redact(flag, value) != value:
+			safe[i] = flag + "=" + redact(flag, value)
+		case strings.HasPrefix(arg, "-s"):
+			safe[i] = "-s" + address(arg[len("-s"):])
+		}
+	}
+	return safe
+}
