@@ -20,10 +20,11 @@ If the bucket exists with the same configuration, nothing happens. If it has
 another one, that is an error.`
 	c.Example = "  kv add Bucket1 --history 3 --description \"user settings\""
 	configured := c.addConfig()
+	options := c.addServerConfig()
 	c.addFlags("json")
 	c.run = func([]string) error {
 		return a.withBackend(creating, func(p backend.Backend) error {
-			b, err := p.CreateBucket(a.ctx, configured(kv.Config{Bucket: a.bucket}))
+			b, err := p.CreateBucket(a.ctx, configured(kv.Config{Bucket: a.bucket}), *options...)
 			if errors.Is(err, kv.ErrBucketExists) {
 				return hint(err, "To change its configuration, use the same flags with: %s", a.command("edit", a.bucket))
 			}
@@ -43,13 +44,14 @@ func (a *app) edit(c *command) {
 If a shorter history or TTL removes revisions, the command asks first.`
 	c.Example = "  kv edit Bucket1 --history 10 --ttl 24h"
 	configured := c.addConfig()
+	options := c.addServerConfig()
 	c.addFlags("force", "json")
 	c.run = func([]string) error {
 		if err := a.read(func(b backend.Bucket) error { return a.confirmLimits(b, configured(b.Config())) }); err != nil {
 			return err
 		}
 		return a.withBucket(writing, func(p backend.Backend, b backend.Bucket) error {
-			b, err := p.UpdateBucket(a.ctx, configured(b.Config()))
+			b, err := p.UpdateBucket(a.ctx, configured(b.Config()), *options...)
 			if err != nil {
 				return err
 			}

@@ -116,9 +116,6 @@ func (a *app) serverAddress() string {
 	return os.Getenv(envServer)
 }
 
-// url is serverAddress, or the name of the context.
-func (a *app) url() string { return cmp.Or(a.serverAddress(), a.connection.Context) }
-
 // onServer reports whether the command uses a server, and not a directory.
 func (a *app) onServer() bool { return a.serverAddress() != "" || a.connection.Context != "" }
 

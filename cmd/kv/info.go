@@ -26,8 +26,12 @@ func (a *app) showInfo(b backend.Bucket) error {
 	if err != nil {
 		return err
 	}
+	replica, err := b.Replica(a.ctx)
+	if err != nil {
+		return err
+	}
 	if a.json {
-		return a.ui.JSON(infoOf(st))
+		return a.ui.JSON(infoOf(st, replica))
 	}
 	const names = len("  Maximum Bucket Size")
 	row := func(name string, value any) { a.ui.Printf("%*s: %v\n", names, name, value) }
@@ -38,11 +42,15 @@ func (a *app) showInfo(b backend.Bucket) error {
 	} else {
 		row("Directory", a.where())
 	}
+	if replica != nil {
+		row("Replica", "read-only copy of a bucket on a server")
+		row("Last Synced", syncedText(replica))
+	}
 	if cfg.Description != "" {
 		row("Description", a.ui.Wrap(cfg.Description, names+len(": ")))
 	}
-	if remote, ok := b.(*backend.Remote); ok && remote.Replicas() > 1 {
-		row("Replicas", remote.Replicas())
+	if remote, ok := b.(*backend.Remote); ok && remote.ClusterReplicas() > 1 {
+		row("Replicas", remote.ClusterReplicas())
 	}
 	row("History Kept", cfg.History)
 	row("Values Stored", humanize.Comma(int64(st.Values)))
@@ -65,6 +73,25 @@ func (a *app) showInfo(b backend.Bucket) error {
 		row("Metadata "+name, cfg.Metadata[name])
 	}
 	return nil
+}
+
+// syncedText returns when a replica was last current, and its age.
+func syncedText(r *backend.ReplicaStatus) string {
+	if r.LastSynced.IsZero() {
+		return "unknown"
+	}
+	return ui.Time(r.LastSynced) + " (" + humanize.Time(r.LastSynced) + ")"
+}
+
+// ageText returns a short form of syncedText for a table, or "" for an ordinary bucket.
+func ageText(r *backend.ReplicaStatus) string {
+	switch {
+	case r == nil:
+		return ""
+	case r.LastSynced.IsZero():
+		return "age unknown"
+	}
+	return "synced " + humanize.Time(r.LastSynced)
 }
 
 func sizeText(bytes int64) string {
@@ -93,11 +120,14 @@ type bucketInfo struct {
 	DiskSize int64     `json:"disk_size"`
 	Oldest   uint64    `json:"oldest"`
 	Newest   uint64    `json:"newest"`
+
+	Replica *backend.ReplicaStatus `json:"replica,omitempty"` // nil for an ordinary bucket
 }
 
-func infoOf(st kv.Status) bucketInfo {
+func infoOf(st kv.Status, replica *backend.ReplicaStatus) bucketInfo {
 	return bucketInfo{
 		Config: st.Config, Created: st.Created, Updated: st.NewestCreated, Keys: st.Keys, Markers: st.Markers,
 		Values: st.Values, Bytes: st.Bytes, DiskSize: st.DiskSize, Oldest: st.Oldest, Newest: st.Newest,
+		Replica: replica,
 	}
 }

@@ -7,9 +7,13 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/natskv"
@@ -20,43 +24,106 @@ func (a *app) serve(c *command) {
 	c.Use = "serve"
 	c.Short = "Let NATS clients use the buckets"
 	c.Long = `Accept connections of NATS clients, such as the "nats" command line, until the
-command is interrupted. They use the buckets like those of a server. In the
-meantime no other process can write to the directory.
+command is interrupted. The directory stays locked, so other programs write
+through the server.
 
-There is no authentication and no encryption. Every program on this computer can
-read, change and delete all buckets. Other computers cannot connect.
+Only this computer can connect, and connections are not encrypted. By default
+every local program can read, change and delete all buckets. To require a token,
+set KV_TOKEN or --auth. To require a user and a password, set KV_USER and
+KV_PASSWORD, or --user and --pass. Prefer the variables: other users can see the
+flags in the list of processes. Other kv commands read the same variables.
 
-A write is answered when it is on the disk. With --sync 100ms that happens in
-the background, and a power cut can take the last writes.`
+A write is acknowledged once it is on disk. With --sync 100ms it is synced in
+the background, and a power cut can lose the last writes.`
 	c.Example = "  kv serve\n  nats kv ls --server 127.0.0.1:4222"
-	address := c.Flags().String("listen", "127.0.0.1:4222", "the `address`, which must be a loopback address")
+	flags := c.Flags()
+	address := flags.String("listen", "127.0.0.1:4222", "the `address`, which must be a loopback address")
 	policy := kv.SyncAlways()
-	c.Flags().Func("sync", "`when` writes reach the disk: always (default), a time such as 100ms, or never", parsed(&policy, parseSync))
+	flags.Func("sync", "`when` writes reach the disk: always (default), a time such as 100ms, or never", parsed(&policy, parseSync))
+	// These are the names of nats-server. They share their values with the flags of a client, so
+	// --token and --password have the same effect.
+	flags.Func("auth", "require this `token` from clients", parsed(&a.connection.Token, notEmpty))
+	flags.Func("user", "require this user `name` from clients", parsed(&a.connection.User, notEmpty))
+	flags.Func("pass", "require this `password` from clients", parsed(&a.connection.Password, notEmpty))
+	c.SetHelpFunc(func(cmd *cobra.Command, args []string) {
+		cmd.InheritedFlags().VisitAll(func(f *pflag.Flag) { f.Hidden = f.Name != "dir" && f.Name != "wait" })
+		cmd.Root().HelpFunc()(cmd, args)
+	})
 	c.run = func([]string) error {
+		credentials, err := a.requiredCredentials()
+		if err != nil {
+			return err
+		}
 		l, err := listen(*address)
 		if err != nil {
 			return err
 		}
 		defer l.Close()
-		return a.withDB(creating, func(db *kv.DB) error { return a.serveDB(db, l) }, policy)
+		return a.withDB(creating, func(db *kv.DB) error { return a.serveDB(db, l, credentials) }, policy)
 	}
 }
 
-func (a *app) serveDB(db *kv.DB, l net.Listener) error {
+// requiredCredentials returns what clients must present, or zero for an open server. Every
+// incomplete setting is an error, so that a mistake never leaves the server open.
+func (a *app) requiredCredentials() (natskv.Credentials, error) {
+	o := a.connection
+	if err := credentialsFromEnv(&o); err != nil {
+		return natskv.Credentials{}, err
+	}
+	c := natskv.Credentials{Token: o.Token, User: o.User, Password: o.Password}
+	if c == (natskv.Credentials{}) {
+		for _, name := range []string{envToken, envUser, envPassword} {
+			if _, isSet := os.LookupEnv(name); isSet {
+				return c, usagef("%s is empty: give it a value, or unset it to serve without authentication", name)
+			}
+		}
+		return c, nil
+	}
+	if bcryptHash.MatchString(c.Token + c.Password) {
+		return c, usagef("bcrypt hashes are not supported: the secret must be plain text")
+	}
+	// Check them on a scratch server, before the directory is created.
+	scratch := natskv.NewServer(kv.New())
+	defer scratch.Close()
+	if invalid, ok := errors.AsType[*kv.OptionError](scratch.RequireAuth(c)); ok {
+		return c, usagef("the credentials %s\nUse --auth or %s, or else --user or %s with --pass or %s.",
+			invalid.Reason, envToken, envUser, envPassword)
+	}
+	return c, nil
+}
+
+// bcryptHash matches a secret that nats-server would treat as a hash.
+var bcryptHash = regexp.MustCompile(`^\$2[abxy]\$\d\d\$`)
+
+// serveDB serves a database until the command is interrupted.
+func (a *app) serveDB(db *kv.DB, l net.Listener, credentials natskv.Credentials) error {
 	s := natskv.NewServer(db)
 	defer s.Close()
-	var log sync.Mutex
+	info := serverInfo{pid: os.Getpid(), address: l.Addr().String(), auth: authKind(credentials)}
+	if info.auth != authNone {
+		if err := s.RequireAuth(credentials); err != nil {
+			return err
+		}
+	}
+	var logging sync.Mutex
 	s.OnCut(func(client string, reason error) {
-		log.Lock()
-		defer log.Unlock()
+		logging.Lock()
+		defer logging.Unlock()
 		a.ui.Remarkf("%s  disconnected %s: %v", time.Now().Format(time.DateTime), client, reason)
 	})
-	defer context.AfterFunc(a.ctx, func() { l.Close() })()
-	info := serverInfo{pid: os.Getpid(), address: l.Addr().String(), auth: authNone}
-	_ = info.write(a.where()) // it only improves a message
-	defer os.Remove(filepath.Join(a.where(), servedFile))
+	stop := context.AfterFunc(a.ctx, func() { l.Close() })
+	defer stop()
+
+	dir := a.where()
+	_ = info.write(dir) // it only improves a message
+	defer os.Remove(filepath.Join(dir, servedFile))
+
 	a.ui.Remarkf("Listening on nats://%s", l.Addr())
-	a.ui.Remarkf("WARNING: no authentication, every program on this computer can read and change all buckets in %s", a.where())
+	if info.auth == authNone {
+		a.ui.Remarkf("WARNING: no authentication, every program on this computer can read and change all buckets in %s", dir)
+	} else {
+		a.ui.Remarkf("Clients need the %s to use the buckets in %s", info.auth, dir)
+	}
 	if err := s.Serve(l); !errors.Is(err, net.ErrClosed) {
 		return err
 	}
@@ -87,6 +154,16 @@ const (
 	authToken    = "token"
 	authPassword = "password"
 )
+
+func authKind(c natskv.Credentials) string {
+	switch {
+	case c.Token != "":
+		return authToken
+	case c.User != "":
+		return authPassword
+	}
+	return authNone
+}
 
 // serverInfo is the content of servedFile.
 type serverInfo struct {

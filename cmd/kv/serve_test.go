@@ -45,7 +45,7 @@ func serveLogging(t *testing.T, dir string, flags ...string) (url string, log *b
 	require.True(t, found, line)
 	line, err = said.ReadString('\n')
 	require.NoError(t, err)
-	require.Contains(t, line, "WARNING: no authentication")
+	require.Regexp(t, "^(WARNING: no authentication|Clients need the)", line)
 	var stopped bool
 	stop = func() {
 		if cancel(); !stopped {
