@@ -2,7 +2,7 @@ package lease
 
 import "sync"
 
-// A Fence protects what the holder of a lease changes. The zero value accepts every token.
+// A Fence protects a resource from deposed holders of a lease. The zero value accepts any token.
 //
 //	err := fence.Do(token, func() error { return report.write(text) })
 type Fence struct {
@@ -10,8 +10,9 @@ type Fence struct {
 	newest uint64
 }
 
-// Do calls do and returns its error, if the token is the newest so far. Otherwise it returns [ErrLost]: the
-// order comes from a deposed holder. Calls take turns, so no newer order overtakes it.
+// Do calls do and returns its error, unless the fence has seen a greater token. In that case the
+// request comes from a deposed holder, and Do returns [ErrLost]. Calls are serialized, so a request
+// with a greater token waits until do has returned.
 func (f *Fence) Do(token uint64, do func() error) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -22,6 +23,7 @@ func (f *Fence) Do(token uint64, do func() error) error {
 	return do()
 }
 
-// Accept reports whether a token is the newest so far. It is for receivers with a lock of their own, which
-// they hold until the order is carried out: a newer one could overtake it otherwise.
+// Accept records a token, and reports whether the fence has seen no greater one. It is for
+// receivers with their own lock, which they must hold from the call until the request has been
+// executed.
 func (f *Fence) Accept(token uint64) bool { return f.Do(token, func() error { return nil }) == nil }

@@ -1,17 +1,18 @@
 package lease
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"iter"
 
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/revkv/kv/natskv/internal/natsgo"
 )
 
-// Holder returns the name of the candidate that has the lease of a key, or "" if it is free. A holder that
-// has crashed is returned until another candidate takes the lease.
+// Holder returns the name of the candidate that holds the lease of a key, or "" if it is free. A
+// holder that has crashed is reported until another candidate takes the lease.
 func Holder(ctx context.Context, b jetstream.KeyValue, key string) (string, error) {
 	e, err := origin(b).Get(ctx, key)
 	if errors.Is(err, jetstream.ErrKeyNotFound) {
@@ -27,12 +28,12 @@ func Holder(ctx context.Context, b jetstream.KeyValue, key string) (string, erro
 	return r.Holder, nil
 }
 
-// Holders yields the result of [Holder], and then that of each change, until ctx ends. So other processes know
-// the leader:
+// Holders yields the result of [Holder], and then each new holder, until ctx is done. Other
+// processes use it to find the leader:
 //
 //	for leader, err := range lease.Holders(ctx, bucket, "leader") {
 //
-// Renewals are no changes. The last pair has the error that ends the sequence.
+// Renewals are not reported. The last pair contains the error that stops the sequence.
 func Holders(ctx context.Context, b jetstream.KeyValue, key string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
 		if err := holders(ctx, origin(b), key, yield); err != nil {
@@ -41,27 +42,47 @@ func Holders(ctx context.Context, b jetstream.KeyValue, key string) iter.Seq2[st
 	}
 }
 
-// holders returns nil if yield ends the sequence.
+// holders returns nil if yield stops the sequence.
 func holders(ctx context.Context, b jetstream.KeyValue, key string, yield func(string, error) bool) error {
 	w, err := b.Watch(ctx, key)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = w.Stop() }() // its error does not concern the entries
+	defer natsgo.StopWatcher(ctx, w)
 	var last *record
-	for e := range w.Updates() {
-		var newest record // none after a marker, and if there is no key
+	for {
+		e, err := nextEntry(ctx, w)
+		if err != nil {
+			return err
+		}
+		var newest record // zero after a marker, and if the key does not exist
 		if e != nil && e.Operation() == jetstream.KeyValuePut {
-			if newest, err = parse(e); err != nil {
+			newest, err = parse(e)
+			if err != nil {
 				return err
 			}
 		}
 		if last != nil && (e == nil || newest.ID == last.ID) { // the end of the initial entries, or a renewal
 			continue
 		}
-		if last = &newest; !yield(newest.Holder, nil) {
+		last = &newest
+		if !yield(newest.Holder, nil) {
 			return nil
 		}
 	}
-	return cmp.Or(ctx.Err(), errors.New("the watch has ended"))
+}
+
+// nextEntry receives from a watcher. A done context takes effect even if the channel stays open.
+func nextEntry(ctx context.Context, w jetstream.KeyWatcher) (jetstream.KeyValueEntry, error) {
+	select {
+	case e, ok := <-w.Updates():
+		if ok {
+			return e, nil
+		}
+	case <-ctx.Done():
+	}
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	return nil, errors.New("the watcher has stopped")
 }

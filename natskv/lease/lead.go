@@ -7,9 +7,10 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// Lead elects a leader: it waits for the lease of a key, and calls work while it has it. The context of
-// work ends when the lease is lost, and then Lead waits for it again. If work returns earlier, Lead releases
-// the lease and returns the error of work. When ctx ends, it returns that error.
+// Lead elects a leader: it waits for the lease of a key, and calls work while it holds the lease.
+// If the lease is lost, the context of work is cancelled and Lead waits for the lease again. If
+// work returns earlier, Lead releases the lease and returns the error of work. When ctx is done,
+// Lead returns its error, after trying to release the lease for at most a third of the TTL.
 //
 //	err := lease.Lead(ctx, bucket, "leader", lease.Options{Holder: hostname}, func(ctx context.Context, token uint64) error {
 //		return schedule(ctx, token) // until ctx ends
@@ -30,15 +31,21 @@ func Lead(ctx context.Context, b jetstream.KeyValue, key string, o Options, work
 	}
 }
 
-// lead calls work with a context that ends with ctx and with the lease. Then it releases the lease.
+// lead calls work with a context that is cancelled with ctx or with the lease, and then releases
+// the lease, even if work panics.
 func (l *Lease) lead(ctx context.Context, work func(ctx context.Context, token uint64) error) error {
-	working, stop := context.WithCancelCause(ctx)
-	defer stop(nil)
-	defer context.AfterFunc(l.ctx, func() { stop(context.Cause(l.ctx)) })()
-	defer func() { // also if work panics
-		releasing, cancel := context.WithTimeout(context.WithoutCancel(ctx), l.ttl) // then it has expired
-		defer cancel()
-		_ = l.Release(releasing)
-	}()
-	return work(working, l.token)
+	defer l.stepDown(ctx)
+	workCtx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	unregister := context.AfterFunc(l.ctx, func() { cancel(context.Cause(l.ctx)) })
+	defer unregister()
+	return work(workCtx, l.token)
+}
+
+// stepDown releases the lease. A shutdown that cancels ctx must not interrupt that, or the next
+// leader would have to wait for a TTL. After an error the lease expires by itself.
+func (l *Lease) stepDown(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), l.releaseGrace())
+	defer cancel()
+	_ = l.Release(ctx)
 }

@@ -1,6 +1,5 @@
-// Package lease gives one of several processes the right to do something: a lock that expires, and
-// the election of a leader. It works on any jetstream.KeyValue, so the same code runs in a test, in one
-// process and on a NATS cluster.
+// Package lease implements expiring locks and leader election on any jetstream.KeyValue, so the
+// same code runs in a test, in one process and on a NATS cluster.
 //
 //	l, err := lease.Acquire(ctx, bucket, "report", lease.Options{Holder: "node-1", TTL: 15 * time.Second})
 //	defer l.Release(ctx)
@@ -8,19 +7,20 @@
 //
 // # How it works
 //
-// The holder writes the key three times per TTL. Other candidates take the key with a compare-and-swap when
-// it is free, or has not changed for a TTL and a tenth by their own clocks. So clocks need not agree, only run at about
-// the same speed. The bucket needs no TTL. If it has one, that must be longer than those of its leases.
+// The holder renews the key three times per TTL. Another candidate takes the key with a
+// compare-and-swap when it is free, or has not changed for 1.1 TTLs by the candidate's own clock.
+// Clocks therefore need not agree, but must run at about the same rate. The bucket needs no TTL. If
+// it has one, that must not be shorter than the TTL of its leases.
 //
 // # Fencing
 //
-// A holder that was paused, or cut off, may believe for a moment that it still has the lease. So each
-// lease has a token, which is greater than those of all earlier leases of the key. Send it along with every
-// order. A receiver that carries out orders with [Fence.Do] rejects those of a deposed holder.
+// A holder that was paused or partitioned can briefly believe that it still holds the lease. Each
+// lease therefore has a fencing token, which is greater than the tokens of all earlier leases of
+// the key. Send the token with every request. A receiver that executes requests in [Fence.Do]
+// rejects those of a deposed holder.
 //
-// A Fence is in the memory of one process. If the holder changes a key of a bucket, no process is the
-// receiver. Then store the token in the value, and let a compare-and-swap reject older ones. Package
-// natskv/typed does that with Edit:
+// A Fence lives in the memory of one process. To protect a key of a bucket instead, store the token
+// in the value and write it with a compare-and-swap, for example with Edit of package natskv/typed:
 //
 //	_, err = reports.Edit(ctx, "report", func(old typed.Entry[Report]) (Report, error) {
 //		if old.Value.Token > l.Token() {
@@ -29,93 +29,110 @@
 //		return Report{Token: l.Token(), Text: text}, nil
 //	})
 //
-// Such a key must not be deleted or expire, because its token would be lost. Write a value that has only the
-// token instead.
+// Such a key must not be deleted or expire, because that loses its token. Write a value that
+// contains only the token instead.
 //
-// Tokens are revisions of the bucket. In a new bucket, or one that was restored from a backup, older tokens
-// come again. The same can happen if a power cut loses acknowledged writes. A directory of package kv loses none
-// unless it is opened with SyncEvery or SyncNever, and a NATS server none with "sync_interval: always".
+// Tokens are revisions of the bucket. They repeat in a bucket that is recreated or restored from a
+// backup, and after a power cut that loses acknowledged writes. A directory of package kv loses
+// none unless it is opened with SyncEvery or SyncNever, and a NATS server loses none with
+// "sync_interval: always".
 //
 // # Testing
 //
-// Package explore repeats a test with a fault at each call. Let the work take longer than the TTL, and set
-// Pause in explore.Options to twice the TTL. Otherwise no fault makes a holder lose its lease, and the test
-// passes even without a fence.
+// Package explore repeats a test with a fault at each call. Let the work take longer than the TTL,
+// and set Pause in explore.Options to twice the TTL. Otherwise no fault makes a holder lose its
+// lease, and the test passes even without fencing.
 package lease
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 )
 
 var (
-	// ErrLost means that the lease could not be renewed in time, or that another write has changed the
-	// key.
+	// ErrLost means that the lease could not be renewed in time, or that another write has changed
+	// the key.
 	ErrLost = errors.New("lease: lost")
-	// ErrReleased is the cause of the end of a lease that was released.
+	// ErrReleased is the cause of the context of a lease that was released.
 	ErrReleased = errors.New("lease: released")
-	// ErrHeld means that another candidate has the lease.
+	// ErrHeld means that another candidate holds the lease.
 	ErrHeld = errors.New("held by another candidate")
 
-	errNoLease = errors.New("the key has a value that is no lease")
-	errSlow    = errors.New("the answer took longer than the TTL")
+	errNoLease = errors.New("the key contains other data and no lease")
+	errSlow    = errors.New("the response took longer than the TTL")
 )
 
-// Options are those of Acquire, TryAcquire and Lead.
+const (
+	defaultTTL = 15 * time.Second
+	minTTL     = time.Second
+)
+
+// Options configure [Acquire], [TryAcquire] and [Lead].
 type Options struct {
-	// Holder names the candidate, for people and for Holder. It need not be unique.
+	// Holder is the name of the candidate that [Holder] reports. It need not be unique.
 	Holder string
-	// TTL is how long a lease outlives a holder that has crashed. 0 is 15 seconds, and the least is a
-	// second.
+	// TTL is how long a lease outlives a holder that has crashed. The default is 15 seconds, and
+	// the minimum is 1 second.
 	TTL time.Duration
 }
 
 // A Lease is held until it is released or lost. It is safe for concurrent use.
 type Lease struct {
-	b        jetstream.KeyValue
-	key      string
-	value    []byte // nobody else writes the same one
-	ttl      time.Duration
-	token    uint64
-	revision uint64 // of the last write, 0 after Release; for the goroutine that renews, and then for Release
+	b     jetstream.KeyValue
+	key   string
+	value []byte // unique to this lease
+	ttl   time.Duration
+	token uint64
 
-	ctx     context.Context // ends with the lease
-	end     context.CancelCauseFunc
-	expiry  *time.Timer // ends the lease unless it is renewed
-	renewer sync.WaitGroup
-	release sync.Mutex // held by one Release at a time
+	ctx    context.Context // cancelled when the lease is released or lost
+	cancel context.CancelCauseFunc
+	expiry *time.Timer // cancels ctx unless the lease is renewed
+
+	// writing is a lock that can be awaited with a context. The renewing goroutine holds it until
+	// ctx is cancelled, and then one Release at a time.
+	writing  chan struct{}
+	revision uint64 // of the last write, or 0 after Release; guarded by writing
 }
 
 // A record is the value of the key.
 type record struct {
 	Holder string        `json:"holder"`
 	TTL    time.Duration `json:"ttl"` // in nanoseconds
-	ID     string        `json:"id"`  // of this lease
+	ID     string        `json:"id"`  // unique to the lease
 }
 
-// Acquire waits until the lease of a key is free, and takes it. ctx limits only the wait. When it ends,
-// Acquire returns its error, with that of the last call of the bucket. If that was a write, nobody may get the
-// lease for a TTL, as after a crash. After lost answers Acquire tries again, but not if the connection or the
-// database is closed.
+func parse(e jetstream.KeyValueEntry) (r record, err error) {
+	if err := json.Unmarshal(e.Value(), &r); err != nil || r.ID == "" {
+		return record{}, errNoLease
+	}
+	return r, nil
+}
+
+// Acquire waits until the lease of a key is free, and takes it. It retries after timeouts, but not
+// if the connection or the database is closed.
+//
+// ctx limits only the wait, not the lease. When ctx is done, Acquire returns its error, together
+// with the error of the last request. If that request was a write, the lease may be unavailable for
+// one TTL, as after a crash.
 func Acquire(ctx context.Context, b jetstream.KeyValue, key string, o Options) (*Lease, error) {
 	return acquire(ctx, b, key, o, true)
 }
 
-// TryAcquire is Acquire without the wait: if another candidate has the lease, the error matches
-// [ErrHeld]. Whether a holder has crashed is decided by the clock of the server.
+// TryAcquire is like [Acquire], but does not wait: if another candidate holds the lease, the error
+// matches [ErrHeld]. The clock of the server decides whether a lease has expired.
 func TryAcquire(ctx context.Context, b jetstream.KeyValue, key string, o Options) (*Lease, error) {
 	return acquire(ctx, b, key, o, false)
 }
 
-// origin returns the bucket on the server if b is a replica, which can be behind.
+// origin returns the bucket on the server if b is a replica, because a replica can lag.
 func origin(b jetstream.KeyValue) jetstream.KeyValue {
 	if r, ok := b.(interface{ Origin() jetstream.KeyValue }); ok {
 		return r.Origin()
@@ -124,62 +141,87 @@ func origin(b jetstream.KeyValue) jetstream.KeyValue {
 }
 
 func acquire(ctx context.Context, b jetstream.KeyValue, key string, o Options, wait bool) (*Lease, error) {
-	b, o.TTL = origin(b), cmp.Or(o.TTL, 15*time.Second)
-	if o.TTL < time.Second {
-		return nil, fmt.Errorf("lease: the TTL is %v, the least is 1s", o.TTL)
+	b = origin(b)
+	ttl := cmp.Or(o.TTL, defaultTTL)
+	if ttl < minTTL {
+		return nil, fmt.Errorf("lease: the TTL is %v, the least is %v", ttl, minTTL)
 	}
-	var clock time.Time
-	if st, err := b.Status(ctx); err == nil {
-		if st.TTL() > 0 && st.TTL() < o.TTL {
-			return nil, fmt.Errorf("lease: the TTL is %v, but bucket %q removes keys after %v", o.TTL, b.Bucket(), st.TTL())
+	value, _ := json.Marshal(record{o.Holder, ttl, rand.Text()}) // strings and numbers always encode
+	c := candidate{Lease: Lease{b: b, key: key, value: value, ttl: ttl}}
+	if status, err := b.Status(ctx); err == nil { // otherwise the first attempt reports the error
+		if status.TTL() > 0 && status.TTL() < ttl {
+			return nil, fmt.Errorf("lease: the TTL is %v, but bucket %q removes keys after %v", ttl, b.Bucket(), status.TTL())
 		}
-		if st, ok := st.(*jetstream.KeyValueBucketStatus); ok && !wait {
-			clock = st.StreamInfo().TimeStamp
+		if status, ok := status.(*jetstream.KeyValueBucketStatus); ok && !wait {
+			c.serverTime = status.StreamInfo().TimeStamp
 		}
 	}
-	value, _ := json.Marshal(record{o.Holder, o.TTL, rand.Text()}) // it has no types that fail
-	c := candidate{Lease: Lease{b: b, key: key, value: value, ttl: o.TTL}, clock: clock}
-	defer c.stopWatching()
+	defer c.stopWatching(ctx)
 	if err := c.run(ctx, wait); err != nil {
 		return nil, fmt.Errorf("lease: acquire %q: %w", key, err)
 	}
 	return &c.Lease, nil
 }
 
-// start begins to renew a lease whose last write was begun at a time.
-func (l *Lease) start(revision uint64, begun time.Time) {
-	l.token, l.revision = revision, revision
-	l.ctx, l.end = context.WithCancelCause(context.Background())
-	l.expiry = time.AfterFunc(time.Until(begun.Add(l.ttl)), func() { l.end(ErrLost) })
-	l.renewer.Go(l.renew)
+// start starts to renew a lease. Its TTL counts from the time at which its write was sent.
+func (l *Lease) start(revision uint64, sent time.Time) {
+	l.token = revision
+	l.revision = revision
+	l.ctx, l.cancel = context.WithCancelCause(context.Background())
+	l.expiry = time.AfterFunc(time.Until(sent.Add(l.ttl)), func() { l.cancel(ErrLost) })
+	l.writing = make(chan struct{}, 1)
+	l.writing <- struct{}{}
+	go l.renew()
 }
+
+// renewInterval leaves time for a second attempt after a renewal that times out.
+func (l *Lease) renewInterval() time.Duration { return l.ttl / 3 }
+
+// retryInterval is the pause after a failed request.
+func (l *Lease) retryInterval() time.Duration { return l.ttl / 20 }
+
+// releaseGrace is how long a release may take once its context is done.
+func (l *Lease) releaseGrace() time.Duration { return l.ttl / 3 }
 
 // Token returns the fencing token: see [Fence].
 func (l *Lease) Token() uint64 { return l.token }
 
-// Lost returns a channel that is closed when the lease has ended, by Release or because it was lost.
+// Lost returns a channel that is closed when the lease is released or lost.
 func (l *Lease) Lost() <-chan struct{} { return l.ctx.Done() }
 
-// Context returns a context for the work of the holder. It ends with the lease, and context.Cause returns
-// [ErrLost] or [ErrReleased].
+// Context returns a context for the work of the holder. It is cancelled with the lease, and
+// context.Cause then returns [ErrLost] or [ErrReleased].
 func (l *Lease) Context() context.Context { return l.ctx }
 
-// Release ends the lease, so that another candidate gets it at once. It returns [ErrLost] if it had ended
-// before. After any other error it expires by itself. A second Release returns nil. Release also works with a
-// context that has ended, as it often has at the end of a program. Then it gives up after a third of the TTL.
+// Release releases the lease, so that another candidate can take it at once. It returns [ErrLost]
+// if the lease was already lost. After any other error the lease expires by itself. A second
+// Release returns nil.
+//
+// If ctx is already done, as it often is during a shutdown, Release still tries for a third of the
+// TTL.
 func (l *Lease) Release(ctx context.Context) error {
-	l.end(ErrReleased)
-	l.release.Lock()
-	defer l.release.Unlock()
-	l.expiry.Stop()
-	l.renewer.Wait()
+	l.cancel(ErrReleased)
 	if cause := context.Cause(l.ctx); cause != ErrReleased {
 		return cause
 	}
 	if ctx.Err() != nil {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), l.ttl/3)
+		ctx, cancel = context.WithTimeout(context.WithoutCancel(ctx), l.releaseGrace())
 		defer cancel()
+	}
+	if err := l.deleteKey(ctx); err != nil {
+		return fmt.Errorf("lease: release %q: %w", l.key, err)
+	}
+	return nil
+}
+
+// deleteKey deletes the key if it still belongs to the lease.
+func (l *Lease) deleteKey(ctx context.Context) error {
+	select {
+	case l.writing <- struct{}{}:
+		defer func() { <-l.writing }()
+	case <-ctx.Done():
+		return ctx.Err()
 	}
 	for l.revision > 0 {
 		err := l.b.Delete(ctx, l.key, jetstream.LastRevision(l.revision))
@@ -187,48 +229,56 @@ func (l *Lease) Release(ctx context.Context) error {
 			break
 		}
 		newest, own, getErr := l.current(ctx)
-		if getErr == nil && !own { // the answer to Delete was lost, or the lease
+		if getErr == nil && !own { // the response to Delete was lost, or the lease has a new holder
 			break
 		}
 		if getErr != nil || newest <= l.revision {
-			return fmt.Errorf("lease: release %q: %w", l.key, err)
+			return err
 		}
-		l.revision = newest // the answer to a renewal was lost
+		l.revision = newest // the response to a renewal was lost
 	}
 	l.revision = 0
 	return nil
 }
 
-// renew renews the lease until it ends.
+// renew renews the lease until it is released or lost.
 func (l *Lease) renew() {
-	pause := l.ttl / 3
+	defer func() { <-l.writing }()
+	defer l.expiry.Stop()
+	pause := l.renewInterval()
 	for {
 		select {
 		case <-time.After(pause):
+			pause = l.renewOnce()
 		case <-l.ctx.Done():
 			return
 		}
-		begun := time.Now()
-		ctx, cancel := context.WithTimeout(l.ctx, l.ttl/3) // a lost answer leaves time for another try
-		revision, err := l.b.Update(ctx, l.key, l.value, l.revision)
-		cancel()
-		if err == nil {
-			l.revision, pause = revision, l.ttl/3
-			if l.expiry.Stop() { // else it has just ended
-				l.expiry.Reset(time.Until(begun.Add(l.ttl)))
-			}
-			continue
-		}
-		pause = l.ttl / 20
-		switch newest, own, err := l.current(l.ctx); {
-		case err != nil || 0 < newest && newest < l.revision: // try again; a replica can be late
-		case !own:
-			l.end(ErrLost)
-			return
-		case newest > l.revision: // the answer to a renewal was lost: renew from there
-			l.revision, pause = newest, 0
-		}
 	}
+}
+
+// renewOnce tries to renew the lease, and returns the pause before the next attempt.
+func (l *Lease) renewOnce() time.Duration {
+	sent := time.Now()
+	ctx, cancel := context.WithTimeout(l.ctx, l.renewInterval())
+	defer cancel()
+	revision, err := l.b.Update(ctx, l.key, l.value, l.revision)
+	if err == nil {
+		l.revision = revision
+		if l.expiry.Stop() { // otherwise the lease has just expired
+			l.expiry.Reset(time.Until(sent.Add(l.ttl)))
+		}
+		return l.renewInterval()
+	}
+	newest, own, err := l.current(l.ctx)
+	switch {
+	case err != nil, 0 < newest && newest < l.revision: // a server of a cluster can lag
+	case !own:
+		l.cancel(ErrLost)
+	case newest > l.revision: // the response to a renewal was lost
+		l.revision = newest
+		return 0
+	}
+	return l.retryInterval()
 }
 
 // current returns the newest revision of the key, and whether it belongs to this lease.
@@ -240,12 +290,5 @@ func (l *Lease) current(ctx context.Context) (revision uint64, own bool, err err
 	if err != nil {
 		return 0, false, err
 	}
-	return e.Revision(), string(e.Value()) == string(l.value), nil
-}
-
-func parse(e jetstream.KeyValueEntry) (r record, err error) {
-	if err := json.Unmarshal(e.Value(), &r); err != nil || r.ID == "" {
-		return record{}, errNoLease
-	}
-	return r, nil
+	return e.Revision(), bytes.Equal(e.Value(), l.value), nil
 }

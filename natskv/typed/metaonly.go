@@ -7,12 +7,12 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// observe adds an option that stores whether opts include MetaOnly. An entry does not tell: without its
-// value it looks like one whose value is empty.
+// detectMetaOnly appends an option that records whether opts include MetaOnly. An entry does not
+// reveal that: without its value it looks like an entry with an empty value.
 //
-// An option of the client is a function that sets fields of an unexported struct, so package reflect
-// makes another one, which reads the field.
-func observe(opts []jetstream.WatchOpt, metaOnly *bool) []jetstream.WatchOpt {
+// An option of nats.go is a function that sets fields of an unexported struct. Only reflection can
+// create another such function, which reads the field.
+func detectMetaOnly(opts []jetstream.WatchOpt, metaOnly *bool) []jetstream.WatchOpt {
 	t := reflect.TypeOf(jetstream.MetaOnly())
 	if len(opts) == 0 || t.Kind() != reflect.Func {
 		return opts
