@@ -9,12 +9,12 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// timeout is how long the client of NATS waits for an answer if the context has no deadline.
+// timeout is how long nats.go waits for a response if the context has no deadline.
 const timeout = 5 * time.Second
 
-// untilTimeout returns a context that ends when the client stops to wait.
+// untilTimeout returns a context that expires when nats.go would time out.
 func untilTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
-	if ctx.Value(late{}) != nil {
+	if ctx.Value(lateKey{}) != nil {
 		return context.WithTimeout(ctx, 0)
 	}
 	if _, ok := ctx.Deadline(); ok {
@@ -23,8 +23,8 @@ func untilTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, timeout)
 }
 
-// late is the key of a value in the context of a call that is made after its timeout.
-type late struct{}
+// lateKey marks the context of a call that is made after its timeout.
+type lateKey struct{}
 
 // Fail returns a Fault that does not make the call and returns err.
 func Fail(err error) Fault {
@@ -56,28 +56,28 @@ func LoseAnswer(ctx context.Context, c *Call, do func(context.Context) error) er
 	return waiting.Err()
 }
 
-// SendLate makes the call at the moment when the caller gets a timeout. That happens to writes during a
-// reconnect: the client keeps them, and sends them before anything else.
+// SendLate makes the call at the moment when the caller gets a timeout. This happens to writes
+// during a reconnect: the client buffers them, and sends them before anything else.
 func SendLate(ctx context.Context, c *Call, do func(context.Context) error) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
 	err := LoseRequest(ctx, c, do)
-	_ = do(context.WithValue(context.WithoutCancel(ctx), late{}, true))
+	_ = do(context.WithValue(context.WithoutCancel(ctx), lateKey{}, true))
 	discard(c)
 	return err
 }
 
-// discard stops the watcher or lister that the caller does not get.
+// discard stops a watcher or lister that the caller does not receive.
 func discard(c *Call) {
 	if s, ok := c.Result.(interface{ Stop() error }); ok {
 		_ = s.Stop()
 	}
 }
 
-// Truncate returns half of the keys or entries of Keys, ListKeys and History, at the deadline of the
-// context and without an error. The client of NATS does that if the context ends during a listing. So
-// a program must check the context afterwards. Truncate has no effect on other methods, and without a
+// Truncate returns half of the result of Keys, ListKeys and History, at the deadline of the context
+// and without an error. nats.go does that if the context expires during a listing, so a program
+// must check the context afterwards. Truncate has no effect on other methods, or without a
 // deadline.
 func Truncate(ctx context.Context, c *Call, do func(context.Context) error) error {
 	err := do(ctx)
@@ -118,8 +118,8 @@ type lister chan string
 func (l lister) Keys() <-chan string { return l }
 func (l lister) Stop() error         { return nil }
 
-// Delay returns a Fault that makes the call at once, but delays the answer. The caller gets a timeout
-// if the delay is longer. An Event is delivered after the delay.
+// Delay returns a Fault that makes the call at once, but delays the response. The caller gets a
+// timeout if the delay is longer. An Event is delivered after the delay.
 func Delay(d time.Duration) Fault {
 	return func(ctx context.Context, c *Call, do func(context.Context) error) error {
 		if c.Method == "Event" {
@@ -143,8 +143,8 @@ func Delay(d time.Duration) Fault {
 	}
 }
 
-// Before returns a Fault that pauses the caller until f returns, and then makes the call. So a rival
-// can go first:
+// Before returns a Fault that calls f before it makes the call, for example to let a competing
+// write go first:
 //
 //	faults.Nth(1, "Update", faults.Before(func() { rival.PutString(ctx, "a", "2") }))
 func Before(f func()) Fault {

@@ -1,5 +1,5 @@
-// Package natsplace runs the specification of package kvtest on NATS buckets: on a server, or on
-// whatever else has the client's interface.
+// Package natsplace runs the specification of package kvtest on any jetstream.KeyValueManager, such
+// as a NATS server. It implements [kvtest.Place], the system under test.
 //
 //	func TestBuckets(t *testing.T) {
 //		nc, err := nats.Connect(nats.DefaultURL)
@@ -27,26 +27,26 @@ import (
 	"github.com/revkv/kv/natskv"
 )
 
-// A Place executes operations with the calls of NATS's client. It answers "unsupported" to what the
-// client does not have.
+// A Place executes operations through the NATS client. Its answer to an operation that the client
+// lacks is "unsupported".
 type Place struct {
 	Storage jetstream.StorageType // of new buckets
 
 	manager  jetstream.KeyValueManager
-	server   bool   // not in a testing/synctest bubble
-	prefix   string // of the names of its buckets on a server
+	realTime bool   // outside a testing/synctest bubble, so possibly on a shared server
+	prefix   string // of its bucket names, in real time
 	mu       sync.Mutex
-	created  map[string]bool // names of the buckets that the place has created
+	created  map[string]bool // names of the buckets that it has created
 	watchers map[string]*watcher
 }
 
 var _ kvtest.Skipper = (*Place)(nil)
 
-// New returns a place with buckets of its own, so that several places can share a server. They are
-// deleted when the test ends.
+// New returns a Place with its own buckets, so that several tests can share a server. The buckets
+// are deleted when the test finishes.
 func New(t testing.TB, manager jetstream.KeyValueManager) *Place {
-	p := &Place{manager: manager, server: !kvtest.Settle(), created: map[string]bool{}, watchers: map[string]*watcher{}}
-	if p.server {
+	p := &Place{manager: manager, realTime: !kvtest.Settle(), created: map[string]bool{}, watchers: map[string]*watcher{}}
+	if p.realTime {
 		p.prefix = rand.Text()[:8] + "-"
 	}
 	t.Cleanup(p.clear)
@@ -54,7 +54,7 @@ func New(t testing.TB, manager jetstream.KeyValueManager) *Place {
 }
 
 // Skip implements [kvtest.Skipper].
-func (p *Place) Skip(s kvtest.Script) bool { return p.server && s.NotInNATS }
+func (p *Place) Skip(s kvtest.Script) bool { return p.realTime && s.NotInNATS }
 
 func (p *Place) clear() {
 	for _, w := range p.watchers {
@@ -65,11 +65,12 @@ func (p *Place) clear() {
 	}
 }
 
-// patience is the time limit of a call, and for an event that has to come.
-const patience = 10 * time.Second
+// timeout limits a call, and the wait for an expected event.
+const timeout = 10 * time.Second
 
-// known has the options of each operation that a Place executes. All of them can name a bucket.
-var known = map[string]string{
+// supportedOptions lists the options of each operation. In addition, every operation can name a
+// bucket.
+var supportedOptions = map[string]string{
 	"create-bucket":           "history ttl marker-ttl max-value max-bytes",
 	"update-bucket":           "history ttl marker-ttl max-value max-bytes",
 	"create-or-update-bucket": "history ttl marker-ttl max-value max-bytes",
@@ -80,18 +81,19 @@ var known = map[string]string{
 	"watch":  "include-history updates-only ignore-deletes meta-only resume",
 }
 
-// Do implements [kvtest.Place]. In a testing/synctest bubble it waits until everything is idle: calls
-// return before watchers know of a write, and a bucket that is deleted next takes their entries along.
+// Do implements [kvtest.Place]. In a testing/synctest bubble it then waits until all goroutines are
+// idle. Otherwise a write could return before watchers receive it, and deleting the bucket next
+// would discard their entries.
 func (p *Place) Do(op kvtest.Op) string {
 	defer kvtest.Settle()
-	if !op.OnlyOptions(append(strings.Fields(known[op.Do]), "in")...) {
+	if !op.OnlyOptions(append(strings.Fields(supportedOptions[op.Do]), "in")...) {
 		return kvtest.Unsupported
 	}
 	const maxName = 252
-	if p.server && len(p.name(op)) > maxName {
+	if p.realTime && len(p.name(op)) > maxName {
 		return kvtest.Unsupported // because of the prefix
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	switch op.Do {
 	case "create-bucket":
@@ -154,15 +156,18 @@ func (p *Place) buckets(ctx context.Context) (names []string, err error) {
 	return names, lister.Error()
 }
 
-// sleep lets time pass. On a server it is limited, and takes longer because a server looks for
-// expired entries only four times a second.
+// sleep lets time pass. In real time the duration is limited, and extended because a server checks
+// for expired entries only four times per second.
 func (p *Place) sleep(d time.Duration) string {
-	const limit, late = 5 * time.Second, 500 * time.Millisecond
-	if p.server {
+	const (
+		limit       = 5 * time.Second
+		expiryDelay = 500 * time.Millisecond
+	)
+	if p.realTime {
 		if d > limit {
 			return kvtest.Unsupported
 		}
-		d += late
+		d += expiryDelay
 	}
 	time.Sleep(d)
 	kvtest.Settle()
@@ -188,7 +193,7 @@ func inBucket(ctx context.Context, b jetstream.KeyValue, op kvtest.Op) string {
 		e, err := b.Get(ctx, op.Key)
 		return entriesAnswer([]jetstream.KeyValueEntry{e}, err)
 	case "get-revision":
-		if op.Revision == 0 { // the newest one for the client
+		if op.Revision == 0 { // nats.go would return the newest revision
 			return kvtest.Unsupported
 		}
 		e, err := b.GetRevision(ctx, op.Key, op.Revision)
@@ -220,8 +225,7 @@ func entriesAnswer(entries []jetstream.KeyValueEntry, err error) string {
 	return kvtest.ListAnswer(lines, nil)
 }
 
-// line returns an entry of the client as a line of an answer. Without an entry a watcher has caught
-// up.
+// line formats an entry as a line of an answer. A nil entry means that a watcher has caught up.
 func line(e jetstream.KeyValueEntry) string {
 	if e == nil {
 		return kvtest.CaughtUp
@@ -244,7 +248,7 @@ func keys(ctx context.Context, b jetstream.KeyValue, op kvtest.Op) string {
 		}
 		return kvtest.ListAnswer(keys, natskv.Cause(err))
 	}
-	lister, err := b.ListKeysFiltered(ctx, slices.Clone(op.Patterns)...) // it changes them
+	lister, err := b.ListKeysFiltered(ctx, slices.Clone(op.Patterns)...) // nats.go modifies the slice
 	if err != nil {
 		return kvtest.ErrorAnswer(translatePattern(err))
 	}
@@ -266,7 +270,8 @@ func status(ctx context.Context, b jetstream.KeyValue) string {
 	return kvtest.StatusAnswer(status, nil)
 }
 
-// translatePattern is natskv.Cause for calls that take patterns: the client calls a bad one a bad key.
+// translatePattern is natskv.Cause for calls with patterns. nats.go reports an invalid pattern as
+// an invalid key.
 func translatePattern(err error) error {
 	if errors.Is(err, jetstream.ErrInvalidKey) {
 		return kv.ErrInvalidPattern

@@ -1,5 +1,5 @@
-// Package cache keeps rows of a database in memory. Who changes a row puts its key into a NATS
-// Key-Value bucket, and the caches drop the row.
+// Package cache caches the rows of a database in memory. A writer that changes a row puts its key
+// into a NATS Key-Value bucket, which invalidates the row in all caches.
 package cache
 
 import (
@@ -10,7 +10,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// A Cache is in front of a database. Follow must run: without news of changes, it keeps nothing.
+// A Cache is a read-through cache. It stores rows only while Follow is running.
 type Cache struct {
 	read func(key string) string // from the database
 
@@ -34,14 +34,14 @@ func (c *Cache) Get(key string) string {
 	row = c.read(key)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.rows != nil && changes == c.changes { // else the row may have changed since it was read
+	if c.rows != nil && changes == c.changes { // otherwise the row may have changed since it was read
 		c.rows[key] = row
 	}
 	return row
 }
 
-// Follow drops rows that change, until the context ends. When a watcher closes, changes can be
-// missed, so Follow drops all rows.
+// Follow invalidates changed rows until ctx is done. When a watcher closes, changes can be missed,
+// so Follow invalidates all rows.
 func (c *Cache) Follow(ctx context.Context, b jetstream.KeyValue) {
 	for ctx.Err() == nil {
 		w, err := b.WatchAll(ctx, jetstream.UpdatesOnly())

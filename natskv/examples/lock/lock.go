@@ -1,9 +1,10 @@
 // Package lock is a lock with fencing, on a NATS Key-Value bucket with a TTL.
 //
-// A lock that expires cannot stop its holder: a client that was paused continues to work although
-// another one has the lock. So the resource has to help. Each holder gets a fence, which is higher
-// than those of all earlier holders, and sends it along. The resource rejects a fence that is lower
-// than one that it has seen. Package natskv/lease also renews the lock, and tells a holder that has lost it.
+// An expiring lock cannot stop its holder: a client that was paused continues to work although
+// another client holds the lock. So each holder gets a fencing token, which is greater than all
+// earlier ones, and sends it with its requests. The resource rejects a token below the greatest one
+// that it has seen. Package natskv/lease also renews the lock, and notifies a holder that has lost
+// it.
 package lock
 
 import (
@@ -16,7 +17,7 @@ import (
 
 const key = "lock"
 
-// Lock waits until no other client has the lock, and returns the fence.
+// Lock waits until no other client holds the lock, and returns the fencing token.
 func Lock(ctx context.Context, b jetstream.KeyValue, client string) (fence uint64, err error) {
 	for {
 		revision, err := b.Create(ctx, key, []byte(client))
@@ -31,7 +32,7 @@ func Lock(ctx context.Context, b jetstream.KeyValue, client string) (fence uint6
 	}
 }
 
-// Unlock releases the lock, unless it has expired and another client has it.
+// Unlock releases the lock, unless it has expired and another client holds it.
 func Unlock(ctx context.Context, b jetstream.KeyValue, fence uint64) error {
 	err := b.Delete(ctx, key, jetstream.LastRevision(fence))
 	if errors.Is(err, jetstream.ErrKeyExists) {

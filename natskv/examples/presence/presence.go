@@ -84,11 +84,11 @@ func (n *Node) Leave(ctx context.Context) error {
 }
 
 // lost returns ErrLost if another write has changed the key.
-func (n *Node) lost(what string, err error) error {
+func (n *Node) lost(op string, err error) error {
 	if errors.Is(err, jetstream.ErrKeyRevisionMismatch) {
 		return ErrLost
 	}
-	return fmt.Errorf("%s as %q: %w", what, n.name, err)
+	return fmt.Errorf("%s as %q: %w", op, n.name, err)
 }
 
 // Nodes returns the names of all nodes in ascending order.
@@ -113,24 +113,24 @@ func (r *Register) Address(ctx context.Context, name string) (string, error) {
 }
 
 // Follow calls came for each node that is in the register or joins, and went for each node that
-// leaves or expires. It returns when the context ends.
+// leaves or expires. It returns when ctx is done.
 func (r *Register) Follow(ctx context.Context, came, went func(name string)) error {
 	w, err := r.nodes.WatchAll(ctx, jetstream.MetaOnly())
 	if err != nil {
 		return fmt.Errorf("follow: %w", err)
 	}
 	defer func() { _ = w.Stop() }()
-	there := map[string]bool{}
+	present := map[string]bool{}
 	for e := range w.Updates() {
 		switch {
 		case e == nil: // the initial entries are complete
 		case e.Operation() != jetstream.KeyValuePut:
-			if there[e.Key()] {
-				delete(there, e.Key())
+			if present[e.Key()] {
+				delete(present, e.Key())
 				went(e.Key())
 			}
-		case !there[e.Key()]:
-			there[e.Key()] = true
+		case !present[e.Key()]:
+			present[e.Key()] = true
 			came(e.Key())
 		}
 	}

@@ -16,7 +16,7 @@ func Claim(ctx context.Context, b jetstream.KeyValue, job, worker string) (bool,
 	if !errors.Is(err, jetstream.ErrKeyExists) {
 		return err == nil, err
 	}
-	e, err := b.Get(ctx, key) // it can be the worker's own, from a call whose answer was lost
+	e, err := b.Get(ctx, key) // the claim can be the worker's own, if a response was lost
 	if err != nil {
 		return false, err
 	}

@@ -1,5 +1,6 @@
-// Package till is a program at the edge: the till of a shop, which gets its prices from a bucket on a NATS cluster. It has a replica of that
-// bucket in a directory. So it sells while the line is down, and starts without a network. Only what it shows about the prices tells.
+// Package till is an edge program: a shop's cash register, which reads its prices from a bucket on
+// a NATS cluster. It keeps a replica of the bucket in a directory, so it starts and sells while the
+// network is down.
 package till
 
 import (
@@ -21,9 +22,10 @@ import (
 //
 //	tea          the price of an article
 //	tea=2.90     sets a price for all shops
-//	?            how current the prices are
+//	?            whether the replica is connected
 //
-// The directory has the copy of the bucket "prices". The connection may be broken from the beginning, if there is a copy.
+// dir holds the replica of the bucket "prices". Once the replica exists, Run needs no connection to
+// start.
 func Run(ctx context.Context, dir, url string, in io.Reader, out io.Writer) (err error) {
 	db, err := kv.Open(dir)
 	if err != nil {

@@ -51,13 +51,13 @@ func check(t *testing.T, err, want error) {
 	}
 }
 
-// there fails the test unless the register has exactly the given nodes.
-func there(t *testing.T, r *presence.Register, want ...string) {
+// requireNodes fails the test unless the register has exactly the given nodes.
+func requireNodes(t *testing.T, r *presence.Register, want ...string) {
 	t.Helper()
 	names, err := r.Nodes(t.Context())
 	check(t, err, nil)
 	if !slices.Equal(names, want) {
-		t.Fatalf("there are %q, want %q", names, want)
+		t.Fatalf("the nodes are %q, want %q", names, want)
 	}
 	for _, name := range want {
 		address, err := r.Address(t.Context(), name)
@@ -75,7 +75,7 @@ func testTaken(t *testing.T, p Place) {
 	_, err := r.Join(t.Context(), "ann", "elsewhere")
 	check(t, err, presence.ErrTaken)
 	join(t, r, "bob")
-	there(t, r, "ann", "bob")
+	requireNodes(t, r, "ann", "bob")
 }
 
 // Heartbeats keep a node for longer than the TTL.
@@ -86,7 +86,7 @@ func testBeats(t *testing.T, p Place) {
 		time.Sleep(p.TTL / 2)
 		check(t, n.Beat(t.Context()), nil)
 	}
-	there(t, r, "ann")
+	requireNodes(t, r, "ann")
 }
 
 // A node without heartbeats expires, and cannot affect a new node with the same name.
@@ -94,20 +94,20 @@ func testSilent(t *testing.T, p Place) {
 	r := open(t, p)
 	silent := join(t, r, "ann")
 	time.Sleep(p.TTL + p.Late)
-	there(t, r)
+	requireNodes(t, r)
 	check(t, silent.Beat(t.Context()), presence.ErrLost)
 
 	join(t, r, "ann")
 	check(t, silent.Beat(t.Context()), presence.ErrLost)
 	check(t, silent.Leave(t.Context()), presence.ErrLost)
-	there(t, r, "ann")
+	requireNodes(t, r, "ann")
 }
 
 func testLeave(t *testing.T, p Place) {
 	r := open(t, p)
 	n := join(t, r, "ann")
 	check(t, n.Leave(t.Context()), nil)
-	there(t, r)
+	requireNodes(t, r)
 	if address, err := r.Address(t.Context(), "ann"); address != "" || err != nil {
 		t.Fatal(address, err)
 	}
@@ -115,24 +115,25 @@ func testLeave(t *testing.T, p Place) {
 	join(t, r, "ann")
 }
 
-// Followers are notified of nodes that are there, join, leave or expire, but not of heartbeats.
+// Followers are notified of nodes that are present, join, leave or expire, but not of heartbeats.
 func testFollow(t *testing.T, p Place) {
 	r := open(t, p)
 	ann := join(t, r, "ann")
 	ctx, cancel := context.WithCancel(t.Context())
-	told, ended := make(chan string, 10), make(chan error)
+	events := make(chan string, 10)
+	ended := make(chan error)
 	go func() {
-		ended <- r.Follow(ctx, func(name string) { told <- name + " came" }, func(name string) { told <- name + " went" })
+		ended <- r.Follow(ctx, func(name string) { events <- name + " came" }, func(name string) { events <- name + " went" })
 	}()
 	next := func(want string) {
 		t.Helper()
 		select {
-		case have := <-told:
+		case have := <-events:
 			if have != want {
-				t.Errorf("told %q, want %q", have, want)
+				t.Errorf("got event %q, want %q", have, want)
 			}
 		case <-time.After(p.TTL + p.Late):
-			t.Errorf("not told %q", want)
+			t.Errorf("no event %q", want)
 		}
 	}
 	next("ann came")

@@ -39,10 +39,7 @@ func main() {
 	ctx, cancel := signal.NotifyContext(context.Background(), os.Interrupt)
 	err = run(ctx, os.Stdout, js, *name, *address, *ttl)
 	cancel()
-	if closeErr := closeAll(); err == nil {
-		err = closeErr
-	}
-	if err != nil {
+	if err := errors.Join(err, closeAll()); err != nil {
 		log.Fatal(err)
 	}
 }
@@ -68,7 +65,7 @@ func connect(server, dir string) (js jetstream.KeyValueManager, closeAll func() 
 	return natskv.New(db), db.Close, nil
 }
 
-// run joins the register until the context ends.
+// run joins the register until ctx is done.
 func run(ctx context.Context, out io.Writer, js jetstream.KeyValueManager, name, address string, ttl time.Duration) error {
 	r, err := presence.Open(ctx, js, ttl)
 	if err != nil {

@@ -1,4 +1,5 @@
-// Till answers with prices from a bucket on a NATS server, also while that cannot be reached: see package till.
+// Till looks up prices in a bucket on a NATS server, even while the server is unreachable. See
+// package till.
 //
 //	till /var/lib/till nats://127.0.0.1:4222
 package main
