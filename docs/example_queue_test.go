@@ -1,4 +1,4 @@
-package kv_test
+package docs_test
 
 import (
 	"context"

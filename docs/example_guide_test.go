@@ -1,12 +1,10 @@
-package kv_test
+package docs_test
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log"
-	"strconv"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -18,79 +16,22 @@ import (
 	"github.com/revkv/kv/typed"
 )
 
-// The examples in this file are those of docs/guide.md.
+// exampleBucket returns an empty in-memory bucket.
+func exampleBucket(ctx context.Context, cfg kv.Config) *kv.Bucket {
+	b, err := kv.New().CreateBucket(ctx, cfg)
+	if err != nil {
+		log.Fatal(err)
+	}
+	return b
+}
 
-// Edit reads, changes and writes a value. No other write of the key comes in between.
-func ExampleBucket_Edit() {
-	ctx := context.Background()
-	b := exampleBucket(ctx, kv.Config{Bucket: "counters"})
-
-	for range 3 {
-		_, err := b.Edit(ctx, "visits", func(old kv.Entry) ([]byte, error) {
-			n, _ := strconv.Atoi(string(old.Value)) // 0 if there is no value yet
-			return strconv.AppendInt(nil, int64(n+1), 10), nil
-		})
-		if err != nil {
+// examplePut writes pairs of keys and values.
+func examplePut(ctx context.Context, b *kv.Bucket, keysAndValues ...string) {
+	for i := 0; i < len(keysAndValues); i += 2 {
+		if _, err := b.PutString(ctx, keysAndValues[i], keysAndValues[i+1]); err != nil {
 			log.Fatal(err)
 		}
 	}
-	e, err := b.Get(ctx, "visits")
-	fmt.Println(string(e.Value), err)
-	// Output:
-	// 3 <nil>
-}
-
-// A transfer changes two accounts or none. No other write comes in between.
-func ExampleBucket_Transact() {
-	ctx := context.Background()
-	b := exampleBucket(ctx, kv.Config{Bucket: "accounts"})
-	examplePut(ctx, b, "ann", "100", "bob", "20")
-
-	transfer := func(from, to string, amount int) error {
-		add := func(tx *kv.Tx, account string, amount int) error {
-			e, err := tx.Get(account)
-			if err != nil {
-				return err
-			}
-			balance, err := strconv.Atoi(string(e.Value))
-			if balance += amount; err == nil && balance < 0 {
-				err = errors.New("not enough money")
-			}
-			return cmp.Or(err, tx.PutString(account, strconv.Itoa(balance)))
-		}
-		_, err := b.Transact(ctx, func(tx *kv.Tx) error {
-			return cmp.Or(add(tx, from, -amount), add(tx, to, amount)) // after an error nothing is written
-		})
-		return err
-	}
-	fmt.Println(transfer("ann", "bob", 30))
-	fmt.Println(transfer("ann", "bob", 80))
-	for e, err := range b.Entries(ctx, ">") {
-		fmt.Println(e.Key, string(e.Value), err)
-	}
-	// Output:
-	// <nil>
-	// not enough money
-	// ann 70 <nil>
-	// bob 50 <nil>
-}
-
-// Undo takes back the newest change of a key. It gets the revision that the user has seen, so it takes back no later one.
-func ExampleBucket_Undo() {
-	ctx := context.Background()
-	b := exampleBucket(ctx, kv.Config{Bucket: "settings", History: 10})
-	examplePut(ctx, b, "color", "red", "color", "blue")
-
-	revision, err := b.Undo(ctx, "color", 2)
-	fmt.Println(revision, err)
-	_, err = b.Undo(ctx, "color", 2) // the user has not seen revision 3
-	fmt.Println(err)
-	e, err := b.Get(ctx, "color")
-	fmt.Println(string(e.Value), err)
-	// Output:
-	// 3 <nil>
-	// kv: undo "color" in bucket "settings": wrong last sequence: 3: key revision mismatch: expected 2
-	// red <nil>
 }
 
 // Package typed gives values a Go type.
