@@ -1,4 +1,4 @@
-package natskv_test
+package consumer_test
 
 import (
 	"flag"
