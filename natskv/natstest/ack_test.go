@@ -224,7 +224,7 @@ func maxAckPending(a *ackTest) {
 	batch, err = a.c.Fetch(1, jetstream.FetchMaxWait(time.Minute))
 	require.NoError(a, err)
 	a.ack(m)
-	a.add("after an acknowledgement", place(a, <-batch.Messages()))
+	a.add("after an acknowledgement", revisionAndPending(a, <-batch.Messages()))
 	a.info()
 }
 

@@ -71,14 +71,14 @@ func (p *pullTest) read(name string, batch jetstream.MessageBatch, err error) {
 	var got []string
 	if err == nil {
 		for m := range batch.Messages() {
-			got = append(got, place(p, m))
+			got = append(got, revisionAndPending(p, m))
 		}
 		err = batch.Error()
 	}
 	p.add(name, got, err)
 }
 
-func place(t testing.TB, m jetstream.Msg) string {
+func revisionAndPending(t testing.TB, m jetstream.Msg) string {
 	at, err := m.Metadata()
 	require.NoError(t, err)
 	return fmt.Sprintf("%d-%d", at.Sequence.Stream, at.NumPending)
@@ -125,7 +125,7 @@ func waysToRead(p *pullTest) {
 	p.read("without waiting", batch, err)
 	m, err := c.Next()
 	require.NoError(p, err)
-	p.add("next", place(p, m))
+	p.add("next", revisionAndPending(p, m))
 	batch, err = c.Fetch(9, jetstream.FetchMaxWait(50*time.Millisecond))
 	p.read("more than there are", batch, err)
 	batch, err = c.FetchNoWait(9)
@@ -134,7 +134,7 @@ func waysToRead(p *pullTest) {
 	require.NoError(p, err)
 	for range 2 {
 		p.put("d")
-		p.add("a later one", place(p, <-batch.Messages()))
+		p.add("a later one", revisionAndPending(p, <-batch.Messages()))
 	}
 
 	batch, err = p.consumer(jetstream.ConsumerConfig{}).FetchBytes(500, jetstream.FetchMaxWait(time.Second))
@@ -145,17 +145,17 @@ func waysToRead(p *pullTest) {
 	for range 6 {
 		m, err := messages.Next()
 		require.NoError(p, err)
-		p.add("messages", place(p, m))
+		p.add("messages", revisionAndPending(p, m))
 	}
 	messages.Stop()
 
 	got := make(chan jetstream.Msg)
 	run, err := p.consumer(jetstream.ConsumerConfig{FilterSubject: "$KV.B.a"}).Consume(func(m jetstream.Msg) { got <- m }, jetstream.PullHeartbeat(500*time.Millisecond), jetstream.PullExpiry(time.Second))
 	require.NoError(p, err)
-	p.add("consume", place(p, <-got), place(p, <-got))
+	p.add("consume", revisionAndPending(p, <-got), revisionAndPending(p, <-got))
 	time.Sleep(1200 * time.Millisecond) // longer than a request
 	p.put("a")
-	p.add("consume", place(p, <-got))
+	p.add("consume", revisionAndPending(p, <-got))
 	run.Stop()
 }
 
@@ -188,7 +188,7 @@ func orderedConsumer(p *pullTest) {
 		}
 		m, err := messages.Next()
 		require.NoError(p, err)
-		p.add("messages", place(p, m))
+		p.add("messages", revisionAndPending(p, m))
 	}
 	messages.Stop()
 }

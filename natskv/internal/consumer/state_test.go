@@ -15,6 +15,7 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/natskv"
+	"github.com/revkv/kv/natskv/internal/consumer"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 
@@ -165,5 +166,82 @@ func TestConsumerAfterReadError(t *testing.T) {
 		require.Equal(t, "v", string(m.Data()))
 		nc.Close()
 		require.NoError(t, db.Close())
+	})
+}
+
+// restart closes the only connection to a database and opens a new one, which restores the consumer.
+func restart(t *testing.T, db *kv.DB, nc *nats.Conn) jetstream.Consumer {
+	t.Helper()
+	nc.Close()
+	synctest.Wait()
+	_, js := connect(t, db)
+	c, err := js.Consumer(t.Context(), "KV_B", "D")
+	require.NoError(t, err)
+	return c
+}
+
+func TestSkippedRevisionsSurviveRestart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db := kv.New()
+		b := createBucket(t, db, kv.Config{})
+		put(t, b, "a", "b")
+		nc, js := connect(t, db)
+		require.Equal(t, []string{"$KV.B.a"}, fetch(t, configure(t, js, jetstream.ConsumerConfig{FilterSubject: "$KV.B.a"}), 5))
+		configure(t, js, jetstream.ConsumerConfig{})
+		put(t, b, "c")
+		require.Equal(t, []string{"$KV.B.c"}, fetch(t, restart(t, db, nc), 5))
+	})
+}
+
+func TestFutureStartSurvivesRestart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db := kv.New()
+		b := createBucket(t, db, kv.Config{})
+		nc, js := connect(t, db)
+		configure(t, js, jetstream.ConsumerConfig{DeliverPolicy: jetstream.DeliverByStartSequencePolicy, OptStartSeq: 3})
+		c := restart(t, db, nc)
+		put(t, b, "a", "b", "c")
+		require.Equal(t, []string{"$KV.B.c"}, fetch(t, c, 5))
+	})
+}
+
+// The attachments are in the released format. They also contain a deleted consumer next to its
+// successor, as a crash can leave them.
+func TestRestoreSavedState(t *testing.T) {
+	const config = `"config":{"durable_name":"D","name":"D","deliver_policy":"all","ack_policy":"explicit","ack_wait":30000000000,
+		"max_deliver":3,"replay_policy":"instant","max_waiting":512,"max_ack_pending":1000,"num_replicas":0}`
+	synctest.Test(t, func(t *testing.T) {
+		db := kv.New()
+		b := createBucket(t, db, kv.Config{})
+		put(t, b, "a", "b", "c", "d")
+		require.NoError(t, b.Attach(t.Context(), consumer.AttachmentName, []byte(
+			`[{"name":"D",`+config+`,"created":"1999-01-01T00:00:00Z","sent":0,"last":0,"caught_up":false}]`)))
+		require.NoError(t, b.Attach(t.Context(), consumer.AttachmentName+"-1", []byte(
+			`[{"name":"D",`+config+`,"created":"1999-02-01T00:00:00Z","sent":6,"last":3,"caught_up":true,
+			"unacked":[{"key":"c","revision":3,"number":3,"count":2,"due":"1999-02-01T00:01:00Z"}],
+			"exceeded":{"2":"b"},"floor":{"consumer_seq":1,"stream_seq":1}}]`)))
+		_, js := connect(t, db)
+		c, err := js.Consumer(t.Context(), "KV_B", "D")
+		require.NoError(t, err)
+		info := c.CachedInfo()
+		require.Equal(t, jetstream.SequenceInfo{Consumer: 1, Stream: 1}, info.AckFloor)
+		require.Equal(t, 2, info.NumRedelivered)
+		require.Equal(t, []string{"$KV.B.c", "$KV.B.d"}, fetch(t, c, 5))
+		require.Equal(t, "[]", savedState(t, b), "the deleted consumer cannot return")
+	})
+}
+
+// A save that fails is repeated when the last connection closes.
+func TestFailedSaveIsRetried(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := crashfs.New()
+		db := openDirectory(t, disk)
+		defer db.Close()
+		put(t, createBucket(t, db, kv.Config{}), "a")
+		nc, js := connect(t, db)
+		require.Len(t, fetch(t, configure(t, js, jetstream.ConsumerConfig{AckPolicy: jetstream.AckNonePolicy}), 1), 1)
+		disk.Fail(disk.Calls()+1, syscall.EMFILE)
+		time.Sleep(time.Minute)
+		require.Empty(t, fetch(t, restart(t, db, nc), 1))
 	})
 }
