@@ -2,7 +2,6 @@ package mvcc
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -167,17 +166,15 @@ func (v *View) mergeChanges(kind treeKind) {
 		return
 	}
 
-	var few [4]item
-	items := few[:0]
+	var items []item
 	if incremental {
-		items = v.appendItems(items, kind, changed)
+		items = v.itemsOf(kind, changed)
 	} else {
 		items = v.allItems(kind, size)
 	}
 	if v.isClosed() { // a closed view loses versions, so the items may be wrong
 		return
 	}
-	sortItems(items)
 
 	switch {
 	case !incremental:
@@ -210,46 +207,65 @@ func (v *View) mergeChanges(kind treeKind) {
 // allItems returns the items of a tree as the view sees it, in any order. Size is a hint.
 func (v *View) allItems(kind treeKind, size int) []item {
 	items := make([]item, 0, size)
+	heads := make([]*Version, 0, readAhead)
+	flush := func() {
+		prefetchVersions(heads)
+		for _, newest := range heads {
+			if treeOf(v.upTo(newest, v.revision)) == kind {
+				items = append(items, item{newest.Key, newest.log})
+			}
+		}
+		heads = heads[:0]
+	}
 	for _, newest := range v.engine.index.table.all() {
-		if treeOf(v.upTo(newest, v.revision)) == kind {
-			items = append(items, item{newest.Key, newest.log})
+		heads = append(heads, newest)
+		if len(heads) == readAhead {
+			flush()
 		}
 	}
+	flush()
 	return items
 }
 
-// appendItems appends an item for each key. It has no log if the key is not in the tree as the
-// view sees it.
-func (v *View) appendItems(items []item, kind treeKind, keys []string) []item {
-	items = slices.Grow(items, len(keys))
-	for _, key := range keys {
-		it := item{key: key}
-		if newest := v.upTo(v.engine.index.newest(key), v.revision); treeOf(newest) == kind {
-			it.log = newest.log
+// itemsOf returns an item for each key. It has no log if the key is not in the tree as the view
+// sees it.
+func (v *View) itemsOf(kind treeKind, keys []string) []item {
+	items := make([]item, len(keys))
+	for i, key := range keys {
+		items[i].key = key
+		newest := v.upTo(v.engine.index.newest(key), v.revision)
+		if treeOf(newest) == kind {
+			items[i].log = newest.log
 		}
-		items = append(items, it)
 	}
 	return items
 }
 
 // applyItems inserts the items that have a log, and deletes the others.
 func applyItems(t *tree, items []item) {
-	for _, it := range items {
-		if it.log != nil {
-			t.ReplaceOrInsert(it)
-		} else {
-			t.Delete(it)
+	apply := func(items []item) {
+		for _, it := range items {
+			if it.log != nil {
+				t.ReplaceOrInsert(it)
+			} else {
+				t.Delete(it)
+			}
 		}
+	}
+	if len(items) <= maxBatch { // too few to share leaves of a large tree
+		apply(items)
+		return
+	}
+	for chunk := range inKeyOrder(items) {
+		apply(chunk)
 	}
 }
 
-// buildTree returns a tree of sorted items. Ascending inserts leave the nodes half full, so it
-// inserts every other item and then fills the gaps. It does so in chunks, whose keys stay in the
-// CPU cache for both passes (BenchmarkFirstList).
+// buildTree returns a tree of items. Ascending inserts leave the nodes half full, so it inserts
+// every other item of a chunk and then fills the gaps (BenchmarkHeap).
 func buildTree(items []item) *tree {
 	t := newTree()
-	for chunk := range slices.Chunk(items, 4096) {
-		prefetchKeys(chunk)
+	for chunk := range inKeyOrder(items) {
 		for _, first := range [...]int{1, 0} {
 			for i := first; i < len(chunk); i += 2 {
 				t.ReplaceOrInsert(chunk[i])
