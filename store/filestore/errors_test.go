@@ -74,7 +74,7 @@ func TestDamagedValueStaysLocal(t *testing.T) {
 			require.Less(t, total(segments(t, disk, "db")), int64(20_000))
 			_, err := b.Value(7)
 			require.ErrorIs(t, err, store.ErrCorrupt)
-			reports := strings.Count(text.String(), "segment is damaged")
+			reports := strings.Count(text.String(), "segment is corrupt")
 			require.True(t, 1 <= reports && reports <= opening+1, text.String())
 
 			require.NoError(t, b.backend.Close())

@@ -1,0 +1,177 @@
+package archive
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+
+	"github.com/revkv/kv/store"
+	"github.com/revkv/kv/store/filestore/format"
+	"github.com/revkv/kv/store/filestore/internal/bucketdir"
+	"github.com/revkv/kv/store/filestore/internal/dirlock"
+	"github.com/revkv/kv/store/filestore/internal/fsutil"
+	"github.com/revkv/kv/store/filestore/vfs"
+)
+
+// Extract durably creates the buckets of an archive in root, and calls verify with the directory of
+// each one. It checks the lock file in the archive, but does not extract it. If the archive is
+// corrupt, truncated or not a backup, the error matches store.ErrCorrupt.
+//
+// Extract never uses a name from the archive as a path. It computes the name that it expects next
+// from numbers and validated bucket names, and rejects any other.
+func Extract(ctx context.Context, r io.Reader, fsys vfs.FS, root string, verify func(dir string) error) error {
+	x := &extractor{fsys: fsys, root: root, source: source{ctx: ctx, r: r}}
+	x.archive.R = &x.source
+	for number := uint64(1); ; number++ {
+		h, err := x.next()
+		if err != nil {
+			return err
+		}
+		if h.Name == format.MarkerName {
+			return x.finish(h)
+		}
+		dir, err := x.extractBucket(number, h)
+		if err != nil {
+			return err
+		}
+		if err := verify(dir); err != nil {
+			return err
+		}
+	}
+}
+
+// A source reads the bytes of an archive until its context is cancelled. It remembers its error, to
+// tell a failed read from a corrupt archive.
+type source struct {
+	ctx    context.Context
+	r      io.Reader
+	offset int64
+	err    error // never io.EOF
+}
+
+func (s *source) Read(p []byte) (int, error) {
+	s.err = s.ctx.Err()
+	if s.err != nil {
+		return 0, s.err
+	}
+	n, err := s.r.Read(p)
+	s.offset += int64(n)
+	if err == nil || err == io.EOF {
+		return n, err
+	}
+	s.err = fmt.Errorf("read: %w", err)
+	return n, s.err
+}
+
+type extractor struct {
+	fsys    vfs.FS
+	root    string
+	source  source
+	archive tarReader
+}
+
+// extractBucket creates the bucket whose manifest is the current file, and returns its directory.
+func (x *extractor) extractBucket(number uint64, h *fileHeader) (dir string, err error) {
+	data, err := x.readAll(h, format.MaxManifest)
+	if err != nil {
+		return "", err
+	}
+	m, err := format.ParseManifest("backup: "+h.Name, data)
+	if err != nil {
+		return "", err
+	}
+	name := format.DirName(number, m.Bucket)
+	if want := name + "/" + format.ManifestName; h.Name != want {
+		return "", x.corrupt("expected %s, found %.200q", want, h.Name)
+	}
+	dir = filepath.Join(x.root, name)
+	if err := x.fsys.MakeDir(dir); err != nil {
+		return "", err
+	}
+	if err := bucketdir.WriteManifest(x.fsys, dir, m, nil); err != nil {
+		return "", err
+	}
+	for _, entry := range m.Segments {
+		if err := x.extractSegment(dir, entry); err != nil {
+			return "", err
+		}
+	}
+	if err := vfs.SyncDir(x.fsys, dir); err != nil {
+		return "", err
+	}
+	return dir, vfs.SyncDir(x.fsys, x.root)
+}
+
+// extractSegment creates a segment from the next file.
+func (x *extractor) extractSegment(dir string, entry format.Segment) error {
+	h, err := x.next()
+	if err != nil {
+		return err
+	}
+	want := filepath.Base(dir) + "/" + format.SegmentName(entry.Number)
+	if h.Name != want || entry.Size > 0 && h.Size != entry.Size {
+		return x.corrupt("expected %s of %d bytes, found %.200q of %d", want, entry.Size, h.Name, h.Size)
+	}
+	err = fsutil.WriteFile(x.fsys, bucketdir.SegmentPath(dir, entry.Number), &x.archive, h.Size)
+	if x.source.err != nil || errors.Is(err, io.EOF) {
+		return x.readError(io.ErrUnexpectedEOF)
+	}
+	return err
+}
+
+// finish checks the lock file, which is the current file and must be the last one.
+func (x *extractor) finish(h *fileHeader) error {
+	data, err := x.readAll(h, dirlock.MaxFileSize)
+	if err != nil {
+		return err
+	}
+	if err := format.CheckMarker("backup: "+format.MarkerName, data); err != nil {
+		return err
+	}
+	h, err = x.archive.Next()
+	switch {
+	case err == nil:
+		return x.corrupt("expected the end of the backup, found %.200q", h.Name)
+	case err != io.EOF:
+		return x.readError(err)
+	}
+	return nil
+}
+
+// next returns the header of the next file, which must exist and be a regular file.
+func (x *extractor) next() (*fileHeader, error) {
+	h, err := x.archive.Next()
+	if err != nil {
+		return nil, x.readError(err)
+	}
+	if h.Type != typeRegular {
+		return nil, x.corrupt("expected a regular file, found %.200q of type %q", h.Name, h.Type)
+	}
+	return h, nil
+}
+
+// readAll returns the contents of the current file, which must have at most limit bytes.
+func (x *extractor) readAll(h *fileHeader, limit int64) ([]byte, error) {
+	if h.Size > limit {
+		return nil, x.corrupt("expected at most %d bytes in %.200q, found %d", limit, h.Name, h.Size)
+	}
+	data := make([]byte, h.Size)
+	if _, err := io.ReadFull(&x.archive, data); err != nil {
+		return nil, x.readError(err)
+	}
+	return data, nil
+}
+
+// readError returns the error of the source if it has failed. Otherwise err means corruption.
+func (x *extractor) readError(err error) error {
+	if x.source.err != nil {
+		return x.source.err
+	}
+	return &store.CorruptError{File: "backup", Offset: x.source.offset, Reason: "expected a backup", Err: err}
+}
+
+func (x *extractor) corrupt(reason string, args ...any) error {
+	return &store.CorruptError{File: "backup", Offset: x.source.offset, Reason: fmt.Sprintf(reason, args...)}
+}

@@ -1,0 +1,45 @@
+package archive
+
+import (
+	"archive/tar"
+	"bytes"
+	"io"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// Archives have the same bytes as those of package archive/tar, and each reads those of the other.
+func TestTar(t *testing.T) {
+	files := map[string]string{
+		"1-b/MANIFEST": "text", "REVKV": "", "1-" + strings.Repeat("n", 100) + "/00000001.seg": strings.Repeat("x", 1024),
+	}
+	for name, text := range files {
+		var got, want bytes.Buffer
+		require.NoError(t, writeFile(&got, name, strings.NewReader(text), int64(len(text))))
+		require.NoError(t, writeTrailer(&got))
+		require.ErrorIs(t, writeFile(io.Discard, name, strings.NewReader(text), int64(len(text)+1)), io.ErrUnexpectedEOF)
+		theirs := tar.NewWriter(&want)
+		require.NoError(t, theirs.WriteHeader(&tar.Header{
+			Typeflag: tar.TypeReg, Name: name, Size: int64(len(text)), Mode: 0o600, ModTime: time.Unix(0, 0), Format: tar.FormatUSTAR,
+		}))
+		_, err := io.WriteString(theirs, text)
+		require.NoError(t, err)
+		require.NoError(t, theirs.Close())
+		require.Equal(t, want.Bytes(), got.Bytes())
+
+		got.WriteString("more")
+		r := &tarReader{LimitedReader: io.LimitedReader{R: &got}}
+		h, err := r.Next()
+		require.NoError(t, err)
+		require.Equal(t, fileHeader{name, '0', int64(len(text))}, *h)
+		read, err := io.ReadAll(r)
+		require.NoError(t, err)
+		require.Equal(t, text, string(read))
+		_, err = r.Next()
+		require.Equal(t, io.EOF, err)
+		require.Equal(t, "more", got.String(), "nothing after the end is read")
+	}
+}

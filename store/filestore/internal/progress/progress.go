@@ -1,0 +1,142 @@
+// Package progress tells readers in other processes how far the writer has committed each log.
+//
+// The writer stores one Position per bucket in a shared file. Readers map the file, so polling it
+// takes nanoseconds. The writer uses a system call, which wakes readers that wait for a change. The
+// file is never synced, and recovery does not use it.
+package progress
+
+import (
+	"encoding/binary"
+	"errors"
+	"io/fs"
+	"path/filepath"
+	"time"
+
+	"github.com/revkv/kv/store/filestore/internal/fsutil"
+	"github.com/revkv/kv/store/filestore/vfs"
+)
+
+// FileName is the name of the progress file in a database directory.
+const FileName = ".progress"
+
+// Interval is the minimum time between two positions that are written only to wake readers.
+const Interval = 5 * time.Millisecond
+
+// The position of a bucket is at slotSize times the number of its directory.
+const (
+	slotSize    = 8
+	initialSize = 1 << 12
+	maxSize     = 1 << 24
+	maxSlots    = maxSize / slotSize
+)
+
+// A Position is the commit point of a log. The zero Position means that no writer has stored one.
+//
+//	generation  16 bits  changes with the manifest
+//	salt        16 bits  the lower half of the salt of the active segment; 0 if there is none
+//	end         32 bits  the offset in that segment where the committed frames end, or AllFrames
+type Position uint64
+
+// AllFrames is the end of a Position if appends are not synced. A complete frame cannot fail then,
+// so every complete frame is committed.
+const AllFrames = 1<<32 - 1
+
+// NewPosition returns a position in the active segment that has the given salt.
+func NewPosition(generation uint16, salt uint32, end int64) Position {
+	return Position(generation)<<48 | Position(uint16(salt))<<32 | Position(end)
+}
+
+// Generation returns a number that changes whenever the manifest is replaced.
+func (p Position) Generation() uint16 { return uint16(p >> 48) }
+
+// End returns the offset where the committed frames end, or AllFrames.
+func (p Position) End() int64 { return int64(uint32(p)) }
+
+// IsIn reports whether p refers to the segment with the given salt. Salt 0 stands for no segment.
+func (p Position) IsIn(salt uint32) bool { return p != 0 && uint16(p>>32) == uint16(salt) }
+
+// Unbounded returns a position of the same generation that commits every complete frame.
+func (p Position) Unbounded() Position { return NewPosition(p.Generation(), 0, AllFrames) }
+
+// A Writer stores positions. It is safe for concurrent use.
+type Writer struct {
+	file vfs.File // nil if the file cannot be opened; readers then poll the files of the buckets
+}
+
+// NewWriter opens the progress file of a directory, and creates it if necessary.
+func NewWriter(fsys vfs.FS, dir string) *Writer {
+	f, err := openOrCreate(fsys, filepath.Join(dir, FileName))
+	if err != nil {
+		return &Writer{}
+	}
+	return &Writer{file: f}
+}
+
+func openOrCreate(fsys vfs.FS, name string) (vfs.File, error) {
+	f, err := fsys.OpenWrite(name)
+	if !errors.Is(err, fs.ErrNotExist) {
+		return f, err
+	}
+	f, err = fsys.Create(name)
+	if err != nil {
+		return nil, err
+	}
+	// Give readers a page to map. If that fails, Store extends the file.
+	_, _ = f.WriteAt(make([]byte, initialSize), 0)
+	return f, nil
+}
+
+// Store writes the position of a bucket. It ignores errors: readers also poll the manifest.
+func (w *Writer) Store(bucket uint64, p Position) {
+	if w.file == nil || bucket >= maxSlots {
+		return
+	}
+	var slot [slotSize]byte
+	binary.LittleEndian.PutUint64(slot[:], uint64(p))
+	_, _ = w.file.WriteAt(slot[:], int64(bucket*slotSize))
+}
+
+// Close closes the file.
+func (w *Writer) Close() {
+	if w.file != nil {
+		fsutil.CloseQuietly(w.file)
+	}
+}
+
+// A Reader loads positions. A nil Reader stands for a missing file, and loads only zeros.
+type Reader struct{ file vfs.File }
+
+// OpenReader opens the progress file of a directory. It returns nil if the file cannot be opened.
+func OpenReader(fsys vfs.FS, dir string) *Reader {
+	f, err := fsys.Open(filepath.Join(dir, FileName))
+	if err != nil {
+		return nil
+	}
+	fsutil.MapReadOnly(f, maxSize)
+	return &Reader{f}
+}
+
+// Exists reports whether a directory has a progress file.
+func Exists(fsys vfs.FS, dir string) bool {
+	_, err := fsutil.FileSize(fsys, filepath.Join(dir, FileName))
+	return err == nil
+}
+
+// Load returns the position of a bucket, or 0.
+func (r *Reader) Load(bucket uint64) Position {
+	if r == nil || bucket >= maxSlots {
+		return 0
+	}
+	var slot [slotSize]byte
+	if _, err := r.file.ReadAt(slot[:], int64(bucket*slotSize)); err != nil {
+		return 0
+	}
+	return Position(binary.LittleEndian.Uint64(slot[:]))
+}
+
+// Close closes the file.
+func (r *Reader) Close() {
+	if r != nil {
+		fsutil.CloseQuietly(r.file)
+	}
+}

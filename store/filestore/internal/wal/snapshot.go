@@ -1,0 +1,91 @@
+package wal
+
+import (
+	"io"
+
+	"github.com/revkv/kv/store/filestore/format"
+)
+
+// A Snapshot is the published state of a log at one moment, as a manifest and its files. The files
+// stay readable until Release, even if they are compacted or the log is closed.
+type Snapshot struct {
+	Manifest format.Manifest
+	Files    []SnapshotFile
+	log      *Log
+}
+
+// A SnapshotFile is the part of a segment that belongs to a snapshot.
+type SnapshotFile struct {
+	seg  *segment
+	end  int64 // of the frames
+	size int64
+}
+
+// Snapshot returns the published state, or nil if the log is closed.
+func (l *Log) Snapshot() *Snapshot {
+	l.manifestMu.Lock()
+	defer l.manifestMu.Unlock()
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	if l.closed.Load() {
+		return nil
+	}
+	s := &Snapshot{Manifest: *l.manifest, log: l}
+	for _, seg := range l.allSegments() {
+		file := SnapshotFile{seg: seg, end: seg.end, size: seg.size}
+		if seg == l.frozen { // its index is not in the file
+			file.size = seg.end
+		}
+		seg.ref()
+		s.Files = append(s.Files, file)
+	}
+	return s
+}
+
+// Release releases the files.
+func (s *Snapshot) Release() {
+	open := s.log.beginWork()
+	if open {
+		defer s.log.work.Done()
+	}
+	for _, f := range s.Files {
+		if !open {
+			f.seg.obsolete.Store(false) // the next writer may have reused the name
+		}
+		f.seg.unrefQuietly()
+	}
+}
+
+// Number returns the number of the segment.
+func (f *SnapshotFile) Number() uint64 { return f.seg.Number }
+
+// Path returns the path of the file.
+func (f *SnapshotFile) Path() string { return f.seg.name }
+
+// Contents returns a reader of the bytes that belong to the snapshot.
+func (f *SnapshotFile) Contents() *io.SectionReader {
+	return io.NewSectionReader(f.seg.file, 0, f.size)
+}
+
+// Verify compares all checksums.
+func (f *SnapshotFile) Verify() error {
+	r := &format.Reader{Name: f.seg.name, File: f.seg.file, Size: f.end}
+	if _, _, err := format.ReadHeader(r); err != nil {
+		return err
+	}
+	frames := format.Scanner{Reader: r, Salt: f.seg.Salt, At: f.seg.start}
+	for frames.At < f.end {
+		_, err := frames.NextSealed()
+		if err == io.EOF {
+			return io.ErrUnexpectedEOF
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if f.end == f.size { // not sealed, so there is no index
+		return nil
+	}
+	r.Reset(f.size)
+	return format.CheckIndex(r, f.seg.Salt, f.end)
+}
