@@ -5,9 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"runtime"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/kvtest"
@@ -61,7 +64,7 @@ func Example_typed() {
 	// 2 ann Ann 1 <nil>
 }
 
-// Package textkey makes a valid key of any text.
+// Package textkey encodes any string as a valid key.
 func Example_textKeys() {
 	ctx := context.Background()
 	b := exampleBucket(ctx, kv.Config{Bucket: "users"})
@@ -99,6 +102,7 @@ func Example_select() {
 	fmt.Println(list(">", kv.Prefix("us")))
 	fmt.Println(list(">", kv.Between("eu.web.2", "us")))
 	fmt.Println(list(">", kv.After("eu.web.1"), kv.Limit(2)))
+	fmt.Println(list("eu.>", kv.Reverse(), kv.Limit(1)))
 
 	for e, err := range b.Entries(ctx, "eu.web.*") {
 		if err != nil {
@@ -112,77 +116,20 @@ func Example_select() {
 	// [us.web.1 user-7]
 	// [eu.web.20]
 	// [eu.web.20 us.web.1]
+	// [eu.web.20]
 	// eu.web.1 up
 	// eu.web.20 down
 }
 
-// A follower continues behind the last revision that it has seen.
-func Example_resume() {
-	ctx := context.Background()
-	b := exampleBucket(ctx, kv.Config{Bucket: "settings"})
-	examplePut(ctx, b, "color", "red", "size", "XL", "color", "blue")
-	follow := func(seen uint64) {
-		w, err := b.Watch(ctx, ">", kv.ResumeAfter(seen))
-		if errors.Is(err, kv.ErrPositionLost) { // it would miss something: begin again
-			w, err = b.Watch(ctx, ">")
-		}
-		if err != nil {
-			log.Fatal(err)
-		}
-		defer w.Stop()
-		for event, err := range w.Events(ctx) {
-			if err != nil {
-				log.Fatal(err)
-			}
-			if event.CaughtUp {
-				break // a real follower goes on
-			}
-			fmt.Println(event.Revision, event.Key, string(event.Value))
-		}
-	}
-	follow(2)
-	follow(7)
-	// Output:
-	// 3 color blue
-	// 2 size XL
-	// 3 color blue
-}
-
-// RevisionAt and GetAt show the changes since a time, with the values before and after.
-func Example_changes() {
-	ctx := context.Background()
-	b := exampleBucket(ctx, kv.Config{Bucket: "settings", History: 10})
-	examplePut(ctx, b, "color", "red", "size", "XL")
-	yesterday := time.Now()
-	examplePut(ctx, b, "color", "green", "color", "blue", "shape", "round")
-
-	then, err := b.RevisionAt(ctx, yesterday)
-	if err != nil {
-		log.Fatal(err)
-	}
-	for now, err := range b.Entries(ctx, ">") {
-		if err != nil {
-			log.Fatal(err)
-		}
-		if now.Revision > then {
-			before, err := b.GetAt(ctx, now.Key, then)
-			if err != nil && !errors.Is(err, kv.ErrKeyNotFound) {
-				log.Fatal(err)
-			}
-			fmt.Printf("%s: %q is now %q\n", now.Key, before.Value, now.Value)
-		}
-	}
-	// Output:
-	// color: "red" is now "blue"
-	// shape: "" is now "round"
-}
-
-// As far as the history goes back, a bucket can be read as it was.
+// A bucket can be read as it was at an earlier time, as far as its history reaches.
 func Example_past() {
 	ctx := context.Background()
 	b := exampleBucket(ctx, kv.Config{Bucket: "settings", History: 10})
 	examplePut(ctx, b, "color", "red", "size", "XL")
 	noon := time.Now()
+	for !time.Now().After(noon) { // a coarse clock must advance before the next write
+		runtime.Gosched()
+	}
 	examplePut(ctx, b, "color", "blue", "shape", "round")
 
 	then, err := b.RevisionAt(ctx, noon)
@@ -191,16 +138,26 @@ func Example_past() {
 	}
 	for e, err := range b.EntriesAt(ctx, ">", then) {
 		if err != nil {
-			log.Fatal(err) // kv.ErrHistoryTrimmed: the history does not go back so far
+			log.Fatal(err) // kv.ErrHistoryTrimmed: keys may be missing
 		}
 		fmt.Println(e.Key, string(e.Value))
+	}
+
+	changes, err := b.ChangesSince(ctx, ">", then)
+	if err != nil {
+		log.Fatal(err)
+	}
+	for _, c := range changes {
+		fmt.Printf("%s: %q is now %q\n", c.Now.Key, c.Before.Value, c.Now.Value)
 	}
 	// Output:
 	// color red
 	// size XL
+	// color: "red" is now "blue"
+	// shape: "" is now "round"
 }
 
-// A program meets a full disk, a failed one and a power cut in a test, on a disk in memory.
+// A simulated disk lets a test cause a full disk and a power loss.
 func Example_disk() {
 	ctx := context.Background()
 	disk := crashfs.New()
@@ -234,7 +191,7 @@ func Example_disk() {
 	// red <nil>
 }
 
-// In a bubble a day of TTL passes at once.
+// In a synctest bubble, a day of TTL passes instantly.
 func TestSessionExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := kvtest.NewBucket(t, kv.Config{TTL: 24 * time.Hour})
@@ -245,5 +202,56 @@ func TestSessionExpires(t *testing.T) {
 		if _, err := b.Get(t.Context(), "token"); !errors.Is(err, kv.ErrKeyNotFound) {
 			t.Fatal("the session has not expired:", err)
 		}
+	})
+}
+
+// AnyKey accepts the keys that other NATS clients write.
+func Example_anyKey() {
+	ctx := context.Background()
+	b := exampleBucket(ctx, kv.Config{Bucket: "users"})
+
+	_, err := b.PutString(ctx, "user:1", "Ann", kv.AnyKey())
+	if err != nil {
+		log.Fatal(err)
+	}
+	e, err := b.Get(ctx, "user:1")
+	fmt.Println(string(e.Value), err)
+	// Output: Ann <nil>
+}
+
+// Submit pipelines the writes of one goroutine.
+func Example_submit() {
+	ctx := context.Background()
+	b := exampleBucket(ctx, kv.Config{Bucket: "readings"})
+	readings := []string{"20.5", "20.7", "21.0"}
+
+	results := make(chan error, len(readings))
+	for i, reading := range readings {
+		op := kv.PutOp(fmt.Sprintf("reading.%04d", i), []byte(reading))
+		b.Submit(ctx, op, func(_ uint64, err error) { results <- err })
+	}
+	for range readings {
+		if err := <-results; err != nil {
+			log.Fatal(err)
+		}
+	}
+	status, err := b.Status(ctx)
+	fmt.Println(status.Keys, err)
+	// Output: 3 <nil>
+}
+
+// With DeleteMarkerTTL, deleted keys leave nothing behind.
+func TestDeleteMarkersExpire(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, db := t.Context(), kv.New()
+		jobs, err := db.EnsureBucket(ctx, kv.Config{Bucket: "jobs", DeleteMarkerTTL: time.Minute})
+		require.NoError(t, err)
+		examplePut(ctx, jobs, "job.1", "send mail")
+		_, err = jobs.Delete(ctx, "job.1")
+		require.NoError(t, err)
+		time.Sleep(time.Minute)
+		status, err := jobs.Status(ctx)
+		require.NoError(t, err)
+		require.Zero(t, status.Values)
 	})
 }

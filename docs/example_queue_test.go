@@ -11,7 +11,7 @@ import (
 	"github.com/revkv/kv/typed"
 )
 
-// A queue has its jobs in the order of their keys, such as job.0001.
+// A queue holds jobs in key order, with keys such as job.0001.
 type queue struct{ *typed.Bucket[job] }
 
 type job struct {
@@ -19,30 +19,37 @@ type job struct {
 	Tries int
 }
 
+const maxTries = 3
+
 var errIdle = errors.New("no job is waiting")
 
-// take gives the oldest job that no worker has to the caller. If the caller crashes, another worker gets the job after a minute,
-// because the lease expires. After three tries the job has failed.
+// take leases the oldest job that has no lease. If the worker crashes, the lease expires after a
+// minute, and another worker takes the job. After maxTries the job is moved to failed.*.
 func (q queue) take(ctx context.Context) (taken typed.Entry[job], err error) {
 	revision, err := q.Transact(ctx, func(tx *typed.Tx[job]) error {
-		taken = typed.Entry[job]{} // the function can be called again
+		taken = typed.Entry[job]{} // reset, because the transaction may be retried
 		for e, err := range tx.Entries("job.*") {
 			if err != nil {
 				return err
 			}
-			if err := tx.Tx.Create("lease."+e.Key, nil, kv.KeyTTL(time.Minute)); errors.Is(err, kv.ErrKeyExists) {
-				continue // another worker has it
-			} else if err != nil {
+			err := tx.Tx.Create("lease."+e.Key, nil, kv.KeyTTL(time.Minute))
+			if errors.Is(err, kv.ErrKeyExists) {
+				continue // another worker holds the lease
+			}
+			if err != nil {
 				return err
 			}
-			if e.Value.Tries++; e.Value.Tries > 3 {
-				if err := errors.Join(tx.Put("failed."+e.Key, e.Value), tx.Delete(e.Key)); err != nil {
-					return err
-				}
-				continue
+			e.Value.Tries++
+			if e.Value.Tries <= maxTries {
+				taken = e
+				return tx.Put(e.Key, e.Value)
 			}
-			taken = e
-			return tx.Put(e.Key, e.Value)
+			if err := tx.Put("failed."+e.Key, e.Value); err != nil {
+				return err
+			}
+			if err := tx.Delete(e.Key); err != nil {
+				return err
+			}
 		}
 		return nil
 	})
@@ -53,10 +60,10 @@ func (q queue) take(ctx context.Context) (taken typed.Entry[job], err error) {
 	return taken, err
 }
 
-// done removes a job with its lease and history. If the lease has expired and another worker has the job now, the error is
-// kv.ErrRevisionMismatch.
+// done removes a job with its lease and history. If the lease has expired and another worker has
+// taken the job, the error matches kv.ErrRevisionMismatch.
 func (q queue) done(ctx context.Context, j typed.Entry[job]) error {
-	soon := kv.KeyTTL(time.Minute) // then the markers are gone too
+	soon := kv.KeyTTL(time.Minute) // lets the markers expire
 	_, err := q.Apply(ctx, kv.PurgeOp(j.Key, kv.LastRevision(j.Revision), soon), kv.PurgeOp("lease."+j.Key, soon))
 	return err
 }
