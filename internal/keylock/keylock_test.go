@@ -1,0 +1,55 @@
+package keylock
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestWaitersAreServedInOrder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var table Table
+		unlock, err := table.Lock(t.Context(), "a", time.Hour)
+		require.NoError(t, err)
+		served := make(chan int, 4)
+		for i, key := range []string{"a", "a", "b", "a"} {
+			go func() {
+				if unlock, err := table.Lock(t.Context(), key, time.Hour); err == nil {
+					served <- i
+					unlock()
+				}
+			}()
+			synctest.Wait()
+		}
+		unlock()
+		require.Equal(t, []int{2, 0, 1, 3}, []int{<-served, <-served, <-served, <-served})
+		synctest.Wait()
+		require.Empty(t, table.locks)
+	})
+}
+
+func TestWaitingStops(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var table Table
+		unlock, err := table.Lock(t.Context(), "a", time.Hour)
+		require.NoError(t, err)
+		defer unlock()
+
+		_, err = table.Lock(t.Context(), "a", time.Second)
+		require.Equal(t, ErrTimeout, err)
+
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		_, err = table.Lock(ctx, "a", time.Hour)
+		require.Equal(t, context.DeadlineExceeded, err)
+
+		time.AfterFunc(time.Second, table.Close)
+		for _, key := range []string{"a", "b"} {
+			_, err = table.Lock(t.Context(), key, time.Hour)
+			require.Equal(t, ErrClosed, err)
+		}
+	})
+}
