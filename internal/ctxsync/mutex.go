@@ -9,6 +9,7 @@ import (
 	"container/list"
 	"context"
 	"sync"
+	"time"
 )
 
 // A Mutex is a first-in, first-out lock for critical sections that perform I/O.
@@ -69,18 +70,28 @@ func (m *Mutex) passOn() {
 	close(m.waiters.Remove(first).(chan struct{}))
 }
 
-// Detach calls f with m locked, and returns its error. If ctx is done first, Detach returns the
-// error of ctx at once, and a call of f that has begun continues in the background. It is for work
-// that is harmless to finish without a caller, such as a load or an fsync. However many callers
-// leave, at most one goroutine remains.
-//
-// A panic of f reaches the caller if it is still waiting.
+// Detach locks m, and then is [Detach] for a call of f that unlocks m. However many callers leave,
+// at most one goroutine remains.
 func (m *Mutex) Detach(ctx context.Context, f func() error) error {
 	if err := m.LockContext(ctx); err != nil {
 		return err
 	}
-	if ctx.Done() == nil {
+	return Detach(ctx, func() error {
 		defer m.Unlock()
+		return f()
+	})
+}
+
+// detachDelay is how long Detach waits before it watches the context. A context creates its channel
+// on first use, and if that happens in a synctest bubble, cancelling it outside is a fatal error.
+// With the delay, only a call that really waits has that effect.
+const detachDelay = time.Millisecond
+
+// Detach calls f and returns its error. If ctx is done first, Detach returns the error of ctx, and
+// f continues in the background. It is for work that is harmless to finish without a caller, such
+// as a load or an fsync. A panic of f reaches the caller if it is still waiting.
+func Detach(ctx context.Context, f func() error) error {
+	if ctx == context.Background() {
 		return f()
 	}
 
@@ -89,14 +100,14 @@ func (m *Mutex) Detach(ctx context.Context, f func() error) error {
 		panicked any
 	}
 	finished := make(chan outcome)
+	abandoned := make(chan struct{})
 	go func() {
 		var o outcome
 		defer func() {
 			o.panicked = recover()
-			m.Unlock()
 			select {
 			case finished <- o:
-			case <-ctx.Done():
+			case <-abandoned:
 				if o.panicked != nil {
 					panic(o.panicked)
 				}
@@ -105,13 +116,21 @@ func (m *Mutex) Detach(ctx context.Context, f func() error) error {
 		o.err = f()
 	}()
 
-	select {
-	case o := <-finished:
-		if o.panicked != nil {
-			panic(o.panicked)
+	delay := time.NewTimer(detachDelay)
+	defer delay.Stop()
+	var done <-chan struct{}
+	for {
+		select {
+		case o := <-finished:
+			if o.panicked != nil {
+				panic(o.panicked)
+			}
+			return o.err
+		case <-delay.C:
+			done = ctx.Done()
+		case <-done:
+			close(abandoned)
+			return ctx.Err()
 		}
-		return o.err
-	case <-ctx.Done():
-		return ctx.Err()
 	}
 }

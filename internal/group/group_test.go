@@ -1,10 +1,13 @@
 package group
 
 import (
+	"context"
 	"runtime"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -31,7 +34,7 @@ func TestGroups(t *testing.T) {
 		results := make([]int, 7) // a group reports while the next one is committed
 		for i, size := range []int{1, 30, 1, 5, 4, 1, 1} {
 			r := &Request[int]{Data: i + 1, Size: size}
-			q.Submit(r, func() { results[i] = r.Data })
+			q.Submit(t.Context(), r, func(error) { results[i] = r.Data })
 		}
 		synctest.Wait()
 		require.Empty(t, *committed)
@@ -53,7 +56,7 @@ func TestDo(t *testing.T) {
 			callers.Go(func() {
 				for i := range 100 {
 					r := &Request[int]{Data: caller*100 + i + 1, Size: i % 12}
-					if q.Do(r); r.Data != -(caller*100 + i + 1) {
+					if err := q.Do(t.Context(), r); err != nil || r.Data != -(caller*100+i+1) {
 						wrong <- r.Data
 					}
 				}
@@ -77,7 +80,7 @@ func TestInterrupted(t *testing.T) {
 		q.Lock()
 		done := 0
 		for i := range 3 {
-			q.Submit(&Request[int]{Data: i}, func() {
+			q.Submit(t.Context(), &Request[int]{Data: i}, func(error) {
 				done++
 				runtime.Goexit()
 			})
@@ -88,9 +91,80 @@ func TestInterrupted(t *testing.T) {
 
 		commit := q.commit
 		q.commit = func(*Request[int]) { panic("commit") }
-		require.Panics(t, func() { q.Do(&Request[int]{}) })
+		require.Panics(t, func() { _ = q.Do(t.Context(), &Request[int]{}) })
 		q.commit = commit
-		q.Do(&Request[int]{Data: 4})
+		require.NoError(t, q.Do(t.Context(), &Request[int]{Data: 4}))
 		require.Equal(t, [][]int{{0, 1, 2}, {4}}, *committed)
+	})
+}
+
+// Any subset of the waiting requests can leave, the leader included. The others are committed in
+// their order.
+func TestRequestsLeave(t *testing.T) {
+	const n = 4
+	for mask := range 1 << (2 * n) { // for each request: whether it leaves, whether it is submitted
+		synctest.Test(t, func(t *testing.T) {
+			q, committed := groups()
+			q.Lock()
+			soon, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			results := make(chan error, n)
+			var staying []int
+			for i := range n {
+				ctx := soon
+				if mask>>i&1 == 0 {
+					ctx = t.Context()
+					staying = append(staying, i)
+				}
+				r := &Request[int]{Data: i, Size: 1}
+				if mask>>(n+i)&1 == 0 {
+					q.Submit(ctx, r, func(err error) { results <- err })
+				} else {
+					go func() { results <- q.Do(ctx, r) }()
+				}
+				synctest.Wait()
+			}
+			for range n - len(staying) {
+				require.Equal(t, context.DeadlineExceeded, <-results)
+			}
+			q.Unlock()
+			for range staying {
+				require.NoError(t, <-results)
+			}
+			require.Equal(t, staying, slices.Concat(*committed...))
+			require.Zero(t, q.size)
+		})
+	}
+}
+
+// When deadlines and commits coincide, an error still means that the request was not committed.
+func TestErrorMeansNotCommitted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := New(func(first *Request[bool]) {
+			for r := first; r != nil; r = r.Next() {
+				r.Data = true
+			}
+			time.Sleep(time.Second)
+		}, 3, false)
+		var callers sync.WaitGroup
+		for caller := range 16 {
+			callers.Go(func() {
+				for i := range 100 {
+					ctx, cancel := context.WithTimeout(t.Context(), time.Duration((caller+i)%5)*time.Second)
+					r := &Request[bool]{Size: 1}
+					result := make(chan error, 1)
+					if caller%2 == 0 {
+						result <- q.Do(ctx, r)
+					} else {
+						q.Submit(ctx, r, func(err error) { result <- err })
+					}
+					if err := <-result; r.Data != (err == nil) {
+						t.Errorf("committed: %v, error: %v", r.Data, err)
+					}
+					cancel()
+				}
+			})
+		}
+		callers.Wait()
 	})
 }

@@ -111,14 +111,12 @@ func (g *Generator) make(do string) kvtest.Op {
 	return op
 }
 
-// batch returns writes, in most cases of different keys.
+// batch returns writes, of which several can have the same key.
 func (g *Generator) batch() (batch []kvtest.Op) {
 	for range 1 + g.Choose(4) {
 		op := g.make(pick(g, writes...))
 		op.Bucket = ""
-		if count(batch, op.Key) == 0 || g.once(20) {
-			batch = append(batch, op)
-		}
+		batch = append(batch, op)
 	}
 	return batch
 }
