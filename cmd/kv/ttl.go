@@ -1,0 +1,31 @@
+package main
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/revkv/kv/cmd/kv/internal/backend"
+)
+
+// suggestedMarkerTTL is the marker TTL that messages recommend. It is the shortest one, because a
+// server raises the TTLs of keys to it.
+const suggestedMarkerTTL = "1s"
+
+// explainTTL says why a server applies another TTL than the requested one.
+func (a *app) explainTTL(requested, effective time.Duration) string {
+	requested = requested.Round(time.Millisecond)
+	if effective < requested {
+		return fmt.Sprintf("the server lowers the TTL from %v to %v, because it counts whole seconds", requested, effective)
+	}
+	return fmt.Sprintf("the server raises the TTL from %v to %v, the marker TTL of the bucket. To allow shorter TTLs: %s",
+		requested, effective, a.command("edit", a.bucket, "--marker-ttl", suggestedMarkerTTL))
+}
+
+// noteChangedTTL tells the user if a server has changed the TTL of a write to b.
+func (a *app) noteChangedTTL(b backend.Bucket) {
+	if remote, ok := b.(*backend.Remote); ok {
+		if change := remote.ChangedTTL(); change != nil {
+			a.ui.Remarkf("Note: %s", a.explainTTL(change.Requested, change.Effective))
+		}
+	}
+}
