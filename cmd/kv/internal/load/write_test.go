@@ -46,7 +46,7 @@ func written(format Format, pairs []string) (string, []string, error) {
 func TestWrittenFilesAreReadAgain(t *testing.T) {
 	texts := []string{
 		"", "red", "=1+1", "'=1+1", "''-x", "-5", "-5+cmd", "@SUM(A1)", "\t=1", "+49 30 1", "'quoted'", " spaces ", "a,b;c|d\te", `say "hi"`, `\n`, `C:\data`, "$HOME ${X}", "#fff # no",
-		"two\nlines", "\nfoo,", "\n", "\r\n", "\ufeffmark", "\x00\x01", "\xff\xfe", binary + "AA==", binary, `{"a":1}`, `{"a": 1}`, `"text"`, "null", "1.0", "1e5", "007", `[1,"<b>"]`, "\u2028", "`x`", "value", "a=b",
+		"two\nlines", "\nfoo,", "\n", "\r\n", "\ufeffmark", "\x00\x01", "\xff\xfe", binaryPrefix + "AA==", binaryPrefix, `{"a":1}`, `{"a": 1}`, `"text"`, "null", "1.0", "1e5", "007", `[1,"<b>"]`, "\u2028", "`x`", "value", "a=b",
 		"=\"007\"", "INSERT INTO t (a)", "a: 1", "[section]", "Total", "--", "|", "<p> <b>", "key,value", "true", "漢字", "export A=1 B=2",
 	}
 	random := rand.New(rand.NewPCG(1, 2))
@@ -70,10 +70,10 @@ func TestWrittenFilesAreReadAgain(t *testing.T) {
 func TestWrittenFiles(t *testing.T) {
 	pairs := []string{"-x", "=1+1", "limits", `{"cpu":2}`, "photo", "\xff"}
 	for format, want := range map[Format]string{
-		CSV:   "key,value\n'-x,'=1+1\nlimits,\"{\"\"cpu\"\":2}\"\nphoto,\"" + binary + "/w==\"\n",
-		JSON:  "{\n  \"-x\": \"=1+1\",\n  \"limits\": {\"cpu\":2},\n  \"photo\": \"" + binary + "/w==\"\n}\n",
-		JSONL: "{\"key\":\"-x\",\"value\":\"=1+1\"}\n{\"key\":\"limits\",\"value\":{\"cpu\":2}}\n{\"key\":\"photo\",\"value\":\"" + binary + "/w==\"}\n",
-		Env:   "-x=\"=1+1\"\nlimits=\"{\\\"cpu\\\":2}\"\nphoto=\"" + binary + "/w==\"\n",
+		CSV:   "key,value\n'-x,'=1+1\nlimits,\"{\"\"cpu\"\":2}\"\nphoto,\"" + binaryPrefix + "/w==\"\n",
+		JSON:  "{\n  \"-x\": \"=1+1\",\n  \"limits\": {\"cpu\":2},\n  \"photo\": \"" + binaryPrefix + "/w==\"\n}\n",
+		JSONL: "{\"key\":\"-x\",\"value\":\"=1+1\"}\n{\"key\":\"limits\",\"value\":{\"cpu\":2}}\n{\"key\":\"photo\",\"value\":\"" + binaryPrefix + "/w==\"}\n",
+		Env:   "-x=\"=1+1\"\nlimits=\"{\\\"cpu\\\":2}\"\nphoto=\"" + binaryPrefix + "/w==\"\n",
 	} {
 		file, read, err := written(format, pairs)
 		require.NoError(t, err, format)
