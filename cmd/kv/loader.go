@@ -78,7 +78,7 @@ func (l *loader) add(p load.Pair) error {
 	}
 	hash := maphash.String(seed, p.Key)
 	if before, again := l.last[hash]; again && l.file.Format != load.KV { // whose files have the history of keys
-		if err := l.file.Repeats(p, before.line); err != nil {
+		if err := l.file.CheckDuplicate(p, before.line); err != nil {
 			return err
 		}
 		if l.twice++; l.twice == 1 {

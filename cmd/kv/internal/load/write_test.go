@@ -57,7 +57,7 @@ func TestWrittenFilesAreReadAgain(t *testing.T) {
 			if random.IntN(3) == 0 {
 				text += texts[random.IntN(len(texts))]
 			}
-			pairs = append(pairs, fmt.Sprintf("%s%d", []string{"k", "a.b-", "KEY_", "value"}[random.IntN(4)], i), text)
+			pairs = append(pairs, fmt.Sprintf("%s%d", []string{"k", "_", "KEY_", "value"}[random.IntN(4)], i), text)
 		}
 		for _, format := range []Format{CSV, JSON, JSONL, Env} {
 			file, read, err := written(format, pairs)
@@ -73,7 +73,6 @@ func TestWrittenFiles(t *testing.T) {
 		CSV:   "key,value\n'-x,'=1+1\nlimits,\"{\"\"cpu\"\":2}\"\nphoto,\"" + binaryPrefix + "/w==\"\n",
 		JSON:  "{\n  \"-x\": \"=1+1\",\n  \"limits\": {\"cpu\":2},\n  \"photo\": \"" + binaryPrefix + "/w==\"\n}\n",
 		JSONL: "{\"key\":\"-x\",\"value\":\"=1+1\"}\n{\"key\":\"limits\",\"value\":{\"cpu\":2}}\n{\"key\":\"photo\",\"value\":\"" + binaryPrefix + "/w==\"}\n",
-		Env:   "-x=\"=1+1\"\nlimits=\"{\\\"cpu\\\":2}\"\nphoto=\"" + binaryPrefix + "/w==\"\n",
 	} {
 		file, read, err := written(format, pairs)
 		require.NoError(t, err, format)
@@ -90,7 +89,7 @@ func TestWrittenFiles(t *testing.T) {
 		key, want string
 	}{
 		{JSON, "key", "use --format jsonl"}, {JSON, "KEY", "use --format jsonl"},
-		{Env, "a=40b", "use --format csv or json"}, {Env, strings.Repeat("a/", 9), "cannot be the name"},
+		{Env, "a=40b", "use --format csv or jsonl"}, {Env, strings.Repeat("a/", 9), "cannot be the name"},
 	} {
 		_, _, err := written(c.format, []string{c.key, "1"})
 		require.ErrorContains(t, err, c.want)

@@ -86,7 +86,7 @@ func (s *Server) back(r *request) (any, error) {
 	}
 	p.Newest += uint64(p.Count)
 	return p, s.inBucket(r, func(b backend.Bucket) error {
-		_, err := b.TakeBack(r.Context(), changes)
+		_, err := b.RevertChanges(r.Context(), changes)
 		return err
 	})
 }
