@@ -12,7 +12,7 @@ import (
 	"github.com/revkv/kv"
 )
 
-// An Entry is a kv.Entry whose value is text. Markers have neither Value nor Base64.
+// An Entry is the JSON form of a kv.Entry. Markers have neither Value nor Base64.
 type Entry struct {
 	Bucket    string    `json:"bucket"`
 	Key       string    `json:"key"`

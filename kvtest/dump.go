@@ -11,7 +11,7 @@ import (
 	"github.com/revkv/kv"
 )
 
-// Dump returns everything that a bucket keeps as text, one line for each revision in ascending
+// Dump returns all retained revisions of a bucket as text, one line for each revision in ascending
 // order. Use it in failure messages and golden files, and to compare buckets with [Diff].
 //
 //	1 color=red
@@ -64,7 +64,8 @@ func only(sign, text, other string) (lines []string) {
 		have[strings.TrimSuffix(l, "\n")] = true
 	}
 	for l := range strings.Lines(text) {
-		if l = strings.TrimSuffix(l, "\n"); !have[l] {
+		l = strings.TrimSuffix(l, "\n")
+		if !have[l] {
 			lines = append(lines, sign+l+"\n")
 		}
 	}

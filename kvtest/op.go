@@ -210,7 +210,8 @@ func (op *Op) parseBatch(words []string) error {
 		if err != nil {
 			return err
 		}
-		op.Bucket, part.Bucket = cmp.Or(part.Bucket, op.Bucket), ""
+		op.Bucket = cmp.Or(part.Bucket, op.Bucket)
+		part.Bucket = ""
 		op.Batch = append(op.Batch, part)
 		words = words[min(end+1, len(words)):]
 	}

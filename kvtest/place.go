@@ -1,6 +1,7 @@
 package kvtest
 
-// A Place holds buckets. Do executes an operation and returns the answer as text:
+// A Place is an implementation of buckets under test. Do executes an operation and returns the
+// result as text:
 //
 //	put, create, update, revert    the revision: 3
 //	apply                          the revisions: 3 4 5
@@ -11,7 +12,7 @@ package kvtest
 //	everything else                ok
 //	an error                       the text of the error in package kv: "error: key not found";
 //	                               apply names the operation too: "error: operation 1: key exists"
-//	what the place does not have   unsupported
+//	an unsupported operation       unsupported
 //
 // The order of keys is ascending, and that of entries is the order of revisions; entries are in the
 // order of keys. Functions such as [EntryLine] and [ErrorAnswer] write answers.
@@ -23,7 +24,7 @@ type Place interface {
 	Do(op Op) (answer string)
 }
 
-// A Skipper is a place that does not follow some scripts, for example those that are not in NATS.
+// A Skipper is a Place to which some scripts do not apply, for example those that are not in NATS.
 type Skipper interface {
 	Place
 	Skip(s Script) bool

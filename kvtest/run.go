@@ -36,11 +36,10 @@ func Specification() map[string][]Script {
 	return files
 }
 
-// Run plays the specification on places, each script on a new one, and compares the answers. Every
-// script is a subtest in a testing/synctest bubble, where time passes at once. Open is called in the
-// bubble.
+// Run runs each script of the specification on a new Place, and compares the results. Every script
+// is a subtest in a testing/synctest bubble, in which open is called too.
 //
-// If a place answers "unsupported", the rest of the script is skipped. See also [Skipper].
+// If the Place answers "unsupported", the rest of the script is skipped. See also [Skipper].
 func Run(t *testing.T, open func(t testing.TB) Place) {
 	t.Helper()
 	run(t, func(t *testing.T, s Script) {
@@ -50,9 +49,9 @@ func Run(t *testing.T, open func(t testing.TB) Place) {
 	})
 }
 
-// RunInRealTime is Run for places that do not work in a bubble, for example because they have
-// connections. The scripts run in parallel. Some sleep for days: such a place answers "unsupported"
-// to a sleep that is too long for it.
+// RunInRealTime is like Run, for implementations that do not work in a bubble, for example because
+// they use the network. The scripts run in parallel. Some sleep for days, so the Place should
+// answer "unsupported" to a sleep that is too long for it.
 func RunInRealTime(t *testing.T, open func(t testing.TB) Place) {
 	t.Helper()
 	run(t, func(t *testing.T, s Script) {

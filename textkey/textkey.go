@@ -1,25 +1,25 @@
-// Package textkey turns any text into a valid key, and back: e-mail addresses, paths, names in any
-// language.
+// Package textkey reversibly encodes any string as a valid key, such as an e-mail address, a path
+// or a name in any language.
 //
-//	text                 key
-//	orders.1024          orders.1024              valid keys without '=' stay as they are
+//	string               key
+//	orders.1024          orders.1024              valid keys without '=' are unchanged
 //	ann@example.com      ann=40example.com
 //	user:1               user=3A1
 //	Größe 42             Gr=C3=B6=C3=9Fe=2042
 //	a..b                 a.=.b                    an empty token becomes '='
 //
-// Dots still separate tokens, so patterns match the text token by token: see [Pattern]. Where a text is one
-// part of a key, use [Join]. It encodes dots too, so that '*' matches the whole text:
+// Dots still separate tokens, so patterns match token by token: see [Pattern]. To make a string a
+// single token of a longer key, use [Join], which also encodes dots:
 //
 //	Join("visits", "ann@example.com")      visits.ann=40example=2Ecom      matches visits.*
 //	Encode("visits.ann@example.com")       visits.ann=40example.com        does not
 //
-// For the keys of all texts with a prefix, see [Prefix]. Keys sort like their
-// texts as long as these consist of letters, digits and - / _ . and otherwise group the other characters
-// between the digits and the letters.
+// [Prefix] selects the keys of all strings with a prefix. Keys sort like their strings if these
+// consist of letters, digits and - / _ . only. All other characters sort between the digits and the
+// letters.
 //
-// Every NATS client can read and write such keys. A bucket that is shared with clients of the codecs
-// of orbit.go (ADR-54) needs those instead.
+// Every NATS client can read and write these keys. To share a bucket with clients that use the key
+// codecs of orbit.go (ADR-54), use those codecs instead.
 package textkey
 
 import (
@@ -28,16 +28,14 @@ import (
 	"strings"
 )
 
-// empty is the token of an empty text.
+// empty is the token that encodes an empty string.
 const empty = "="
 
-// Encode returns the key for a text. Different texts have different keys. A key has at most
-// kv.MaxKeyLength bytes, and each character that is not allowed in keys takes three for each of its
-// bytes.
+// Encode returns the key for a string. Different strings have different keys. Each byte that is not
+// allowed in keys takes three bytes, and a key is limited to kv.MaxKeyLength bytes.
 func Encode(text string) string { return Join(strings.Split(text, ".")...) }
 
-// Pattern returns the pattern of keys for a pattern of texts. A token "*", and ">" as the last one,
-// are wildcards. All other tokens are encoded.
+// Pattern encodes a pattern. A token "*", and a final token ">", remain wildcards.
 //
 //	Pattern("user:1.*")    user=3A1.*
 func Pattern(pattern string) string {
@@ -50,13 +48,14 @@ func Pattern(pattern string) string {
 	return strings.Join(tokens, ".")
 }
 
-// Prefix returns what the keys of all texts with a prefix begin with, for [github.com/revkv/kv.Prefix]. Unlike Encode, it
-// does not take the end of the prefix for the end of a token.
+// Prefix returns the common prefix of the keys of all strings that begin with text, for
+// [github.com/revkv/kv.Prefix]. Unlike Encode, it does not treat the end of text as the end of a
+// token.
 //
 //	b.Keys(ctx, ">", kv.Prefix(textkey.Prefix("user:")))    finds user:1, whose key is user=3A1
 func Prefix(text string) string { return strings.TrimSuffix(Encode(text), empty) }
 
-// Join returns the key that has a token for each text. Different lists of texts have different keys.
+// Join returns a key with one token per string. Different lists of strings have different keys.
 func Join(texts ...string) string {
 	var b strings.Builder
 	for i, text := range texts {
@@ -77,8 +76,8 @@ func Join(texts ...string) string {
 	return b.String()
 }
 
-// Decode returns the text of a key. A key that Encode does not return for any text is an error, for
-// example "A=b", or "a=2Eb" of Join.
+// Decode is the inverse of Encode. It returns an error for a key that Encode cannot produce, such
+// as "A=b", or "a=2Eb" from Join.
 func Decode(key string) (string, error) {
 	texts, err := Split(key)
 	if err != nil {
@@ -91,7 +90,7 @@ func Decode(key string) (string, error) {
 	return text, nil
 }
 
-// Split returns the texts of a key that Join or Encode has returned. Any other key is an error.
+// Split returns the decoded tokens of a key from Join or Encode, and an error for any other key.
 func Split(key string) ([]string, error) {
 	texts := strings.Split(key, ".")
 	if !strings.Contains(key, "=") {
@@ -101,10 +100,11 @@ func Split(key string) ([]string, error) {
 		if token == empty {
 			token = ""
 		}
-		var err error
-		if texts[i], err = url.PathUnescape(strings.ReplaceAll(token, "=", "%")); err != nil { // the same escapes with another sign
-			return nil, fmt.Errorf("textkey: key %q: %q has a = that is no escape", key, token)
+		text, err := url.PathUnescape(strings.ReplaceAll(token, "=", "%")) // percent-encoding with another sign
+		if err != nil {
+			return nil, fmt.Errorf("textkey: key %q: invalid escape in %q", key, token)
 		}
+		texts[i] = text
 	}
 	if Join(texts...) != key {
 		return nil, fmt.Errorf("textkey: key %q escapes a character that needs no escape", key)

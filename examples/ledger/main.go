@@ -117,7 +117,8 @@ func take(ctx context.Context, out *log.Logger, l *ledger, pause time.Duration) 
 		tills.Go(func() {
 			for errs[i] == nil && wait(ctx, rand.N(2*pause)) {
 				var r receipt
-				if r, errs[i] = l.pay(context.WithoutCancel(ctx), customer, 1+rand.IntN(50)); errs[i] == nil {
+				r, errs[i] = l.pay(context.WithoutCancel(ctx), customer, 1+rand.IntN(50))
+				if errs[i] == nil {
 					out.Print(r) // after pay has returned: a printed receipt cannot be lost
 				}
 			}

@@ -11,8 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/revkv/kv"
 	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv"
 )
 
 // ledgerDir makes a child process run the ledger in a directory.

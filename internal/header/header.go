@@ -68,7 +68,7 @@ func Encode(headers map[string][]string) string {
 	return text.String() + newline
 }
 
-// Cut separates headers from the value behind them. If the headers have no end, ok is false, and the
+// Cut separates headers from the value that follows them. If the headers have no end, ok is false, and the
 // whole payload is the value.
 func Cut(payload []byte) (text, value []byte, ok bool) {
 	at := bytes.Index(payload, []byte(end))

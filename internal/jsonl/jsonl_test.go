@@ -288,3 +288,10 @@ func records(t *testing.T, r *Reader) iter.Seq[store.Record] {
 		}
 	}
 }
+
+func TestReaderSkipsAByteOrderMark(t *testing.T) {
+	first := `{"format":"revkv-export","version":1,"config":{},"newest":7}`
+	newest, err := NewReader(strings.NewReader(byteOrderMark+first+"\r\n"), 1).Header(&struct{}{})
+	require.NoError(t, err)
+	require.EqualValues(t, 7, newest)
+}

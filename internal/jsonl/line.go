@@ -1,7 +1,6 @@
 package jsonl
 
 import (
-	"cmp"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -56,7 +55,8 @@ func lineOf(r *store.Record) line {
 	value := r.Value
 	if r.Operation&store.HasHeaders != 0 {
 		var text []byte
-		if text, value, _ = header.Cut(value); utf8.Valid(text) {
+		text, value, _ = header.Cut(value)
+		if utf8.Valid(text) {
 			l.Headers = new(header.Decode(text))
 		} else {
 			l.HeadersBase64 = new(base64.StdEncoding.EncodeToString(text))
@@ -93,19 +93,32 @@ func (l *line) record(maxValue int, extended bool) (r store.Record, err error) {
 	case l.Created == nil:
 		return r, missing("created")
 	}
-	key, keyErr := bytesOf("keys", "key_base64", l.Key, l.KeyBase64)
-	value, valueErr := bytesOf("values", "base64", l.Value, l.Base64)
-	headers, headersErr := l.headers(extended)
-	created, createdErr := l.Created.nanoseconds("created")
-	deadline, deadlineErr := l.Deadline.nanoseconds("deadline")
-	if err := cmp.Or(keyErr, createdErr, deadlineErr, valueErr, headersErr); err != nil {
+	key, err := bytesOf("keys", "key_base64", l.Key, l.KeyBase64)
+	if err != nil {
+		return r, err
+	}
+	created, err := l.Created.nanoseconds("created")
+	if err != nil {
+		return r, err
+	}
+	deadline, err := l.Deadline.nanoseconds("deadline")
+	if err != nil {
+		return r, err
+	}
+	value, err := bytesOf("values", "base64", l.Value, l.Base64)
+	if err != nil {
+		return r, err
+	}
+	headers, err := l.headers(extended)
+	if err != nil {
 		return r, err
 	}
 	kind := store.Operation(max(slices.Index(operations, *l.Operation), 0))
 	r = store.Record{Revision: *l.Revision, Operation: kind, Key: string(key), Value: value, Created: created, Deadline: deadline}
 	invalid := subject.CheckKey(r.Key)
 	if invalid != "" && extended {
-		invalid, r.Operation = subject.CheckForeignKey(r.Key), kind|store.ForeignKey
+		invalid = subject.CheckForeignKey(r.Key)
+		r.Operation |= store.ForeignKey
 	}
 	switch {
 	case invalid != "":
@@ -123,7 +136,8 @@ func (l *line) record(maxValue int, extended bool) (r store.Record, err error) {
 	case kind != store.Put && value != nil:
 		return r, errors.New("a marker with a value")
 	case len(headers) > 0:
-		r.Value, r.Operation = append(headers, value...), r.Operation|store.HasHeaders
+		r.Value = append(headers, value...)
+		r.Operation |= store.HasHeaders
 	}
 	return r, nil
 }

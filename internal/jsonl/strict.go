@@ -74,7 +74,7 @@ func parseField(d *json.Decoder, field reflect.Value) error {
 	err := d.Decode(pointer.Addr().Interface())
 	switch e, wrongType := errors.AsType[*json.UnmarshalTypeError](err); {
 	case wrongType && e.Type.Kind() == reflect.String:
-		return fmt.Errorf("it is a JSON %s, and not a text in quotes", e.Value)
+		return fmt.Errorf("it is a JSON %s, and not a string", e.Value)
 	case wrongType:
 		return fmt.Errorf("it cannot be a JSON %s", e.Value)
 	case err != nil:
