@@ -43,26 +43,48 @@ func (o OS) Lock(name string) (io.Closer, error) {
 	// The process that had the lock may have removed the file. Then another one can lock a new file.
 	l := heldLock{lock, name}
 	if held, err := l.Held(); err != nil || !held {
-		return nil, errors.Join(ErrLocked, lock.Close())
+		return nil, errors.Join(ErrLocked, err, lock.Close())
 	}
 	return l, nil
 }
 
-// A Prober is an FS that can tell whether a file is locked, without the right to write to it. It is optional.
+// A Prober is an FS that can tell whether a file is locked, without write access to it. It is
+// optional.
 type Prober interface {
-	// IsLocked reports whether Lock has locked a file. It does not make a concurrent Lock fail.
+	// IsLocked reports whether Lock may have locked a file. If it cannot tell, it returns true. It
+	// does not make a concurrent Lock fail.
 	IsLocked(name string) bool
 }
 
-// IsLocked implements Prober. It holds a shared lock for a moment.
-func (OS) IsLocked(name string) bool {
+// A LockProber is like a Prober, but returns an error if it cannot tell. It is optional, and takes
+// precedence over Prober.
+type LockProber interface {
+	// ProbeLock reports whether Lock has locked a file. For a missing file, the error matches
+	// fs.ErrNotExist. It does not make a concurrent Lock fail.
+	ProbeLock(name string) (locked bool, err error)
+}
+
+// IsLocked implements Prober.
+func (o OS) IsLocked(name string) bool {
+	locked, err := o.ProbeLock(name)
+	if err != nil {
+		return !errors.Is(err, fs.ErrNotExist)
+	}
+	return locked
+}
+
+// ProbeLock implements LockProber. It briefly holds a shared lock.
+func (OS) ProbeLock(name string) (locked bool, err error) {
+	if err := mustBe(name, 0); err != nil {
+		return false, err
+	}
 	lock := flock.New(name, flock.SetFlag(os.O_RDONLY))
 	defer lock.Close()
-	if mustBe(name, 0) != nil {
-		return false
-	}
 	shared, err := lock.TryRLock()
-	return err == nil && !shared
+	if err != nil {
+		return false, err
+	}
+	return !shared, nil
 }
 
 // A HeldLock is the result of Lock that can tell whether the locked file still has its name. The

@@ -2,6 +2,7 @@ package vfs_test
 
 import (
 	"bufio"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -76,4 +77,14 @@ func TestLockWaitsForProbe(t *testing.T) {
 		require.True(t, vfs.OS{}.IsLocked(name))
 		require.NoError(t, lock.Close())
 	})
+}
+
+func TestProbeLockReportsFailure(t *testing.T) {
+	dir := t.TempDir()
+	_, err := vfs.OS{}.ProbeLock(filepath.Join(dir, "missing"))
+	require.ErrorIs(t, err, fs.ErrNotExist)
+
+	_, err = vfs.OS{}.ProbeLock(dir) // not a regular file
+	require.Error(t, err)
+	require.True(t, vfs.OS{}.IsLocked(dir), "a lock that cannot be probed may be held")
 }

@@ -70,7 +70,12 @@ func WithManifest(fsys vfs.FS, dir string, read func(*format.Manifest) error) er
 			return readErr
 		}
 		latest, err := ReadManifest(fsys, dir)
-		if err != nil || reflect.DeepEqual(latest, m) {
+		switch {
+		case IsDeleted(err), fsutil.IsCorrupt(err):
+			return readErr
+		case err != nil:
+			return err // readErr may be due to an outdated manifest, and must not count as corruption
+		case reflect.DeepEqual(latest, m):
 			return readErr
 		}
 		m = latest

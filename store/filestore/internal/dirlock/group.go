@@ -1,8 +1,11 @@
 package dirlock
 
 import (
+	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
 
 	"github.com/revkv/kv/store/filestore/internal/bucketdir"
 	"github.com/revkv/kv/store/filestore/vfs"
@@ -19,30 +22,54 @@ const (
 
 // InheritGroup returns the file system for writing to dir: fsys, with group access if dir is
 // shared.
-func InheritGroup(fsys vfs.FS, dir string) vfs.FS {
-	if system, ok := fsys.(vfs.OS); ok && isShared(dir) {
-		system.Group = true
-		return system
+func InheritGroup(fsys vfs.FS, dir string) (vfs.FS, error) {
+	system, ok := fsys.(vfs.OS)
+	if !ok {
+		return fsys, nil
 	}
-	return fsys
+	shared, err := isShared(dir)
+	if err != nil {
+		return nil, err
+	}
+	system.Group = system.Group || shared
+	return system, nil
 }
 
-func isShared(dir string) bool {
+func isShared(dir string) (bool, error) {
 	info, err := os.Lstat(path(dir))
-	return err == nil && info.Mode()&groupReadWrite == groupReadWrite
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	return info.Mode()&groupReadWrite == groupReadWrite, nil
 }
 
 // ShareWithGroup gives the group access to the existing files, if the file system asks for group
 // access and the directory is not shared yet. others names the files next to the lock file.
 //
-// It changes the lock file last, so that the next writer repeats an interrupted call.
+// It changes the lock file last, so that the next writer repeats a call that was interrupted or
+// could not list the files.
 func (l *Lock) ShareWithGroup(others ...string) {
-	if system, ok := l.fsys.(vfs.OS); !ok || !system.Group || isShared(l.dir) {
+	if system, ok := l.fsys.(vfs.OS); !ok || !system.Group {
 		return
 	}
-	buckets, _ := bucketdir.All(l.fsys, l.dir)
+	if shared, err := isShared(l.dir); shared || err != nil {
+		return
+	}
+	buckets, err := bucketdir.All(l.fsys, l.dir)
+	if err != nil {
+		return
+	}
 	for _, bucket := range buckets {
-		names, _ := l.fsys.List(bucket)
+		names, err := l.fsys.List(bucket)
+		if errors.Is(err, syscall.ENOTDIR) {
+			continue
+		}
+		if err != nil {
+			return
+		}
 		for _, name := range names {
 			if bucketdir.IsStoreFile(name) {
 				grantGroup(filepath.Join(bucket, name))

@@ -42,6 +42,8 @@ func CheckDatabase(fsys vfs.FS, dir string) error {
 	names = slices.DeleteFunc(names, isIgnored)
 	missing := errors.Is(err, fs.ErrNotExist)
 	switch {
+	case !missing && !errors.Is(err, store.ErrCorrupt): // the lock file may be valid
+		return err
 	case len(names) == 0: // a writer completes the lock file before it writes anything else
 		return fmt.Errorf("%w: %s is %w", store.ErrNoDatabase, dir, errEmpty)
 	case missing && slices.ContainsFunc(names, isBucketDir):
@@ -50,7 +52,7 @@ func CheckDatabase(fsys vfs.FS, dir string) error {
 	case missing:
 		return fmt.Errorf("%w: %s has %.100q, but no file %s: use an empty directory",
 			store.ErrNoDatabase, dir, names[0], format.MarkerName)
-	case errors.Is(err, store.ErrCorrupt) && contents != nil && len(contents) == 0: // see Populate
+	case contents != nil && len(contents) == 0: // see Populate
 		return fmt.Errorf("%w: file %s of %s is empty; was a restore or repair interrupted?",
 			store.ErrNoDatabase, format.MarkerName, dir)
 	}

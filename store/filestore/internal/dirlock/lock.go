@@ -139,7 +139,7 @@ func (l *Lock) write(contents []byte) error {
 // CheckToken returns an error that matches store.ErrDirectoryLost and store.ErrFailed if another
 // writer has written its token to the lock file. That also detects a second writer where locks have
 // no effect, as on some network file systems. A missing lock file is not an error, because no other
-// writer can open the directory then.
+// writer can open the directory then. An unreadable one is, but that error is not fatal.
 //
 // A nil Lock passes: it stands for a directory under construction, which no writer can open.
 func (l *Lock) CheckToken() error {
@@ -147,8 +147,11 @@ func (l *Lock) CheckToken() error {
 		return nil
 	}
 	contents, err := l.read()
-	if err != nil {
+	if errors.Is(err, fs.ErrNotExist) {
 		return nil
+	}
+	if err != nil {
+		return err
 	}
 	return l.compareToken(contents)
 }
@@ -180,12 +183,19 @@ func (l *Lock) checkIdentity() error {
 	if !ok {
 		return nil
 	}
-	if held, err := fileLock.Held(); held || err != nil {
+	held, err := fileLock.Held()
+	if err != nil {
+		return l.CheckToken()
+	}
+	if held {
 		return nil
 	}
 	contents, err := l.read()
-	if err != nil {
+	if errors.Is(err, fs.ErrNotExist) {
 		return nil
+	}
+	if err != nil {
+		return err
 	}
 	if err := l.compareToken(contents); err != nil {
 		return err

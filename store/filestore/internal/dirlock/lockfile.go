@@ -137,29 +137,68 @@ func ReadToken(fsys vfs.FS, dir string) (string, error) {
 	return format.MarkerToken(contents), nil
 }
 
-// HasWriter reports whether a process has a directory open for writing.
-func HasWriter(fsys vfs.FS, dir string) bool {
-	if p, ok := fsys.(vfs.Prober); ok {
-		return p.IsLocked(path(dir)+sidecarSuffix) || p.IsLocked(path(dir))
+// HasWriter reports whether a process has a directory open for writing. If it cannot tell, it
+// returns an error. That includes a missing lock file, which a writer may still hold.
+func HasWriter(fsys vfs.FS, dir string) (bool, error) {
+	locked, err := probe(fsys, dir)
+	if err != nil {
+		return false, fmt.Errorf("probe the lock of %s: %w", dir, err)
 	}
-	lock, err := tryLock(fsys, dir)
-	if err == nil {
-		fsutil.CloseQuietly(lock)
-	}
-	return errors.Is(err, vfs.ErrLocked)
+	return locked, nil
 }
 
-// ExcludeWriters locks a directory without changing it. It takes no lock if the lock file is
-// missing, because no writer can open the directory then, or if locking is not permitted, as in a
-// read-only backup.
+func probe(fsys vfs.FS, dir string) (locked bool, err error) {
+	name := path(dir)
+	if p, ok := fsys.(vfs.LockProber); ok {
+		locked, err := p.ProbeLock(name + sidecarSuffix)
+		if locked || err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return locked, err
+		}
+		return p.ProbeLock(name)
+	}
+	if _, err := fsutil.FileSize(fsys, name); err != nil {
+		return false, err
+	}
+	if p, ok := fsys.(vfs.Prober); ok {
+		return p.IsLocked(name+sidecarSuffix) || p.IsLocked(name), nil
+	}
+	lock, err := tryLock(fsys, dir)
+	if errors.Is(err, vfs.ErrLocked) {
+		return true, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	fsutil.CloseQuietly(lock)
+	return false, nil
+}
+
+// ExcludeWriters locks a directory without changing it. If it has a writer, the error matches
+// store.ErrLocked.
+//
+// It succeeds without a lock if the lock file is missing, because no writer can open the directory
+// then, or if the directory cannot be locked, as in a read-only backup.
 func ExcludeWriters(fsys vfs.FS, dir string) (io.Closer, error) {
 	noLock := io.NopCloser(nil)
-	if _, err := fsutil.ReadFile(fsys, path(dir), MaxFileSize); errors.Is(err, fs.ErrNotExist) {
+	contents, err := fsutil.ReadFile(fsys, path(dir), MaxFileSize)
+	if errors.Is(err, fs.ErrNotExist) {
 		return noLock, nil
 	}
-	lock, err := waitForLock(fsys, dir, 0)
-	if err == nil || errors.Is(err, store.ErrLocked) {
-		return lock, err
+	lock, lockErr := waitForLock(fsys, dir, 0)
+	if lockErr == nil || errors.Is(lockErr, store.ErrLocked) {
+		return lock, lockErr
 	}
-	return noLock, nil
+	locked, err := probe(fsys, dir) // needs no write access
+	switch {
+	case locked:
+		return nil, lockedError(dir, contents)
+	case err == nil, isUnlockable(err):
+		return noLock, nil
+	}
+	return nil, lockErr
+}
+
+// isUnlockable reports whether an error means that this process can never lock a file.
+func isUnlockable(err error) bool {
+	return fsutil.IsDenied(err) || errors.Is(err, errors.ErrUnsupported) || errors.Is(err, syscall.ENOLCK)
 }

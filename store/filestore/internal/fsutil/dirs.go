@@ -72,10 +72,14 @@ func List(fsys vfs.FS, dir string, known ...string) ([]string, error) {
 		if i < 0 || slices.Contains(names, name) {
 			continue
 		}
-		// On a case-sensitive file system, the name in lower case belongs to another file.
-		if _, err := FileSize(fsys, filepath.Join(dir, name)); err == nil {
-			names[i] = name
+		_, err := FileSize(fsys, filepath.Join(dir, name))
+		if errors.Is(err, fs.ErrNotExist) {
+			continue // the file system is case-sensitive, and this is another file
 		}
+		if err != nil {
+			return nil, err
+		}
+		names[i] = name
 	}
 	return names, err
 }

@@ -8,8 +8,11 @@ package progress
 import (
 	"encoding/binary"
 	"errors"
+	"fmt"
+	"io"
 	"io/fs"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"github.com/revkv/kv/store/filestore/internal/fsutil"
@@ -58,18 +61,39 @@ func (p Position) IsIn(salt uint32) bool { return p != 0 && uint16(p>>32) == uin
 // Unbounded returns a position of the same generation that commits every complete frame.
 func (p Position) Unbounded() Position { return NewPosition(p.Generation(), 0, AllFrames) }
 
-// A Writer stores positions. It is safe for concurrent use.
+// A Writer stores positions. It is safe for concurrent use. While it cannot open its file, readers
+// fall back to polling the files of the buckets.
 type Writer struct {
-	file vfs.File // nil if the file cannot be opened; readers then poll the files of the buckets
+	fsys vfs.FS
+	path string
+
+	mu       sync.RWMutex // guards the fields below
+	file     vfs.File     // nil if it is not open
+	canRetry bool
 }
 
 // NewWriter opens the progress file of a directory, and creates it if necessary.
 func NewWriter(fsys vfs.FS, dir string) *Writer {
-	f, err := openOrCreate(fsys, filepath.Join(dir, FileName))
-	if err != nil {
-		return &Writer{}
+	w := &Writer{fsys: fsys, path: filepath.Join(dir, FileName), canRetry: true}
+	w.EnsureOpen()
+	return w
+}
+
+// EnsureOpen opens the file if earlier attempts have failed. It gives up on a full disk, where the
+// file would compete with the work that frees space.
+func (w *Writer) EnsureOpen() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !w.canRetry {
+		return
 	}
-	return &Writer{file: f}
+	f, err := openOrCreate(w.fsys, w.path)
+	if err != nil {
+		w.canRetry = !fsutil.IsFull(err)
+		return
+	}
+	w.file = f
+	w.canRetry = false
 }
 
 func openOrCreate(fsys vfs.FS, name string) (vfs.File, error) {
@@ -88,6 +112,8 @@ func openOrCreate(fsys vfs.FS, name string) (vfs.File, error) {
 
 // Store writes the position of a bucket. It ignores errors: readers also poll the manifest.
 func (w *Writer) Store(bucket uint64, p Position) {
+	w.mu.RLock()
+	defer w.mu.RUnlock()
 	if w.file == nil || bucket >= maxSlots {
 		return
 	}
@@ -98,40 +124,52 @@ func (w *Writer) Store(bucket uint64, p Position) {
 
 // Close closes the file.
 func (w *Writer) Close() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
 	if w.file != nil {
 		fsutil.CloseQuietly(w.file)
 	}
+	w.file = nil
+	w.canRetry = false
 }
 
 // A Reader loads positions. A nil Reader stands for a missing file, and loads only zeros.
 type Reader struct{ file vfs.File }
 
-// OpenReader opens the progress file of a directory. It returns nil if the file cannot be opened.
-func OpenReader(fsys vfs.FS, dir string) *Reader {
+// OpenReader opens the progress file of a directory. It returns nil, nil if the file is missing.
+func OpenReader(fsys vfs.FS, dir string) (*Reader, error) {
 	f, err := fsys.Open(filepath.Join(dir, FileName))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
 	if err != nil {
-		return nil
+		return nil, err
 	}
 	fsutil.MapReadOnly(f, maxSize)
-	return &Reader{f}
+	return &Reader{f}, nil
 }
 
-// Exists reports whether a directory has a progress file.
-func Exists(fsys vfs.FS, dir string) bool {
+// IsMissing reports whether a directory certainly has no progress file.
+func IsMissing(fsys vfs.FS, dir string) bool {
 	_, err := fsutil.FileSize(fsys, filepath.Join(dir, FileName))
-	return err == nil
+	return errors.Is(err, fs.ErrNotExist)
 }
 
-// Load returns the position of a bucket, or 0.
-func (r *Reader) Load(bucket uint64) Position {
+// Load returns the position of a bucket, or 0 if no writer has stored one. A failed read must not
+// pass for 0, because a reader without a position accepts frames that are not committed.
+func (r *Reader) Load(bucket uint64) (Position, error) {
 	if r == nil || bucket >= maxSlots {
-		return 0
+		return 0, nil
 	}
 	var slot [slotSize]byte
-	if _, err := r.file.ReadAt(slot[:], int64(bucket*slotSize)); err != nil {
-		return 0
+	n, err := r.file.ReadAt(slot[:], int64(bucket*slotSize))
+	switch {
+	case n == slotSize:
+		return Position(binary.LittleEndian.Uint64(slot[:])), nil
+	case errors.Is(err, io.EOF), errors.Is(err, fs.ErrNotExist):
+		return 0, nil
 	}
-	return Position(binary.LittleEndian.Uint64(slot[:]))
+	return 0, fmt.Errorf("read %s: %w", FileName, err)
 }
 
 // Close closes the file.

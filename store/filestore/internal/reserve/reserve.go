@@ -6,6 +6,8 @@
 package reserve
 
 import (
+	"errors"
+	"io/fs"
 	"math/rand/v2"
 	"path/filepath"
 	"sync"
@@ -55,6 +57,7 @@ type Reserve struct {
 	target         int64      // the size that the ballast should have
 	size           int64      // the size that it has
 	hasSpare       bool
+	measured       bool // size and hasSpare reflect the files
 	largestSegment int64
 	databaseSize   int64
 	users          int       // calls of Use that have found the disk full
@@ -71,9 +74,7 @@ func New(fsys, device vfs.FS, dir string, segmentSize int64) *Reserve {
 		r.nameSpace = namer.NameSpace(dir)
 	}
 	r.maxSegment.Store(segmentSize)
-	r.size, _ = fsutil.FileSize(fsys, r.ballastPath())
-	_, err := fsutil.FileSize(fsys, r.sparePath())
-	r.hasSpare = err == nil
+	r.measure()
 	r.Account(0, 0)
 	return r
 }
@@ -121,6 +122,7 @@ func (r *Reserve) Use(work func() error) error {
 		return err
 	}
 	r.mu.Lock()
+	r.measure()
 	released := r.releaseAll()
 	retry := released || r.users > 0
 	r.users++
@@ -170,6 +172,7 @@ func (r *Reserve) Refill() {
 func (r *Reserve) Lend() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.measure()
 	return r.lend(r.largestSegment)
 }
 
@@ -177,6 +180,7 @@ func (r *Reserve) Lend() bool {
 func (r *Reserve) LendLast() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.measure()
 	if r.removeSpare() {
 		return true
 	}
@@ -184,6 +188,23 @@ func (r *Reserve) LendLast() bool {
 }
 
 // The methods below are called with r.mu held.
+
+// measure finds the files that an earlier writer has left. If that fails, the next call retries.
+func (r *Reserve) measure() {
+	if r.measured {
+		return
+	}
+	size, ballastErr := fsutil.FileSize(r.fsys, r.ballastPath())
+	_, spareErr := fsutil.FileSize(r.fsys, r.sparePath())
+	if ballastErr == nil {
+		r.size = size
+	}
+	if spareErr == nil {
+		r.hasSpare = true
+	}
+	isAnswer := func(err error) bool { return err == nil || errors.Is(err, fs.ErrNotExist) }
+	r.measured = isAnswer(ballastErr) && isAnswer(spareErr)
+}
 
 // lend shrinks the ballast by one step, as long as one step and keep bytes remain.
 func (r *Reserve) lend(keep int64) bool {
@@ -237,6 +258,7 @@ func (r *Reserve) removeSpare() bool {
 // refill restores both files. It returns only the error of a full disk. Any other error means that
 // the directory cannot have a reserve, which must not stop writes.
 func (r *Reserve) refill() error {
+	r.measure()
 	err := r.resize(r.target)
 	if err == nil {
 		err = r.createSpare()

@@ -19,6 +19,8 @@ type file struct {
 	name     string
 	size     int64
 	reported int64 // progress was reported up to this offset
+
+	unreadable map[int64]bool // the numbers of the blocks for which reads have returned zeros
 }
 
 func (s *Scanner) open(name string) (*file, error) {
@@ -30,7 +32,7 @@ func (s *Scanner) open(name string) (*file, error) {
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
-	return &file{File: f, scanner: s, name: name, size: size}, nil
+	return &file{File: f, scanner: s, name: name, size: size, unreadable: map[int64]bool{}}, nil
 }
 
 // readHeader returns the header of a segment.
@@ -83,13 +85,27 @@ func (f *file) readBlocks(p []byte, off int64) (int, error) {
 	for rest := p; len(rest) > 0; {
 		block := rest[:min(int(blockSize-off%blockSize), len(rest))]
 		n, err := f.File.ReadAt(block, off)
+		if fsutil.IsExhausted(err) {
+			return len(p) - len(rest), err
+		}
 		if n < len(block) && !errors.Is(err, io.EOF) {
 			clear(block)
+			f.unreadable[off/blockSize] = true
 		}
 		rest = rest[len(block):]
 		off += int64(len(block))
 	}
 	return len(p), nil
+}
+
+// hasUnreadable reports whether reads have substituted zeros for any byte from start to end.
+func (f *file) hasUnreadable(start, end int64) bool {
+	for block := range f.unreadable {
+		if start < end && block*blockSize < end && (block+1)*blockSize > start {
+			return true
+		}
+	}
+	return false
 }
 
 func (f *file) reportProgress(end int64) {

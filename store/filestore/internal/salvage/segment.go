@@ -145,6 +145,9 @@ func (s *scan) readRecords(records []Record, corruption error) {
 func (s *scan) readFrames(f *file, frames *format.Scanner, next func() (*format.Frame, error)) {
 	for s.err == nil {
 		frame, err := next()
+		if isFalseEnd(f, frames, err) {
+			err = frames.Corrupt(frames.At, "expected a frame, found an unreadable block")
+		}
 		if err == io.EOF {
 			return
 		}
@@ -161,6 +164,18 @@ func (s *scan) readFrames(f *file, frames *format.Scanner, next func() (*format.
 			s.skip(frames, err)
 		}
 	}
+}
+
+// isFalseEnd reports whether the frames only seem to end with err, because the zeros that stand for
+// unreadable blocks look like preallocated space or a torn tail.
+func isFalseEnd(f *file, frames *format.Scanner, err error) bool {
+	switch err {
+	case io.EOF:
+		return f.hasUnreadable(frames.At, min(frames.At+1, frames.Size))
+	case format.ErrTorn:
+		return f.hasUnreadable(frames.At, frames.Size)
+	}
+	return false
 }
 
 func (s *scan) addFrame(f *file, r *format.Reader, frame *format.Frame) {
