@@ -157,3 +157,62 @@ func TestServeNATSCommandLine(t *testing.T) {
 		assert.Equal(t, strings.Contains(row.want, "wrong last"), strings.Contains(string(out), "error"), "%s: %s", row.command, out)
 	}
 }
+
+func TestServeAuthentication(t *testing.T) {
+	for name, c := range map[string]struct {
+		env           map[string]string
+		serve, client []string
+		need          string
+	}{
+		"token":             {serve: []string{"--auth", "secret"}, client: []string{"--token", "secret"}, need: envToken},
+		"flag of a client":  {serve: []string{"--token", "secret"}, client: []string{"--token", "secret"}, need: envToken},
+		"password":          {serve: []string{"--user", "ann", "--pass", "secret"}, client: []string{"--user", "ann", "--password", "secret"}, need: envPassword},
+		"token variable":    {env: map[string]string{envToken: "secret"}, need: envToken},
+		"password variable": {env: map[string]string{envPassword: "secret"}, serve: []string{"--user", "ann"}, client: []string{"--user", "ann"}, need: envPassword},
+	} {
+		t.Run(name, func(t *testing.T) {
+			for variable, value := range c.env {
+				t.Setenv(variable, value)
+			}
+			dir := filepath.Join(t.TempDir(), "buckets")
+			server := startCommand(t, append([]string{"serve", "--dir", dir, "--listen", "127.0.0.1:0"}, c.serve...)...)
+			url := strings.TrimPrefix(server.next(), "Listening on nats://")
+			server.expect("Clients need the")
+			requireWorks(t, append(c.client, "-s", url)...)
+
+			requireFails(t, "The server rejected the credentials", "-s", url, "--token", "wrong-secret")
+			refusal := server.next()
+			require.Contains(t, refusal, "Authorization Violation")
+			require.NotContains(t, refusal, "secret")
+
+			// Commands that use the directory still read it, and say how to write.
+			done(t, dir, "", "ls")
+			r := runIn(t, dir, "", "add", "B", "--wait", "1ms")
+			require.Contains(t, r.err, "--server "+url)
+			require.Contains(t, r.err, c.need)
+			served, err := os.ReadFile(filepath.Join(dir, servedFile))
+			require.NoError(t, err)
+			require.NotContains(t, string(served), "secret")
+		})
+	}
+}
+
+// A mistake in the credentials never starts an open server.
+func TestServeIncompleteCredentials(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "buckets")
+	rejects := func(cause string, flags ...string) {
+		t.Helper()
+		r := runIn(t, dir, "", append([]string{"serve", "--listen", "127.0.0.1:0"}, flags...)...)
+		require.Equal(t, statusUsage, r.status, r.err)
+		require.Contains(t, r.err, cause)
+		require.NoDirExists(t, dir)
+	}
+	rejects("it is empty", "--auth", "")
+	rejects("no password", "--user", "ann")
+	rejects("no user", "--pass", "x")
+	rejects("either a token or a user", "--auth", "x", "--user", "ann", "--pass", "x")
+	rejects("bcrypt", "--user", "ann", "--pass", "$2a$11$abcdefghijklmnopqrstuv")
+	rejects("does not support --tlscert", "--tlscert", "cert.pem", "--tlskey", "key.pem")
+	t.Setenv(envToken, "")
+	rejects("KV_TOKEN is empty")
+}
