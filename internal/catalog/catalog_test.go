@@ -1,0 +1,55 @@
+package catalog
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv/store"
+)
+
+type entry struct {
+	Bucket string `json:"bucket"`
+	Meta
+}
+
+func TestEncoding(t *testing.T) {
+	for want, e := range map[string]entry{
+		`{"bucket":"b","created":7}`: {"b", Meta{Created: 7}},
+		`{"bucket":"b (which needs a later release)","ttl":-1,"later":{"bucket":"b","source":""}}`:    {"b", Meta{Source: &[]byte{}}},
+		`{"bucket":"b (which needs a later release)","ttl":-1,"later":{"bucket":"b","stored":"b-1"}}`: {"b", Meta{Stored: "b-1"}},
+	} {
+		data, err := Encode(e.Bucket, e.Meta, e)
+		require.NoError(t, err)
+		require.Equal(t, want, string(data))
+		var decoded entry
+		require.NoError(t, Decode(data, &decoded))
+		require.Equal(t, e, decoded)
+	}
+}
+
+func TestOnlyTheNewestCompleteBucketOfANameSurvives(t *testing.T) {
+	stored := []store.Bucket{
+		{Name: "old", Config: []byte(`{"bucket":"b","created":1}`)},
+		{Name: "new", Config: []byte(`{"bucket":"b","created":3}`)},
+		{Name: "middle", Config: []byte(`{"bucket":"b","created":2}`)},
+		{Name: "hidden", Config: []byte(`{"bucket":"b","created":4,"importing":true}`)},
+		{Name: "invalid", Config: []byte(`{"bucket":"b","created":5,"invalid":true}`)},
+		{Name: "other", Config: []byte(`{"bucket":"c","created":1}`)},
+	}
+	MarkReplaced(stored, func(data []byte) error {
+		if strings.Contains(string(data), "invalid") {
+			return errors.New("invalid")
+		}
+		return nil
+	})
+	var left []string
+	for _, b := range stored {
+		if !IsIncomplete(b.Config) {
+			left = append(left, b.Name)
+		}
+	}
+	require.Equal(t, []string{"new", "invalid", "other"}, left)
+}
