@@ -23,6 +23,7 @@ type buffer struct {
 	writable sync.Cond
 	data     bytes.Buffer
 	closed   bool
+	stalled  bool      // awaitDrain has timed out since the last read
 	deadline time.Time // of reads
 	timer    *time.Timer
 }
@@ -34,15 +35,39 @@ func newBuffer(limit int) *buffer {
 	return b
 }
 
-// add appends without blocking. If the buffer is over its limit, add closes it instead.
-func (b *buffer) add(parts ...[]byte) error {
+// add appends without blocking, and returns the number of unread bytes. If the buffer is over its
+// limit, add closes it instead.
+func (b *buffer) add(parts ...[]byte) (unread int, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if !b.closed && b.data.Len() > b.limit {
 		b.closed = true
-		return errSlowConsumer
+		return 0, errSlowConsumer
 	}
-	return b.append(parts...)
+	err = b.append(parts...)
+	return b.data.Len(), err
+}
+
+// awaitDrain waits until at most size bytes are unread, or the timeout expires. After a timeout,
+// later calls return at once until the reader reads again.
+func (b *buffer) awaitDrain(size int, timeout time.Duration) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.stalled {
+		return
+	}
+	expired := false
+	timer := time.AfterFunc(timeout, func() {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		expired = true
+		b.writable.Broadcast()
+	})
+	defer timer.Stop()
+	for b.data.Len() > size && !b.closed && !expired {
+		b.writable.Wait()
+	}
+	b.stalled = expired
 }
 
 // Write appends p. It blocks while the buffer is over its limit.
@@ -86,7 +111,8 @@ func (b *buffer) Read(p []byte) (int, error) {
 	if b.data.Len() == 0 && b.data.Cap() > maxIdleBuffer {
 		b.data = bytes.Buffer{}
 	}
-	b.writable.Signal()
+	b.stalled = false
+	b.writable.Broadcast()
 	return n, nil
 }
 

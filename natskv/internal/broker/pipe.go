@@ -30,3 +30,23 @@ func (p *pipe) SetReadDeadline(t time.Time) error {
 
 // SetWriteDeadline does nothing: the broker never stops reading for long.
 func (p *pipe) SetWriteDeadline(time.Time) error { return nil }
+
+const (
+	throttlePending = maxPending / 8
+	throttleTimeout = 100 * time.Millisecond
+)
+
+// Throttle waits briefly if the output of an in-process client is piling up. A sender that has no
+// flow control calls it between messages.
+//
+// A writer in the same process can produce messages faster than the client's read loop parses them,
+// and would make a healthy client look like a slow consumer. Clients on a network, and clients
+// that have stopped reading, do not delay the sender.
+func (b *Broker) Throttle() {
+	if b.congested.Load() == nil {
+		return
+	}
+	if c := b.congested.Swap(nil); c != nil {
+		c.out.awaitDrain(throttlePending, throttleTimeout)
+	}
+}
