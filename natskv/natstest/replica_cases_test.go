@@ -308,10 +308,10 @@ func TestReplicaSurvivesPowerCuts(t *testing.T) {
 	for round := range 20 {
 		db, err := kv.Open("dir", kv.FileSystem(disk))
 		require.NoError(t, err)
-		r := openReplica(t, db, js)
-		if r.State().Complete {
-			require.Contains(t, states, stateOf(t, r, ">"))
+		if local, err := natskv.New(db).KeyValue(t.Context(), "b"); err == nil { // before it changes again
+			require.Contains(t, states, stateOf(t, local, ">"))
 		}
+		r := openReplica(t, db, js)
 		if round%4 == 1 { // on a busy machine too there is a copy that the cut can hurt
 			refresh(t, r)
 		}
@@ -377,10 +377,10 @@ func TestReplicaWithOtherPackages(t *testing.T) {
 	require.Empty(t, holder)
 }
 
-// TestReplicaPermissions has a client with the permissions that REPLICA.md lists.
+// TestReplicaPermissions has a client with the permissions that docs/replica.md lists.
 func TestReplicaPermissions(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../REPLICA.md")
+	page, err := os.ReadFile("../../docs/replica.md")
 	require.NoError(t, err)
 	_, text, _ := strings.Cut(string(page), "permissions: {")
 	text, _, _ = strings.Cut(text, "}")

@@ -1,0 +1,74 @@
+package replica
+
+import (
+	"context"
+	"time"
+)
+
+// This file gives one handle read-your-writes and monotonic reads: after a caller has learned of a
+// revision from the server, the copy must not answer with an older one.
+
+const (
+	// AwaitTimeout limits how long a call that has succeeded on the server waits for the copy.
+	AwaitTimeout = 5 * time.Second
+
+	// lateAfter is how long a known revision may take to arrive before the waiter asks for a check,
+	// which replaces a lost consumer.
+	lateAfter = 500 * time.Millisecond
+)
+
+// Covers reports whether reads of any key that matches the patterns go to a copy, or are about to.
+//
+// A caller that gets false after a request needs no wait. The follower sets switching before it
+// asks for the last revision that a new copy must reach, so the copy will include the result.
+func (f *Follower) Covers(patterns ...string) bool {
+	if f.switching.Load() && f.keys.overlaps(patterns) {
+		return true
+	}
+	c := f.served.Load()
+	return c != nil && c.keys.overlaps(patterns)
+}
+
+// Revision returns the revision that the served copy has reached.
+func (f *Follower) Revision() uint64 { return f.snapshot().Revision }
+
+// NewestOf returns the newest revision of a key in the served copy, or 0.
+func (f *Follower) NewestOf(key string) uint64 {
+	c := f.served.Load()
+	if c == nil {
+		return 0
+	}
+	revisions := c.replica.KeyRevisions(key)
+	if len(revisions) == 0 {
+		return 0
+	}
+	return revisions[len(revisions)-1]
+}
+
+// Await waits until the copy holds a revision of a key, or reflects whatever superseded it. It
+// makes no request unless the revision is late.
+func (f *Follower) Await(ctx context.Context, key string, revision uint64) error {
+	for old := f.awaited.Load(); old < revision; old = f.awaited.Load() {
+		f.awaited.CompareAndSwap(old, revision)
+	}
+	// Passing the revision is not enough: it may have been overwritten before its delivery, by a
+	// revision that is still on its way.
+	arrived := func(s status) bool {
+		return s.Revision >= revision && (s.exact >= revision || f.NewestOf(key) >= revision)
+	}
+	if arrived(f.snapshot()) {
+		return nil
+	}
+	if !f.gated.Load() {
+		soon, cancel := context.WithTimeout(ctx, lateAfter)
+		defer cancel()
+		if err := f.wait(soon, arrived); err == nil || ctx.Err() != nil {
+			return err
+		}
+	}
+	// A check alone proves nothing for a mirror, which can lag behind the stream that takes writes.
+	call := f.requestCheck()
+	return f.wait(ctx, func(s status) bool {
+		return arrived(s) || s.answered >= call && s.Revision >= revision
+	})
+}
