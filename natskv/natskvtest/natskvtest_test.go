@@ -45,3 +45,18 @@ func TestBucket(t *testing.T) {
 		require.ErrorIs(t, err, jetstream.ErrKeyNotFound)
 	})
 }
+
+func TestAcceptReplicas(t *testing.T) {
+	cfg := jetstream.KeyValueConfig{Bucket: "B", Replicas: 3}
+	_, err := natskvtest.JetStream(t).CreateKeyValue(t.Context(), cfg)
+	require.ErrorContains(t, err, "replicas > 1")
+
+	cluster := natskvtest.Options{AcceptReplicas: true}
+	connected, err := cluster.JetStream(t).CreateKeyValue(t.Context(), cfg)
+	require.NoError(t, err)
+	for _, b := range []jetstream.KeyValue{connected, cluster.Bucket(t, cfg)} {
+		status, err := b.Status(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, 3, status.Config().Replicas)
+	}
+}

@@ -127,6 +127,15 @@ var batched = []string{
 	"other 1 k 9", "other 2 l Nats-Expected-Last-Subject-Sequence-Subject:$KV.B.k Nats-Expected-Last-Subject-Sequence:0 Nats-Batch-Commit:1 9",
 	"other 1 o.1 9", "other 2 l Nats-Expected-Last-Subject-Sequence-Subject:$KV.B.o.* Nats-Expected-Last-Subject-Sequence:0 Nats-Batch-Commit:1 9",
 	"free 1 k 9", "free 2 l Nats-Expected-Last-Subject-Sequence-Subject:$KV.B.p.* Nats-Expected-Last-Subject-Sequence:0 Nats-Batch-Commit:1 9",
+	"again 1 k 1", "again 2 l 2", "again 3 k 3", "again 4 k Nats-Batch-Commit:1 4",
+	"revive 1 k KV-Operation:PURGE Nats-Rollup:sub ", "revive 2 k 5", "revive 3 k Nats-Batch-Commit:1 6",
+	"gone 1 k 7", "gone 2 k KV-Operation:DEL Nats-Batch-Commit:1 ",
+	"roll 1 k Nats-Rollup:sub 1", "roll 2 k Nats-Batch-Commit:1 2",
+	"roll 1 k 1", "roll 2 k Nats-Rollup:sub Nats-Batch-Commit:1 2",
+	"roll 1 k 1", "roll 2 k KV-Operation:PURGE Nats-Rollup:sub Nats-Batch-Commit:1 ",
+	"roll 1 k 1", "roll 2 l Nats-Rollup:all Nats-Batch-Commit:1 2",
+	"cas 1 new Nats-Expected-Last-Subject-Sequence:0 1", "cas 2 new Nats-Batch-Commit:1 2",
+	"cas 1 newer 1", "cas 2 newer Nats-Expected-Last-Subject-Sequence:0 Nats-Batch-Commit:1 2",
 	"0123456789012345678901234567890123456789012345678901234567890123456789 1 k Nats-Batch-Commit:1 1",
 }
 
