@@ -5,31 +5,32 @@ import (
 	"sync/atomic"
 )
 
-// revisions finds versions by revision. For each revision it has the hash of the key, which leads
-// to the version by way of the index. So it takes four bytes for each revision, and the garbage
-// collector ignores it. Blocks without versions are removed when there are many, so the size
-// depends on the number of versions, not of writes.
+// A revisionIndex finds versions by revision, for watchers, exports and expiry. For each revision
+// it stores the hash of the key, which leads to the version through the hash table. That takes four
+// bytes a revision, and the garbage collector does not scan it:
 //
-//	revision    1      2      3      4      5            index   #a -> 3
+//	revision    1      2      3      4      5            table   #a -> 3
 //	hash        -      -      #a     #c     #b                   #b -> 5
 //	                                                             #c -> 4
 //
-// Readers take no lock. Engine.mu serializes writers.
+// Empty blocks are removed, so the size depends on the number of versions, not of writes. Readers
+// take no lock. Engine.mu serializes writers.
 type revisionIndex struct {
-	index  *hashTable
-	blocks atomic.Pointer[[]block] // in rising order; readers never write to them
-	empty  int                     // blocks without versions
+	table  *hashTable
+	blocks atomic.Pointer[[]block] // in ascending order
+	empty  int                     // how many blocks have no version
 }
 
-// blockSize is how many revisions a block has.
+// blockSize is how many revisions a block covers.
 const blockSize = 256
 
-// A block is small, so that a search stays in the processor's cache: see BenchmarkPut. Readers do not copy it.
+// A block covers consecutive revisions. It is small, so that a search of the blocks stays in the
+// CPU cache (BenchmarkPut). Readers without Engine.mu must not copy it.
 type block struct {
-	number uint64 // its first revision divided by blockSize
-	used   int32  // revisions that have a version; guarded by Engine.mu
-	kept   int32  // revisions whose version was not dropped; guarded by Engine.mu
-	hashes *[blockSize]atomic.Uint32
+	number uint64                    // its first revision divided by blockSize
+	linked int32                     // how many revisions have a version; guarded by Engine.mu
+	kept   int32                     // how many of these are kept; guarded by Engine.mu
+	hashes *[blockSize]atomic.Uint32 // 0 if the revision has no version
 }
 
 func (r *revisionIndex) all() []block {
@@ -41,48 +42,79 @@ func (r *revisionIndex) all() []block {
 
 func (r *revisionIndex) set(blocks []block) { r.blocks.Store(&blocks) }
 
-// add adds a revision, greater than all before, of a key with a hash.
-func (r *revisionIndex) add(revision uint64, hash uint32) {
+func (r *revisionIndex) clear() { r.blocks.Store(nil) }
+
+// blockOf returns the block of a revision that has a version.
+func (r *revisionIndex) blockOf(revision uint64) *block {
 	blocks := r.all()
-	if len(blocks) == 0 || blocks[len(blocks)-1].number != revision/blockSize {
-		blocks = append(blocks, block{number: revision / blockSize, hashes: new([blockSize]atomic.Uint32)}) // behind what readers look at
+	return &blocks[searchBlocks(blocks, revision/blockSize)]
+}
+
+// add adds the greatest revision so far, with the hash of its key.
+func (r *revisionIndex) add(revision uint64, hash uint32) {
+	blocks, number := r.all(), revision/blockSize
+	if len(blocks) == 0 || blocks[len(blocks)-1].number != number {
+		// Appending in place is safe: readers hold a shorter slice.
+		blocks = append(blocks, block{number: number, hashes: new([blockSize]atomic.Uint32)})
 		r.set(blocks)
 		r.empty++
 	}
 	b := &blocks[len(blocks)-1]
 	b.hashes[revision%blockSize].Store(hash)
-	b.kept++
-	if b.used++; b.used == 1 {
+	if b.linked == 0 {
 		r.empty--
 	}
+	b.linked++
+	b.kept++
 }
 
 // drop notes that the version of a revision was dropped.
-func (r *revisionIndex) drop(revision uint64) {
+func (r *revisionIndex) drop(revision uint64) { r.blockOf(revision).kept-- }
+
+// remove removes a revision whose version is unlinked.
+func (r *revisionIndex) remove(revision uint64) {
+	b := r.blockOf(revision)
+	b.hashes[revision%blockSize].Store(0)
+	b.linked--
+	if b.linked > 0 {
+		return
+	}
+	r.empty++
 	blocks := r.all()
-	blocks[search(blocks, revision/blockSize)].kept--
+	if r.empty <= len(blocks)/8 { // copying the list for each block would take quadratic time
+		return
+	}
+	left := make([]block, 0, len(blocks)-r.empty+1)
+	for _, b := range blocks {
+		if b.linked > 0 {
+			left = append(left, b)
+		}
+	}
+	r.set(left)
+	r.empty = 0
 }
 
 // keptAfter returns how many versions with a greater revision are kept. Engine.mu is held.
 func (r *revisionIndex) keptAfter(revision uint64) (n int) {
-	next := revision/blockSize + 1
-	for v := r.next(revision, next*blockSize-1); v != nil; v = r.next(v.Revision, next*blockSize-1) {
-		if v.dropped.Load() == 0 {
+	nextBlock := revision/blockSize + 1
+	last := nextBlock*blockSize - 1
+	for v := r.next(revision, last); v != nil; v = r.next(v.Revision, last) {
+		if v.isKept() {
 			n++
 		}
 	}
 	blocks := r.all()
-	for _, b := range blocks[search(blocks, next):] {
+	for _, b := range blocks[searchBlocks(blocks, nextBlock):] {
 		n += int(b.kept)
 	}
 	return n
 }
 
-// skipDropped returns a revision, or a greater one if the blocks up to there have only versions
-// that were dropped. Views can retain many.
+// skipDropped advances a revision past the blocks that have only dropped versions, of which views
+// can retain many. Engine.mu is held.
 func (r *revisionIndex) skipDropped(revision uint64) uint64 {
 	blocks := r.all()
-	for _, b := range blocks[search(blocks, (revision+1)/blockSize):] {
+	for _, b := range blocks[searchBlocks(blocks, (revision+1)/blockSize):] {
 		revision = max(revision+1, b.number*blockSize) - 1
 		if b.kept > 0 {
 			break
@@ -91,40 +123,25 @@ func (r *revisionIndex) skipDropped(revision uint64) uint64 {
 	return revision
 }
 
-// remove removes a revision.
-func (r *revisionIndex) remove(revision uint64) {
-	blocks := r.all()
-	b := &blocks[search(blocks, revision/blockSize)]
-	b.hashes[revision%blockSize].Store(0)
-	if b.used--; b.used > 0 {
-		return
-	}
-	if r.empty++; r.empty > len(blocks)/8 { // copying the list for each block would take quadratic time
-		left := make([]block, 0, len(blocks)-r.empty+1)
-		for _, b := range blocks {
-			if b.used > 0 {
-				left = append(left, b)
-			}
-		}
-		r.set(left)
-		r.empty = 0
-	}
-}
+// at returns the linked version of a revision, or nil.
+func (r *revisionIndex) at(revision uint64) *Version { return r.next(revision-1, revision) }
 
-// next returns the first version with a revision greater than one and at most another, or nil.
+// next returns the first linked version with after < revision <= last, or nil.
 func (r *revisionIndex) next(after, last uint64) *Version {
 	blocks, revision := r.all(), after+1
-	for i := search(blocks, revision/blockSize); i < len(blocks); i++ {
+	for i := searchBlocks(blocks, revision/blockSize); i < len(blocks); i++ {
 		b := &blocks[i]
-		for revision = max(revision, b.number*blockSize); revision/blockSize == b.number; revision++ {
+		revision = max(revision, b.number*blockSize)
+		for ; revision/blockSize == b.number; revision++ {
 			if revision > last {
 				return nil
 			}
-			if revision%readAhead == 0 {
-				r.touch(b, revision%blockSize)
+			offset := revision % blockSize
+			if offset%readAhead == 0 {
+				r.prefetchSlots(b.hashes[offset : offset+readAhead])
 			}
-			if hash := b.hashes[revision%blockSize].Load(); hash != 0 {
-				if v := r.index.at(hash, revision); v != nil {
+			if hash := b.hashes[offset].Load(); hash != 0 {
+				if v := r.table.at(hash, revision); v != nil {
 					return v
 				}
 			}
@@ -133,29 +150,56 @@ func (r *revisionIndex) next(after, last uint64) *Version {
 	return nil
 }
 
-// touch reads the slots of the next revisions into the processor's cache. No branch depends on them, so
-// the cache misses overlap: see BenchmarkWatchStart.
-func (r *revisionIndex) touch(b *block, first uint64) {
-	for i := range b.hashes[first : first+readAhead] {
-		hash := b.hashes[first+uint64(i)].Load()
-		r.index.touch(hash)
-		r.index.touch(hash + 3) // the next cache line
+// nextBatch is next for several versions. It fills a prefix of buffer with the linked versions with
+// after < revision <= upTo, where upTo is greater than after and at most last. The batch can be
+// empty before last is reached.
+func (r *revisionIndex) nextBatch(buffer []*Version, after, last uint64) (batch []*Version, upTo uint64) {
+	blocks := r.all()
+	i := searchBlocks(blocks, (after+1)/blockSize)
+	if i == len(blocks) || blocks[i].number*blockSize > last {
+		return nil, last
+	}
+	b := &blocks[i]
+	first := max(after+1, b.number*blockSize)
+	upTo = min(last, first+uint64(len(buffer))-1, (b.number+1)*blockSize-1)
+	hashes := b.hashes[first%blockSize : upTo%blockSize+1]
+	r.prefetchSlots(hashes)
+	batch = buffer[:0]
+	for i := range hashes {
+		if hash := hashes[i].Load(); hash != 0 {
+			if v := r.table.at(hash, first+uint64(i)); v != nil {
+				batch = append(batch, v)
+			}
+		}
+	}
+	return batch, upTo
+}
+
+// prefetchSlots reads the slots for hashes into the CPU cache. No branch depends on them, so the
+// misses overlap (BenchmarkWatchStart).
+func (r *revisionIndex) prefetchSlots(hashes []atomic.Uint32) {
+	for i := range hashes {
+		hash := hashes[i].Load()
+		r.table.touch(hash)
+		r.table.touch(hash + slotsPerCacheLine - 1) // probing often reaches the next line
 	}
 }
 
-// touchBlock reads what remove clears. If the hash stayed, next would look up each revision that is gone.
+// touchBlock reads the hash of a revision into the CPU cache, before a write removes it.
 func (r *revisionIndex) touchBlock(revision uint64) {
 	blocks := r.all()
-	if i := search(blocks, revision/blockSize); i < len(blocks) {
+	if i := searchBlocks(blocks, revision/blockSize); i < len(blocks) {
 		blocks[i].hashes[revision%blockSize].Load()
 	}
 }
 
-// search returns the index of the first block with at least a number.
-func search(blocks []block, number uint64) int {
-	if last := len(blocks) - 1; last >= 0 && number <= blocks[last].number { // usually no block behind it is missing
-		if i := last - int(min(blocks[last].number-number, uint64(last))); blocks[i].number == number {
-			return i
+// searchBlocks returns the index of the first block whose number is not less than number.
+func searchBlocks(blocks []block, number uint64) int {
+	last := len(blocks) - 1
+	if last >= 0 && number <= blocks[last].number { // usually no later block is missing
+		guess := last - int(min(blocks[last].number-number, uint64(last)))
+		if blocks[guess].number == number {
+			return guess
 		}
 	}
 	return sort.Search(len(blocks), func(i int) bool { return blocks[i].number >= number })

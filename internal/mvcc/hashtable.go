@@ -30,6 +30,8 @@ type slot struct {
 	newest atomic.Pointer[Version] // nil if the slot is free
 }
 
+const slotsPerCacheLine = 4
+
 // fill makes a free slot that of a key.
 func (s *slot) fill(hash uint32, newest *Version) {
 	s.hash = hash

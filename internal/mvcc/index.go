@@ -32,14 +32,14 @@ type index struct {
 	keptAfter  uint64 // all kept versions have a greater revision
 }
 
-func (x *index) init() { x.revisions.index = &x.table }
+func (x *index) init() { x.revisions.table = &x.table }
 
 // clear removes all versions.
 func (x *index) clear() {
 	for i := range x.table.shards {
 		x.table.shards[i].Store(nil)
 	}
-	x.revisions.blocks.Store(nil)
+	x.revisions.clear()
 	for kind := range x.ordered {
 		x.ordered[kind].reset()
 	}
@@ -191,14 +191,6 @@ func (x *index) noteChange(kind treeKind, key string) {
 	if kind != noTree {
 		x.ordered[kind].noteChange(key, max(x.table.count, maxBatch))
 	}
-}
-
-// treeSize returns how many keys belong in a tree.
-func (x *index) treeSize(kind treeKind) int {
-	if kind == markerTree {
-		return x.counts.Markers
-	}
-	return x.counts.Keys - x.counts.Markers
 }
 
 // A cursor is a position in the hash table, for calls that change many keys in batches. The zero

@@ -160,7 +160,7 @@ func (v *View) mergeChanges(kind treeKind) {
 	e.mu.Lock()
 	t, merged := o.current, o.merged
 	changed, incremental := o.changesUntil(number)
-	size := e.index.treeSize(kind)
+	counts := e.index.counts
 	e.mu.Unlock()
 	if v.isClosed() || v.trees[kind].Load() != nil {
 		return
@@ -170,7 +170,7 @@ func (v *View) mergeChanges(kind treeKind) {
 	if incremental {
 		items = v.itemsOf(kind, changed)
 	} else {
-		items = v.allItems(kind, size)
+		items = v.allItems(kind, counts)
 	}
 	if v.isClosed() { // a closed view loses versions, so the items may be wrong
 		return
@@ -204,26 +204,33 @@ func (v *View) mergeChanges(kind treeKind) {
 	}
 }
 
-// allItems returns the items of a tree as the view sees it, in any order. Size is a hint.
-func (v *View) allItems(kind treeKind, size int) []item {
+// allItems returns the items of a tree as the view sees it, in any order. The counts are hints.
+func (v *View) allItems(kind treeKind, counts Counts) []item {
+	size := counts.Markers
+	if kind == valueTree {
+		size = counts.Keys - counts.Markers
+	}
 	items := make([]item, 0, size)
-	heads := make([]*Version, 0, readAhead)
-	flush := func() {
-		prefetchVersions(heads)
-		for _, newest := range heads {
-			if treeOf(v.upTo(newest, v.revision)) == kind {
-				items = append(items, item{newest.Key, newest.log})
+	if counts.Values > 2*counts.Keys {
+		for _, head := range v.engine.index.table.all() {
+			if treeOf(v.upTo(head, v.revision)) == kind {
+				items = append(items, item{head.Key, head.log})
 			}
 		}
-		heads = heads[:0]
+		return items
 	}
-	for _, newest := range v.engine.index.table.all() {
-		heads = append(heads, newest)
-		if len(heads) == readAhead {
-			flush()
+	// With short histories, revision order is faster. It is about the order of the versions and keys
+	// in memory, which also speeds up the sort (BenchmarkFirstList).
+	var buffer [readAhead]*Version
+	for upTo := uint64(0); upTo < v.revision; {
+		var batch []*Version
+		batch, upTo = v.engine.index.revisions.nextBatch(buffer[:], upTo, v.revision)
+		for _, x := range batch {
+			if treeOf(x) == kind && v.upTo(x.log.newest.Load(), v.revision) == x {
+				items = append(items, item{x.Key, x.log})
+			}
 		}
 	}
-	flush()
 	return items
 }
 
