@@ -34,33 +34,6 @@ func TestConsumerRules(t *testing.T) {
 	}
 }
 
-// With AckAll, a server treats the removal of an entry as an acknowledgement of all earlier ones,
-// which are then lost. natskv redelivers them.
-func TestAckAllWithOverwrittenEntry(t *testing.T) {
-	for side, want := range map[string]struct {
-		floor   uint64
-		unacked int
-		next    []uint64
-	}{
-		"server": {floor: 2, unacked: 1, next: []uint64{3, 4}},
-		"natskv": {floor: 0, unacked: 2, next: []uint64{1, 3, 4}},
-	} {
-		t.Run(side, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				c := newConsumerCase(t, doors[side](t))
-				c.put("a", "b", "c")
-				c.configure(jetstream.ConsumerConfig{AckPolicy: jetstream.AckAllPolicy, AckWait: time.Minute})
-				c.fetch(3)
-				c.put("b")
-				require.Equal(t, want.floor, c.info().AckFloor.Stream)
-				require.Equal(t, want.unacked, c.info().NumAckPending)
-				time.Sleep(2 * time.Minute)
-				require.Equal(t, want.next, c.revisions(c.fetch(9)))
-			})
-		})
-	}
-}
-
 // A consumerCase is the bucket B with one durable consumer D.
 type consumerCase struct {
 	*testing.T

@@ -21,6 +21,10 @@ type cursor struct {
 	ahead   []kv.Entry // read but not delivered; at most two
 	scanned uint64     // the filter has been applied to all revisions up to here
 
+	// scanDue makes the next read that finds nothing advance scanned. It is set by the events at
+	// which nats-server searches for entries, so that a new filter starts at the same revision.
+	scanDue bool
+
 	// snapshot is the state of the bucket whose newest revision per key are the initial entries of
 	// DeliverLastPerSubject. It is zero if the cursor reads every revision.
 	snapshot bucketState
@@ -197,9 +201,10 @@ func (c *Consumer) takeEntry() (e kv.Entry, ok bool, err error) {
 // scanToEnd records that the filter has passed over the remaining revisions, so that a later filter
 // does not return to them. It reports whether a concurrent write has added an entry instead.
 func (c *Consumer) scanToEnd() (found bool, err error) {
-	if len(c.cursor.watch.Patterns) == 0 || c.isWatcher() {
+	if !c.cursor.scanDue || len(c.cursor.watch.Patterns) == 0 || c.isWatcher() {
 		return false, nil
 	}
+	c.cursor.scanDue = false
 	state, err := stateOf(c.set.bucket)
 	if err != nil {
 		return false, err
