@@ -16,7 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-var consumerRuns = flag.Int("consumer-runs", 60, "how many random runs TestRandomConsumers makes")
+var consumerRuns = flag.Int("consumer-runs", 100, "how many random runs TestRandomConsumers makes")
 
 // TestRandomConsumers plays random scenarios on natskv and on a server. After each step it compares
 // the messages that clients have received, the advisories, the republished changes and the info of
