@@ -24,6 +24,24 @@ func (m *Mutex) Lock() {
 	_ = m.LockContext(context.Background()) // this context is never done
 }
 
+// TryLock locks m if it is free, and reports whether it was.
+func (m *Mutex) TryLock() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	free := !m.locked
+	m.locked = true
+	return free
+}
+
+// Wait waits for the present holder and waiters of m, or until ctx is done.
+func (m *Mutex) Wait(ctx context.Context) error {
+	if err := m.LockContext(ctx); err != nil {
+		return err
+	}
+	m.Unlock()
+	return nil
+}
+
 // LockContext locks m, or returns the error of ctx if that is done while m is held by another
 // goroutine.
 func (m *Mutex) LockContext(ctx context.Context) error {

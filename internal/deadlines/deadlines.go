@@ -30,7 +30,7 @@ const (
 
 	// A call counts as stuck after this time. In real time the limit allows for an overloaded
 	// machine, which is safe because obstacles last until the test removes them.
-	realLimit = 3 * time.Second
+	realLimit = 30 * time.Second
 	fakeLimit = 2 * Timeout
 
 	concurrentRows = 8
