@@ -1,4 +1,4 @@
-// Package atonce runs calls that wait for the disk at the same time.
+// Package atonce runs disk-bound calls concurrently, with bounded parallelism.
 package atonce
 
 import (
@@ -9,14 +9,19 @@ import (
 // limit bounds the number of descriptors and threads in use.
 const limit = 10
 
-// Do calls do with each number below n, up to 10 of them at the same time, and waits. Concurrent
-// syncs share the commits of a journaling file system, so many take little longer than one.
+// Do calls do for each number below n, up to 10 calls at a time, and waits for all of them.
+// Concurrent syncs share the journal commits of the file system, so many take little longer than
+// one.
 func Do(n int, do func(i int)) {
 	var next atomic.Int64
 	var workers sync.WaitGroup
 	for range min(n, limit) {
 		workers.Go(func() {
-			for i := int(next.Add(1)) - 1; i < n; i = int(next.Add(1)) - 1 {
+			for {
+				i := int(next.Add(1)) - 1
+				if i >= n {
+					return
+				}
 				do(i)
 			}
 		})

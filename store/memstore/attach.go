@@ -7,11 +7,12 @@ import (
 	"sync/atomic"
 )
 
-// Attachments are those of a bucket whose log keeps none. The zero value has none. It is safe for
-// concurrent use.
+// Attachments keep the attachments of a bucket in memory. The zero value is empty. The methods are
+// safe for concurrent use.
 type Attachments struct {
-	changing sync.Mutex
-	data     atomic.Pointer[map[string][]byte] // never changes; a Log stays comparable with a pointer
+	writeMu sync.Mutex
+	// data is copied on write. A map field would make the exported type Log incomparable.
+	data atomic.Pointer[map[string][]byte]
 }
 
 func (a *Attachments) all() map[string][]byte {
@@ -23,15 +24,19 @@ func (a *Attachments) all() map[string][]byte {
 
 // Attach replaces the data of a name. Empty data removes it.
 func (a *Attachments) Attach(name string, data []byte) error {
-	a.changing.Lock()
-	defer a.changing.Unlock()
+	a.writeMu.Lock()
+	defer a.writeMu.Unlock()
 	all := maps.Clone(a.all())
-	if all[name] = bytes.Clone(data); len(data) == 0 {
+	if len(data) == 0 {
 		delete(all, name)
+	} else {
+		all[name] = bytes.Clone(data)
 	}
 	a.data.Store(&all)
 	return nil
 }
 
 // Attachment returns the data of a name, or nil.
-func (a *Attachments) Attachment(name string) ([]byte, error) { return bytes.Clone(a.all()[name]), nil }
+func (a *Attachments) Attachment(name string) ([]byte, error) {
+	return bytes.Clone(a.all()[name]), nil
+}

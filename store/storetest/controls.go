@@ -9,7 +9,7 @@ import (
 // A Call is a kind of call to a Disk.
 type Call string
 
-// The calls of a backend and of its stores.
+// The calls of a backend and of its logs.
 const (
 	Buckets   Call = "Buckets"
 	Create    Call = "Create"
@@ -63,7 +63,7 @@ func (c *controls) Count(kind Call) int {
 }
 
 // Before makes each later call of a kind run f first. If f returns an error, the call returns it
-// and does nothing else. A nil f ends this.
+// and does nothing else. A nil f removes the hook.
 func (c *controls) Before(kind Call, f func() error) {
 	c.controlMu.Lock()
 	defer c.controlMu.Unlock()
@@ -88,13 +88,13 @@ func (c *controls) Fail(kind Call, n int, err error) {
 }
 
 // Hold makes all later calls of a kind block before they do anything, until the gate is opened.
-func (c *controls) Hold(kind Call) *Gate { return c.shut(kind, &c.gates) }
+func (c *controls) Hold(kind Call) *Gate { return c.addGate(kind, &c.gates) }
 
 // HoldReturn makes all later calls of a kind block after their work, before they return, until the
 // gate is opened.
-func (c *controls) HoldReturn(kind Call) *Gate { return c.shut(kind, &c.exits) }
+func (c *controls) HoldReturn(kind Call) *Gate { return c.addGate(kind, &c.exits) }
 
-func (c *controls) shut(kind Call, gates *map[Call]*Gate) *Gate {
+func (c *controls) addGate(kind Call, gates *map[Call]*Gate) *Gate {
 	c.controlMu.Lock()
 	defer c.controlMu.Unlock()
 	if *gates == nil {

@@ -35,10 +35,10 @@ type Disk struct {
 // errMisuse is the error of a call that package store does not allow.
 var errMisuse = errors.New("storetest: not allowed by package store")
 
-// NewDisk returns an empty disk whose stores return values only in Records.
+// NewDisk returns an empty disk whose logs return values only in Records.
 func NewDisk() *Disk { return &Disk{buckets: map[string]*diskBucket{}} }
 
-// NewValueDisk returns an empty disk whose stores are ValueReaders and omit the values in Records.
+// NewValueDisk returns an empty disk whose logs are ValueReaders and omit the values in Records.
 func NewValueDisk() *Disk {
 	d := NewDisk()
 	d.values = true
@@ -185,7 +185,8 @@ func (b *diskBackend) Close() error {
 			return fmt.Errorf("%w: the backend is closed, and the log of bucket %q is open", errMisuse, name)
 		}
 	}
-	b.closed, b.disk.open = true, false
+	b.closed = true
+	b.disk.open = false
 	return nil
 }
 
@@ -197,14 +198,14 @@ type diskLog struct {
 
 	// The lock of the disk guards the fields below.
 
-	closed  bool
-	written bool                // Records or Append was called
-	newest  uint64              // newest published revision
-	fresh   map[uint64]struct{} // appended, but not published
-	leaving map[uint64][]byte   // values that the last Append has trimmed, until Publish
-	trims   int                 // number of calls of Publish
-	pins    map[*diskPin]struct{}
-	pinned  map[uint64]pinnedValue // trimmed, but readable because of a pin
+	closed      bool
+	written     bool                // Records or Append was called
+	newest      uint64              // newest published revision
+	unpublished map[uint64]struct{} // appended, but not published
+	trimming    map[uint64][]byte   // values that the last Append has trimmed, until Publish
+	publishes   int                 // number of calls of Publish
+	pins        map[*diskPin]struct{}
+	pinned      map[uint64]pinnedValue // trimmed, but readable because of a pin
 }
 
 type pinnedValue struct {
@@ -214,14 +215,14 @@ type pinnedValue struct {
 
 // A diskPin is the state of a log when a pin was made.
 type diskPin struct {
-	trims  int
-	newest uint64
+	publishes int
+	newest    uint64
 }
 
 // openLog opens a log. The disk is locked.
 func (d *Disk) openLog(b *diskBucket) store.Log {
 	l := &diskLog{
-		disk: d, bucket: b, newest: b.newest, fresh: map[uint64]struct{}{}, leaving: map[uint64][]byte{},
+		disk: d, bucket: b, newest: b.newest, unpublished: map[uint64]struct{}{}, trimming: map[uint64][]byte{},
 		pins: map[*diskPin]struct{}{}, pinned: map[uint64]pinnedValue{},
 	}
 	b.log = l
@@ -291,7 +292,7 @@ func (l *diskLog) Append(recs []store.Record, trim []uint64) error {
 			r.Value = slices.Clone(r.Value)
 			l.bucket.records[r.Revision] = r
 			l.bucket.newest = r.Revision
-			l.fresh[r.Revision] = struct{}{}
+			l.unpublished[r.Revision] = struct{}{}
 		}
 		l.trim(trim)
 		return nil
@@ -313,29 +314,29 @@ func (l *diskLog) trim(revisions []uint64) {
 	for _, revision := range revisions {
 		if r, ok := l.bucket.records[revision]; ok {
 			delete(l.bucket.records, revision)
-			l.leaving[revision] = r.Value
+			l.trimming[revision] = r.Value
 		}
 	}
 }
 
 // publish publishes the last Append.
 func (l *diskLog) publish() {
-	l.trims++
-	for revision, value := range l.leaving {
-		if l.isPinned(revision, l.trims) {
-			l.pinned[revision] = pinnedValue{value, l.trims}
+	l.publishes++
+	for revision, value := range l.trimming {
+		if l.isPinned(revision, l.publishes) {
+			l.pinned[revision] = pinnedValue{value, l.publishes}
 		}
 	}
 	l.newest = l.bucket.newest
-	clear(l.fresh)
-	clear(l.leaving)
+	clear(l.unpublished)
+	clear(l.trimming)
 }
 
 // isPinned reports whether a pin keeps a trimmed revision: the revision was visible when the pin
 // was made, and trimmed later.
 func (l *diskLog) isPinned(revision uint64, trim int) bool {
 	for p := range l.pins {
-		if p.trims < trim && revision <= p.newest {
+		if p.publishes < trim && revision <= p.newest {
 			return true
 		}
 	}
@@ -376,13 +377,13 @@ func (l diskValueLog) Value(revision uint64) (value []byte, err error) {
 
 // find returns the value of a published revision. The disk is locked.
 func (l diskValueLog) find(revision uint64) (value []byte, ok bool) {
-	if _, fresh := l.fresh[revision]; fresh {
+	if _, unpublished := l.unpublished[revision]; unpublished {
 		return nil, false
 	}
 	if r, ok := l.bucket.records[revision]; ok {
 		return r.Value, true
 	}
-	if value, ok := l.leaving[revision]; ok {
+	if value, ok := l.trimming[revision]; ok {
 		return value, true
 	}
 	p, ok := l.pinned[revision]
@@ -404,7 +405,7 @@ func (l diskValueLog) Publish() {
 func (l diskValueLog) Pin() (release func()) {
 	l.disk.mu.Lock()
 	defer l.disk.mu.Unlock()
-	pin := &diskPin{l.trims, l.newest}
+	pin := &diskPin{l.publishes, l.newest}
 	l.pins[pin] = struct{}{}
 	return func() {
 		l.disk.mu.Lock()

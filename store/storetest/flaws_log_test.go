@@ -425,7 +425,7 @@ var logFlaws = []flaw{
 		name:   "unpublished records are lost",
 		breaks: []string{"publish/closed"},
 		close: func(s *flawedStore) error {
-			for revision := range s.bucket.log.fresh {
+			for revision := range s.bucket.log.unpublished {
 				delete(s.bucket.records, revision)
 			}
 			return s.ValueReader.Close()

@@ -7,15 +7,16 @@
 //	func TestStore(t *testing.T) {
 //		storetest.Run(t, func(t testing.TB) storetest.Place {
 //			dir := t.TempDir()
-//			return func() (store.Backend, error) { return filestore.Open(dir) }
+//			return func() (store.Backend, error) { return filestore.Open(dir, filestore.Options{}) }
 //		})
 //	}
 //
-// [Disk] is an implementation in memory for tests of the engine. They can block its calls and make
-// them fail.
+// [Disk] is an implementation in memory for tests of the engine, which can block its calls and
+// make them fail.
 package storetest
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/revkv/kv/store"
@@ -39,7 +40,7 @@ type need int
 const (
 	anyStore need = iota
 	durable       // appends outlive the backend
-	values        // durable, and the stores are ValueReaders
+	values        // durable, and the logs are ValueReaders
 )
 
 // A testCase tests one promise.
@@ -50,14 +51,7 @@ type testCase struct {
 	run     func(*trial)
 }
 
-var cases = joinCases(logCases, valueCases, backendCases)
-
-func joinCases(lists ...[]testCase) (all []testCase) {
-	for _, list := range lists {
-		all = append(all, list...)
-	}
-	return all
-}
+var cases = slices.Concat(logCases, valueCases, backendCases)
 
 // check runs the case on an empty place.
 func (c *testCase) check(t testing.TB, place Place) {

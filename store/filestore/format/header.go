@@ -12,15 +12,15 @@ const (
 	checksumLen = 4
 )
 
-// A Header is the beginning of a segment. It has the name and the configuration of the bucket for
-// Repair, in case the manifest is lost.
+// A Header is the beginning of a segment. It repeats the name and the configuration of the bucket,
+// so that a repair can do without the manifest.
 type Header struct {
 	Number uint64
 	Salt   uint32 // a random number that is part of every checksum in the segment
 	Bucket string
 	Config []byte // when the segment was created
 
-	Extended bool // it can have extended records
+	Extended bool // the segment can hold extended records
 }
 
 // Encode returns the encoded header.
@@ -49,12 +49,12 @@ func ReadHeader(r *Reader) (h Header, length int64, err error) {
 	if err := checkVersion(r.Name, fmt.Sprint(version)); err != nil {
 		return h, 0, err
 	}
-	h.Extended = version > 1
+	h.Extended = version > Version
 	h.Salt = binary.LittleEndian.Uint32(fixed[12:])
 	h.Number = binary.LittleEndian.Uint64(fixed[16:])
-	config := headerFixed + int64(binary.LittleEndian.Uint32(fixed[24:])) // its offset
-	length = config + int64(binary.LittleEndian.Uint32(fixed[28:])) + checksumLen
-	if length > MaxManifest { // which has the configuration too
+	configAt := headerFixed + int64(binary.LittleEndian.Uint32(fixed[24:]))
+	length = configAt + int64(binary.LittleEndian.Uint32(fixed[28:])) + checksumLen
+	if length > MaxManifest { // the manifest holds the same configuration
 		return h, 0, r.Corrupt(0, "expected a header of at most %d bytes, found one of %d", MaxManifest, length)
 	}
 	all, err := r.Bytes(0, length)
@@ -62,19 +62,22 @@ func ReadHeader(r *Reader) (h Header, length int64, err error) {
 		return h, 0, err
 	}
 	body := all[:length-checksumLen]
-	if want, got := binary.LittleEndian.Uint32(all[len(body):]), crc32.Checksum(body, castagnoli); want != got {
+	want := binary.LittleEndian.Uint32(all[len(body):])
+	if got := crc32.Checksum(body, castagnoli); got != want {
 		return h, 0, r.Corrupt(0, "expected a header with checksum %08x, found %08x", want, got)
 	}
-	h.Bucket = string(body[headerFixed:config])
-	h.Config = append([]byte(nil), body[config:]...)
+	h.Bucket = string(body[headerFixed:configAt])
+	h.Config = append([]byte(nil), body[configAt:]...)
 	return h, length, nil
 }
 
-// CheckHeader is ReadHeader for a segment that the manifest of a bucket lists. The header of another one is damage.
+// CheckHeader is like ReadHeader for a segment that the manifest of a bucket lists. A header that
+// does not match the entry s is corrupt.
 func CheckHeader(r *Reader, bucket string, s Segment) (h Header, length int64, err error) {
 	h, length, err = ReadHeader(r)
 	if err == nil && (h.Number != s.Number || h.Bucket != bucket || h.Salt != s.Salt || h.Extended != s.Extended) {
-		err = r.Corrupt(0, "expected segment %d of bucket %q, found segment %d of bucket %q", s.Number, bucket, h.Number, h.Bucket)
+		err = r.Corrupt(0, "expected segment %d of bucket %q, found segment %d of bucket %q",
+			s.Number, bucket, h.Number, h.Bucket)
 	}
 	return h, length, err
 }

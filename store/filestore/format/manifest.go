@@ -13,30 +13,23 @@ import (
 	"github.com/revkv/kv/store"
 )
 
-// Names of files.
-const (
-	MarkerName   = "REVKV"    // in a directory of buckets
-	ManifestName = "MANIFEST" // in the directory of a bucket
-	DeletedName  = "DELETED"  // the manifest of a deleted bucket: renaming it needs no space on the disk
-)
-
 // A Manifest lists the segments of a bucket. Files that it does not list are garbage. A change of
 // several files takes effect when a new manifest replaces the old one.
 type Manifest struct {
 	Bucket   string    `json:"bucket"`
-	Config   []byte    `json:"config"`   // of the engine; base64 in the file
-	Segments []Segment `json:"segments"` // in the order of their revisions; only the last one may be active
+	Config   []byte    `json:"config"`   // opaque to the store; base64 in the file
+	Segments []Segment `json:"segments"` // in revision order; only the last can be active
 	Newest   uint64    `json:"newest"`   // the greatest revision in sealed segments, trimmed or not
 }
 
-// A Segment is a segment in a manifest.
+// A Segment is the entry of a segment in a manifest.
 type Segment struct {
 	Number uint64 `json:"number"`
 	Salt   uint32 `json:"salt"`
 	Size   int64  `json:"size,omitempty"`  // of the file; 0 if the segment is active
 	Index  int64  `json:"index,omitempty"` // offset of the index; 0 if the segment is active
 
-	Extended bool `json:"extended,omitempty"` // it can have extended records
+	Extended bool `json:"extended,omitempty"` // the segment can hold extended records
 }
 
 // MaxManifest is the maximum size of a manifest in bytes.
@@ -49,14 +42,15 @@ func (m *Manifest) Encode() ([]byte, error) {
 		return nil, err
 	}
 	body = append(body, '\n')
-	text := append(fmt.Appendf(nil, "%s%d %08x\n", firstLine, versionOf(m.extended()), crc32.Checksum(body, castagnoli)), body...)
+	checksum := crc32.Checksum(body, castagnoli)
+	text := fmt.Appendf(nil, "%s%d %08x\n%s", firstLine, versionOf(m.extended()), checksum, body)
 	if len(text) > MaxManifest {
 		return nil, fmt.Errorf("the manifest of bucket %q has %d bytes, the limit is %d", m.Bucket, len(text), MaxManifest)
 	}
 	return text, nil
 }
 
-// extended reports whether a segment can have extended records.
+// extended reports whether any segment can hold extended records.
 func (m *Manifest) extended() bool {
 	return slices.ContainsFunc(m.Segments, func(s Segment) bool { return s.Extended })
 }
@@ -79,7 +73,7 @@ func ParseManifest(name string, text []byte) (*Manifest, error) {
 	if err := d.Decode(m); err != nil {
 		return nil, corrupt("expected a manifest in JSON: %v", err)
 	}
-	if reason := m.fault(); reason != "" {
+	if reason := m.defect(); reason != "" {
 		return nil, corrupt("%s", reason)
 	}
 	if want := versionOf(m.extended()); version != want {
@@ -88,11 +82,11 @@ func ParseManifest(name string, text []byte) (*Manifest, error) {
 	return m, nil
 }
 
-// firstLine is the beginning of manifests and markers. The version follows.
+// firstLine is the beginning of manifests and lock files. The version follows.
 const firstLine = "revkv "
 
-// cutVersion checks the version in the first line of a text. It also returns the rest of the line and
-// the lines after it.
+// cutVersion checks the version in the first line of a text. It also returns the rest of that line,
+// and the lines after it.
 func cutVersion(name string, text []byte) (version int, rest string, body []byte, err error) {
 	line, body, complete := bytes.Cut(text, []byte("\n"))
 	digits, known := strings.CutPrefix(string(line), firstLine)
@@ -116,8 +110,8 @@ func checkVersion(name, version string) error {
 	return nil
 }
 
-// fault describes an error in the manifest, or returns "".
-func (m *Manifest) fault() string {
+// defect describes why the manifest is invalid, or returns "".
+func (m *Manifest) defect() string {
 	if !ValidName(m.Bucket) {
 		return fmt.Sprintf("expected the name of a bucket, found %.300q", m.Bucket)
 	}
@@ -144,77 +138,4 @@ func (m *Manifest) Active() *Segment {
 		return &m.Segments[n-1]
 	}
 	return nil
-}
-
-// ValidName reports whether a bucket can have this name. Valid names are safe in paths.
-func ValidName(name string) bool {
-	return name != "" && len(name) <= 252 && !strings.ContainsFunc(name, func(r rune) bool {
-		return !('a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || r == '_' || r == '-')
-	})
-}
-
-// DirName returns the name of the directory of a bucket. It begins with a number, because some file
-// systems ignore case, reserve names or limit their length.
-func DirName(number uint64, bucket string) string {
-	return fmt.Sprintf("%d-%.100s", number, strings.ToLower(bucket))
-}
-
-// DirNumber returns the number in the name of a bucket's directory. ok is false for other names, also for
-// those that people and tools give to a copy, such as "1-orders.bak" and "1-orders (copy)".
-func DirNumber(name string) (number uint64, ok bool) {
-	digits, bucket, _ := strings.Cut(name, "-")
-	n, err := strconv.ParseInt(digits, 10, 64)
-	return uint64(n), ValidName(bucket) && err == nil && n > 0 && strconv.FormatInt(n, 10) == digits
-}
-
-// SegmentName returns the name of the file of a segment.
-func SegmentName(number uint64) string { return fmt.Sprintf("%08d.seg", number) }
-
-// IsSegment reports whether a file name is that of a segment.
-func IsSegment(name string) bool {
-	digits, ok := strings.CutSuffix(name, ".seg")
-	number, err := strconv.ParseUint(digits, 10, 64)
-	return ok && err == nil && SegmentName(number) == name
-}
-
-// markerText is the text of the marker after its first line. Its length never changes: an opening
-// writes over the text of the last one, perhaps that of another version of this package.
-const markerText = `This directory holds key-value buckets of github.com/revkv/kv.
-Never delete this file: it locks the directory. This opening: %.*s
-Last opened by process %10d
-`
-
-// TokenLen is the length of a token in a marker.
-const TokenLen = 16
-
-// NoToken is the token in the marker of a directory that is not open, and was closed completely.
-const NoToken = "0000000000000000"
-
-// Marker returns the text of a marker without a token. Readers use only its first line.
-func Marker(process int) []byte { return OpenMarker(process, NoToken) }
-
-// OpenMarker returns the text of a marker with a token of TokenLen letters and digits, which
-// identifies one opening of the directory, and the process that has made it.
-func OpenMarker(process int, token string) []byte {
-	return fmt.Appendf(nil, "%s%d\n"+markerText, firstLine, versionOf(false), TokenLen, token, process)
-}
-
-// MarkerToken returns the token in a marker, or "" if it has none.
-func MarkerToken(text []byte) string {
-	_, rest, _ := bytes.Cut(text, []byte("This opening: "))
-	token, _, _ := bytes.Cut(rest, []byte("\n"))
-	return string(token)
-}
-
-// MarkerProcess returns the process that a marker names, or 0.
-func MarkerProcess(text []byte) (process int) {
-	at := bytes.LastIndexByte(text, ' ')
-	process, _ = strconv.Atoi(strings.TrimSpace(string(text[at+1:])))
-	return process
-}
-
-// CheckMarker checks the text of a marker. name is the name of its file, for errors.
-func CheckMarker(name string, text []byte) error {
-	_, _, _, err := cutVersion(name, text)
-	return err
 }

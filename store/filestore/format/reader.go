@@ -16,7 +16,7 @@ const readAhead = 1 << 18
 type Reader struct {
 	Name string
 	File io.ReaderAt
-	Size int64 // it reads no further
+	Size int64 // the Reader reads no further
 
 	buf []byte
 	at  int64 // offset of buf in the file
@@ -39,7 +39,7 @@ func (r *Reader) Bytes(at, n int64) ([]byte, error) {
 	return r.buf[at-r.at:][:n:n], nil
 }
 
-// Take is like Bytes, but the bytes stay valid.
+// Take is like Bytes, but the bytes belong to the caller.
 func (r *Reader) Take(at, n int64) ([]byte, error) {
 	b, err := r.Bytes(at, n)
 	r.buf = nil
@@ -52,26 +52,27 @@ func (r *Reader) fill(at, n int64) error {
 	if int64(cap(r.buf)) < ahead {
 		r.buf = make([]byte, ahead)
 	}
-	r.buf, r.at = r.buf[:ahead], at
-	got, err := r.File.ReadAt(r.buf, at)
-	if int64(got) < ahead {
-		r.buf = r.buf[:got]
-		if int64(got) < n {
-			r.buf = r.buf[:0]
-			return ReadError(r.Name, at+int64(got), err)
-		}
-		if errors.Is(err, io.EOF) {
-			r.Size = at + int64(got) // another process has truncated the file
-		}
+	r.at = at
+	got, err := r.File.ReadAt(r.buf[:ahead], at)
+	if int64(got) < n {
+		r.buf = r.buf[:0]
+		return ReadError(r.Name, at+int64(got), err)
+	}
+	r.buf = r.buf[:got]
+	if int64(got) < ahead && errors.Is(err, io.EOF) {
+		r.Size = at + int64(got) // another process has truncated the file
 	}
 	return nil
 }
 
 // Reset discards the buffer, to read the file again with another size.
-func (r *Reader) Reset(size int64) { r.Size, r.buf = size, r.buf[:0] }
+func (r *Reader) Reset(size int64) {
+	r.Size = size
+	r.buf = r.buf[:0]
+}
 
-// zerosFrom reports whether the file has only zeros from an offset to its end.
-func (r *Reader) zerosFrom(at int64) (bool, error) {
+// onlyZerosFrom reports whether the file has only zeros from an offset to its end.
+func (r *Reader) onlyZerosFrom(at int64) (bool, error) {
 	for at < r.Size {
 		if _, err := r.Bytes(at, 1); err != nil {
 			return false, err
@@ -99,10 +100,11 @@ func ReadRecord(name string, file io.ReaderAt, at, size int64, revision uint64) 
 	if n, err := file.ReadAt(buf, at); n < len(buf) {
 		return rec, ReadError(name, at+int64(n), err)
 	}
-	if rec, err = ParseRecord(buf, revision); err != nil {
-		err = &store.CorruptError{File: name, Offset: at, Reason: err.Error()}
+	rec, err = ParseRecord(buf, revision)
+	if err != nil {
+		return rec, &store.CorruptError{File: name, Offset: at, Reason: err.Error()}
 	}
-	return rec, err
+	return rec, nil
 }
 
 // Corrupt returns an error that matches store.ErrCorrupt.
@@ -111,7 +113,7 @@ func (r *Reader) Corrupt(at int64, format string, args ...any) error {
 }
 
 // ReadError returns the error of a read that returned too few bytes. A file that has become shorter
-// is damaged.
+// is corrupt.
 func ReadError(name string, at int64, err error) error {
 	if err == nil || errors.Is(err, io.EOF) {
 		return &store.CorruptError{File: name, Offset: at, Reason: "expected more bytes, found the end of the file"}

@@ -5,24 +5,24 @@ import (
 	"sync"
 )
 
-// openAbove opens a file with a descriptor greater than that of standard error.
-func openAbove(name string, flag int) (*os.File, error) {
-	reserveStandard()
+// openAboveStderr opens a file with a descriptor greater than that of standard error.
+func openAboveStderr(name string, flag int) (*os.File, error) {
+	occupyStandardStreams()
 	return openFile(name, flag|noFollow, 0o600)
 }
 
-// reserved are the files that reserveStandard has opened.
-var reserved struct {
+// placeholders are the files that occupyStandardStreams has opened.
+var placeholders struct {
 	sync.Mutex
 	files []*os.File
 }
 
-// reserveStandard opens the null device for each of standard input, output and error that the
-// program has closed. Otherwise the next file would get that descriptor, and a panic would print to
-// the file.
-func reserveStandard() {
-	reserved.Lock()
-	defer reserved.Unlock()
+// occupyStandardStreams opens the null device for each of standard input, output and error that
+// the program has closed. Otherwise the next file would get that descriptor, and a panic would
+// print to the file.
+func occupyStandardStreams() {
+	placeholders.Lock()
+	defer placeholders.Unlock()
 	for {
 		f, err := os.OpenFile(os.DevNull, os.O_RDWR, 0)
 		if err != nil {
@@ -36,6 +36,6 @@ func reserveStandard() {
 			_ = f.Close() // a failed close loses no data
 			return
 		}
-		reserved.files = append(reserved.files, f)
+		placeholders.files = append(placeholders.files, f)
 	}
 }

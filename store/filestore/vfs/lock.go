@@ -18,7 +18,7 @@ var (
 
 // Lock implements FS.
 func (o OS) Lock(name string) (io.Closer, error) {
-	if err := mustBe(name, 0); errors.Is(err, fs.ErrNotExist) {
+	if err := checkType(name, 0); errors.Is(err, fs.ErrNotExist) {
 		f, err := o.open(name, os.O_RDWR|os.O_CREATE)
 		if err != nil {
 			return nil, err
@@ -27,25 +27,31 @@ func (o OS) Lock(name string) (io.Closer, error) {
 	} else if err != nil {
 		return nil, err
 	}
-	reserveStandard()
+	occupyStandardStreams()
 	lock := flock.New(name, flock.SetFlag(os.O_CREATE|os.O_RDWR), flock.SetPermissions(0o600))
-	held, err := lock.TryLock()
-	for pause := time.Millisecond; !held && err == nil && pause < time.Second && !o.IsLocked(name); pause *= 2 {
-		time.Sleep(pause) // for the end of IsLocked in a reader
-		held, err = lock.TryLock()
-	}
-	switch {
-	case err != nil:
+	if err := o.lockExclusive(lock); err != nil {
 		return nil, err
-	case !held:
-		return nil, ErrLocked
 	}
-	// The process that had the lock may have removed the file. Then another one can lock a new file.
+	// The previous holder may have removed the file, and another process can lock a new one.
 	l := heldLock{lock, name}
 	if held, err := l.Held(); err != nil || !held {
 		return nil, errors.Join(ErrLocked, err, lock.Close())
 	}
 	return l, nil
+}
+
+// lockExclusive takes a lock. It waits for about a second while only probes hold shared locks.
+func (o OS) lockExclusive(lock *flock.Flock) error {
+	for backoff := time.Millisecond; ; backoff *= 2 {
+		held, err := lock.TryLock()
+		if held || err != nil {
+			return err
+		}
+		if backoff >= time.Second || o.IsLocked(lock.Path()) {
+			return ErrLocked
+		}
+		time.Sleep(backoff)
+	}
 }
 
 // A Prober is an FS that can tell whether a file is locked, without write access to it. It is
@@ -75,7 +81,7 @@ func (o OS) IsLocked(name string) bool {
 
 // ProbeLock implements LockProber. It briefly holds a shared lock.
 func (OS) ProbeLock(name string) (locked bool, err error) {
-	if err := mustBe(name, 0); err != nil {
+	if err := checkType(name, 0); err != nil {
 		return false, err
 	}
 	lock := flock.New(name, flock.SetFlag(os.O_RDONLY))
@@ -88,7 +94,7 @@ func (OS) ProbeLock(name string) (locked bool, err error) {
 }
 
 // A HeldLock is the result of Lock that can tell whether the locked file still has its name. The
-// locks of OS are HeldLocks. They are optional.
+// locks of OS are HeldLocks. The interface is optional.
 type HeldLock interface {
 	io.Closer
 	// Held reports whether the name still belongs to the locked file. If not, the file was removed
@@ -115,9 +121,9 @@ func (l heldLock) Held() (bool, error) {
 	return err == nil && os.SameFile(locked, now), err
 }
 
-// A MandatoryLock is the result of Lock that can tell whether the system denies access to the locked
-// file. Some file systems show that only when the file is read. The locks of OS are MandatoryLocks.
-// They are optional.
+// A MandatoryLock is the result of Lock that can tell whether the system denies access to the
+// locked file. Some file systems reveal that only when the file is read. The locks of OS are
+// MandatoryLocks. The interface is optional.
 type MandatoryLock interface {
 	io.Closer
 	// Mandatory reports whether the file certainly cannot be read or written during the lock.

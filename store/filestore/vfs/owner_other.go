@@ -6,5 +6,5 @@ import "os"
 
 const noFollow = 0
 
-// admit does nothing: files inherit the access rights of their directory.
-func (o OS) admit(*os.File) {}
+// setOwnership does nothing: files inherit the access rights of their directory.
+func (o OS) setOwnership(*os.File) {}

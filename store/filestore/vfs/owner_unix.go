@@ -12,10 +12,9 @@ import (
 // noFollow makes opening a symbolic link an error.
 const noFollow = syscall.O_NOFOLLOW
 
-// admit gives a new file or directory the owner and the group of the directory that it is in, and
-// lets the group access it if that is wanted. If the system does not permit a change, it stays as
-// it is.
-func (o OS) admit(f *os.File) {
+// setOwnership gives a new file or directory the owner and the group of its parent, and applies
+// o.Group. It skips changes that the system does not permit.
+func (o OS) setOwnership(f *os.File) {
 	info, err := f.Stat()
 	if err != nil {
 		return
@@ -25,8 +24,10 @@ func (o OS) admit(f *os.File) {
 		return
 	}
 	have, want := info.Sys().(*syscall.Stat_t), parent.Sys().(*syscall.Stat_t)
-	if have.Uid != want.Uid && f.Chown(int(want.Uid), int(want.Gid)) == nil {
-		have = want
+	if have.Uid != want.Uid {
+		if err := f.Chown(int(want.Uid), int(want.Gid)); err == nil {
+			have = want
+		}
 	}
 	if have.Gid != want.Gid {
 		_ = f.Chown(-1, int(want.Gid)) // the members of a group may do this

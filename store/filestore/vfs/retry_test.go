@@ -30,7 +30,7 @@ func TestRetry(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				start, calls := time.Now(), 0
-				err := retry(func() error {
+				err := retryDenied(func() error {
 					if calls++; calls > c.fails {
 						return nil
 					}

@@ -8,9 +8,10 @@
 //     survive a power cut completely, in part or not at all, in any order.
 //   - Dir.Sync makes the names in a directory durable: of created, renamed and removed files.
 //     Without it, each change may survive or not, in any order. A rename survives as a whole.
-//   - After a failed Sync, any part of the changes may survive. Reads still return all of them. But
-//     the blocks concerned may stay lost, even if they are written again and the next Sync succeeds.
-//     Only a new file is safe. After a failed sync of a directory, change it before the next one.
+//   - After a failed Sync, any part of the changes may survive. Reads still return all of them,
+//     but the affected blocks may never become durable, even if they are written again and the next
+//     Sync succeeds. Only a new file is safe. After a failed sync, a directory must be changed
+//     before it is synced again.
 package vfs
 
 import (
@@ -24,8 +25,8 @@ var ErrLocked = errors.New("vfs: file is locked")
 // An FS is a file system. Errors match fs.ErrNotExist and fs.ErrExist where they apply. All methods
 // can be called concurrently.
 //
-// Names that differ only in case can belong to the same file, as on Windows and macOS. Some such file
-// systems list all names in lower case.
+// Names that differ only in case can belong to the same file, as on Windows and macOS. Some such
+// file systems list all names in lower case.
 //
 // Only Resolve follows a symbolic link at the end of a path. The other methods return an error,
 // except that Remove removes the link. Opening anything but a regular file is an error too.
@@ -52,8 +53,8 @@ type FS interface {
 	Remove(name string) error
 	// Lock locks a file, which it creates if necessary, until the Closer is closed or the process
 	// ends. If the file is locked already, by this process or another one, the error matches
-	// ErrLocked. On Windows and on SMB mounts, nobody can read or write a locked file, not even the
-	// process that locked it.
+	// ErrLocked. On Windows and on SMB mounts, locks are mandatory: no process can read or write a
+	// locked file, not even the one that holds the lock.
 	Lock(name string) (io.Closer, error)
 }
 
@@ -87,7 +88,7 @@ type File interface {
 }
 
 // A Mapper is a File that can be mapped into memory, to read and write without system calls. The
-// files of OS are Mappers on 64-bit Linux. Mappers are optional.
+// files of OS support that on 64-bit Linux. The interface is optional.
 //
 // A page fault blocks a thread without the Go scheduler noticing. If the data is much larger than
 // memory and many goroutines read, files without Map may be faster:
@@ -106,20 +107,22 @@ type Mapper interface {
 	// A file can be mapped once, and not during other calls. After an error it is unchanged. If
 	// mapping is not supported, the error matches errors.ErrUnsupported.
 	Map(size int64, write bool) error
-	// Detach closes the descriptor of a completely mapped file, also during calls of ReadAt. The files of OS
-	// are opened for each read if the process has mapped thousands of others. From
-	// then on the file must not change, and only ReadAt, Size and Close can be called. After an
+	// Detach closes the descriptor of a completely mapped file. It can be called during ReadAt.
+	// Afterwards the file must not change, and only ReadAt, Size and Close can be called. After an
 	// error the file is unchanged.
+	//
+	// If the process has reached its limit of mappings, a detached file of OS is reopened for each
+	// read instead.
 	Detach() error
 }
 
 // An Allocator is a File that can reserve space for later writes. The files of OS are Allocators.
-// They are optional: without one, the file store writes zeros.
+// The interface is optional: without it, the file store writes zeros.
 type Allocator interface {
 	File
-	// Allocate extends the file by zeros from one offset, which is its length, to another. It
-	// reserves space for them unless the file system stores every change in another place. There,
-	// zeros would take space until all of them are overwritten.
+	// Allocate extends the file with zeros from its length, from, to the length to. It reserves
+	// space for them, except on a copy-on-write file system, where the zeros would occupy space
+	// until all of them are overwritten.
 	Allocate(from, to int64) error
 }
 
@@ -130,7 +133,7 @@ type Sizer interface {
 	Free(dir string) (int64, error)
 }
 
-// A Limiter is an FS whose files cannot have any length. It is optional.
+// A Limiter is an FS that limits the length of a file. It is optional.
 type Limiter interface {
 	// MaxFile returns the maximum length of a file.
 	MaxFile() int64
@@ -138,7 +141,7 @@ type Limiter interface {
 
 // A Namer is an FS that needs free space to create, rename and remove files. It is optional.
 type Namer interface {
-	// NameSpace returns how many bytes must be free for a change of names in a directory. They are free
-	// again afterwards.
+	// NameSpace returns how many bytes must be free to change an entry of a directory. The change
+	// needs them only temporarily.
 	NameSpace(dir string) int64
 }

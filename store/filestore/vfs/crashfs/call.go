@@ -76,7 +76,7 @@ type controls struct {
 	capacity int64 // negative for no limit
 	quota    Quota
 
-	changeNeeds, renameNeeds int64      // free bytes for a moment; see SetCopyOnWrite
+	changeNeeds, renameNeeds int64      // bytes that must be free; see SetCopyOnWrite
 	rng                      *rand.Rand // for failed Syncs; may be nil
 }
 
@@ -109,8 +109,8 @@ func (d *FS) call(c Call, do func(*fault) error) error {
 	return &fs.PathError{Op: string(c.Kind), Path: c.Name, Err: err}
 }
 
-// act is call for methods that have no effect when they fail.
-func (d *FS) act(c Call, do func() error) error {
+// callOrFail is call for methods that have no effect when they fail.
+func (d *FS) callOrFail(c Call, do func() error) error {
 	return d.call(c, func(fault *fault) error {
 		if fault != nil {
 			return fault.err
@@ -150,7 +150,7 @@ func (d *FS) Calls() int {
 	return d.calls
 }
 
-// Before makes each call run f first, until the power is cut. A nil f ends this.
+// Before makes each call run f first, until the power is cut. A nil f removes the hook.
 //
 // f can use the file system: take images, or call Fail or StopAt to decide what happens to the
 // call. Its own calls are counted, and run f too. Other goroutines continue during f, so it can run
@@ -189,14 +189,15 @@ func (d *FS) FailShort(n, bytes int, err error) {
 }
 
 // FailFrom makes all changes from call n on fail with err, like a disk that has become read-only. A
-// nil err ends this.
+// nil err removes the fault.
 func (d *FS) FailFrom(n int, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.broken, d.brokenAt = fault{err: err}, n
+	d.broken = fault{err: err}
+	d.brokenAt = n
 }
 
-// SetRand sets the source of chance for failed Syncs. Each pending write is then kept, lost or
+// SetRand sets the source of randomness for failed Syncs. Each pending write is then kept, lost or
 // torn, as in Mix. Without a source all are lost.
 //
 // Either way, calls still see the lost bytes, and no later Sync of the file makes these 4096-byte
@@ -221,13 +222,13 @@ func (d *FS) SetCapacity(bytes int64) {
 	d.capacity = bytes
 }
 
-// A Quota limits what the files of a user take.
+// A Quota limits the size and the number of files.
 type Quota struct {
 	Bytes int64 // total length of all files
 	Files int   // number of files and directories, without the root
 }
 
-// SetQuota limits the files. Calls that exceed a limit fail like those that exceed the capacity, but
+// SetQuota sets a quota. Calls that exceed a limit fail like those that exceed the capacity, but
 // with syscall.EDQUOT. Existing files stay. A limit of 0 means none.
 func (d *FS) SetQuota(q Quota) {
 	d.mu.Lock()
@@ -235,11 +236,12 @@ func (d *FS) SetQuota(q Quota) {
 	d.quota = q
 }
 
-// SetCopyOnWrite makes the file system write changed blocks to free space, like btrfs. So calls that
-// free space, or need none otherwise, fail with syscall.ENOSPC and do nothing without some free bytes:
-// change for a Truncate and for a WriteAt over existing bytes, and rename for a Rename.
+// SetCopyOnWrite makes the file system write changed blocks to free space, like btrfs. A Truncate
+// and a WriteAt over existing bytes then need change free bytes, and a Rename needs rename free
+// bytes. Otherwise they fail with syscall.ENOSPC and have no effect.
 func (d *FS) SetCopyOnWrite(change, rename int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.changeNeeds, d.renameNeeds = change, rename
+	d.changeNeeds = change
+	d.renameNeeds = rename
 }

@@ -4,7 +4,7 @@ package crashfs
 // touch one page.
 const pageSize = 4096
 
-// A content is the bytes of a file, copy on write by page. A copy costs one pointer per page. The
+// A content is the bytes of a file, copy-on-write by page. A copy costs one pointer per page. The
 // zero content is an empty file.
 type content struct {
 	size  int64
@@ -43,7 +43,8 @@ func (c *content) readAt(p []byte, off int64) int {
 		} else {
 			clear(part)
 		}
-		p, off = p[len(part):], off+int64(len(part))
+		p = p[len(part):]
+		off += int64(len(part))
 	}
 	return n
 }
@@ -56,7 +57,8 @@ func (c *content) writeAt(p []byte, off int64) {
 	c.extend(off + int64(len(p)))
 	for len(p) > 0 {
 		n := copy(c.page(off / pageSize)[off%pageSize:], p)
-		p, off = p[n:], off+int64(n)
+		p = p[n:]
+		off += int64(n)
 	}
 }
 
@@ -86,7 +88,8 @@ func (c *content) page(i int64) []byte {
 		if p != nil {
 			mine.bytes = p.bytes
 		}
-		c.pages[i], p = mine, mine
+		c.pages[i] = mine
+		p = mine
 	}
 	return p.bytes[:]
 }

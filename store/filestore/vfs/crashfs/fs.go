@@ -30,7 +30,7 @@ var (
 // New returns a file system with an empty root directory.
 func New() *FS {
 	root := &node{dir: true}
-	return newFS(names{now: newTree(root), durable: newTree(root)})
+	return newFS(names{visible: newTree(root), durable: newTree(root)})
 }
 
 func newFS(n names) *FS {
@@ -39,10 +39,10 @@ func newFS(n names) *FS {
 
 // List implements vfs.FS.
 func (d *FS) List(dir string) (list []string, err error) {
-	err = d.act(Call{Kind: List, Name: dir}, func() error {
+	err = d.callOrFail(Call{Kind: List, Name: dir}, func() error {
 		n, err := d.dir(dir)
 		if err == nil {
-			list = slices.Sorted(maps.Keys(d.names.now.dirs[n]))
+			list = slices.Sorted(maps.Keys(d.names.visible.dirs[n]))
 		}
 		return err
 	})
@@ -51,18 +51,19 @@ func (d *FS) List(dir string) (list []string, err error) {
 
 // MakeDir implements vfs.FS.
 func (d *FS) MakeDir(dir string) error {
-	return d.act(Call{Kind: MakeDir, Name: dir}, func() error {
-		at, n, err := d.names.now.find(dir)
-		if err == nil && n != nil {
-			err = fs.ErrExist
+	return d.callOrFail(Call{Kind: MakeDir, Name: dir}, func() error {
+		at, n, err := d.names.visible.find(dir)
+		if err != nil {
+			return err
 		}
-		if err == nil {
-			err = d.roomForFile()
+		if n != nil {
+			return fs.ErrExist
 		}
-		if err == nil {
-			d.names.move(&node{dir: true}, place{}, at)
+		if err := d.checkFileQuota(); err != nil {
+			return err
 		}
-		return err
+		d.names.move(&node{dir: true}, dirEntry{}, at)
+		return nil
 	})
 }
 
@@ -81,7 +82,7 @@ func (d *FS) Create(name string) (vfs.File, error) {
 	return d.openFile(Call{Kind: Create, Name: name}, func(name string) (*node, error) {
 		n, err := d.fileOrNew(name)
 		if err == nil {
-			n.do(change{at: 0})
+			n.apply(change{at: 0})
 		}
 		return n, err
 	})
@@ -89,8 +90,8 @@ func (d *FS) Create(name string) (vfs.File, error) {
 
 // Rename implements vfs.FS.
 func (d *FS) Rename(from, to string) error {
-	return d.act(Call{Kind: Rename, Name: from, To: to}, func() error {
-		t := d.names.now
+	return d.callOrFail(Call{Kind: Rename, Name: from, To: to}, func() error {
+		t := d.names.visible
 		old, n, err := t.find(from)
 		if err == nil && n == nil {
 			err = fs.ErrNotExist
@@ -98,16 +99,16 @@ func (d *FS) Rename(from, to string) error {
 		if err != nil {
 			return err
 		}
-		if free, err := d.room(); free < d.renameNeeds {
+		if free, err := d.freeSpace(); free < d.renameNeeds {
 			return err
 		}
-		at, there, err := t.find(to)
+		at, existing, err := t.find(to)
 		switch {
 		case err != nil:
 			return err
-		case there != nil && there.dir:
+		case existing != nil && existing.dir:
 			return fs.ErrExist
-		case there != nil && n.dir:
+		case existing != nil && n.dir:
 			return syscall.ENOTDIR
 		case t.under(n)[at.dir]:
 			return fs.ErrInvalid
@@ -119,8 +120,8 @@ func (d *FS) Rename(from, to string) error {
 
 // Remove implements vfs.FS.
 func (d *FS) Remove(name string) error {
-	return d.act(Call{Kind: Remove, Name: name}, func() error {
-		at, n, err := d.names.now.find(name)
+	return d.callOrFail(Call{Kind: Remove, Name: name}, func() error {
+		at, n, err := d.names.visible.find(name)
 		switch {
 		case err != nil:
 			return err
@@ -128,10 +129,10 @@ func (d *FS) Remove(name string) error {
 			return fs.ErrNotExist
 		case at.dir == nil:
 			return fs.ErrInvalid
-		case len(d.names.now.dirs[n]) > 0:
+		case len(d.names.visible.dirs[n]) > 0:
 			return syscall.ENOTEMPTY
 		}
-		d.names.move(n, at, place{})
+		d.names.move(n, at, dirEntry{})
 		return nil
 	})
 }
@@ -144,8 +145,9 @@ func (d *FS) Resolve(path string) (string, error) {
 // OpenDir implements vfs.FS.
 func (d *FS) OpenDir(dir string) (vfs.Dir, error) {
 	h := &dirHandle{d: d, name: dir}
-	err := d.act(Call{Kind: OpenDir, Name: dir}, func() (err error) {
-		if h.node, err = d.dir(dir); err == nil {
+	err := d.callOrFail(Call{Kind: OpenDir, Name: dir}, func() (err error) {
+		h.node, err = d.dir(dir)
+		if err == nil {
 			d.open[h] = dir
 		}
 		return err
@@ -188,7 +190,7 @@ func (h *dirHandle) Close() error {
 // Lock implements vfs.FS.
 func (d *FS) Lock(name string) (io.Closer, error) {
 	l := &lock{d: d, name: name}
-	err := d.act(Call{Kind: Lock, Name: name}, func() (err error) {
+	err := d.callOrFail(Call{Kind: Lock, Name: name}, func() (err error) {
 		l.node, err = d.fileOrNew(name)
 		switch {
 		case err != nil:
@@ -238,7 +240,7 @@ func (l *lock) Close() error {
 
 // dir returns the directory of a path.
 func (d *FS) dir(path string) (*node, error) {
-	_, n, err := d.names.now.find(path)
+	_, n, err := d.names.visible.find(path)
 	switch {
 	case err != nil:
 		return nil, err
@@ -252,7 +254,7 @@ func (d *FS) dir(path string) (*node, error) {
 
 // file returns the file of a path.
 func (d *FS) file(path string) (*node, error) {
-	_, n, err := d.names.now.find(path)
+	_, n, err := d.names.visible.find(path)
 	switch {
 	case err != nil:
 		return nil, err
@@ -266,15 +268,15 @@ func (d *FS) file(path string) (*node, error) {
 
 // fileOrNew returns the file of a path, and creates it if necessary.
 func (d *FS) fileOrNew(path string) (*node, error) {
-	at, n, err := d.names.now.find(path)
+	at, n, err := d.names.visible.find(path)
 	if err != nil || n != nil {
 		return d.file(path)
 	}
-	if err := d.roomForFile(); err != nil {
+	if err := d.checkFileQuota(); err != nil {
 		return nil, err
 	}
 	n = &node{}
-	d.names.move(n, place{}, at)
+	d.names.move(n, dirEntry{}, at)
 	return n, nil
 }
 
@@ -288,19 +290,19 @@ func (d *FS) Free(string) (int64, error) {
 	if d.capacity < 0 && d.quota.Bytes == 0 {
 		return 0, errors.ErrUnsupported
 	}
-	free, _ := d.room()
+	free, _ := d.freeSpace()
 	return free, nil
 }
 
-// room returns how many bytes can be added to files, and the error of a call that adds more.
-func (d *FS) room() (free int64, err error) {
+// freeSpace returns how many bytes can be added to files, and the error of a call that adds more.
+func (d *FS) freeSpace() (free int64, err error) {
 	free, err = maxSize, syscall.ENOSPC
 	if d.capacity < 0 && d.quota.Bytes == 0 {
 		return free, err
 	}
 	used := int64(0)
-	for _, n := range d.names.now.walk() {
-		used += n.now.size
+	for _, n := range d.names.visible.walk() {
+		used += n.visible.size
 	}
 	if d.capacity >= 0 {
 		free = max(d.capacity-used, 0)
@@ -311,13 +313,13 @@ func (d *FS) room() (free int64, err error) {
 	return free, err
 }
 
-// roomForFile returns an error if there can be no more files.
-func (d *FS) roomForFile() error {
+// checkFileQuota returns an error if the quota permits no more files.
+func (d *FS) checkFileQuota() error {
 	if d.quota.Files == 0 {
 		return nil
 	}
 	n := -1 // the root
-	for range d.names.now.walk() {
+	for range d.names.visible.walk() {
 		n++
 	}
 	if n >= d.quota.Files {

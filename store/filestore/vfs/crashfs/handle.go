@@ -22,8 +22,9 @@ var _ vfs.File = (*handle)(nil)
 // openFile opens the file that find returns. It is writable unless the call is Open.
 func (d *FS) openFile(c Call, find func(name string) (*node, error)) (vfs.File, error) {
 	h := &handle{d: d, name: c.Name, writable: c.Kind != Open}
-	err := d.act(c, func() (err error) {
-		if h.node, err = find(c.Name); err == nil {
+	err := d.callOrFail(c, func() (err error) {
+		h.node, err = find(c.Name)
+		if err == nil {
 			d.open[h] = c.Name
 		}
 		return err
@@ -44,8 +45,8 @@ func (h *handle) call(k Kind, do func(*fault) error) error {
 	})
 }
 
-// act is FS.act for an open file.
-func (h *handle) act(k Kind, do func() error) error {
+// callOrFail is FS.callOrFail for an open file.
+func (h *handle) callOrFail(k Kind, do func() error) error {
 	return h.call(k, func(fault *fault) error {
 		if fault != nil {
 			return fault.err
@@ -56,11 +57,12 @@ func (h *handle) act(k Kind, do func() error) error {
 
 // ReadAt implements vfs.File.
 func (h *handle) ReadAt(p []byte, off int64) (n int, err error) {
-	err = h.act(ReadAt, func() error {
+	err = h.callOrFail(ReadAt, func() error {
 		if off < 0 {
 			return syscall.EINVAL
 		}
-		if n = h.node.now.readAt(p, off); n < len(p) {
+		n = h.node.visible.readAt(p, off)
+		if n < len(p) {
 			return io.EOF
 		}
 		return nil
@@ -79,10 +81,12 @@ func (h *handle) WriteAt(p []byte, off int64) (n int, err error) {
 		}
 		limit, err := h.limit(p, off)
 		if fault != nil {
-			limit, err = min(limit, fault.bytes), fault.err
+			limit = min(limit, fault.bytes)
+			err = fault.err
 		}
-		if n = limit; n > 0 {
-			h.node.do(change{data: append([]byte(nil), p[:n]...), at: off})
+		n = limit
+		if n > 0 {
+			h.node.apply(change{data: append([]byte(nil), p[:n]...), at: off})
 		}
 		return err
 	})
@@ -91,8 +95,8 @@ func (h *handle) WriteAt(p []byte, off int64) (n int, err error) {
 
 // limit returns how many bytes of a write fit, and an error if that is not all.
 func (h *handle) limit(p []byte, off int64) (int, error) {
-	size := h.node.now.size
-	free, err := h.d.room()
+	size := h.node.visible.size
+	free, err := h.d.freeSpace()
 	if off < size && free < h.d.changeNeeds {
 		return 0, err
 	}
@@ -105,23 +109,25 @@ func (h *handle) limit(p []byte, off int64) (int, error) {
 
 // Truncate implements vfs.File.
 func (h *handle) Truncate(size int64) error {
-	return h.act(Truncate, func() error {
-		free, err := h.d.room()
+	return h.callOrFail(Truncate, func() error {
+		free, err := h.d.freeSpace()
 		switch {
 		case !h.writable || size < 0:
 			return syscall.EINVAL
-		case size > min(h.node.now.size+free, maxSize) || size != h.node.now.size && free < h.d.changeNeeds:
+		case size > min(h.node.visible.size+free, maxSize):
+			return err
+		case size != h.node.visible.size && free < h.d.changeNeeds:
 			return err
 		}
-		h.node.do(change{at: size})
+		h.node.apply(change{at: size})
 		return nil
 	})
 }
 
 // Size implements vfs.File.
 func (h *handle) Size() (size int64, err error) {
-	err = h.act(Size, func() error {
-		size = h.node.now.size
+	err = h.callOrFail(Size, func() error {
+		size = h.node.visible.size
 		return nil
 	})
 	return size, err

@@ -31,7 +31,7 @@ func (d *FS) Strict() *FS {
 func (d *FS) Mix(rng *rand.Rand) *FS {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return image(d.names.risk(rng), func(f *file) content { return f.risk(rng) })
+	return image(d.names.afterPowerCut(rng), func(f *file) content { return f.afterPowerCut(rng) })
 }
 
 // image returns a file system with the names of a tree and the contents that bytes returns.
@@ -39,12 +39,12 @@ func image(t tree, bytes func(*file) content) *FS {
 	copies := map[*node]*node{}
 	for _, n := range t.walk() {
 		c := &node{dir: n.dir}
-		c.now = bytes(&n.file)
-		c.durable = c.now.clone()
+		c.visible = bytes(&n.file)
+		c.durable = c.visible.clone()
 		copies[n] = c
 	}
 	t = t.copy(func(n *node) *node { return copies[n] })
-	return newFS(names{now: t, durable: t.clone()})
+	return newFS(names{visible: t, durable: t.clone()})
 }
 
 // Everything returns the state after the death of the process without a power cut: everything that
@@ -60,9 +60,9 @@ func (d *FS) Everything() *FS {
 		}
 		return copies[n]
 	}
-	c := names{now: d.names.now.copy(of), durable: d.names.durable.copy(of)}
+	c := names{visible: d.names.visible.copy(of), durable: d.names.durable.copy(of)}
 	for _, m := range d.names.pending {
-		from, to := place{of(m.from.dir), m.from.name}, place{of(m.to.dir), m.to.name}
+		from, to := dirEntry{of(m.from.dir), m.from.name}, dirEntry{of(m.to.dir), m.to.name}
 		c.pending = append(c.pending, move{of(m.node), from, to, m.failed})
 	}
 	return newFS(c)
@@ -86,9 +86,9 @@ type Info struct {
 func (d *FS) Files() (files []Info) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for path, n := range d.names.now.walk() {
+	for path, n := range d.names.visible.walk() {
 		if !n.dir {
-			files = append(files, Info{path, n.now.size})
+			files = append(files, Info{path, n.visible.size})
 		}
 	}
 	slices.SortFunc(files, func(a, b Info) int { return strings.Compare(a.Name, b.Name) })
@@ -104,7 +104,7 @@ func (d *FS) ReadFile(name string) ([]byte, error) {
 	if err != nil {
 		return nil, &fs.PathError{Op: "ReadFile", Path: name, Err: err}
 	}
-	return n.now.all(), nil
+	return n.visible.all(), nil
 }
 
 // WriteFile replaces or creates a file in an existing directory. The bytes and the path are durable
@@ -116,13 +116,15 @@ func (d *FS) WriteFile(name string, data []byte) error {
 	if err != nil {
 		return &fs.PathError{Op: "WriteFile", Path: name, Err: err}
 	}
-	n.now = content{}
-	n.now.writeAt(data, 0)
-	n.durable, n.pending, n.lost = n.now.clone(), nil, nil
-	dir := d.names.now.root
+	n.visible = content{}
+	n.visible.writeAt(data, 0)
+	n.durable = n.visible.clone()
+	n.pending = nil
+	n.lost = nil
+	dir := d.names.visible.root
 	for _, name := range split(name) {
 		d.names.sync(dir)
-		dir = d.names.now.at(place{dir, name})
+		dir = d.names.visible.at(dirEntry{dir, name})
 	}
 	return nil
 }

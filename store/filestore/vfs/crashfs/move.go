@@ -9,12 +9,12 @@ import (
 // A move creates, renames or removes a node. from is zero for a new node, and to for a removed one.
 type move struct {
 	node     *node
-	from, to place
+	from, to dirEntry
 	failed   bool // a sync of its directory has failed
 }
 
-// do applies the move. It replaces any node that has the new name.
-func (m move) do(t tree) {
+// apply applies the move. It replaces any node that has the new name.
+func (m move) apply(t tree) {
 	if m.from.dir != nil {
 		delete(t.dirs[m.from.dir], m.from.name)
 	}
@@ -22,7 +22,7 @@ func (m move) do(t tree) {
 		return
 	}
 	if m.from.dir != nil {
-		t.unname(m.node)
+		t.unlink(m.node)
 	}
 	if t.dirs[m.to.dir] == nil {
 		t.dirs[m.to.dir] = map[string]*node{}
@@ -35,10 +35,10 @@ func (m move) do(t tree) {
 // and a new LOG is created. A disk that has only the new LOG would have lost the old one.
 func (m move) try(t tree) tree {
 	moved := t.clone()
-	m.do(moved)
+	m.apply(moved)
 	left := moved.under(t.root)
 	for n := range t.under(t.root) {
-		if !left[n] && !n.gone {
+		if !left[n] && !n.removed {
 			return t
 		}
 	}
@@ -61,19 +61,19 @@ func (m move) dirs() (dirs []*node) {
 
 // names are the names of a file system: as calls see them, and on the disk.
 type names struct {
-	now     tree
+	visible tree
 	durable tree
-	pending []move // moves since the last SyncDir, in order; they lead from durable to now
+	pending []move // moves since the last SyncDir, in order; they lead from durable to visible
 }
 
 // move applies a move that becomes durable with the next SyncDir.
-func (n *names) move(node *node, from, to place) {
-	if replaced := n.now.at(to); replaced != nil {
-		replaced.gone = true
+func (n *names) move(node *node, from, to dirEntry) {
+	if replaced := n.visible.at(to); replaced != nil {
+		replaced.removed = true
 	}
-	node.gone = to.dir == nil
+	node.removed = to.dir == nil
 	m := move{node: node, from: from, to: to}
-	m.do(n.now)
+	m.apply(n.visible)
 	n.pending = append(n.pending, m)
 }
 
@@ -83,10 +83,12 @@ func (n *names) move(node *node, from, to place) {
 //
 // After a failed sync, the next one writes nothing unless the directory has changed again.
 func (n *names) sync(dir *node) {
-	if !slices.ContainsFunc(n.pending, func(m move) bool { return !m.failed && slices.Contains(m.dirs(), dir) }) {
+	dirties := func(m move) bool { return !m.failed && slices.Contains(m.dirs(), dir) }
+	if !slices.ContainsFunc(n.pending, dirties) {
 		return
 	}
-	dirs, all := map[*node]bool{dir: true}, false
+	dirs := map[*node]bool{dir: true}
+	all := false
 	onDisk := sync.OnceValue(func() map[*node]bool { return n.durable.under(n.durable.root) })
 	var done, rest []move
 	for _, m := range slices.Backward(n.pending) {
@@ -102,7 +104,7 @@ func (n *names) sync(dir *node) {
 		all = all || len(changed) > 1 && m.to.dir != nil && !onDisk()[m.to.dir]
 	}
 	for _, m := range slices.Backward(done) {
-		m.do(n.durable)
+		m.apply(n.durable)
 	}
 	slices.Reverse(rest)
 	n.pending = rest
@@ -115,10 +117,10 @@ func (n *names) failSync(dir *node) {
 	}
 }
 
-// risk returns names that a power cut may leave.
-func (n *names) risk(rng *rand.Rand) tree {
+// afterPowerCut returns names that a power cut may leave.
+func (n *names) afterPowerCut(rng *rand.Rand) tree {
 	t := n.durable
-	whole, lost := span(rng, len(n.pending))
+	whole, lost := splitSurvivors(rng, len(n.pending))
 	for i, m := range n.pending[:lost] {
 		if i < whole || rng.IntN(2) == 0 {
 			t = m.try(t)

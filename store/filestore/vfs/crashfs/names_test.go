@@ -74,7 +74,7 @@ func (r *namesRun) step() {
 // dir returns the path of a random directory.
 func (r *namesRun) dir() string {
 	var dirs []string
-	for path, n := range r.d.names.now.walk() {
+	for path, n := range r.d.names.visible.walk() {
 		if n.dir {
 			dirs = append(dirs, path)
 		}
@@ -88,17 +88,17 @@ func (r *namesRun) path() string { return filepath.Join(r.dir(), string(rune('a'
 func (r *namesRun) syncDir(path string) {
 	r.Helper()
 	require.NoError(r, vfs.SyncDir(r.d, path))
-	r.checkImages(view(r.T, r.d.names.now)[path])
+	r.checkImages(view(r.T, r.d.names.visible)[path])
 }
 
 func (r *namesRun) syncAll() {
-	for path, n := range r.d.names.now.walk() {
+	for path, n := range r.d.names.visible.walk() {
 		if n.dir {
 			require.NoError(r, vfs.SyncDir(r.d, path))
 		}
 	}
 	require.Empty(r, r.d.names.pending)
-	require.True(r, maps.Equal(view(r.T, r.d.names.now), view(r.T, r.d.names.durable)))
+	require.True(r, maps.Equal(view(r.T, r.d.names.visible), view(r.T, r.d.names.durable)))
 }
 
 // checkImages checks the trees that a power cut may leave. synced is the directory that was synced
@@ -106,7 +106,7 @@ func (r *namesRun) syncAll() {
 func (r *namesRun) checkImages(synced *node) {
 	r.Helper()
 	names := &r.d.names
-	now := names.now
+	now := names.visible
 	all := names.durable
 	for _, m := range names.pending {
 		all = m.try(all)
@@ -115,14 +115,14 @@ func (r *namesRun) checkImages(synced *node) {
 	for i := range 6 {
 		left := names.durable
 		if i > 0 {
-			left = names.risk(r.rng)
+			left = names.afterPowerCut(r.rng)
 		}
 		has := map[*node]bool{}
 		for _, n := range view(r.T, left) {
 			has[n] = true
 		}
 		for n := range r.safe {
-			if !n.gone && !has[n] {
+			if !n.removed && !has[n] {
 				require.Fail(r, "a durable node is lost")
 			}
 		}

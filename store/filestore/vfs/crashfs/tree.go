@@ -14,16 +14,19 @@ import (
 
 // A node is a file or a directory. It has one name, or none after it was removed.
 type node struct {
-	dir    bool
-	locked bool
-	gone   bool // removed or replaced, as calls see it
-	file        // contents, unless it is a directory
+	dir     bool
+	locked  bool
+	removed bool // removed or replaced, as calls see it
+	file         // contents, unless it is a directory
 }
 
 // copy returns a copy of the node without its lock.
 func (n *node) copy() *node {
-	c := &node{dir: n.dir, gone: n.gone}
-	c.now, c.durable, c.pending, c.lost = n.now.clone(), n.durable.clone(), slices.Clone(n.pending), n.lost
+	c := &node{dir: n.dir, removed: n.removed}
+	c.visible = n.visible.clone()
+	c.durable = n.durable.clone()
+	c.pending = slices.Clone(n.pending)
+	c.lost = n.lost
 	return c
 }
 
@@ -61,34 +64,34 @@ func (t tree) copy(of func(*node) *node) tree {
 	return c
 }
 
-// A place is a name in a directory. The root has the zero place.
-type place struct {
+// A dirEntry is a name in a directory. The root has the zero dirEntry.
+type dirEntry struct {
 	dir  *node
 	name string
 }
 
-// at returns the node at a place, or nil.
-func (t tree) at(p place) *node { return t.dirs[p.dir][p.name] }
+// at returns the node at a dirEntry, or nil.
+func (t tree) at(p dirEntry) *node { return t.dirs[p.dir][p.name] }
 
-// unname removes all names of a node.
-func (t tree) unname(gone *node) {
+// unlink removes all names of a node.
+func (t tree) unlink(removed *node) {
 	for _, entries := range t.dirs {
-		maps.DeleteFunc(entries, func(_ string, n *node) bool { return n == gone })
+		maps.DeleteFunc(entries, func(_ string, n *node) bool { return n == removed })
 	}
 }
 
-// find returns the place of a path and the node there, or nil. Only the last element may be
+// find returns the dirEntry of a path and the node there, or nil. Only the last element may be
 // missing.
-func (t tree) find(path string) (p place, n *node, err error) {
+func (t tree) find(path string) (p dirEntry, n *node, err error) {
 	n = t.root
 	for _, name := range split(path) {
 		switch {
 		case n == nil:
-			return place{}, nil, fs.ErrNotExist
+			return dirEntry{}, nil, fs.ErrNotExist
 		case !n.dir:
-			return place{}, nil, syscall.ENOTDIR
+			return dirEntry{}, nil, syscall.ENOTDIR
 		}
-		p = place{n, name}
+		p = dirEntry{n, name}
 		n = t.at(p)
 	}
 	return p, n, nil
@@ -98,7 +101,8 @@ func (t tree) find(path string) (p place, n *node, err error) {
 // with the element before it.
 func split(path string) (names []string) {
 	path = path[len(filepath.VolumeName(path)):]
-	for name := range strings.FieldsFuncSeq(path, func(r rune) bool { return r < utf8.RuneSelf && os.IsPathSeparator(byte(r)) }) {
+	isSeparator := func(r rune) bool { return r < utf8.RuneSelf && os.IsPathSeparator(byte(r)) }
+	for name := range strings.FieldsFuncSeq(path, isSeparator) {
 		switch name {
 		case ".":
 		case "..":

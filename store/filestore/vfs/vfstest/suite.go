@@ -9,6 +9,7 @@
 package vfstest
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/revkv/kv/store/filestore/vfs"
@@ -32,14 +33,7 @@ type testCase struct {
 	run     func(*trial)
 }
 
-var cases = joinCases(nameCases, byteCases)
-
-func joinCases(lists ...[]testCase) (all []testCase) {
-	for _, list := range lists {
-		all = append(all, list...)
-	}
-	return all
-}
+var cases = slices.Concat(nameCases, byteCases)
 
 // check runs the case in an empty directory.
 func (c *testCase) check(t testing.TB, files vfs.FS, dir string) {
