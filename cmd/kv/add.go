@@ -2,6 +2,10 @@ package main
 
 import (
 	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -16,8 +20,8 @@ func (a *app) add(c *command) {
 	c.Short = "Create a bucket"
 	c.Long = `Create a bucket, and the directory if it does not exist.
 
-If the bucket exists with the same configuration, nothing happens. If it has
-another one, that is an error.`
+If the bucket exists with the same configuration, nothing happens. If its
+configuration differs, that is an error.`
 	c.Example = "  kv add Bucket1 --history 3 --description \"user settings\""
 	configured := c.addConfig()
 	options := c.addServerConfig()
@@ -39,7 +43,7 @@ another one, that is an error.`
 func (a *app) edit(c *command) {
 	c.Use = "edit <bucket>"
 	c.Short = "Change the configuration of a bucket"
-	c.Long = `Change the configuration of a bucket. Everything without a flag stays as it is.
+	c.Long = `Change the configuration of a bucket. Settings without a flag are unchanged.
 
 If a shorter history or TTL removes revisions, the command asks first.`
 	c.Example = "  kv edit Bucket1 --history 10 --ttl 24h"
@@ -60,13 +64,15 @@ If a shorter history or TTL removes revisions, the command asks first.`
 	}
 }
 
-// confirmLimits asks a question if a bucket would not keep all its revisions with another configuration.
+// confirmLimits asks for confirmation if a new configuration would remove revisions.
 func (a *app) confirmLimits(b backend.Bucket, cfg kv.Config) error {
 	old := b.Config()
-	if shorter := cfg.TTL > 0 && (old.TTL == 0 || cfg.TTL < old.TTL); a.force || !shorter && cfg.History >= old.History {
+	shorterTTL := cfg.TTL > 0 && (old.TTL == 0 || cfg.TTL < old.TTL)
+	if a.force || !shorterTTL && cfg.History >= old.History {
 		return nil
 	}
-	surplus, kept := 0, map[string]int{} // of keys whose oldest revisions have been counted
+	surplus := 0
+	kept := map[string]int{} // revisions per key
 	for e, err := range b.Watch(a.ctx, backend.Watch{Pattern: ">", From: 1, MetaOnly: true}) {
 		switch {
 		case err != nil:
@@ -83,8 +89,8 @@ func (a *app) confirmLimits(b backend.Bucket, cfg kv.Config) error {
 	return a.confirm("Remove %s beyond the new limits from bucket %s?", count(surplus, "revision"), a.bucket)
 }
 
-// addConfig adds the flags for the configuration of a bucket, with the names of "nats kv". It returns a function that
-// changes the fields whose flags were given.
+// addConfig adds the configuration flags, which are named as in "nats kv". It returns a function
+// that applies the given flags to a configuration.
 func (c *command) addConfig() func(kv.Config) kv.Config {
 	history := option(c, "history", "keep this `number` of revisions of each key, up to 64; a new bucket keeps 1", parseHistory)
 	ttl := option(c, "ttl", "expire revisions after this `duration`, such as 90s or 7d; 0 is never", parseDuration)
@@ -111,7 +117,29 @@ func (c *command) addConfig() func(kv.Config) kv.Config {
 	}
 }
 
-// canBeEmpty is a flag whose value can be empty, although its type does not accept that.
+// configFlags returns the flags of "kv add" that reproduce a configuration, except for marker TTLs.
+func configFlags(cfg kv.Config) (flags []string) {
+	add := func(isSet bool, flag string, value any) {
+		if isSet {
+			flags = append(flags, flag, fmt.Sprint(value))
+		}
+	}
+	add(cfg.History > 1, "--history", cfg.History)
+	add(cfg.TTL > 0, "--ttl", cfg.TTL)
+	add(cfg.MaxValueSize > 0, "--max-value-size", cfg.MaxValueSize)
+	add(cfg.MaxBytes > 0, "--max-bucket-size", cfg.MaxBytes)
+	add(cfg.Description != "", "--description", cfg.Description)
+	for _, name := range slices.Sorted(maps.Keys(cfg.Metadata)) {
+		pair := name + "=" + cfg.Metadata[name]
+		if strings.Count(pair, "=") > 1 { // the flag then parses its value as CSV
+			pair = `"` + strings.ReplaceAll(pair, `"`, `""`) + `"`
+		}
+		add(true, "--metadata", pair)
+	}
+	return flags
+}
+
+// canBeEmpty wraps a flag value so that it accepts the empty string.
 type canBeEmpty struct{ pflag.Value }
 
 func (f canBeEmpty) Set(text string) error {
@@ -123,9 +151,9 @@ func (f canBeEmpty) Set(text string) error {
 
 func (a *app) promote(c *command) {
 	c.Use = "promote <bucket>"
-	c.Short = "Make a replica a bucket like others"
-	c.Long = `Make a replica, the copy of a bucket on a server, a bucket like others. It keeps
-all revisions, accepts writes, and does not follow the server any more. Nothing
+	c.Short = "Turn a replica into an ordinary bucket"
+	c.Long = `Turn a replica, the local copy of a bucket on a server, into an ordinary bucket.
+It keeps all revisions, accepts writes, and stops following the server. Nothing
 is sent to the server.`
 	c.Example = "  kv promote settings --dir /var/lib/app/buckets"
 	c.run = func([]string) error {

@@ -4,4 +4,5 @@ package main
 
 import "os/exec"
 
+// detach has no effect on this system.
 func detach(*exec.Cmd) {}

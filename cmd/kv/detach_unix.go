@@ -7,5 +7,5 @@ import (
 	"syscall"
 )
 
-// detach keeps the Ctrl+C that ends this program from a command.
+// detach starts a command in its own session, so that Ctrl-C does not reach it.
 func detach(cmd *exec.Cmd) { cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} }

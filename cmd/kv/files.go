@@ -16,7 +16,8 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/ui"
 )
 
-// converted returns what a function makes of each element of a list. It is not nil, which JSON shows as null.
+// converted applies convert to each element of a list. The result is never nil, which JSON would
+// encode as null.
 func converted[From, To any](list []From, convert func(From) To) []To {
 	out := make([]To, len(list))
 	for i, element := range list {
@@ -28,20 +29,20 @@ func converted[From, To any](list []From, convert func(From) To) []To {
 // stdio is the file name that means standard input or output.
 const stdio = "-"
 
-// isStdout reports whether a file name is that of standard output.
+// isStdout reports whether a file name denotes standard output.
 func isStdout(name string) bool { return name == stdio || name == "/dev/stdout" }
 
-// writeFile calls write with a new file, or with standard output, and shows how far it is. It does not
-// replace an existing file, and removes the new one after an error. At the end it shows the name and the size
-// of the file. The parameter size is an estimate, or 0.
-func (a *app) writeFile(what, name string, size int64, write func(io.Writer) error) error {
+// writeFile calls write with a new file or with standard output. It never replaces an existing
+// file, and removes the new one after an error. The progress bar has a label and an estimated size,
+// which may be 0.
+func (a *app) writeFile(label, name string, size int64, write func(io.Writer) error) error {
 	if isStdout(name) {
 		if a.ui.OutTerminal {
 			return usagef("will not write binary data to a terminal: name a file")
 		}
 		return write(a.ui.Out)
 	}
-	if info, err := os.Stat(name); err == nil && !info.Mode().IsRegular() && !info.IsDir() { // a pipe, or the null device
+	if info, err := os.Stat(name); err == nil && !info.Mode().IsRegular() && !info.IsDir() { // a pipe or a device
 		file, err := os.OpenFile(name, os.O_WRONLY, 0)
 		if err != nil {
 			return err
@@ -55,64 +56,81 @@ func (a *app) writeFile(what, name string, size int64, write func(io.Writer) err
 	if err != nil {
 		return err
 	}
-	if err = write(io.MultiWriter(file, a.ui.Progress(what, size))); err == nil {
+	err = write(io.MultiWriter(file, a.ui.Progress(label, size)))
+	if err == nil {
 		err = file.Sync()
 	}
-	written, sizing := file.Seek(0, io.SeekCurrent)
-	if err = errors.Join(err, sizing, file.Close()); err != nil {
+	written, seekErr := file.Seek(0, io.SeekCurrent)
+	if err := errors.Join(err, seekErr, file.Close()); err != nil {
 		return errors.Join(err, os.Remove(name))
 	}
 	a.ui.Remarkf("Wrote %s to %s", sizeText(written), name)
 	return nil
 }
 
-// open opens a file, or standard input, and shows how much of it was read. It uncompresses the output of gzip. It also
-// returns the file if that can be read again as it is.
-func (a *app) open(what, name string) (_ io.Reader, plain *os.File, _ error) {
-	in, size := a.ui.In, int64(0)
-	if name == stdio && a.ui.InTerminal { // where people wait for the command, and not the reverse
+const gzipMagic = "\x1f\x8b"
+
+// open opens a file or standard input with a progress bar, and decompresses gzip. If the content
+// is that of an uncompressed regular file, it also returns that file.
+func (a *app) open(label, name string) (content io.Reader, seekable *os.File, err error) {
+	if name == stdio && a.ui.InTerminal { // the command would seem to hang
 		return nil, nil, usagef("the file is missing: add its name, or < file")
 	}
+	in := a.ui.In
+	var size int64
 	if name != stdio {
 		file, err := os.Open(name)
 		if err != nil {
 			return nil, nil, err
 		}
 		a.atEnd(file.Close)
-		in = file
-		if info, err := file.Stat(); err == nil && info.IsDir() {
-			return nil, nil, fmt.Errorf("%s is a directory", name)
-		} else if err == nil && info.Mode().IsRegular() {
-			plain, size = file, info.Size()
+		info, err := file.Stat()
+		if err != nil {
+			return nil, nil, err
 		}
+		if info.IsDir() {
+			return nil, nil, fmt.Errorf("%s is a directory", name)
+		}
+		if info.Mode().IsRegular() {
+			seekable = file
+			size = info.Size()
+		}
+		in = file
 	}
-	buffered := bufio.NewReader(io.TeeReader(ui.Interruptible(a.ctx, in), a.ui.Progress(what, size)))
-	if magic, _ := buffered.Peek(2); string(magic) != "\x1f\x8b" { // the next read returns the error
-		return buffered, plain, nil
+	buffered := bufio.NewReader(io.TeeReader(ui.Interruptible(a.ctx, in), a.ui.Progress(label, size)))
+	magic, _ := buffered.Peek(len(gzipMagic)) // the next read returns the error
+	if string(magic) != gzipMagic {
+		return buffered, seekable, nil
 	}
-	unpacked, err := gzip.NewReader(buffered)
-	return unpacked, nil, err
+	content, err = gzip.NewReader(buffered)
+	return content, nil, err
 }
 
-// openTwice is open for a file that is read twice: first everything is checked. If necessary, it makes a temporary copy.
-func (a *app) openTwice(what, name string) (load.Input, error) {
-	in, file, err := a.open("read", name)
-	if err == nil && file == nil {
-		if file, err = a.temporaryFile(); err == nil {
-			_, err = io.Copy(file, in)
-		}
-	}
+// openTwice opens a file for two passes. It copies pipes and compressed input to a temporary file.
+func (a *app) openTwice(label, name string) (load.Input, error) {
+	content, file, err := a.open("read", name)
 	if err != nil {
 		return nil, err
 	}
-	size, err := file.Seek(0, io.SeekEnd) // what is appended later is not checked, and so not read
-	bar := a.ui.Progress(what, 2*size)
+	if file == nil {
+		if file, err = a.temporaryFile(); err != nil {
+			return nil, err
+		}
+		if _, err := io.Copy(file, content); err != nil {
+			return nil, err
+		}
+	}
+	size, err := file.Seek(0, io.SeekEnd) // both passes ignore data that is appended later
+	if err != nil {
+		return nil, err
+	}
+	bar := a.ui.Progress(label, 2*size)
 	return func() io.Reader {
 		return io.TeeReader(ui.Interruptible(a.ctx, io.NewSectionReader(file, 0, size)), bar)
-	}, err
+	}, nil
 }
 
-// temporaryFile creates a file that is removed when the command has ended.
+// temporaryFile creates a file that is removed when the command exits.
 func (a *app) temporaryFile() (*os.File, error) {
 	file, err := os.CreateTemp("", "kv-*")
 	if err == nil {
@@ -129,7 +147,7 @@ func inFile(name string, err error) error {
 	return fmt.Errorf("%s: %w", name, err)
 }
 
-// unmarked returns text in UTF-8 without a byte order mark. Editors write one, and PowerShell writes UTF-16.
-func unmarked(r io.Reader) io.Reader {
+// withoutBOM removes a byte order mark, and converts the UTF-16 that PowerShell writes to UTF-8.
+func withoutBOM(r io.Reader) io.Reader {
 	return transform.NewReader(r, unicode.BOMOverride(transform.Nop))
 }

@@ -15,181 +15,284 @@ import (
 	"github.com/revkv/kv/internal/subject"
 )
 
-// A loader checks a file, compares it with a bucket, and writes the differences.
+const (
+	maxInvalidShown     = 5
+	maxDifferencesShown = 20
+)
+
+// A loader reads a file twice: first it checks every pair, and then it writes those that differ
+// from the bucket.
 type loader struct {
 	load.Options
-	ttl                  time.Duration
-	keep, remove, dryRun bool
+	ttl          time.Duration
+	keep         bool
+	deleteOthers bool
+	dryRun       bool
 
-	app    *app
-	name   string
-	input  load.Input
-	file   *load.File
-	limits backend.Limits
+	app        *app
+	parseFlags func([]string) error // applies additional flags to Options
+	name       string
+	input      load.Input
+	file       *load.File
+	limits     backend.Limits
 
-	checked
+	checkResult
 	result      loadDocument
-	differences *ui.Table // the first ones, in a dry run
+	differences *ui.Table // the first differences, in a dry run
 }
 
-// checked is what the first reading of a file has found.
-type checked struct {
-	last    map[uint64]position // the last pair of each key by its hash, which takes less memory than the key
-	pairs   int
-	twice   int
-	again   string  // about the first key that comes twice
-	invalid []error // about the first keys that are not valid
-	wrong   int     // how many there are
+// A checkResult is what the first pass over a file has found.
+type checkResult struct {
+	last           map[uint64]position // the last pair of each key, by its hash to save memory
+	pairs          int
+	duplicates     int
+	firstDuplicate string
+	invalid        int     // the number of invalid keys
+	firstInvalid   []error // the errors of the first ones
 }
 
+// A position locates a pair. Its index counts from 1.
 type position struct{ index, line int }
 
-var seed = maphash.MakeSeed()
+var keySeed = maphash.MakeSeed()
 
-// check reads the file with add, or with a function that calls it, and rejects what the bucket would reject.
-func (l *loader) check(add func(load.Pair) error) (err error) {
+func hashKey(key string) uint64 { return maphash.String(keySeed, key) }
+
+// run loads the file into the bucket.
+func (l *loader) run() error {
+	a := l.app
+	var err error
+	if l.limits, err = a.limits(); err != nil {
+		return err
+	}
+	if l.ttl > 0 && !l.limits.TTL {
+		return backend.ErrNoTTL
+	}
+	if l.input, err = a.openTwice("load", l.name); err != nil {
+		return err
+	}
+	if err := l.check(l.checkPair); err != nil {
+		return inFile(l.name, fmt.Errorf("%w\nNothing was written.%s", err, l.advice(err)))
+	}
+	how := writing
+	if l.dryRun {
+		how = reading
+	}
+	if err := a.withBucket(how, l.apply); err != nil {
+		return fmt.Errorf("%w%s%s", err, writtenBefore, count(l.result.Written, "key"))
+	}
+	return l.show()
+}
+
+// check is the first pass. The function each is checkPair, or calls it.
+func (l *loader) check(each func(load.Pair) error) error {
+	var err error
 	if l.file, err = load.Open(l.input, l.name, l.Options); err != nil {
 		return err
 	}
-	reset := func() { l.checked = checked{last: map[uint64]position{}} }
-	if err := l.file.Each(reset, add); l.wrong == 0 || err != nil && err != errEnough {
+	reset := func() { l.checkResult = checkResult{last: map[uint64]position{}} }
+	err = l.file.Each(reset, each)
+	switch {
+	case err != nil && err != errTrialLimit:
 		return err
+	case l.invalid > 0:
+		return l.invalidKeysError()
+	case err != nil:
+		return err
+	case l.deleteOthers && l.file.Incomplete() != "":
+		return fmt.Errorf("%s, so --delete would delete keys that its source still has", l.file.Incomplete())
+	case l.deleteOthers && len(l.last) == 0:
+		return errors.New("the file has no keys, and --delete would delete all")
 	}
-	err = errors.Join(l.invalid...)
-	if more := l.wrong - len(l.invalid); more > 0 {
+	return nil
+}
+
+func (l *loader) invalidKeysError() error {
+	err := errors.Join(l.firstInvalid...)
+	if more := l.invalid - len(l.firstInvalid); more > 0 {
 		err = hint(err, "and %s more", count(more, "key"))
 	}
 	return hint(err, "%s --encode-keys replaces other characters, for example @ by =40", keyRule)
 }
 
-// add remembers a pair.
-func (l *loader) add(p load.Pair) error {
-	// The rules for new keys do not apply to one that kv has written to the file, and that a server accepts.
-	isListed := l.file.Format == load.KV && l.Prefix == "" && subject.CheckForeignKey(p.Key) == ""
-	if e, ok := errors.AsType[*kv.KeyError](kv.CheckKey(p.Key)); ok && !isListed {
-		const most = 5
-		if l.wrong++; l.wrong <= most {
-			reason := fmt.Sprintf("key %q: %s", ui.Cell([]byte(p.Text)), e.Reason)
-			l.invalid = append(l.invalid, &load.LineError{Line: p.Line, Reason: reason, Try: [][]string{{"--encode-keys"}}})
-		}
-	}
-	if err := l.limits.Check(backend.Write{Key: p.Key, Value: p.Value}); err != nil {
+// checkPair rejects a pair that the bucket would reject, and records the position of its key.
+func (l *loader) checkPair(p load.Pair) error {
+	l.checkKey(p)
+	if err := l.limits.Check(l.writeOf(p)); err != nil {
 		return &load.LineError{Line: p.Line, Reason: err.Error()}
 	}
-	hash := maphash.String(seed, p.Key)
-	if before, again := l.last[hash]; again && l.file.Format != load.KV { // whose files have the history of keys
-		if err := l.file.CheckDuplicate(p, before.line); err != nil {
+	hash := hashKey(p.Key)
+	if earlier, seen := l.last[hash]; seen && l.file.Format != load.KV { // whose files contain histories
+		if err := l.file.CheckDuplicate(p, earlier.line); err != nil {
 			return err
 		}
-		if l.twice++; l.twice == 1 {
-			l.again = fmt.Sprintf("a key comes twice, and its last value counts: %s is in line %d and line %d", quoted(p.Text), before.line, p.Line)
+		if l.duplicates == 0 {
+			l.firstDuplicate = fmt.Sprintf("%s is in line %d and line %d", quoted(p.Text), earlier.line, p.Line)
 		}
+		l.duplicates++
 	}
 	l.pairs++
-	if l.last[hash] = (position{l.pairs, p.Line}); p.Value == nil {
+	if p.Value == nil {
 		delete(l.last, hash)
+	} else {
+		l.last[hash] = position{index: l.pairs, line: p.Line}
 	}
 	return nil
 }
 
-// sync writes the differences between the file and a bucket, or collects them for a dry run.
-func (l *loader) sync(p backend.Backend, b backend.Bucket) error {
-	now := b
-	if l.limits.TTL && l.ttl == 0 { // a server does not tell which keys expire, but the copy of its bucket does
+// checkKey records an invalid key. A key that kv itself has listed only needs to suit a server.
+func (l *loader) checkKey(p load.Pair) {
+	e, isInvalid := errors.AsType[*kv.KeyError](kv.CheckKey(p.Key))
+	if !isInvalid || l.file.Format == load.KV && l.Prefix == "" && subject.CheckForeignKey(p.Key) == "" {
+		return
+	}
+	l.invalid++
+	if l.invalid <= maxInvalidShown {
+		reason := fmt.Sprintf("key %q: %s", ui.Cell([]byte(p.Text)), e.Reason)
+		l.firstInvalid = append(l.firstInvalid, &load.LineError{Line: p.Line, Reason: reason, Try: [][]string{{"--encode-keys"}}})
+	}
+}
+
+// writeOf returns the write that stores a pair.
+func (l *loader) writeOf(p load.Pair) backend.Write {
+	w := backend.Write{Method: backend.Put, Key: p.Key, Value: p.Value, TTL: l.ttl, HasTTL: l.ttl > 0}
+	w.AnyKey = kv.CheckKey(p.Key) != nil // checkKey has accepted it
+	if l.keep {
+		w.Method = backend.Create
+	}
+	return w
+}
+
+// apply is the second pass. It writes the differences, or collects them in a dry run.
+func (l *loader) apply(p backend.Backend, b backend.Bucket) error {
+	current := b
+	if l.limits.TTL && l.ttl == 0 { // a server does not report which keys expire, but a copy does
 		copied, err := p.Engine(l.app.ctx, b.Name())
 		if err != nil {
 			return err
 		}
-		now = backend.Local{Bucket: copied}
+		current = backend.Local{Bucket: copied}
 	}
 	l.differences = l.app.ui.NewTable("Differences in bucket "+b.Name(), "", "Key", "Value", "Before")
-	out := batch{write: func(writes []backend.Write) error { return l.write(now, b, writes) }}
+	out := &batch{write: func(writes []backend.Write) error { return l.writeChanges(current, b, writes) }}
 	index := 0
-	err := out.flush(l.file.Each(func() {}, func(p load.Pair) error {
-		if index++; l.last[maphash.String(seed, p.Key)].index != index {
+	err := l.file.Each(func() { index = 0 }, func(p load.Pair) error {
+		index++
+		if l.last[hashKey(p.Key)].index != index { // a later pair supersedes this one
 			return nil
 		}
-		w := backend.Write{Method: backend.Put, Key: p.Key, Value: p.Value, TTL: l.ttl, HasTTL: l.ttl > 0, AnyKey: kv.CheckKey(p.Key) != nil}
-		if l.keep {
-			w.Method = backend.Create
-		}
-		return out.add(w)
-	}))
-	if err != nil || !l.remove {
+		return out.add(l.writeOf(p))
+	})
+	if err != nil {
 		return err
 	}
-	for e, err := range withPrefix(now.Entries(l.app.ctx, ">", kv.MetaOnly()), l.Prefix) {
-		if _, inFile := l.last[maphash.String(seed, e.Key)]; err == nil && !inFile {
-			err = out.add(backend.Write{Method: backend.Delete, Key: e.Key})
-		}
+	if err := out.flush(); err != nil || !l.deleteOthers {
+		return err
+	}
+	return l.deleteMissing(current, out)
+}
+
+// deleteMissing deletes the keys that are not in the file.
+func (l *loader) deleteMissing(current backend.Bucket, out *batch) error {
+	for e, err := range withPrefix(current.Entries(l.app.ctx, ">", kv.MetaOnly()), l.Prefix) {
 		if err != nil {
 			return err
 		}
+		if _, listed := l.last[hashKey(e.Key)]; listed {
+			continue
+		}
+		if err := out.add(backend.Write{Method: backend.Delete, Key: e.Key}); err != nil {
+			return err
+		}
 	}
-	return out.flush(nil)
+	return out.flush()
 }
 
-// write makes those writes that change something. They are all deletions, or none. A key that expires is written again,
-// which renews it.
-func (l *loader) write(now, b backend.Bucket, writes []backend.Write) error {
-	const mostShown = 20
+// writeChanges performs the writes to b that change a value or a deadline in current. Either all
+// of them are deletions, or none is.
+func (l *loader) writeChanges(current, b backend.Bucket, writes []backend.Write) error {
 	entries, errs := make([]kv.Entry, len(writes)), make([]error, len(writes))
-	var reads sync.WaitGroup // a server answers them together
+	var reads sync.WaitGroup // concurrent, so that they share the round trip to a server
 	for i, w := range writes {
-		reads.Go(func() { entries[i], errs[i] = now.Get(l.app.ctx, w.Key) })
+		reads.Go(func() { entries[i], errs[i] = current.Get(l.app.ctx, w.Key) })
 	}
 	reads.Wait()
-	expires, total := l.ttl > 0 || b.Config().TTL > 0, &l.result.Written
-	var changing []backend.Write
+
+	renews := l.ttl > 0 || b.Config().TTL > 0
+	var changes []backend.Write
 	for i, w := range writes {
-		e, what := entries[i], "changed"
+		old, change := entries[i], "changed"
 		switch {
-		case isAny(errs[i], kv.ErrKeyNotFound, kv.ErrInvalidKey): // a listed one that the bucket does not have
-			what = "new"
+		case isAny(errs[i], kv.ErrKeyNotFound, kv.ErrInvalidKey): // a missing foreign key is invalid
+			change = "new"
 		case errs[i] != nil:
 			return errs[i]
 		case w.Method == backend.Delete:
-			what, total = "deleted", &l.result.Deleted
-		case l.keep, bytes.Equal(e.Value, w.Value) && !expires && e.Expires.IsZero():
+			change = "deleted"
+		case l.keep, bytes.Equal(old.Value, w.Value) && !renews && old.Expires.IsZero():
 			l.result.Unchanged++
 			continue
 		}
-		if !l.dryRun {
-			changing = append(changing, w)
-		} else if l.result.Differences++; l.result.Differences <= mostShown {
-			l.differences.Add(what, w.Key, ui.Cell(w.Value), ui.Cell(e.Value))
+		if l.dryRun {
+			l.addDifference(change, w, old)
+		} else {
+			changes = append(changes, w)
 		}
 	}
-	done, err := b.WriteAll(l.app.ctx, changing)
-	*total += done
+	done, err := b.WriteAll(l.app.ctx, changes)
+	if len(changes) > 0 && changes[0].Method == backend.Delete {
+		l.result.Deleted += done
+	} else {
+		l.result.Written += done
+	}
 	return err
 }
 
-// A loadDocument is the result of load as --json shows it.
+func (l *loader) addDifference(change string, w backend.Write, old kv.Entry) {
+	l.result.Differences++
+	if l.result.Differences <= maxDifferencesShown {
+		l.differences.Add(change, w.Key, ui.Cell(w.Value), ui.Cell(old.Value))
+	}
+}
+
+// A loadDocument is the result of load with --json.
 type loadDocument struct {
 	Bucket      string      `json:"bucket"`
 	Format      load.Format `json:"format"`
 	Keys        int         `json:"keys"`    // in the file
-	Written     int         `json:"written"` // none in a dry run
+	Written     int         `json:"written"` // 0 in a dry run
 	Deleted     int         `json:"deleted"`
 	Unchanged   int         `json:"unchanged"`
 	Differences int         `json:"differences,omitempty"` // to the bucket, in a dry run
 	Notes       []string    `json:"notes,omitempty"`
 }
 
-// show shows what was loaded, and what was left out or guessed.
+// notes returns what was omitted or assumed.
+func (l *loader) notes() []string {
+	notes := l.file.Notes()
+	if l.duplicates > 0 {
+		note := "a key comes twice, and its last value counts: " + l.firstDuplicate
+		if l.duplicates > 1 {
+			note += fmt.Sprintf(", and %d more", l.duplicates-1)
+		}
+		notes = append(notes, note)
+	}
+	if len(l.last) == 0 {
+		notes = append(notes, "the file has no keys")
+	}
+	if l.dryRun && l.ttl > 0 && l.limits.ChangesTTL(l.ttl) { // withBucket reports it after writes
+		notes = append(notes, l.app.explainTTL(l.ttl, l.limits.EffectiveTTL(l.ttl)))
+	}
+	return notes
+}
+
+// show prints the result.
 func (l *loader) show() error {
 	a, r := l.app, &l.result
-	r.Bucket, r.Format, r.Keys, r.Notes = a.bucket, l.file.Format, len(l.last), l.file.Notes()
-	if l.twice > 1 {
-		l.again += fmt.Sprintf(", and %d more", l.twice-1)
-	}
-	if l.twice > 0 {
-		r.Notes = append(r.Notes, l.again)
-	}
-	if r.Keys == 0 {
-		r.Notes = append(r.Notes, "the file has no keys")
-	}
+	r.Bucket = a.bucket
+	r.Format = l.file.Format
+	r.Keys = len(l.last)
+	r.Notes = l.notes()
 	if a.json {
 		return a.ui.JSON(r)
 	}
@@ -211,33 +314,4 @@ func (l *loader) show() error {
 	}
 	a.ui.Remarkf("%s", text)
 	return nil
-}
-
-// A batch collects writes of different keys, because their order is not defined.
-type batch struct {
-	write  func([]backend.Write) error
-	writes []backend.Write
-	keys   map[string]bool
-	bytes  int
-}
-
-func (b *batch) add(w backend.Write) (err error) {
-	const mostWrites, mostBytes = 1000, 1 << 20 // that share a sync of the disk, except for the last value
-	if b.keys[w.Key] || len(b.writes) == mostWrites || b.bytes > mostBytes {
-		err = b.flush(nil)
-	}
-	if b.keys == nil {
-		b.keys = map[string]bool{}
-	}
-	b.writes, b.keys[w.Key], b.bytes = append(b.writes, w), true, b.bytes+len(w.Value)
-	return err
-}
-
-// flush writes the batch, unless there was an error.
-func (b *batch) flush(err error) error {
-	if err == nil {
-		err = b.write(b.writes)
-	}
-	*b = batch{write: b.write}
-	return err
 }

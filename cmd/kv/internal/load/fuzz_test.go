@@ -13,7 +13,7 @@ func FuzzFile(f *testing.F) {
 	for _, text := range []string{
 		articles, "sep=;\r\nkey;value\r\na;1\r\n", "| id | name |\n|----|------|\n| 1 | \"a\" |\n", `{"a":{"b":[1,2]},}`, "{\"key\":\"a\",\"value\":1},\n{\"key\":\"b\",\"value\":2}",
 		"[{\"key\":\"a\",\"flags\":0,\"value\":\"MQ==\"}]", "{\"kvs\":[{\"key\":\"L2E=\",\"mod_revision\":6,\"value\":\"MQ==\"}]}", "export A=\"b\nc\" # d\nB='\\''\n",
-		"\xff\xfea\x00,\x00b\x00\n\x00", "a;b\n1;gr\xfcn\n", "a: 1\nb: 2\n",
+		"\xff\xfea\x00,\x00b\x00\n\x00", "a;b\n1;gr\xfcn\n", "a: 1\nb: 2\n", "a: &a [1]\nb: {<<: {c: *a}}\n", "[[a]]\nb.c = 1\n", "[a]\nb = c ; d\n  e\n",
 	} {
 		f.Add([]byte(text), "")
 	}

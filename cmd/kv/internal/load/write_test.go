@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"iter"
 	"math/rand/v2"
+	"os/exec"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -94,4 +96,43 @@ func TestWrittenFiles(t *testing.T) {
 		_, _, err := written(c.format, []string{c.key, "1"})
 		require.ErrorContains(t, err, c.want)
 	}
+}
+
+// A shell that sources an export gets every value unchanged, and executes none.
+func TestEnvIsSafeInShell(t *testing.T) {
+	values := []string{
+		"`echo ran`", "$(echo ran)", "$HOME", "it's", "it's `x` \"$y\"", "'; echo ran; '", "a\n[b]\nc=1", "\\", "a\\\nb", "~", "*", "!!", " ", "a\tb", "#", "",
+	}
+	var pairs []string
+	script := ""
+	for i, value := range values {
+		pairs = append(pairs, fmt.Sprint("V", i), value)
+		script += fmt.Sprintf("printf '%%s|' \"$V%d\"\n", i)
+	}
+	file, read, err := written(Env, pairs)
+	require.NoError(t, err)
+	require.Equal(t, pairs, read)
+	for _, shell := range []string{"sh", "bash"} {
+		if _, err := exec.LookPath(shell); err != nil || runtime.GOOS == "windows" {
+			continue
+		}
+		out, err := exec.Command(shell, "-c", file+script).CombinedOutput()
+		require.NoError(t, err)
+		require.Equal(t, strings.Join(values, "|")+"|", string(out), shell)
+	}
+	for _, pair := range [][]string{{"a.b", "1"}, {"a-b", "1"}, {"1a", "1"}, {"OPTIND", "a[$(x)]"}, {"PS1", "$(x)"}, {"PROMPT_COMMAND", "x"}} {
+		_, _, err := written(Env, pair)
+		require.ErrorContains(t, err, "use --format csv or jsonl", pair)
+	}
+}
+
+// A spreadsheet that splits at semicolons or tabs finds no formula either.
+func TestCSVHidesSplitFormulas(t *testing.T) {
+	pairs := []string{"a", "x;=1+1", "b", "x\t@SUM(A1)", "c", "1;-5"}
+	file, read, err := written(CSV, pairs)
+	require.NoError(t, err)
+	require.Equal(t, pairs, read)
+	require.NotContains(t, file, "=1+1")
+	require.NotContains(t, file, "SUM")
+	require.Contains(t, file, "1;-5")
 }
