@@ -6,36 +6,42 @@ import (
 	"sync/atomic"
 )
 
-// A table is a hash table of the newest versions. Readers take no lock. Engine.mu serializes
-// writers.
+// A hashTable maps each key to the head of its revision log. It is the shortcut past the B-tree for
+// point reads and writes. Readers take no lock. Engine.mu serializes writers.
 //
-// It is cut into shards that grow one at a time, so an insertion never copies the whole table. A
-// removed key leaves a tombstone, and a full shard is replaced by one without tombstones.
+// It is divided into shards that grow one at a time, so an insertion never copies the whole table.
+// A removed key leaves a tombstone. A full shard is replaced by one without tombstones.
 type hashTable struct {
-	shards [256]atomic.Pointer[shard] // by the first 8 bits of the hash
-	count  int                        // keys
+	shards [tableShards]atomic.Pointer[shard]
+	count  int // of keys
 }
 
-// A shard uses linear probing. Its length is a power of two.
+const (
+	shardBits     = 8 // the highest bits of a hash select the shard
+	tableShards   = 1 << shardBits
+	minShardSlots = 8
+
+	slotsPerCacheLine = 4
+)
+
+// A shard uses open addressing with linear probing. Its length is a power of two.
 type shard struct {
 	slots []slot
 	used  int // slots that are not free
 	live  int // used slots without tombstones
 }
 
-// A slot leads to its key only by way of the version. With a pointer to the key, the table would be
-// half as large again, and the garbage collector slower: see BenchmarkPut.
+// A slot reaches its key only through the version. A pointer to the key would make the table half
+// as large again, and the garbage collector slower (BenchmarkPut).
 type slot struct {
 	hash   uint32                  // of the key
 	newest atomic.Pointer[Version] // nil if the slot is free
 }
 
-const slotsPerCacheLine = 4
-
-// fill makes a free slot that of a key.
+// fill assigns a free slot to a key.
 func (s *slot) fill(hash uint32, newest *Version) {
 	s.hash = hash
-	s.newest.Store(newest) // last: readers look at this first
+	s.newest.Store(newest) // last, because readers load it first
 }
 
 var (
@@ -46,50 +52,65 @@ var (
 // hashOf returns the hash of a key, which is not 0.
 func hashOf(key string) uint32 { return max(uint32(maphash.String(seed, key)), 1) }
 
+func (t *hashTable) shardOf(hash uint32) *atomic.Pointer[shard] {
+	return &t.shards[hash>>(32-shardBits)]
+}
+
+// slot returns the slot at a probe position, which wraps around.
+func (p *shard) slot(i uint32) *slot { return &p.slots[i&uint32(len(p.slots)-1)] }
+
+// clear removes all keys.
+func (t *hashTable) clear() {
+	for i := range t.shards {
+		t.shards[i].Store(nil)
+	}
+}
+
 // load returns the newest version of key, or nil.
 func (t *hashTable) load(hash uint32, key string) *Version {
-	if p := t.shards[hash>>24].Load(); p != nil {
+	if p := t.shardOf(hash).Load(); p != nil {
 		_, v := p.find(hash, key)
 		return v
 	}
 	return nil
 }
 
-// at returns the version of a revision, or nil if it is not linked. Its key has a hash.
+// at returns the linked version of a revision, or nil, given the hash of its key.
 func (t *hashTable) at(hash uint32, revision uint64) *Version {
-	p := t.shards[hash>>24].Load()
+	p := t.shardOf(hash).Load()
 	if p == nil {
 		return nil
 	}
 	for i := hash; ; i++ {
-		s := &p.slots[i&uint32(len(p.slots)-1)]
+		s := p.slot(i)
 		v := s.newest.Load()
 		if v == nil {
 			return nil
 		}
 		if s.hash == hash {
-			if v = v.at(revision); v != nil && v.Revision == revision {
+			if v := v.at(revision); v != nil && v.Revision == revision {
 				return v
 			}
 		}
 	}
 }
 
-// touch reads the first slot for a hash.
+// touch reads the first slot for a hash into the CPU cache.
 func (t *hashTable) touch(hash uint32) {
-	if p := t.shards[hash>>24].Load(); p != nil {
-		p.slots[hash&uint32(len(p.slots)-1)].newest.Load()
+	if p := t.shardOf(hash).Load(); p != nil {
+		p.slot(hash).newest.Load()
 	}
 }
 
-// first returns the first version with a hash, or nil.
+// first returns the first version with a hash, or nil, without comparing keys. It can be the
+// tombstone.
 func (t *hashTable) first(hash uint32) *Version {
-	p := t.shards[hash>>24].Load()
+	p := t.shardOf(hash).Load()
 	if p == nil {
 		return nil
 	}
 	for i := hash; ; i++ {
-		s := &p.slots[i&uint32(len(p.slots)-1)]
+		s := p.slot(i)
 		if v := s.newest.Load(); v == nil || s.hash == hash {
 			return v
 		}
@@ -99,7 +120,7 @@ func (t *hashTable) first(hash uint32) *Version {
 // find returns the slot of key and its version, or a free slot and nil.
 func (p *shard) find(hash uint32, key string) (*slot, *Version) {
 	for i := hash; ; i++ {
-		s := &p.slots[i&uint32(len(p.slots)-1)]
+		s := p.slot(i)
 		v := s.newest.Load()
 		if v == nil || s.hash == hash && v != tombstone && v.Key == key {
 			return s, v
@@ -109,7 +130,7 @@ func (p *shard) find(hash uint32, key string) (*slot, *Version) {
 
 // store makes v the newest version of its key.
 func (t *hashTable) store(hash uint32, v *Version) {
-	p := t.shards[hash>>24].Load()
+	p := t.shardOf(hash).Load()
 	if p == nil || p.used >= len(p.slots)*7/8 {
 		p = t.rebuild(hash)
 	}
@@ -126,21 +147,23 @@ func (t *hashTable) store(hash uint32, v *Version) {
 
 // remove removes a key, which must be in the table.
 func (t *hashTable) remove(hash uint32, key string) {
-	p := t.shards[hash>>24].Load()
+	p := t.shardOf(hash).Load()
 	s, _ := p.find(hash, key)
 	s.newest.Store(tombstone)
 	t.count--
-	if p.live--; p.live < len(p.slots)/8 {
+	p.live--
+	if p.live < len(p.slots)/8 {
 		t.rebuild(hash)
 	}
 }
 
 // rebuild replaces the shard of hash by one that is between a quarter and half full.
 func (t *hashTable) rebuild(hash uint32) *shard {
-	old, size := t.shards[hash>>24].Load(), 8
+	old := t.shardOf(hash).Load()
 	if old == nil {
 		old = new(shard)
 	}
+	size := minShardSlots
 	for size < 2*old.live {
 		size *= 2
 	}
@@ -152,11 +175,12 @@ func (t *hashTable) rebuild(hash uint32) *shard {
 			s.fill(from.hash, v)
 		}
 	}
-	t.shards[hash>>24].Store(p)
+	t.shardOf(hash).Store(p)
 	return p
 }
 
-// all yields the hash and the newest version of every key that is in the table during the whole iteration.
+// all yields the hash and the newest version of each key that is in the table during the whole
+// iteration.
 func (t *hashTable) all() iter.Seq2[uint32, *Version] {
 	return func(yield func(uint32, *Version) bool) {
 		for i := range t.shards {

@@ -36,9 +36,7 @@ func (x *index) init() { x.revisions.table = &x.table }
 
 // clear removes all versions.
 func (x *index) clear() {
-	for i := range x.table.shards {
-		x.table.shards[i].Store(nil)
-	}
+	x.table.clear()
 	x.revisions.clear()
 	for kind := range x.ordered {
 		x.ordered[kind].reset()
@@ -196,24 +194,31 @@ func (x *index) noteChange(kind treeKind, key string) {
 // A cursor is a position in the hash table, for calls that change many keys in batches. The zero
 // cursor is the beginning.
 type cursor struct {
-	part  int    // index of the shard
-	shard *shard // that shard when slot was set
-	slot  int
+	shardIndex int
+	shard      *shard // that shard when slot was set
+	slot       int
 }
 
 // done reports whether the cursor is at the end.
-func (c *cursor) done() bool { return c.part == len(hashTable{}.shards) }
+func (c *cursor) done() bool { return c.shardIndex == tableShards }
+
+// finish moves the cursor to the end.
+func (c *cursor) finish() { c.shardIndex = tableShards }
+
+// maxVisitedSlots limits the time of one call of visit.
+const maxVisitedSlots = 8 * maxBatch
 
 // visit calls f with the newest version of each key from a cursor on, until f has enough or a batch
 // is complete. Keys that are added between two calls may be left out. One call visits all keys of a
 // small index.
 func (x *index) visit(c *cursor, f func(newest *Version) (enough bool)) {
-	for visited := 0; !c.done(); c.part++ {
-		if p := x.table.shards[c.part].Load(); p != c.shard { // the next shard, or it was rebuilt
-			c.shard, c.slot = p, 0
+	for visited := 0; !c.done(); c.shardIndex++ {
+		if p := x.table.shards[c.shardIndex].Load(); p != c.shard { // the next shard, or it was rebuilt
+			c.shard = p
+			c.slot = 0
 		}
 		for c.shard != nil && c.slot < len(c.shard.slots) {
-			if visited == 8*maxBatch {
+			if visited == maxVisitedSlots {
 				return
 			}
 			v := c.shard.slots[c.slot].newest.Load()
