@@ -20,7 +20,7 @@ import (
 // come from the module cache. Only a time limit is changed, and the package that starts their
 // servers is replaced.
 //
-// These fail, because they need the given feature. The README has their number.
+// These fail, because they need the given feature. docs/server.md has their number.
 var clientSuites = []struct {
 	dir   string
 	extra string // of testdata/clientsuite
@@ -52,7 +52,7 @@ func TestClientSuites(t *testing.T) {
 		tests += suite.tests
 		failing += len(suite.fail)
 	}
-	require.Contains(t, readFile(t, "README.md"), fmt.Sprintf(" | %d of %d | ", tests-failing, tests))
+	require.Contains(t, readPage(t, "server.md"), fmt.Sprintf(" | %d of %d | ", tests-failing, tests))
 	if testing.Short() {
 		t.Skip("takes half a minute")
 	}

@@ -1,10 +1,15 @@
 package natskv_test
 
 import (
+	"context"
+	"crypto/rand"
 	"fmt"
+	"log"
+	"net"
 	"time"
 
 	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/natskv"
@@ -39,4 +44,54 @@ func ExampleServer_Disconnect() {
 	fmt.Println(<-lost)
 	// Output:
 	// EOF
+}
+
+// A program keeps its production options, its JetStream domain and its number of replicas.
+func ExampleAcceptReplicas() {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+
+	db := kv.New()
+	natskv.AcceptReplicas(db)
+	nc, err := natskv.Connect(db, nats.Token("from production"), nats.Secure())
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer nc.Close()
+	js, err := jetstream.NewWithDomain(nc, "hub")
+	if err != nil {
+		log.Fatal(err)
+	}
+	b, err := js.CreateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: "orders", Replicas: 3})
+	if err != nil {
+		log.Fatal(err)
+	}
+	status, err := b.Status(ctx)
+	fmt.Println(status.Config().Replicas, err)
+	// Output: 3 <nil>
+}
+
+func ExampleServer_RequireAuth() {
+	db, token := kv.New(), rand.Text()
+
+	s := natskv.NewServer(db)
+	defer s.Close()
+	if err := s.RequireAuth(natskv.Credentials{Token: token}); err != nil {
+		log.Fatal(err)
+	}
+	s.OnCut(func(client string, reason error) { log.Printf("disconnected %s: %v", client, reason) })
+	l, err := net.Listen("tcp", "127.0.0.1:0") // NATS clients default to port 4222
+	if err != nil {
+		log.Fatal(err)
+	}
+	go s.Serve(l)
+
+	_, err = nats.Connect(l.Addr().String(), nats.Timeout(time.Minute))
+	fmt.Println(err)
+	nc, err := nats.Connect(l.Addr().String(), nats.Timeout(time.Minute), nats.Token(token))
+	fmt.Println(err)
+	nc.Close()
+	// Output:
+	// nats: Authorization Violation
+	// <nil>
 }

@@ -4,7 +4,6 @@ import (
 	"runtime"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
@@ -42,20 +41,13 @@ func TestInvalidCredentials(t *testing.T) {
 	nc.Close()
 }
 
-func connectJetStream(t *testing.T, db *kv.DB, opts ...nats.Option) jetstream.JetStream {
-	t.Helper()
-	nc, err := natskv.Connect(db, opts...)
-	require.NoError(t, err)
-	t.Cleanup(nc.Close)
-	js, err := jetstream.New(nc, jetstream.WithDefaultTimeout(time.Minute))
-	require.NoError(t, err)
-	return js
-}
-
 func TestAcceptReplicas(t *testing.T) {
 	for name, open := range map[string]func(*kv.DB) jetstream.KeyValueManager{
-		"New":     natskv.New,
-		"Connect": func(db *kv.DB) jetstream.KeyValueManager { return connectJetStream(t, db) },
+		"New": natskv.New,
+		"Connect": func(db *kv.DB) jetstream.KeyValueManager {
+			_, js := connect(t, db)
+			return js
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			ctx, db := t.Context(), kv.New()
@@ -104,7 +96,7 @@ func TestImportDropsReplicas(t *testing.T) {
 }
 
 func TestOtherStreamsNameTheAlternative(t *testing.T) {
-	js := connectJetStream(t, kv.New())
+	_, js := connect(t, kv.New())
 	_, err := js.CreateOrUpdateStream(t.Context(), jetstream.StreamConfig{Name: "ORDERS"})
 	require.ErrorContains(t, err, "for ordinary streams use a nats-server")
 	_, err = js.CreateOrUpdateObjectStore(t.Context(), jetstream.ObjectStoreConfig{Bucket: "O"})

@@ -1,4 +1,4 @@
-package natskv_test
+package server_test
 
 import (
 	"testing"

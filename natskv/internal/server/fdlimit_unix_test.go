@@ -1,6 +1,6 @@
 //go:build unix
 
-package natskv_test
+package server_test
 
 import (
 	"bufio"

@@ -1,4 +1,4 @@
-package natskv_test
+package server_test
 
 import (
 	"errors"
@@ -352,8 +352,8 @@ func TestUnreadableValue(t *testing.T) {
 // Of the clients that append to the same keys with a condition, one succeeds for each state, also while others write to the bucket.
 func TestConditionsOfConcurrentClients(t *testing.T) {
 	for _, d := range databases {
-		t.Run(d.name, func(t *testing.T) {
-			db := d.open(t)
+		t.Run(d.Name, func(t *testing.T) {
+			db := d.Open(t)
 			defer db.Close()
 			b, err := db.CreateBucket(t.Context(), kv.Config{Bucket: "B"})
 			require.NoError(t, err)

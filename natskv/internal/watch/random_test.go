@@ -1,4 +1,4 @@
-package natskv_test
+package watch_test
 
 import (
 	"cmp"

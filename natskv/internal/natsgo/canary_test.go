@@ -1,4 +1,4 @@
-package natskv_test
+package natsgo_test
 
 import (
 	"go/importer"

@@ -1,4 +1,4 @@
-package natskv_test
+package server_test
 
 import (
 	"fmt"
@@ -29,7 +29,7 @@ func TestRepublishBurstOfEngine(t *testing.T) {
 	for _, size := range []struct{ writes, bytes int }{{20_000, 1}, {200, 1 << 20}} {
 		synctest.Test(t, func(t *testing.T) {
 			db := kv.New()
-			nc := connectJetStream(t, db).Conn()
+			nc, _ := connect(t, db)
 			var previous []string
 			sub, err := nc.Subscribe("x.>", func(m *nats.Msg) {
 				previous = append(previous, m.Header.Get(jetstream.LastSequenceHeader))

@@ -1,6 +1,8 @@
 package natskv_test
 
 import (
+	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -14,6 +16,15 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
+// readPage returns a page of the manual, which is outside of this module.
+func readPage(t *testing.T, name string) string {
+	t.Helper()
+	if _, err := os.Stat("../docs"); errors.Is(err, fs.ErrNotExist) {
+		t.Skip("the module is not in its repository")
+	}
+	return readFile(t, filepath.Join("../docs", name))
+}
+
 func readFile(t *testing.T, name string) string {
 	t.Helper()
 	text, err := os.ReadFile(name)
@@ -21,42 +32,8 @@ func readFile(t *testing.T, name string) string {
 	return strings.ReplaceAll(string(text), "\r\n", "\n")
 }
 
-// All Go code in the README comes from examples and tests.
-func TestReadmeIsFromExamples(t *testing.T) {
-	files, err := filepath.Glob("example*_test.go")
-	require.NoError(t, err)
-	var examples string
-	for _, name := range files {
-		examples += readFile(t, name)
-	}
-	blocks := regexp.MustCompile("(?ms)^```go\n(.*?)^```$").FindAllStringSubmatch(readFile(t, "README.md"), -1)
-	require.NotEmpty(t, blocks)
-	for _, block := range blocks {
-		assert.True(t, strings.Contains(unindented(examples), unindented(block[1])), "in no example:\n%s", block[1])
-	}
-}
-
-// unindented returns the lines of a text without surrounding white space.
-func unindented(text string) string {
-	var s strings.Builder
-	for line := range strings.Lines(text) {
-		s.WriteString(strings.TrimSpace(line) + "\n")
-	}
-	return s.String()
-}
-
-// Links to files of the project work.
-func TestReadmeLinks(t *testing.T) {
-	links := regexp.MustCompile(`\]\(([^)#:]+)\)`).FindAllStringSubmatch(readFile(t, "README.md"), -1)
-	require.NotEmpty(t, links)
-	for _, link := range links {
-		_, err := os.Stat(link[1])
-		assert.NoError(t, err)
-	}
-}
-
-// The README names only tests that exist.
-func TestReadmeNamesTests(t *testing.T) {
+// The manual names only tests that exist.
+func TestManualNamesTests(t *testing.T) {
 	var tests string
 	for _, pattern := range []string{"*_test.go", "natstest/*_test.go", "internal/*/*_test.go"} {
 		files, err := filepath.Glob(pattern)
@@ -65,16 +42,16 @@ func TestReadmeNamesTests(t *testing.T) {
 			tests += readFile(t, name)
 		}
 	}
-	named := regexp.MustCompile("`(Test\\w+)`").FindAllStringSubmatch(readFile(t, "README.md"), -1)
+	named := regexp.MustCompile("`(Test\\w+)`").FindAllStringSubmatch(readPage(t, "natskv.md"), -1)
 	require.NotEmpty(t, named)
 	for _, name := range named {
 		assert.True(t, strings.Contains(tests, "\nfunc "+name[1]+"("), "there is no %s", name[1])
 	}
 }
 
-// The README has a table row for every method, option and configuration field of the client.
-func TestReadmeIsWhole(t *testing.T) {
-	text := readFile(t, "README.md")
+// The manual has a table row for every method, option and configuration field of the client.
+func TestManualIsComplete(t *testing.T) {
+	text := readPage(t, "natskv.md")
 	for _, want := range slices.Concat(
 		methods[jetstream.KeyValueManager](), methods[jetstream.KeyValue](), methods[jetstream.KeyWatcher](),
 		methods[jetstream.KeyLister](), methods[jetstream.KeyValueEntry](), methods[jetstream.KeyValueStatus](),

@@ -1,4 +1,4 @@
-package natskv_test
+package adapter_test
 
 import (
 	"context"

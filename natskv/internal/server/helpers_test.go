@@ -1,0 +1,14 @@
+package server_test
+
+import "github.com/revkv/kv/natskv/internal/testutil"
+
+var (
+	configOf      = testutil.ConfigOf
+	databases     = testutil.Databases
+	openDirectory = testutil.OpenDirectory
+	inBubbles     = testutil.InBubbles
+	newBucket     = testutil.NewBucket
+	play          = testutil.Play
+	history       = testutil.History
+	connect       = testutil.Connect
+)
