@@ -90,3 +90,27 @@ func TestRepublishToStalledSubscriber(t *testing.T) {
 		require.Equal(t, fmt.Sprint(writes), (<-changes).Header.Get(jetstream.LastSequenceHeader))
 	})
 }
+
+// Revisions that their own commit supersedes are republished too, with their values.
+func TestRepublishRepeatedKeyOfCommit(t *testing.T) {
+	inBubbles(t, func(t *testing.T, db *kv.DB) {
+		nc, _ := connect(t, db)
+		defer nc.Close()
+		changes := make(chan *nats.Msg, 10)
+		_, err := nc.ChanSubscribe("x.>", changes)
+		require.NoError(t, err)
+		synctest.Wait()
+		b := republishedBucket(t, db)
+		_, err = b.PutString(t.Context(), "k", "a")
+		require.NoError(t, err)
+		_, err = b.Apply(t.Context(), kv.PutOp("k", []byte("b")), kv.PutOp("l", []byte("c")), kv.PurgeOp("k"), kv.PutOp("k", []byte("d")))
+		require.NoError(t, err)
+		synctest.Wait()
+		var got []string
+		for range len(changes) {
+			m := <-changes
+			got = append(got, fmt.Sprintf("%s=%s after %s", m.Subject, m.Data, m.Header.Get(jetstream.LastSequenceHeader)))
+		}
+		require.Equal(t, []string{"x.k=a after 0", "x.k=b after 1", "x.l=c after 0", "x.k= after 2", "x.k=d after 4"}, got)
+	})
+}
