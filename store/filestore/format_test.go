@@ -94,7 +94,7 @@ func dumped(t *testing.T, dump string) (data []byte) {
 	return data
 }
 
-// TestReader compares testdata/reader.py, which was written from docs/file-format.md alone, with package kv.
+// TestReader compares testdata/reader.py, which follows docs/file-format.md, with package kv.
 // Both read the golden directories, a new one, its state after power cuts, and copies with a
 // flipped bit.
 func TestReader(t *testing.T) {
