@@ -146,8 +146,7 @@ func acquire(ctx context.Context, b jetstream.KeyValue, key string, o Options, w
 	if ttl < minTTL {
 		return nil, fmt.Errorf("lease: the TTL is %v, the least is %v", ttl, minTTL)
 	}
-	value, _ := json.Marshal(record{o.Holder, ttl, rand.Text()}) // strings and numbers always encode
-	c := candidate{Lease: Lease{b: b, key: key, value: value, ttl: ttl}}
+	c := candidate{Lease: Lease{b: b, key: key, ttl: ttl}}
 	if status, err := b.Status(ctx); err == nil { // otherwise the first attempt reports the error
 		if status.TTL() > 0 && status.TTL() < ttl {
 			return nil, fmt.Errorf("lease: the TTL is %v, but bucket %q removes keys after %v", ttl, b.Bucket(), status.TTL())
@@ -156,6 +155,8 @@ func acquire(ctx context.Context, b jetstream.KeyValue, key string, o Options, w
 			c.serverTime = status.StreamInfo().TimeStamp
 		}
 	}
+	// The ID is drawn after the first call, where package explore has ordered the candidates.
+	c.value, _ = json.Marshal(record{o.Holder, ttl, rand.Text()}) // strings and numbers always encode
 	defer c.stopWatching(ctx)
 	if err := c.run(ctx, wait); err != nil {
 		return nil, fmt.Errorf("lease: acquire %q: %w", key, err)
