@@ -19,6 +19,7 @@ func TestConsumerDifferences(t *testing.T) {
 	}{
 		{"AckAll with an overwritten entry", ackAllWithOverwrittenEntry, "floor 2, then [3 4]", "floor 0, then [1 3 4]"},
 		{"removal outside the filter", removalOutsideFilter, "1", "0"},
+		{"purge of an unacknowledged entry", purgeOfUnacknowledgedEntry, "1", "0"},
 		{"new filter with a waiting client", newFilterWithWaitingClient, "0", "1"},
 		{"new filter during a snapshot", newFilterDuringSnapshot, "[1 2]", "[2]"},
 		{"trimmed revision outside the snapshot", trimmedOutsideSnapshot, "2", "3"},
@@ -53,6 +54,16 @@ func removalOutsideFilter(c *consumerCase) any {
 	c.fetch(1)
 	c.configure(jetstream.ConsumerConfig{FilterSubject: "$KV.B.b"})
 	c.put("a")
+	return c.info().NumAckPending
+}
+
+func purgeOfUnacknowledgedEntry(c *consumerCase) any {
+	c.configureBucket(jetstream.KeyValueConfig{History: 3})
+	c.put("a", "b", "c")
+	c.configure(jetstream.ConsumerConfig{DeliverPolicy: jetstream.DeliverNewPolicy})
+	c.put("b")
+	c.fetch(1)
+	require.NoError(c, c.bucket.Purge(c.Context(), "b"))
 	return c.info().NumAckPending
 }
 

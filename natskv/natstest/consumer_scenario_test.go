@@ -108,7 +108,8 @@ func (g *scenarioGenerator) chooseConfigs() {
 	// With AckAll, a server acknowledges the entries before a removed one. With a snapshot, it
 	// subtracts removed revisions from the pending count even if they are not in the snapshot.
 	g.removes = cfg.AckPolicy != jetstream.AckAllPolicy && !g.hasSnapshot() && g.IntN(4) > 0
-	g.purges = g.removes && g.IntN(3) == 0
+	// After a purge, a server can keep purged entries unacknowledged, and delays redeliveries.
+	g.purges = g.removes && cfg.AckPolicy == jetstream.AckNonePolicy && g.IntN(2) == 0
 	if g.removes && g.IntN(3) == 0 {
 		g.bucketConfig.TTL = bucketTTL
 		g.bucketConfig.Storage = jetstream.MemoryStorage // with files, expiry follows a clock outside the bubble
