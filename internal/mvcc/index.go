@@ -6,9 +6,9 @@ import (
 	"github.com/revkv/kv/store"
 )
 
-// Counts describe the versions that are kept.
+// Counts describe the kept versions.
 type Counts struct {
-	Keys    int
+	Keys    int   // with at least one version
 	Markers int   // keys whose newest version is a marker
 	Values  int   // versions, markers included
 	Bytes   int64 // of their keys and values

@@ -6,8 +6,8 @@ type Set struct {
 	tree     *Tree[int] // nil if there is only one pattern
 }
 
-// NewSet returns a set of patterns. No patterns mean all keys. If one pattern matches everything
-// that another one matches, NewSet returns their places instead.
+// NewSet returns the union of patterns. No patterns mean all keys. It is not ok if one pattern
+// matches every key that another one matches; covering and covered are then their indexes.
 func NewSet(patterns []Pattern) (s Set, covering, covered int, ok bool) {
 	switch len(patterns) {
 	case 0:
@@ -15,7 +15,7 @@ func NewSet(patterns []Pattern) (s Set, covering, covered int, ok bool) {
 	case 1:
 		return Set{Patterns: patterns}, 0, 0, true
 	}
-	s = Set{patterns, &Tree[int]{}}
+	s = Set{Patterns: patterns, tree: &Tree[int]{}}
 	for i, p := range patterns {
 		s.tree.Add(p, i)
 	}
@@ -23,7 +23,8 @@ func NewSet(patterns []Pattern) (s Set, covering, covered int, ok bool) {
 	for i, p := range patterns {
 		s.tree.Covering(p, func(other int) {
 			if other != i {
-				covering, covered, ok = other, i, false
+				covering, covered = other, i
+				ok = false
 			}
 		})
 	}
@@ -36,10 +37,10 @@ func (s *Set) Match(key string) (found bool) {
 		return s.Patterns[0].Match(key)
 	}
 	s.tree.Match(key, func(int) { found = true })
-	return found && s.Patterns[0].inBounds(key)
+	return found && s.Patterns[0].inBounds(key) // all patterns have the same bounds
 }
 
-// Within returns s for the keys between two bounds: see [Pattern.Within].
+// Within returns s restricted to a range of keys: see [Pattern.Within].
 func (s Set) Within(from, until string) Set {
 	bounded := make([]Pattern, len(s.Patterns))
 	for i, p := range s.Patterns {

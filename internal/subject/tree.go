@@ -5,17 +5,17 @@ import (
 	"strings"
 )
 
-// A Tree holds values under patterns and finds those whose pattern matches a key. It has a node for
-// each token, so a key visits only the few branches that can match, no matter how many patterns
-// there are. The zero Tree is empty.
+// A Tree is a trie that holds values under patterns, and finds those whose pattern matches a key.
+// It has a node for each token, so a lookup visits only the branches that can match, however many
+// patterns there are. It ignores the bounds of patterns. The zero Tree is empty.
 //
-//	a.b  a.*  a.>      root -a-> . -b-> a.b
-//	                             -*-> a.*
-//	                             > is a value of the node a
+//	root -a-> node    rest:   the values of a.>
+//	          -b->    values: those of a.b
+//	          -*->    values: those of a.*
 type Tree[T comparable] struct{ root node[T] }
 
 type node[T comparable] struct {
-	tokens map[string]*node[T] // '*' included
+	tokens map[string]*node[T] // the children, including that for '*'
 	values []T                 // of patterns that end here
 	rest   []T                 // of patterns that continue with '>'
 }
@@ -64,7 +64,7 @@ func (n *node[T]) remove(text string, value T) {
 	}
 }
 
-// without returns list without one value, in a new order.
+// without removes one occurrence of a value from a list, and does not preserve the order.
 func without[T comparable](list []T, value T) []T {
 	var zero T
 	last := len(list) - 1
@@ -79,6 +79,7 @@ func (t *Tree[T]) Match(key string, f func(T)) { t.root.covering(key, f) }
 // Covering calls f for each value whose pattern matches every key that p matches.
 func (t *Tree[T]) Covering(p Pattern, f func(T)) { t.root.covering(p.text, f) }
 
+// covering calls f for the values below n whose patterns cover text, a key or a pattern.
 func (n *node[T]) covering(text string, f func(T)) {
 	for _, value := range n.rest {
 		f(value)
