@@ -87,7 +87,12 @@ func (l *loader) run() error {
 // check is the first pass. The function each is checkPair, or calls it.
 func (l *loader) check(each func(load.Pair) error) error {
 	var err error
-	if l.file, err = load.Open(l.input, l.name, l.Options); err != nil {
+	if l.file == nil {
+		l.file, err = load.Open(l.input, l.name, l.Options)
+	} else {
+		l.file, err = l.file.Reopen(l.Options)
+	}
+	if err != nil {
 		return err
 	}
 	reset := func() { l.checkResult = checkResult{last: map[uint64]position{}} }
