@@ -2,6 +2,7 @@ package page
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -9,95 +10,118 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/backend"
 )
 
-// A memory has seen values of buckets that keep only one revision of a key, which is the default. So the page
-// also shows there from what a value has changed, and can take it back. Nothing is written to disk, and a purge
-// removes the key here too.
-type memory struct {
-	mu      sync.Mutex // held while values are read
-	buckets map[string]*seen
+const (
+	cacheSize       = 16 << 20 // bytes for each bucket
+	cachedRevisions = 20       // for each key
+	entryOverhead   = 200      // estimated bytes of an entry besides its key and value
+	maxPreloadKeys  = 1000     // a larger bucket is cached only from its next change on
+)
+
+// A valueCache holds previous values of buckets that keep only one revision of a key, which is the
+// default. It lets the page show and undo changes there too. The cache is never written to disk,
+// and it honors purges and expiry.
+type valueCache struct {
+	mu      sync.Mutex // also held while values are read from a bucket
+	buckets map[string]*cachedBucket
 }
 
-type seen struct {
-	created time.Time // tells buckets of the same name apart
-	newest  uint64    // all revisions up to here were looked at
+type cachedBucket struct {
+	created time.Time // distinguishes buckets of the same name
+	newest  uint64    // the cache reflects all revisions up to this one
 	keys    map[string][]kv.Entry
 	size    int
 }
 
-// seenSize is how many bytes of values a memory has of each bucket.
-const seenSize = 16 << 20
-
-// follow reads the values that are new in a bucket. If that fails, the bucket is forgotten, and the page has the
-// same error when it shows it.
-func (m *memory) follow(ctx context.Context, src *Source, st *kv.Status) {
-	const seenKeys = 1000 // how many are read when a bucket is first shown
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	s := m.buckets[st.Config.Bucket]
-	if s == nil || !s.created.Equal(st.Created) || s.newest > st.Newest || s.size > seenSize {
-		s = &seen{created: st.Created, keys: map[string][]kv.Entry{}}
-		if st.Keys > seenKeys || st.Bytes > seenSize/2 {
-			s.newest = st.Newest
+// follow caches the revisions that were written since its last call.
+func (c *valueCache) follow(ctx context.Context, src *Source, st *kv.Status) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	name := st.Config.Bucket
+	large := st.Bytes > cacheSize/2
+	b := c.buckets[name]
+	if b == nil || !b.created.Equal(st.Created) || b.newest > st.Newest || b.size > cacheSize {
+		b = &cachedBucket{created: st.Created, keys: map[string][]kv.Entry{}}
+		if large || st.Keys > maxPreloadKeys {
+			b.newest = st.Newest
 		}
-		m.buckets[st.Config.Bucket] = s
+		c.buckets[name] = b
 	}
-	expensive := st.Bytes > seenSize/2 && src.NeedsCopy(st.Config.Bucket)
-	if s.newest < st.Newest && (expensive || s.read(ctx, src, st.Config.Bucket) != nil) {
-		s.keys, s.size = map[string][]kv.Entry{}, 0 // some may have been purged
+	if b.newest == st.Newest {
+		return
 	}
-	s.newest = st.Newest
+	// If revisions are skipped, one of them may be a purge, so the cached values must go.
+	if large && src.NeedsCopy(name) {
+		b.clear()
+	} else if err := b.read(ctx, src, name); err != nil {
+		b.clear() // the page reports the error when it shows the bucket
+	}
+	b.newest = st.Newest
 }
 
-// read adds the revisions after the newest one.
-func (s *seen) read(ctx context.Context, src *Source, bucket string) error {
-	b, err := src.Engine(ctx, bucket)
+func (b *cachedBucket) clear() {
+	clear(b.keys)
+	b.size = 0
+}
+
+// read adds the revisions after b.newest, until the cache is full.
+func (b *cachedBucket) read(ctx context.Context, src *Source, name string) error {
+	engine, err := src.Engine(ctx, name)
 	if err != nil {
 		return err
 	}
-	for e, err := range (backend.Local{Bucket: b}).Watch(ctx, backend.Watch{Pattern: ">", From: s.newest + 1}) {
-		if err != nil || s.size > seenSize {
+	bucket := backend.Local{Bucket: engine}
+	for e, err := range bucket.Watch(ctx, backend.Watch{Pattern: ">", From: b.newest + 1}) {
+		if err != nil || b.size > cacheSize {
 			return err
 		}
 		if e.Operation != kv.Put || e.Size > summarySize {
 			e.Value = nil
 		}
-		s.add(e)
+		b.add(e)
 	}
 	return nil
 }
 
-// see remembers a value that the page shows.
-func (m *memory) see(bucket string, e kv.Entry) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if s := m.buckets[bucket]; s != nil {
-		s.add(e)
-	}
-}
-
-// add remembers a revision, unless a newer one of its key is known.
-func (s *seen) add(e kv.Entry) {
-	const limit = 20 // revisions of a key
-	list := s.keys[e.Key]
+// add caches a revision, unless a newer one of its key is cached.
+func (b *cachedBucket) add(e kv.Entry) {
+	list := b.keys[e.Key]
 	if len(list) > 0 && list[len(list)-1].Revision >= e.Revision {
 		return
 	}
 	if e.Operation == kv.Purge {
 		list = nil
 	}
-	if len(list) == limit {
+	if len(list) == cachedRevisions {
 		list = list[1:]
 	}
-	s.keys[e.Key] = append(list, e)
-	s.size += len(e.Key) + len(e.Value) + 200
+	b.keys[e.Key] = append(list, e)
+	b.size += len(e.Key) + len(e.Value) + entryOverhead
 }
 
-// revisions returns the revisions of a key that were seen, in ascending order.
-func (m *memory) revisions(bucket, key string) []kv.Entry {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if s := m.buckets[bucket]; s != nil {
-		return s.keys[key]
+// add caches a value that the page is about to overwrite.
+func (c *valueCache) add(bucket string, e kv.Entry) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if b := c.buckets[bucket]; b != nil {
+		b.add(e)
 	}
-	return nil
+}
+
+// revisions returns a copy of the cached revisions of a key, oldest first. It omits a revision
+// that has expired together with all older ones, so that expiry never revives a value.
+func (c *valueCache) revisions(bucket, key string) []kv.Entry {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	b := c.buckets[bucket]
+	if b == nil {
+		return nil
+	}
+	list := b.keys[key]
+	now := time.Now()
+	for i, e := range slices.Backward(list) {
+		if !e.Expires.IsZero() && !e.Expires.After(now) {
+			return slices.Clone(list[i+1:])
+		}
+	}
+	return slices.Clone(list)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
 	"github.com/revkv/kv/natskv"
+	"github.com/revkv/kv/store"
 )
 
 // A site is a server with its page.
@@ -104,6 +105,23 @@ func bucket(t *testing.T, db *kv.DB, name string, history uint8, pairs ...string
 		require.NoError(t, err)
 	}
 	return b
+}
+
+// replica creates a replica in which the key a.1 has two revisions, and a.2 has one.
+func replica(t *testing.T, db *kv.DB, name string, synced time.Time) {
+	t.Helper()
+	r, err := db.NewReplica(t.Context(), kv.Config{Bucket: name, History: 5}, nil)
+	require.NoError(t, err)
+	var part kv.ReplicaPart
+	for i, key := range []string{"a.1", "a.1", "a.2"} {
+		part.Records = append(part.Records, store.Replayed{Record: store.Record{
+			Revision: uint64(i + 1), Operation: store.Put, Key: key, Value: []byte{'x' + byte(i)}, Created: synced.UnixNano(),
+		}})
+	}
+	require.NoError(t, r.Apply(&part))
+	require.NoError(t, r.Publish())
+	require.NoError(t, r.SetLastSynced(t.Context(), synced))
+	require.NoError(t, r.Close())
 }
 
 // ask sends a request with names and values as parameters, and decodes the answer.

@@ -10,42 +10,43 @@ import (
 	"github.com/revkv/kv"
 )
 
-// A listing has the levels of a tree that are open, or a single one with the keys that a search has found.
+// A listing holds the expanded levels of the key tree, or one level with the results of a search.
 type listing struct {
 	Levels   map[string]level `json:"levels"`
 	Time     time.Time        `json:"time,omitzero"` // of an earlier revision
-	Complete bool             `json:"complete"`      // false if the bucket has lost keys of that time
+	Complete bool             `json:"complete"`      // false if revisions of that time are trimmed
 }
 
-// A level is the beginning of a listing.
+// A level holds the first rows of one folder.
 type level struct {
 	Rows []row `json:"rows"`
-	More bool  `json:"more"` // there are others
+	More bool  `json:"more"` // more rows follow
 }
 
 // A row is a key, or a folder: all keys that begin with the same tokens.
 type row struct {
 	Name     string    `json:"name"` // without the prefix of its level; that of a folder ends in a dot
-	Key      string    `json:"key"`  // with it
+	Key      string    `json:"key"`  // with the prefix
 	Revision uint64    `json:"revision,omitempty"`
 	Created  time.Time `json:"created,omitzero"`
 	Size     int       `json:"size"`
-	Value    string    `json:"value,omitempty"` // the beginning of a short one
-	Keys     int       `json:"keys,omitempty"`  // of a folder, as far as browse counts
+	Value    string    `json:"value,omitempty"` // a preview, for short values
+	Keys     int       `json:"keys,omitempty"`  // of a folder, up to maxCounted
 }
 
-// pastKeys sorts behind all keys, or as a suffix behind those of a folder.
-const pastKeys = "\xff"
+// afterAllKeys sorts after every key, and as a suffix after every key of a folder.
+const afterAllKeys = "\xff"
 
 // keys lists keys: the levels "open" with "limit" rows each, or those that "search" finds. With "at" it lists
 // those of an earlier revision.
 func (s *Server) keys(r *request) (_ any, err error) {
 	result := listing{Levels: map[string]level{}, Complete: true}
 	if r.at > 0 {
-		for _, err := range r.bucket.EntriesAt(r.Context(), ">", r.at, kv.After(pastKeys), kv.AnyKey()) {
+		// An empty listing still reports trimmed history.
+		for _, err := range r.bucket.EntriesAt(r.Context(), ">", r.at, kv.After(afterAllKeys), kv.AnyKey()) {
 			result.Complete = !errors.Is(err, kv.ErrHistoryTrimmed)
 		}
-		if then, _ := r.newestRevisions(1); len(then) > 0 { // the listing has the same errors
+		if then, _ := r.newestRevisions(1); len(then) > 0 { // the listing below reports errors
 			result.Time = then[0].Created
 		}
 	}
@@ -58,16 +59,19 @@ func (s *Server) keys(r *request) (_ any, err error) {
 		if prefix != "" && !strings.HasSuffix(prefix, ".") || i >= len(limits) {
 			return nil, requestErrorf("not a folder: %q", prefix)
 		}
-		if result.Levels[prefix], err = r.level(prefix, "", limits[i], r.browse(prefix)); err != nil {
+		result.Levels[prefix], err = r.level(prefix, "", limits[i], r.browse(prefix))
+		if err != nil {
 			return nil, err
 		}
 	}
 	return result, nil
 }
 
-// entries yields the keys with a value, at the revision "at" unless that is 0. Those that the bucket has lost are left out.
+// entries yields the keys with a value, at the revision "at" unless that is 0. It omits keys whose
+// state at that revision is trimmed.
 func (r *request) entries(opts ...kv.ListOption) iter.Seq2[kv.Entry, error] {
-	if opts = append(opts, kv.AnyKey()); r.at == 0 {
+	opts = append(opts, kv.AnyKey())
+	if r.at == 0 {
 		return r.bucket.Entries(r.Context(), ">", opts...)
 	}
 	return func(yield func(kv.Entry, error) bool) {
@@ -79,22 +83,34 @@ func (r *request) entries(opts ...kv.ListOption) iter.Seq2[kv.Entry, error] {
 	}
 }
 
-// level returns the first rows behind a prefix. Short values begin shortly before a text that was searched.
-func (r *request) level(prefix, searched, wanted string, rows iter.Seq2[row, error]) (level, error) {
-	const longest, previews = 1024, 500   // bytes of a value that is read, and how many are
-	const usualRows, rowLimit = 200, 5000 // of a level without a limit, and at most
-	limit, _ := strconv.Atoi(wanted)
+const (
+	defaultRows    = 200  // of a level
+	maxRows        = 5000 // of a level
+	maxPreviews    = 500  // rows of a level that show their value
+	maxPreviewSize = 1024 // bytes of a value that is read for its row
+	maxCounted     = 1000 // keys of a folder
+)
+
+// level returns the first rows under a prefix. The preview of a value starts near the search term.
+func (r *request) level(prefix, term, limitText string, rows iter.Seq2[row, error]) (level, error) {
+	limit, _ := strconv.Atoi(limitText)
 	if limit <= 0 {
-		limit = usualRows
+		limit = defaultRows
 	}
 	l := level{Rows: []row{}}
 	for next, err := range rows {
-		if l.More = len(l.Rows) == min(limit, rowLimit); l.More || err != nil {
+		if err != nil {
 			return l, err
 		}
-		if next.Name = next.Key[len(prefix):]; next.Keys == 0 && next.Size <= longest && len(l.Rows) < previews {
-			if e, err := r.bucket.GetRevision(r.Context(), next.Key, next.Revision); err == nil && isText(e.Value) { // else it has just changed
-				next.Value = excerpt(e.Value, searched)
+		if len(l.Rows) == min(limit, maxRows) {
+			l.More = true
+			break
+		}
+		next.Name = next.Key[len(prefix):]
+		if next.Keys == 0 && next.Size <= maxPreviewSize && len(l.Rows) < maxPreviews {
+			e, err := r.bucket.GetRevision(r.Context(), next.Key, next.Revision)
+			if err == nil && isText(e.Value) { // an error means that the key has just changed
+				next.Value = excerpt(e.Value, term)
 			}
 		}
 		l.Rows = append(l.Rows, next)
@@ -106,31 +122,48 @@ func rowOf(e kv.Entry) row {
 	return row{Key: e.Key, Revision: e.Revision, Created: e.Created, Size: e.Size}
 }
 
-// browse yields the keys and folders behind a prefix, which is empty or ends in a dot. A folder with a single
-// key is shown as that key. It takes one seek for each folder, however many keys that has.
+// browse yields the keys and folders under a prefix, which is empty or ends in a dot. It skips each
+// folder with one seek, however many keys the folder contains.
 func (r *request) browse(prefix string) iter.Seq2[row, error] {
-	const countLimit = 1000 // how many keys of a folder are counted
 	return func(yield func(row, error) bool) {
-		for after, seek := "", true; seek; {
-			seek = false
+		after := ""
+	seek:
+		for {
 			for e, err := range r.entries(kv.Prefix(prefix), kv.After(after), kv.MetaOnly()) {
-				next := rowOf(e)
-				if token, _, inFolder := strings.Cut(strings.TrimPrefix(e.Key, prefix), "."); inFolder {
-					folder := row{Key: prefix + token + "."}
-					for _, err = range r.entries(kv.Prefix(folder.Key), kv.Limit(countLimit), kv.MetaOnly()) {
-						folder.Keys++
-					}
-					if folder.Keys > 1 {
-						next, after, seek = folder, folder.Key+pastKeys, true
-					}
+				if err != nil {
+					yield(row{}, err)
+					return
 				}
+				next, err := r.rowOrFolder(prefix, e)
 				if !yield(next, err) {
 					return
 				}
-				if seek {
-					break
+				if next.Keys > 0 {
+					after = next.Key + afterAllKeys
+					continue seek
 				}
 			}
+			return
 		}
 	}
+}
+
+// rowOrFolder returns the folder under prefix that contains e. If there is none, or e is its only
+// key, it returns the row of e.
+func (r *request) rowOrFolder(prefix string, e kv.Entry) (row, error) {
+	token, _, inFolder := strings.Cut(strings.TrimPrefix(e.Key, prefix), ".")
+	if !inFolder {
+		return rowOf(e), nil
+	}
+	folder := row{Key: prefix + token + "."}
+	for _, err := range r.entries(kv.Prefix(folder.Key), kv.Limit(maxCounted), kv.MetaOnly()) {
+		if err != nil {
+			return row{}, err
+		}
+		folder.Keys++
+	}
+	if folder.Keys > 1 {
+		return folder, nil
+	}
+	return rowOf(e), nil
 }

@@ -14,37 +14,47 @@ import (
 	"github.com/revkv/kv/kvhttp"
 )
 
-// A request is one of the page, about a bucket.
+// A request is an HTTP request about a bucket, with its parsed parameters.
 type request struct {
 	*http.Request
-	url.Values // its parameters
+	url.Values // the query
 
 	bucket backend.Local
 	status kv.Status
 	key    string
 
-	// Revisions that are parameters, or 0.
-	at, newest         uint64 // of the bucket: an earlier one, and the newest that the page has shown
+	// Revisions from the query; 0 if absent.
+	at, newest         uint64 // of the bucket: the one to show, and the newest shown
 	revision, from, to uint64 // of the key
-	last               uint64 // the newest of the key that the page has shown
+	last               uint64 // the newest revision of the key that the page has shown
 }
 
-// parse returns a request with its numbers and its bucket.
+// parse parses the parameters of a request and opens its bucket.
 func (s *Server) parse(sent *http.Request) (r *request, err error) {
 	r = &request{Request: sent, Values: sent.URL.Query()}
 	r.key = r.Get("key")
-	for name, n := range map[string]*uint64{
-		"at": &r.at, "newest": &r.newest, "revision": &r.revision, "from": &r.from, "to": &r.to, "last": &r.last,
+	for _, p := range []struct {
+		name  string
+		value *uint64
+	}{
+		{"at", &r.at}, {"newest", &r.newest}, {"revision", &r.revision},
+		{"from", &r.from}, {"to", &r.to}, {"last", &r.last},
 	} {
-		if *n, err = number(r.Values, name); err != nil {
+		*p.value, err = number(r.Values, p.name)
+		if err != nil {
 			return nil, err
 		}
 	}
-	if r.bucket.Bucket, err = s.source.Engine(r.Context(), r.Get("bucket")); err == nil {
-		r.status, err = r.bucket.Status(r.Context())
+	r.bucket.Bucket, err = s.source.Engine(r.Context(), r.Get("bucket"))
+	if err != nil {
+		return nil, err
 	}
-	r.at = min(r.at, r.status.Newest) // an old address can name a revision of a bucket that was created again
-	return r, err
+	r.status, err = r.bucket.Status(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	r.at = min(r.at, r.status.Newest) // a bookmark can predate the recreation of its bucket
+	return r, nil
 }
 
 // number returns a parameter, or 0 if it is missing.
@@ -56,8 +66,8 @@ func number(parameters url.Values, name string) (uint64, error) {
 	return n, nil
 }
 
-// answer returns a handler that sends the result of f.
-func (s *Server) answer(f func(*request) (any, error)) http.HandlerFunc {
+// handle returns a handler that responds with the result of f.
+func (s *Server) handle(f func(*request) (any, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, sent *http.Request) {
 		var result any
 		r, err := s.parse(sent)
@@ -68,13 +78,13 @@ func (s *Server) answer(f func(*request) (any, error)) http.HandlerFunc {
 	}
 }
 
-// A failure is an error as the page gets it.
+// A failure is the JSON form of an error.
 type failure struct {
 	Error  string `json:"error"`
 	Newest uint64 `json:"newest,omitempty"` // revision of the key, after a conflict
 }
 
-// send sends a file, or as JSON another result or an error.
+// send writes a response: a file as it is, and other results and errors as JSON.
 func send(w http.ResponseWriter, result any, err error) {
 	if f, ok := result.(file); ok && err == nil {
 		f.send(w)
@@ -86,24 +96,31 @@ func send(w http.ResponseWriter, result any, err error) {
 		if e, ok := errors.AsType[*kv.RevisionError](err); ok {
 			f.Newest = e.Newest
 		}
-		switch { // the page reacts to conflicts and locks
-		case errors.Is(err, kv.ErrRevisionMismatch):
-			w.WriteHeader(http.StatusConflict)
-		case errors.Is(err, kv.ErrLocked):
-			w.WriteHeader(http.StatusLocked)
-		case errors.Is(err, errRequest):
-			w.WriteHeader(http.StatusBadRequest)
-		default:
-			w.WriteHeader(kvhttp.Status(err))
-		}
+		w.WriteHeader(httpStatus(err))
 		result = f
 	}
-	_ = json.NewEncoder(w).Encode(result) // the page has gone if this fails
+	_ = json.NewEncoder(w).Encode(result) // fails only if the browser has disconnected
 }
 
-// errRequest is an error of the page, or of a value that a person has typed.
-var errRequest = errors.New("")
+// httpStatus returns the status code of an error. The page reacts to conflicts and locks.
+func httpStatus(err error) int {
+	_, invalid := errors.AsType[requestError](err)
+	switch {
+	case invalid:
+		return http.StatusBadRequest
+	case errors.Is(err, kv.ErrRevisionMismatch):
+		return http.StatusConflict
+	case errors.Is(err, kv.ErrLocked):
+		return http.StatusLocked
+	}
+	return kvhttp.Status(err)
+}
+
+// A requestError reports invalid input. The page shows it as it is, so it is a whole sentence.
+type requestError string
+
+func (e requestError) Error() string { return string(e) }
 
 func requestErrorf(format string, args ...any) error {
-	return fmt.Errorf("%w"+format, append([]any{errRequest}, args...)...)
+	return requestError(fmt.Sprintf(format, args...))
 }

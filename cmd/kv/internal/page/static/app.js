@@ -1,102 +1,130 @@
-// Connects the page with its address, the keyboard and the server.
+// The entry point. It connects the page to its URL, the keyboard and the events of the server.
 
-import { focus } from './actions.js'
-import { morph } from './dom.js'
+import { focus, morph } from './dom.js'
 import { page } from './frame.js'
-import { bucket, link, listener, load, readRoute, set, state } from './state.js'
+import { bucket, defaultRows, isDirty, link, listener, load, readRoute, set, state } from './state.js'
 
-listener.changed = () => {
+listener.changed = render
+
+/** render redraws the page. A dialog or an element with data-autofocus takes the focus when it appears. */
+function render() {
+  if (!state.question) document.querySelector('dialog')?.close() // returns the focus to its opener
   const focused = document.activeElement
+  const before = new Set(document.querySelectorAll('[data-autofocus]'))
   morph(document.body, page())
-  if (focused !== document.body && !focused?.checkVisibility()) focus('.detail') // what had the focus has gone
+
+  const dialog = document.querySelector('dialog')
+  const appeared = [...document.querySelectorAll('[data-autofocus]')].find(element => !before.has(element))
+  if (dialog && !dialog.open) dialog.showModal()
+  else if (appeared instanceof HTMLElement) appeared.focus()
+  else if (focused !== document.body && !focused?.checkVisibility()) focus('.detail')
   document.title = [state.route.key, state.route.bucket, 'kv'].filter(Boolean).join(' · ')
 }
 
-function follow() {
+/** followRoute shows what the URL selects. */
+function followRoute() {
   const next = readRoute()
   const { route } = state
-  if (next.bucket !== route.bucket) Object.assign(state, { open: new Map([['', 200]]), unfolded: false, listing: null, revisions: null })
+  if (next.bucket !== route.bucket) {
+    Object.assign(state, { open: new Map([['', defaultRows]]), unfolded: false, listing: null, revisions: null })
+  }
   if (next.bucket !== route.bucket || next.key !== route.key || next.at !== route.at) {
     Object.assign(state, { value: null, view: '', full: false, compared: null, comparison: null })
   }
   if (next.key !== route.key) {
     state.revisions = null
-    // The tree shows where the key is.
+    // Expand the folders that contain the key.
     for (let dot = next.key.indexOf('.'); dot >= 0; dot = next.key.indexOf('.', dot + 1)) {
       const folder = next.key.slice(0, dot + 1)
-      if (!state.open.has(folder)) state.open.set(folder, 200)
+      if (!state.open.has(folder)) state.open.set(folder, defaultRows)
     }
   }
-  set({ route: next })
-  choose()
+  set({ route: next, question: null })
+  selectDefault()
   void load()
 }
-addEventListener('hashchange', follow)
+addEventListener('hashchange', followRoute)
 
-// The server sends the state of all buckets whenever one has changed. The page then reads again what it shows,
-// but spends at most a third of the time on that.
-let pending = false
+let refreshing = false
+let changedAgain = false
+
+/** refresh reloads the page's data after a change. It spends at most a third of the time loading. */
 async function refresh() {
-  if (pending) return
-  pending = true
+  const minPause = 200
+  if (refreshing) {
+    changedAgain = true
+    return
+  }
+  refreshing = true
   const began = Date.now()
   await load(true)
-  setTimeout(() => { pending = false; if (stale) { stale = false; void refresh() } }, Math.max(200, 2 * (Date.now() - began)))
+  setTimeout(() => {
+    refreshing = false
+    if (!changedAgain) return
+    changedAgain = false
+    void refresh()
+  }, Math.max(minPause, 2 * (Date.now() - began)))
 }
-let stale = false
 
 /** @type {EventSource | undefined} */
 let stream
 /** @type {number | undefined} */
-let silence
+let watchdog
 
-// Hidden pages do not listen, because browsers allow only a few streams. A new stream begins with the present state.
+/**
+ * connect subscribes to the state of the buckets. A hidden page does not, because browsers allow
+ * only a few streams for each host. The first event is the current state, so nothing is missed.
+ */
 function connect() {
   stream?.close()
-  clearTimeout(silence)
+  clearTimeout(watchdog)
   if (document.hidden) return
   stream = new EventSource('events')
   stream.onmessage = event => {
-    heard()
+    resetWatchdog()
     const before = JSON.stringify(bucket())
-    const { lost } = state
-    set({ server: JSON.parse(event.data), lost: false })
-    choose()
-    if (!lost && before === JSON.stringify(bucket())) return
-    if (pending) stale = true
-    else void refresh()
+    const wasDisconnected = state.disconnected
+    set({ server: JSON.parse(event.data), disconnected: false })
+    selectDefault()
+    if (wasDisconnected || before !== JSON.stringify(bucket())) void refresh()
   }
-  stream.addEventListener('alive', heard)
+  stream.addEventListener('alive', resetWatchdog)
   stream.onerror = () => {
-    set({ lost: true })
-    if (stream?.readyState === EventSource.CLOSED) silence = setTimeout(connect, 2000)
+    set({ disconnected: true })
+    if (stream?.readyState === EventSource.CLOSED) watchdog = setTimeout(connect, 2000)
   }
-  heard()
+  resetWatchdog()
 }
 
-/** choose shows the bucket that has changed last, if there is room for more than the list of buckets. */
-function choose() {
+/** selectDefault selects the bucket that changed last, if nothing is selected and the window is wide. */
+function selectDefault() {
+  if (state.route.bucket || state.route.pane || !matchMedia('(min-width: 60rem)').matches) return
+  if (location.hash.length > 1) return // a navigation is pending
   const [first] = (state.server?.buckets ?? []).toSorted((a, b) => (b.updated ?? '').localeCompare(a.updated ?? ''))
-  if (!state.route.bucket && first && matchMedia('(min-width: 60rem)').matches) location.replace(link({ bucket: first.name }))
+  if (first) location.replace(link({ bucket: first.name }))
 }
 
-/** heard notes that the server is there. If it is silent for long, the page connects again. */
-function heard() {
-  clearTimeout(silence)
-  silence = setTimeout(() => { set({ lost: true }); connect() }, 25_000)
+/** resetWatchdog reconnects the page if the server misses two heartbeats from now on. */
+function resetWatchdog() {
+  clearTimeout(watchdog)
+  watchdog = setTimeout(() => {
+    set({ disconnected: true })
+    connect()
+  }, 25_000)
 }
+
 document.addEventListener('visibilitychange', connect)
 addEventListener('reconnect', connect)
 addEventListener('beforeunload', event => {
-  if ([...state.drafts.values()].some(draft => draft.text !== draft.saved)) event.preventDefault()
+  if ([...state.drafts.values()].some(isDirty)) event.preventDefault()
 })
 setInterval(() => {
   if (document.hidden) return
-  set({}) // times pass
+  set({}) // updates relative times
   if (state.newer) void refresh()
 }, 5000)
 
-// "/" goes to the search. Arrows move in a list, and open and close folders.
+// "/" focuses the search. The arrow keys move in a list, and expand and collapse folders.
 document.addEventListener('keydown', event => {
   const target = /** @type {HTMLElement} */ (event.target)
   const typing = target.matches('input, textarea')
@@ -104,7 +132,8 @@ document.addEventListener('keydown', event => {
   if (event.key === '/' && !typing) focus('input[type=search]')
   else if (event.key === 'ArrowDown' && target.matches('input[type=search]')) focus('.tree .row')
   else if ((event.key === 'ArrowDown' || event.key === 'ArrowUp') && target.closest('.tree, .buckets')) {
-    const rows = /** @type {HTMLElement[]} */ ([...target.closest('section, nav')?.querySelectorAll('.row, .buckets a') ?? []])
+    const list = target.closest('section, nav')
+    const rows = /** @type {HTMLElement[]} */ ([...list?.querySelectorAll('.row, .buckets a') ?? []])
     rows[rows.indexOf(target) + (event.key === 'ArrowDown' ? 1 : -1)]?.focus()
   } else if (event.key === 'ArrowRight' && target.matches('.folder[aria-expanded=false]')) target.click()
   else if (event.key === 'ArrowLeft' && target.matches('.folder[aria-expanded=true]')) target.click()
@@ -112,5 +141,5 @@ document.addEventListener('keydown', event => {
   event.preventDefault()
 })
 
-follow()
+followRoute()
 connect()

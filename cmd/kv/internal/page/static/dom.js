@@ -1,14 +1,18 @@
-// Elements as functions, and a page that changes only where its elements differ.
+// A minimal virtual DOM: h builds elements, and morph patches the page to match them.
 
 /** @typedef {Node | string | number | false | null | undefined} Child */
 /** @typedef {Child | Child[]} Children */
 
-/** The events that elements can handle. morph copies their handlers. */
-const events = /** @type {const} */ (['onclick', 'oninput', 'onchange', 'onsubmit', 'onkeydown'])
+/** The event handlers that morph copies. */
+const handlers = /** @type {const} */ (['onclick', 'oninput', 'onchange', 'onsubmit', 'onkeydown', 'onclose'])
+
+/** Attributes that the user controls, by resizing a text area or opening details or a dialog. */
+const userAttributes = ['style', 'open']
 
 /**
- * h returns an element. A property whose name begins with "on" is a handler, and the others are attributes:
- * true is an empty one, and false and undefined are none. Children that are text stay text.
+ * h returns a new element. Properties that start with "on" are event handlers, and the others are
+ * attributes: true is an empty attribute, and false and undefined omit it. Strings become text
+ * nodes, never markup.
  * @param {string} name
  * @param {Record<string, unknown>} [properties]
  * @param {Children[]} children
@@ -18,60 +22,124 @@ export function h(name, properties = {}, ...children) {
   const element = document.createElement(name)
   for (const [key, value] of Object.entries(properties)) {
     if (key.startsWith('on')) Reflect.set(element, key, value)
-    else if (value !== false && value !== undefined) element.setAttribute(key, value === true ? '' : String(value))
+    else if (value === true) element.setAttribute(key, '')
+    else if (value !== false && value !== undefined) element.setAttribute(key, String(value))
   }
   for (const child of children.flat()) {
-    if (child !== false && child !== null && child !== undefined) element.append(typeof child === 'number' ? String(child) : child)
+    if (typeof child === 'number') element.append(String(child))
+    else if (child) element.append(child)
   }
   return element
 }
 
 /**
- * morph makes an element like another one. What is the same stays, with its focus, its scroll position and what
- * was typed into it. Elements with different values of data-id are different.
+ * morph patches element to match next. Nodes that are in both keep their focus, scroll position and
+ * typed input. Children are matched by their data-id, or else by their tag and order.
  * @param {Element} element
  * @param {Element} next
  */
 export function morph(element, next) {
+  const previousValue = element.getAttribute('value')
   for (const name of element.getAttributeNames()) {
-    if (!next.hasAttribute(name) && name !== 'style') element.removeAttribute(name) // a person can resize text fields
+    if (!next.hasAttribute(name) && !userAttributes.includes(name)) element.removeAttribute(name)
   }
-  for (const name of next.getAttributeNames()) {
-    const value = next.getAttribute(name) ?? ''
+  for (const { name, value } of next.attributes) {
     if (element.getAttribute(name) !== value) element.setAttribute(name, value)
   }
-  for (const event of events) Reflect.set(element, event, Reflect.get(next, event))
-  if (element instanceof HTMLTextAreaElement) return
-  if (element instanceof HTMLInputElement) {
-    if (element.type === 'radio') element.checked = next.hasAttribute('checked')
-    else if (element !== document.activeElement && element.type !== 'file') element.value = next.getAttribute('value') ?? ''
-    return
+  for (const handler of handlers) Reflect.set(element, handler, Reflect.get(next, handler))
+
+  if (element instanceof HTMLInputElement) syncInput(element, previousValue)
+  else if (!(element instanceof HTMLTextAreaElement)) morphChildren(element, next)
+}
+
+/**
+ * syncInput applies the attributes of an input to its live state. Typed text is replaced only if
+ * the page has changed the value attribute and the user is not typing.
+ * @param {HTMLInputElement} input
+ * @param {string | null} previousValue
+ */
+function syncInput(input, previousValue) {
+  const changed = input.getAttribute('value') !== previousValue
+  if (input.type === 'radio') input.checked = input.defaultChecked
+  else if (input.type === 'range' || (changed && input !== document.activeElement)) input.value = input.defaultValue
+}
+
+/**
+ * @param {Element} element
+ * @param {Element} next
+ */
+function morphChildren(element, next) {
+  const current = childrenByIdentity(element)
+  const wanted = childrenByIdentity(next)
+  for (const [id, child] of current) {
+    if (!wanted.has(id)) child.remove()
   }
-  const children = [...next.childNodes]
-  const wanted = new Set(children.map(identity))
-  // What has gone is removed first. Then the others need not move, which would take the focus from a text field.
-  for (const child of [...element.childNodes]) if (!wanted.has(identity(child))) child.remove()
-  const kept = new Map([...element.childNodes].map(child => [identity(child), child]))
-  let at = element.firstChild
-  for (const child of children) {
-    const same = identity(child) && kept.get(identity(child))
-    if (same && same !== at) element.insertBefore(same, at)
-    else if (!same && at && !identity(at) && !identity(child) && at.nodeName === child.nodeName) { /* becomes the child */ }
-    else if (!same) {
-      element.insertBefore(child, at)
+  let cursor = element.firstChild
+  for (const [id, child] of wanted) {
+    const existing = current.get(id)
+    if (!existing) {
+      element.insertBefore(child, cursor)
       continue
     }
-    const target = /** @type {ChildNode} */ (same || at)
-    if (target instanceof Element && child instanceof Element) morph(target, child)
-    else if (target.nodeValue !== child.nodeValue) target.nodeValue = child.nodeValue
-    at = target.nextSibling
-  }
-  while (at) {
-    const rest = at.nextSibling
-    at.remove()
-    at = rest
+    if (existing.contains(document.activeElement)) {
+      // Moving a node blurs it. Detach the nodes before it instead; later steps reinsert them.
+      while (cursor && cursor !== existing) {
+        const following = cursor.nextSibling
+        cursor.remove()
+        cursor = following
+      }
+    } else if (existing !== cursor) {
+      element.insertBefore(existing, cursor)
+    }
+    if (existing instanceof Element && child instanceof Element) morph(existing, child)
+    else if (existing.nodeValue !== child.nodeValue) existing.nodeValue = child.nodeValue
+    cursor = existing.nextSibling
   }
 }
 
-/** @param {Node} node */
-const identity = node => (node instanceof Element && node.getAttribute('data-id')) || ''
+/**
+ * childrenByIdentity returns the children of an element in order, under unique keys.
+ * @param {Element} element
+ * @returns {Map<string, ChildNode>}
+ */
+function childrenByIdentity(element) {
+  /** @type {Map<string, ChildNode>} */
+  const children = new Map()
+  /** @type {Map<string, number>} */
+  const counts = new Map()
+  for (const child of element.childNodes) {
+    const kind = `${child.nodeName} ${child instanceof Element ? child.getAttribute('data-id') : ''}`
+    const index = counts.get(kind) ?? 0
+    counts.set(kind, index + 1)
+    children.set(`${index} ${kind}`, child)
+  }
+  return children
+}
+
+/**
+ * focus moves the focus to the first element that matches a selector.
+ * @param {string} selector
+ */
+export function focus(selector) {
+  const element = document.querySelector(selector)
+  if (element instanceof HTMLElement) element.focus()
+  if (element instanceof HTMLTextAreaElement && !element.value.includes('\n')) {
+    element.setSelectionRange(element.value.length, element.value.length)
+  }
+}
+
+/**
+ * valueOf returns the value of the field that has fired an event.
+ * @param {Event} event
+ */
+export const valueOf = event => /** @type {HTMLInputElement} */ (event.target).value
+
+/**
+ * onSubmit returns a submit handler that passes the fields of the form to f.
+ * @param {(fields: FormData) => unknown} f
+ * @returns {(event: Event) => void}
+ */
+export const onSubmit = f => event => {
+  event.preventDefault()
+  f(new FormData(/** @type {HTMLFormElement} */ (event.target)))
+}

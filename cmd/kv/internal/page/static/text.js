@@ -1,4 +1,4 @@
-// Sizes, times and values as people read them.
+// Formatting of sizes, times and values.
 
 /** @param {number} bytes */
 export function size(bytes) {
@@ -28,8 +28,8 @@ export function ago(time) {
   return new Date(time).toLocaleDateString(undefined, { dateStyle: 'medium' })
 }
 
-/** left returns how long a time is ahead. @param {string} time */
-export function left(time) {
+/** remaining returns how long it is until a time. @param {string} time */
+export function remaining(time) {
   const seconds = Math.max(0, (Date.parse(time) - Date.now()) / 1000)
   if (seconds < 60) return `${Math.ceil(seconds)} s`
   if (seconds < 3600) return `${Math.round(seconds / 60)} min`
@@ -38,10 +38,11 @@ export function left(time) {
 }
 
 /**
- * visible replaces characters that nobody sees, or that reorder the text around them, by signs for them.
+ * visible replaces control, invisible and bidirectional characters with symbols.
  * @param {string} text
  */
 export const visible = text => text.replace(
+  // eslint-disable-next-line no-control-regex -- finding them is the purpose
   /[\0-\x08\x0b-\x1f\x7f-\x9f\xad\u061c\u200b\u200e\u200f\u2028-\u202e\u2060-\u206f\ufeff]/g,
   character => {
     const code = character.charCodeAt(0)
@@ -49,3 +50,8 @@ export const visible = text => text.replace(
     if (code < 32) return String.fromCharCode(0x2400 + code)
     return `⟨U+${code.toString(16).toUpperCase().padStart(4, '0')}⟩`
   })
+
+/** headerText returns headers as lines. @param {Record<string, string[]> | undefined} headers */
+export const headerText = headers => Object.entries(headers ?? {})
+  .flatMap(([name, values]) => values.map(value => `${name}: ${value}`))
+  .join('\n')
