@@ -1,17 +1,27 @@
 // Sends the forms without leaving the page, and shows each new state of the list.
 
-const list = document.getElementById('list')
-const problem = document.getElementById('problem')
+const list = /** @type {HTMLElement} */ (document.getElementById('list'))
+const problem = /** @type {HTMLElement} */ (document.getElementById('problem'))
 
-// A text is unsent while it differs from the one that the server knows, its default value.
+/**
+ * unsent reports whether a field differs from its default value, which is the text on the server.
+ * @param {HTMLInputElement | HTMLTextAreaElement} field
+ */
 const unsent = field => field.value !== field.defaultValue
+
+/**
+ * itemText returns the target of an event if that is the text of an item.
+ * @param {Event} event
+ */
+const itemText = event => event.target instanceof HTMLTextAreaElement ? event.target : undefined
 
 document.addEventListener('submit', async event => {
   event.preventDefault()
-  const form = event.target
-  const body = new URLSearchParams(new FormData(form, event.submitter))
-  const field = form.elements.text
-  const { value, defaultValue } = field ?? {}
+  const form = /** @type {HTMLFormElement} */ (event.target)
+  const body = new URLSearchParams()
+  for (const [name, value] of new FormData(form, event.submitter)) body.append(name, String(value))
+  const field = /** @type {HTMLInputElement | HTMLTextAreaElement | null} */ (form.elements.namedItem('text'))
+  const { value, defaultValue } = field ?? { value: '', defaultValue: '' }
   if (field?.className === 'text') {
     if (!unsent(field)) return
     body.set('was', defaultValue)
@@ -31,35 +41,43 @@ document.addEventListener('submit', async event => {
   }
 })
 
-// post returns undefined, or what went wrong. The server answers a change with a redirect, which
-// browsers without scripts follow.
+/**
+ * post sends a form, and returns its failure, if any. The server responds to a change with a
+ * redirect, which browsers without scripts follow.
+ * @param {string} url
+ * @param {URLSearchParams} body
+ * @returns {Promise<{status?: number, text: string} | undefined>}
+ */
 async function post(url, body) {
   try {
     const response = await fetch(url, { method: 'POST', body, redirect: 'manual' })
-    if (response.type !== 'opaqueredirect') return { status: response.status, text: (await response.text()).trim() }
+    if (response.type === 'opaqueredirect') return undefined
+    return { status: response.status, text: (await response.text()).trim() }
   } catch {
     return { text: 'The server does not answer. Try again.' }
   }
 }
 
 // Enter saves a text, and so does leaving it. Escape restores it.
-list.addEventListener('focusout', event => {
-  if (event.target.className === 'text') event.target.form.requestSubmit()
-})
+list.addEventListener('focusout', event => itemText(event)?.form?.requestSubmit())
 list.addEventListener('beforeinput', event => { // phones send no keydown for Enter
-  if (event.target.className !== 'text' || event.inputType !== 'insertLineBreak') return
+  const field = itemText(event)
+  if (!field || event.inputType !== 'insertLineBreak') return
   event.preventDefault()
-  event.target.form.requestSubmit()
+  field.form?.requestSubmit()
 })
 list.addEventListener('keydown', event => {
-  if (event.target.className !== 'text' || event.isComposing || event.key !== 'Escape') return
-  event.target.value = event.target.defaultValue
+  const field = itemText(event)
+  if (!field || event.isComposing || event.key !== 'Escape') return
+  field.value = field.defaultValue
   problem.textContent = ''
 })
 
-// Hidden pages do not listen, because browsers allow only a few streams. The first event of a
-// stream is the present list, so nothing is missed.
+/** @type {EventSource | undefined} */
 let stream
+
+// Hidden pages do not listen, because browsers allow only a few streams. The first event of a
+// stream is the current list, so nothing is missed.
 function listen() {
   stream?.close()
   if (document.hidden) return
@@ -69,31 +87,39 @@ function listen() {
 document.addEventListener('visibilitychange', listen)
 listen()
 
-// show replaces the list. If the element with the focus disappears, its neighbour gets the focus.
+/**
+ * show replaces the list. If the element with the focus disappears, its neighbour gets the focus.
+ * @param {string} html
+ */
 function show(html) {
-  const focused = document.activeElement
+  const focused = document.activeElement ?? document.body
   const items = [...list.querySelectorAll('li')]
-  const at = items.indexOf(focused.closest('li'))
-  const next = list.cloneNode()
+  const at = items.findIndex(item => item.contains(focused))
+  const next = /** @type {HTMLElement} */ (list.cloneNode())
   next.innerHTML = html
   morph(list, next)
   if (focused.checkVisibility()) return
-  const neighbour = at >= 0 && [...items.slice(at), ...items.slice(0, at).reverse()].find(item => item.checkVisibility())
-  const target = neighbour ? neighbour.querySelector('.' + focused.className) : list
-  target.focus()
+  const candidates = at < 0 ? [] : [...items.slice(at), ...items.slice(0, at).reverse()]
+  const target = candidates.find(item => item.checkVisibility())?.querySelector('.' + focused.className)
+  if (target instanceof HTMLElement) target.focus()
+  else list.focus()
 }
 
-// morph makes an element like another one. What is the same stays, with its focus and unsent text.
+/**
+ * morph patches element to match next. Unchanged elements keep their focus and unsent text.
+ * @param {Element} element
+ * @param {Element} next
+ */
 function morph(element, next) {
   if (element.isEqualNode(next)) return
-  if (element.localName === 'textarea') {
-    if (!unsent(element)) element.value = element.defaultValue = next.defaultValue
+  if (element instanceof HTMLTextAreaElement) {
+    if (!unsent(element)) element.value = element.defaultValue = next.textContent
     return
   }
   for (const name of element.getAttributeNames()) {
     if (!next.hasAttribute(name)) element.removeAttribute(name)
   }
-  for (const name of next.getAttributeNames()) element.setAttribute(name, next.getAttribute(name))
+  for (const { name, value } of next.attributes) element.setAttribute(name, value)
   const children = [...next.children]
   if (children.length === 0) {
     element.textContent = next.textContent
