@@ -5,11 +5,15 @@ import (
 	"errors"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 )
 
 // closeTimeout is how long Close waits for the deletion of consumers.
 const closeTimeout = time.Second
+
+// deleteAttempts is how often a deletion is sent before the consumer is left to the server.
+const deleteAttempts = 3
 
 // A janitor deletes abandoned consumers in the background. A server would remove them after five
 // seconds without a subscriber, but until then they count against its limit, and a half-open
@@ -23,6 +27,7 @@ type janitor struct {
 
 type deletion struct {
 	consumer string
+	attempt  int
 	done     chan struct{}
 	err      error // valid after done
 }
@@ -34,8 +39,10 @@ func newJanitor(l *link) *janitor {
 }
 
 // delete starts to delete a consumer.
-func (j *janitor) delete(stream jetstream.Stream, consumer string) {
-	d := &deletion{consumer: consumer, done: make(chan struct{})}
+func (j *janitor) delete(stream jetstream.Stream, consumer string) { j.send(stream, consumer, 1) }
+
+func (j *janitor) send(stream jetstream.Stream, consumer string, attempt int) {
+	d := &deletion{consumer: consumer, attempt: attempt, done: make(chan struct{})}
 	j.deletions = append(j.deletions, d)
 	if !j.link.nc.IsConnected() {
 		d.err = errDisconnected
@@ -53,13 +60,14 @@ func (j *janitor) delete(stream jetstream.Stream, consumer string) {
 // sweep forgets finished deletions, and repeats those that may not have reached the server. It
 // returns how many it has repeated.
 func (j *janitor) sweep(stream jetstream.Stream) (repeated int) {
-	earlier := j.deletions
+	started := j.deletions
 	j.deletions = nil
-	for _, d := range earlier {
+	for _, d := range started {
 		select {
 		case <-d.done:
-			if errors.Is(d.err, errDisconnected) || errors.Is(d.err, errNoResponse) {
-				j.delete(stream, d.consumer)
+			lost := errors.Is(d.err, errDisconnected) || errors.Is(d.err, errNoResponse) || errors.Is(d.err, nats.ErrNoResponders)
+			if lost && d.attempt < deleteAttempts {
+				j.send(stream, d.consumer, d.attempt+1)
 				repeated++
 			}
 		default:
