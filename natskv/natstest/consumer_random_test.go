@@ -181,6 +181,9 @@ func (p *player) observeInfo() {
 	if p.removes && p.config.AckPolicy != jetstream.AckNonePolicy {
 		info.AckFloor.Stream = 0 // on a server it depends on whether a removal or a delivery comes first
 	}
+	if p.bucketConfig.TTL > 0 && info.Delivered.Consumer == 0 {
+		info.Delivered.Stream = 0 // a server advances it past entries that expire before the first delivery
+	}
 	if p.purges { // a server recomputes these after a purge
 		info.AckFloor = jetstream.SequenceInfo{}
 		info.Delivered.Stream = 0
