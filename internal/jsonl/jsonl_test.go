@@ -164,7 +164,7 @@ func TestEndlessLines(t *testing.T) {
 
 func TestValueLimit(t *testing.T) {
 	for n, want := range map[int]error{
-		maxValue: nil, maxValue + 1: &LineError{Line: 2, Reason: "the value has 1048577 bytes, the most is 1048576"},
+		maxValue: nil, maxValue + 1: &LineError{Line: 2, Reason: "the value has 1048577 bytes, the maximum is 1048576"},
 	} {
 		_, err := copyExport(strings.NewReader(first + strings.Replace(put, `"v"`, `"`+strings.Repeat(`\u0001`, n)+`"`, 1) + last))
 		require.Equal(t, want, err)

@@ -128,7 +128,7 @@ func (l *line) record(maxValue int, extended bool) (r store.Record, err error) {
 	case l.Deadline != nil && deadline <= 0: // 0 means that there is none
 		return r, errors.New("the deadline is not after 1970")
 	case len(headers)+len(value) > maxValue:
-		return r, fmt.Errorf("the value has %d bytes, the most is %d", len(headers)+len(value), maxValue)
+		return r, fmt.Errorf("the value has %d bytes, the maximum is %d", len(headers)+len(value), maxValue)
 	case kind == 0:
 		return r, fmt.Errorf("operation %q is none of PUT, DELETE and PURGE", *l.Operation)
 	case kind == store.Put && value == nil:

@@ -144,7 +144,7 @@ func acquire(ctx context.Context, b jetstream.KeyValue, key string, o Options, w
 	b = origin(b)
 	ttl := cmp.Or(o.TTL, defaultTTL)
 	if ttl < minTTL {
-		return nil, fmt.Errorf("lease: the TTL is %v, the least is %v", ttl, minTTL)
+		return nil, fmt.Errorf("lease: the TTL is %v, the minimum is %v", ttl, minTTL)
 	}
 	c := candidate{Lease: Lease{b: b, key: key, ttl: ttl}}
 	if status, err := b.Status(ctx); err == nil { // otherwise the first attempt reports the error
