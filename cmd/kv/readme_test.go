@@ -16,20 +16,27 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/ui"
 )
 
-var update = flag.Bool("update", false, "update the output in the README")
+var update = flag.Bool("update", false, "update the output in the README and the reference")
 
-// sessions matches the sessions in the README.
+// referencePage is the page of the manual that describes all commands.
+const referencePage = "../../docs/cli.md"
+
+// sessions matches the console sessions in a page.
 var sessions = regexp.MustCompile("(?s)(```console\n)(.*?)(```)")
 
-// TestReadme runs the commands of the README, each session in a new directory, and compares the output.
-func TestReadme(t *testing.T) {
-	file, err := filepath.Abs("README.md")
+func TestReadme(t *testing.T) { checkSessions(t, "README.md") }
+
+func TestReference(t *testing.T) { checkSessions(t, referencePage) }
+
+// checkSessions runs each session of a page in a new directory, and compares the output.
+func checkSessions(t *testing.T, name string) {
+	file, err := filepath.Abs(name)
 	require.NoError(t, err)
 	data, err := os.ReadFile(file)
 	require.NoError(t, err)
-	readme := string(data)
-	require.NotEmpty(t, sessions.FindString(readme))
-	recorded := sessions.ReplaceAllStringFunc(readme, func(session string) string {
+	page := string(data)
+	require.NotEmpty(t, sessions.FindString(page))
+	recorded := sessions.ReplaceAllStringFunc(page, func(session string) string {
 		t.Chdir(t.TempDir())
 		parts := sessions.FindStringSubmatch(session)
 		return parts[1] + record(t, parts[2]) + parts[3]
@@ -38,10 +45,10 @@ func TestReadme(t *testing.T) {
 		require.NoError(t, os.WriteFile(file, []byte(recorded), 0o666))
 		return
 	}
-	require.Equal(t, masked(readme), masked(recorded))
+	require.Equal(t, masked(page), masked(recorded))
 }
 
-// readmeDirectory is the directory in the README.
+// readmeDirectory is the directory that the pages show.
 const readmeDirectory = "/home/you/.local/share/kv"
 
 // record runs the commands of a session and returns them with their output. The answer to each question

@@ -116,16 +116,16 @@ func TestReadingChangesNothing(t *testing.T) {
 	}
 }
 
-// Every command has an example, a script that tests it and a row in the README.
+// Every command has an example, a script that tests it and a row in the reference.
 func TestCommands(t *testing.T) {
 	root := newRoot(&app{ui: &ui.Screen{Out: bufio.NewWriter(&bytes.Buffer{})}})
-	readme, err := os.ReadFile("README.md")
+	reference, err := os.ReadFile(referencePage)
 	require.NoError(t, err)
 	require.NotEmpty(t, root.Commands())
 	for _, cmd := range root.Commands() {
 		name := cmd.Name()
 		require.FileExists(t, filepath.Join("testdata", "script", name+".txtar"))
-		require.Contains(t, string(readme), "| `"+name+"` |")
+		require.Contains(t, string(reference), "\n| `"+name+"` |")
 		require.Contains(t, cmd.Example, "kv "+name)
 	}
 }
