@@ -68,6 +68,20 @@ func (cur *cursor) putBack(e kv.Entry) {
 // position returns the revision after which the consumer looks for new entries.
 func (c *Consumer) position() uint64 { return max(c.Last, c.Skipped, c.cursor.scanned) }
 
+// reached returns the revision that a heartbeat reports. As in nats-server, a consumer with nothing
+// to deliver has reached the bucket's newest revision, even if that was removed or does not match
+// its filter. Replicas rely on this to detect the end of a scan.
+func (c *Consumer) reached() uint64 {
+	state, err := stateOf(c.set.bucket) // first, so that hasEntry finds every write that it includes
+	if err != nil {
+		return c.position()
+	}
+	if found, err := c.hasEntry(); found || err != nil {
+		return c.position()
+	}
+	return max(c.position(), state.newest)
+}
+
 // start positions a new consumer according to its deliver policy. It misses no later write.
 func (c *Consumer) start(ctx context.Context) error {
 	patterns, err := c.set.patternsOf(&c.config)
