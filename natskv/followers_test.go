@@ -32,9 +32,12 @@ import (
 
 var followerRuns = flag.Int("follower.runs", 10, "random runs of TestFollowersAreExact")
 
-// Whatever follows a bucket ends with its state: a watcher, a copy in the program, a reader in another process, a browser
-// that connects again and again, and a durable consumer. In between keys end silently, the process ends in every way, and
-// an older copy of the directory comes back. Copies that are updated during a write have the state before or after it.
+// Every follower converges on the bucket's state: a watcher, a copy in the program, a reader in
+// another process, a browser that reconnects, a durable consumer, and a replica. In between, keys
+// are removed without a message, the process stops in every way, and an older copy of the directory
+// is restored. A copy that is updated during a write has the state before or after that write.
+//
+// Package natstest runs the same followers under continuous writes and over slow networks.
 func TestFollowersAreExact(t *testing.T) {
 	runs := uint64(*followerRuns)
 	if testing.Short() {
@@ -43,7 +46,7 @@ func TestFollowersAreExact(t *testing.T) {
 	for i := range runs {
 		seed := *seed + i
 		synctest.Test(t, func(t *testing.T) {
-			f := &followed{T: t, Rand: rand.New(rand.NewPCG(seed, 7)), delivered: map[string]bool{}}
+			f := &followed{T: t, Rand: rand.New(rand.NewPCG(seed, 7)), delivered: map[string]bool{}, replica: kv.New()}
 			defer func() {
 				if t.Failed() {
 					t.Logf("seed %d:\n%s", seed, strings.Join(f.steps, "\n"))
@@ -67,6 +70,7 @@ type followed struct {
 	copy      copied // in the process that writes
 	reader    copied // in another process, which outlives it
 	browser   browser
+	replica   *kv.DB          // holds the copy of a replica on another machine
 	delivered map[string]bool // revisions that the consumer has got, with their values
 }
 
@@ -171,10 +175,12 @@ func (f *followed) open(disk *crashfs.FS) {
 }
 
 // state returns the values of the bucket.
-func (f *followed) state() map[string]string {
+func (f *followed) state() map[string]string { return valuesOf(f.T, f.b) }
+
+func valuesOf(t *testing.T, b *kv.Bucket) map[string]string {
 	values := map[string]string{}
-	for e, err := range f.b.Entries(f.Context(), ">") {
-		require.NoError(f, err)
+	for e, err := range b.Entries(t.Context(), ">") {
+		require.NoError(t, err)
 		values[e.Key] = string(e.Value)
 	}
 	return values
@@ -182,6 +188,7 @@ func (f *followed) state() map[string]string {
 
 // follow lets all followers read, and compares them with the bucket.
 func (f *followed) follow() {
+	replicated := f.replicate() // first, because it takes time, in which keys expire
 	want := f.state()
 	require.Equal(f, want, f.watcher.read(f.T, f.b), "watcher")
 	require.NoError(f, f.copy.update(f.Context()))
@@ -190,6 +197,7 @@ func (f *followed) follow() {
 	require.Equal(f, want, f.reader.values, "reader in another process")
 	f.browser.read(f.T, f.b)
 	require.Equal(f, want, f.browser.shown(), "browser")
+	require.Equal(f, want, replicated, "replica")
 	f.consume()
 	for key := range want {
 		history, err := f.b.History(f.Context(), key)
@@ -198,6 +206,21 @@ func (f *followed) follow() {
 			require.True(f, f.delivered[fmt.Sprint(e.Revision, string(e.Value))], "the consumer has missed revision %d of %s", e.Revision, key)
 		}
 	}
+}
+
+// replicate resumes the replica, and returns its values.
+func (f *followed) replicate() map[string]string {
+	nc, js := connect(f.T, f.db)
+	defer nc.Close()
+	r, err := natskv.OpenReplica(f.Context(), f.replica, js, "B")
+	require.NoError(f, err)
+	defer r.Close()
+	ctx, cancel := context.WithTimeout(f.Context(), time.Minute)
+	defer cancel()
+	require.NoError(f, r.Refresh(ctx))
+	b, err := f.replica.Bucket(ctx, "B")
+	require.NoError(f, err)
+	return valuesOf(f.T, b)
 }
 
 // consume reads everything that a durable consumer has to deliver.
