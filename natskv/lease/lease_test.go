@@ -182,7 +182,7 @@ func TestInvalidOptions(t *testing.T) {
 	_, err = lease.Acquire(t.Context(), b, "k", lease.Options{})
 	require.ErrorContains(t, err, "removes keys after 5s")
 	_, err = lease.Acquire(t.Context(), b, "k", lease.Options{TTL: time.Millisecond})
-	require.ErrorContains(t, err, "least is 1s")
+	require.ErrorContains(t, err, "minimum is 1s")
 	_, err = lease.Acquire(t.Context(), b, "no key", lease.Options{TTL: time.Second})
 	require.ErrorIs(t, err, jetstream.ErrInvalidKey)
 	_, err = b.PutString(t.Context(), "other", "data")

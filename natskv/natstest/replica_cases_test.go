@@ -16,6 +16,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
@@ -33,8 +34,12 @@ import (
 
 // TestReplicaShowsWritesInOrder has a writer that rarely pauses: it writes the same number to 20 keys in turn. So a state in which they are not in this order
 // never was. A copy that misses a message which was overwritten on the way would show one.
-func TestReplicaShowsWritesInOrder(t *testing.T) {
-	t.Parallel()
+//
+// A replica holds writes back behind a gap for at most a second. In a bubble, the writer finishes
+// within that time however slow the machine is.
+func TestReplicaShowsWritesInOrder(t *testing.T) { synctest.Test(t, testReplicaShowsWritesInOrder) }
+
+func testReplicaShowsWritesInOrder(t *testing.T) {
 	const keys, rounds = 20, 1000
 	s := start(t, t.TempDir())
 	js := connectTo(t, s)
@@ -47,6 +52,11 @@ func TestReplicaShowsWritesInOrder(t *testing.T) {
 	db := kv.New()
 	r := openReplica(t, db, connectTo(t, s))
 	refresh(t, r)
+	local, err := db.Bucket(t.Context(), "b")
+	require.NoError(t, err)
+	changes, err := local.Watch(t.Context(), ">", kv.UpdatesOnly())
+	require.NoError(t, err)
+	defer changes.Stop()
 	written := make(chan bool)
 	go func() {
 		defer close(written)
@@ -56,21 +66,24 @@ func TestReplicaShowsWritesInOrder(t *testing.T) {
 			}
 			if n%20 == 0 {
 				<-js.PublishAsyncComplete()
+				time.Sleep(10 * time.Millisecond)
 			}
 		}
 	}()
 	seen := map[int]bool{}
 	for done := false; !done; {
-		select {
-		case <-written:
-			refresh(t, r)
-			done = true
-		default:
-		}
-		b, err := db.Bucket(t.Context(), "b")
+		_, changed, err := changes.Poll()
 		require.NoError(t, err)
+		if !changed {
+			select {
+			case <-written:
+				refresh(t, r)
+				done = true
+			case <-changes.Ready():
+			}
+		}
 		var n [keys]int
-		for e, err := range b.Entries(t.Context(), "turn.*") {
+		for e, err := range local.Entries(t.Context(), "turn.*") {
 			require.NoError(t, err)
 			key, _ := strconv.Atoi(strings.TrimPrefix(e.Key, "turn."))
 			n[key], _ = strconv.Atoi(string(e.Value))
