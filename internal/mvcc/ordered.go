@@ -219,8 +219,8 @@ func (v *View) allItems(kind treeKind, counts Counts) []item {
 		}
 		return items
 	}
-	// With short histories, revision order is faster. It is about the order of the versions and keys
-	// in memory, which also speeds up the sort (BenchmarkFirstList).
+	// With short histories, revision order is faster. It is about the order of the versions and
+	// keys in memory, which also speeds up the sort (BenchmarkFirstList).
 	var buffer [readAhead]*Version
 	for upTo := uint64(0); upTo < v.revision; {
 		var batch []*Version
@@ -287,7 +287,8 @@ func buildTree(items []item) *tree {
 // is closed; the work continues for later views.
 //
 // The first listing after opening a bucket takes about as long as the opening (BenchmarkFirstList).
-// Building the tree while opening would cost programs that never list that time, and 26 bytes a key.
+// Building the tree while opening would cost programs that never list that time, and 26 bytes a
+// key.
 func (v *View) Prepare(ctx context.Context, r *Range, markers bool) error {
 	if ctx.Done() == nil || r.Pattern.Exact {
 		return nil

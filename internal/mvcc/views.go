@@ -9,12 +9,18 @@ import (
 // openViews is the registry of an engine's open views. It decides how long a dropped version stays
 // linked. Engine.mu guards it.
 type openViews struct {
+	engine     *Engine
 	open       []*View // in the order in which they were opened
 	nextNumber uint64  // of the next view; the first has 1
 
 	// Transactions use these to detect changes that have no revision.
 	lastVanished      uint64 // the greatest revision that was dropped as the last one of its key
 	firstAfterRemoval uint64 // the number of the first view after the last Erase or PurgeDeletes
+}
+
+func (vs *openViews) init(e *Engine) {
+	vs.engine = e
+	vs.nextNumber = 1
 }
 
 // add numbers a view and registers it.
