@@ -19,11 +19,11 @@ import (
 //	4 color DELETE
 //	5 photo=[48213 bytes, sha256 5e884898da280471]
 //
-// Times are left out, so the same writes give the same text. Values are quoted unless they consist
-// of letters, digits and - _ . / : > * only. x*50 is 50 times the same letter. Long values are replaced by
-// their length and hash.
+// Times are omitted, so the same writes give the same text. Values are quoted unless they consist
+// of letters, digits and - _ . / : > * only. x*50 stands for the letter x repeated 50 times. Long
+// values are replaced by their length and hash.
 func Dump(ctx context.Context, b *kv.Bucket) (string, error) {
-	entries, err := everything(ctx, b)
+	entries, err := keptRevisions(ctx, b)
 	if err != nil {
 		return "", fmt.Errorf("kvtest: dump bucket %q: %w", b.Name(), err)
 	}
@@ -34,7 +34,7 @@ func Dump(ctx context.Context, b *kv.Bucket) (string, error) {
 	return text.String(), nil
 }
 
-// longValue is the length from which on a dump shows the hash of a value.
+// longValue is the length of the shortest value that a dump replaces by its hash.
 const longValue = 200
 
 func dumpLine(e *kv.Entry) string {
@@ -52,13 +52,15 @@ func dumpLine(e *kv.Entry) string {
 //	+4 color=blue
 //	+5 size DELETE
 func Diff(a, b string) string {
-	diff := append(only("-", a, b), only("+", b, a)...)
-	slices.SortStableFunc(diff, func(x, y string) int { return cmp.Compare(revisionOf(x[1:]), revisionOf(y[1:])) })
+	diff := append(linesOnlyIn("-", a, b), linesOnlyIn("+", b, a)...)
+	slices.SortStableFunc(diff, func(x, y string) int {
+		return cmp.Compare(revisionOf(x[1:]), revisionOf(y[1:])) // after the sign
+	})
 	return strings.Join(diff, "")
 }
 
-// only returns the lines of text that other does not have, each after a sign.
-func only(sign, text, other string) (lines []string) {
+// linesOnlyIn returns the lines of text that other does not contain, each prefixed with sign.
+func linesOnlyIn(sign, text, other string) (lines []string) {
 	have := map[string]bool{}
 	for l := range strings.Lines(other) {
 		have[strings.TrimSuffix(l, "\n")] = true
@@ -78,8 +80,8 @@ func revisionOf(line string) (revision uint64) {
 	return revision
 }
 
-// everything returns all revisions that a bucket keeps, in order.
-func everything(ctx context.Context, b *kv.Bucket) (entries []kv.Entry, err error) {
+// keptRevisions returns all revisions that a bucket keeps, in ascending order.
+func keptRevisions(ctx context.Context, b *kv.Bucket) (entries []kv.Entry, err error) {
 	w, err := b.Watch(ctx, ">", kv.IncludeHistory())
 	if err != nil {
 		return nil, err

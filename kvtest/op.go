@@ -18,14 +18,14 @@ import (
 //	update color blue 1                   Update, if 1 is the newest revision
 //	delete color last=2                   Delete, if 2 is the newest revision
 //	watch w color.* size ignore-deletes   WatchFiltered; the watcher is called w
-//	put color red in=other                Put in another bucket than the default one
+//	put color red in=other                Put in the bucket "other"
 //	apply in=other put k v ; delete l     Apply, whose options come first
 //
-// [ParseOp] reads it and String writes it. Do is the name of the operation. The other fields are
-// set only if the operation has them, see [Syntax].
+// [ParseOp] parses the text form, and String formats it. Do is the name of the operation. The other
+// fields are its arguments, which [Syntax] lists, and its options.
 type Op struct {
 	Do       string
-	Bucket   string // empty for the default one, see [DefaultBucket]
+	Bucket   string // empty for [DefaultBucket]
 	Key      string
 	Value    string
 	Revision uint64
@@ -54,19 +54,19 @@ type Op struct {
 	MetaOnly       bool
 	Resume         uint64 // ResumeFromRevision
 
-	Details bool // answer with the times and Delta of entries too
+	Details bool // include the times and Delta of entries in the answer
 }
 
-// DefaultBucket is the name of the bucket of operations that name none.
+// DefaultBucket is the bucket of an operation that does not name a bucket.
 const DefaultBucket = "B"
 
-// Syntax has the operations with their arguments. Options follow, or precede a batch.
+// Syntax maps each operation to its arguments. Options follow the arguments, but precede a batch.
 var Syntax = map[string]string{
 	"create-bucket":           "",
 	"update-bucket":           "",
 	"create-or-update-bucket": "",
 	"delete-bucket":           "",
-	"copy-bucket":             "", // exports the default bucket and imports it with another name
+	"copy-bucket":             "", // exports the default bucket and imports it under another name
 	"buckets":                 "",
 	"status":                  "",
 
@@ -87,105 +87,141 @@ var Syntax = map[string]string{
 	"dump":         "", // every revision that the bucket keeps
 
 	"watch": "watcher patterns",
-	"read":  "watcher", // all events until nothing more comes
+	"read":  "watcher", // all pending events
 	"stop":  "watcher",
 
 	"sleep":  "for",
-	"reopen": "for", // closes the place, lets time pass, and opens it again
+	"reopen": "for", // closes the database, sleeps, and opens it again
 }
 
-// An argument or option is a name with a pointer to its field.
+// A field is an argument or an option of an Op.
 type field struct {
-	name string
-	at   any
+	name    string
+	pointer any // to the field of the Op
 }
+
+func (f field) isZero() bool { return reflect.ValueOf(f.pointer).Elem().IsZero() }
 
 func (op *Op) arguments() []field {
 	return []field{
-		{"key", &op.Key}, {"value", &op.Value}, {"revision", &op.Revision}, {"watcher", &op.Watcher}, {"patterns", &op.Patterns},
-		{"batch", &op.Batch}, {"for", &op.For}, {"age", &op.Age},
+		{"key", &op.Key},
+		{"value", &op.Value},
+		{"revision", &op.Revision},
+		{"watcher", &op.Watcher},
+		{"patterns", &op.Patterns},
+		{"batch", &op.Batch},
+		{"for", &op.For},
+		{"age", &op.Age},
 	}
 }
 
 func (op *Op) options() []field {
 	return []field{
-		{"in", &op.Bucket}, {"history", &op.History}, {"ttl", &op.TTL}, {"marker-ttl", &op.MarkerTTL},
-		{"max-value", &op.MaxValue}, {"max-bytes", &op.MaxBytes}, {"last", &op.Last},
-		{"after", &op.After}, {"limit", &op.Limit}, {"reverse", &op.Reverse}, {"resume", &op.Resume},
-		{"include-history", &op.IncludeHistory}, {"updates-only", &op.UpdatesOnly},
-		{"ignore-deletes", &op.IgnoreDeletes}, {"meta-only", &op.MetaOnly}, {"details", &op.Details},
+		{"in", &op.Bucket},
+		{"history", &op.History},
+		{"ttl", &op.TTL},
+		{"marker-ttl", &op.MarkerTTL},
+		{"max-value", &op.MaxValue},
+		{"max-bytes", &op.MaxBytes},
+		{"last", &op.Last},
+		{"after", &op.After},
+		{"limit", &op.Limit},
+		{"reverse", &op.Reverse},
+		{"resume", &op.Resume},
+		{"include-history", &op.IncludeHistory},
+		{"updates-only", &op.UpdatesOnly},
+		{"ignore-deletes", &op.IgnoreDeletes},
+		{"meta-only", &op.MetaOnly},
+		{"details", &op.Details},
 	}
 }
 
-func find(fields []field, name string) (at any, ok bool) {
-	i := slices.IndexFunc(fields, func(f field) bool { return f.name == name })
-	if i < 0 {
-		return nil, false
+// findField returns the pointer of the field with a name.
+func findField(fields []field, name string) (pointer any, ok bool) {
+	for _, f := range fields {
+		if f.name == name {
+			return f.pointer, true
+		}
 	}
-	return fields[i].at, true
+	return nil, false
 }
 
-// ParseOp reads the text form of an operation.
+// ParseOp parses the text form of an operation.
 func ParseOp(text string) (op Op, err error) {
-	words, err := split(text)
+	words, err := splitWords(text)
 	if err != nil {
 		return Op{}, fmt.Errorf("kvtest: %q: %w", text, err)
 	}
-	if op, err = parse(words); err != nil {
+	op, err = parse(words)
+	if err != nil {
 		return Op{}, fmt.Errorf("kvtest: %q: %w", text, err)
 	}
 	return op, nil
 }
 
-func parse(words []string) (op Op, err error) {
+// parse parses the words of one operation.
+func parse(words []string) (Op, error) {
 	if len(words) == 0 {
 		return Op{}, errors.New("no operation")
 	}
-	op.Do, words = words[0], words[1:]
+	op := Op{Do: words[0]}
 	arguments, ok := Syntax[op.Do]
 	if !ok {
 		return Op{}, fmt.Errorf("unknown operation %s", op.Do)
 	}
+	var err error
 	if arguments == "batch" {
-		n := 0
-		for n < len(words) && isOption(words[n]) {
-			n++
-		}
-		if err := op.parseOptions(words[:n]); err != nil {
-			return Op{}, err
-		}
-		return op, op.parseBatch(words[n:])
+		err = op.parseApply(words[1:])
+	} else {
+		err = op.parseArguments(strings.Fields(arguments), words[1:])
 	}
-	for _, name := range strings.Fields(arguments) {
-		at, _ := find(op.arguments(), name)
-		if patterns, ok := at.(*[]string); ok {
+	return op, err
+}
+
+// parseApply parses options, and then a batch.
+func (op *Op) parseApply(words []string) error {
+	n := 0
+	for n < len(words) && isOption(words[n]) {
+		n++
+	}
+	if err := op.parseOptions(words[:n]); err != nil {
+		return err
+	}
+	return op.parseBatch(words[n:])
+}
+
+// parseArguments parses the named arguments, and then options.
+func (op *Op) parseArguments(names, words []string) error {
+	for _, name := range names {
+		pointer, _ := findField(op.arguments(), name)
+		if name == "patterns" { // any number of words
 			for len(words) > 0 && !isOption(words[0]) {
-				if err := set(patterns, words[0]); err != nil {
-					return Op{}, err
+				if err := parseField(pointer, words[0]); err != nil {
+					return err
 				}
 				words = words[1:]
 			}
 			continue
 		}
 		if len(words) == 0 {
-			return Op{}, fmt.Errorf("missing %s", name)
+			return fmt.Errorf("missing %s", name)
 		}
-		if err := set(at, words[0]); err != nil {
-			return Op{}, fmt.Errorf("%s: %w", name, err)
+		if err := parseField(pointer, words[0]); err != nil {
+			return fmt.Errorf("%s: %w", name, err)
 		}
 		words = words[1:]
 	}
-	return op, op.parseOptions(words)
+	return op.parseOptions(words)
 }
 
 func (op *Op) parseOptions(words []string) error {
 	for _, word := range words {
 		name, value, _ := strings.Cut(word, "=")
-		at, ok := find(op.options(), name)
+		pointer, ok := findField(op.options(), name)
 		if !ok {
 			return fmt.Errorf("unknown option %s", word)
 		}
-		if err := set(at, value); err != nil {
+		if err := parseField(pointer, value); err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
 	}
@@ -194,12 +230,12 @@ func (op *Op) parseOptions(words []string) error {
 
 func isOption(word string) bool {
 	name, _, _ := strings.Cut(word, "=")
-	_, ok := find((&Op{}).options(), name)
+	_, ok := findField((&Op{}).options(), name)
 	return ok
 }
 
-// parseBatch reads operations that are separated by semicolons. An option "in" of any of them is for
-// the whole batch.
+// parseBatch parses operations that are separated by semicolons. The option "in" of any of them
+// applies to the whole batch.
 func (op *Op) parseBatch(words []string) error {
 	for len(words) > 0 {
 		end := slices.Index(words, ";")
@@ -218,23 +254,23 @@ func (op *Op) parseBatch(words []string) error {
 	return nil
 }
 
-// set sets a field from a word.
-func set(at any, word string) (err error) {
-	switch at := at.(type) {
+// parseField parses a word into a field. For a list it appends.
+func parseField(pointer any, word string) (err error) {
+	switch pointer := pointer.(type) {
 	case *string:
-		*at, err = unquote(word)
+		*pointer, err = unquote(word)
 	case *[]string:
 		var text string
 		text, err = unquote(word)
-		*at = append(*at, text)
+		*pointer = append(*pointer, text)
 	case *uint64:
-		*at, err = strconv.ParseUint(word, 10, 64)
+		*pointer, err = strconv.ParseUint(word, 10, 64)
 	case *int:
-		*at, err = strconv.Atoi(word)
+		*pointer, err = strconv.Atoi(word)
 	case *time.Duration:
-		*at, err = time.ParseDuration(word)
+		*pointer, err = time.ParseDuration(word)
 	case *bool:
-		*at = true
+		*pointer = true
 	}
 	return err
 }
@@ -243,34 +279,35 @@ func set(at any, word string) (err error) {
 func (op Op) String() string {
 	var arguments, options []string
 	for _, name := range strings.Fields(Syntax[op.Do]) {
-		at, _ := find(op.arguments(), name)
-		if word := show(at); word != "" {
+		pointer, _ := findField(op.arguments(), name)
+		if word := formatField(pointer); word != "" {
 			arguments = append(arguments, word)
 		}
 	}
 	for _, o := range op.options() {
-		switch _, isSwitch := o.at.(*bool); {
-		case reflect.ValueOf(o.at).Elem().IsZero():
-		case isSwitch:
+		if o.isZero() {
+			continue
+		}
+		if _, isFlag := o.pointer.(*bool); isFlag {
 			options = append(options, o.name)
-		default:
-			options = append(options, o.name+"="+show(o.at))
+		} else {
+			options = append(options, o.name+"="+formatField(o.pointer))
 		}
 	}
-	if Syntax[op.Do] == "batch" { // whose last operation may have options too
+	if Syntax[op.Do] == "batch" { // trailing options would belong to its last operation
 		arguments, options = options, arguments
 	}
 	return strings.Join(slices.Concat([]string{op.Do}, arguments, options), " ")
 }
 
-// show returns the text of a field, or nothing for an empty list.
-func show(at any) string {
+// formatField returns the text form of a field. It is empty for an empty list.
+func formatField(pointer any) string {
 	var words []string
-	switch at := at.(type) {
+	switch pointer := pointer.(type) {
 	case *string:
-		return quote(*at)
+		return quote(*pointer)
 	case *[]string:
-		for _, text := range *at {
+		for _, text := range *pointer {
 			word := quote(text)
 			if isOption(word) {
 				word = strconv.Quote(text)
@@ -279,20 +316,20 @@ func show(at any) string {
 		}
 		return strings.Join(words, " ")
 	case *[]Op:
-		for _, op := range *at {
+		for _, op := range *pointer {
 			words = append(words, op.String())
 		}
 		return strings.Join(words, " ; ")
 	case *uint64:
-		return strconv.FormatUint(*at, 10)
+		return strconv.FormatUint(*pointer, 10)
 	case *int:
-		return strconv.Itoa(*at)
+		return strconv.Itoa(*pointer)
 	}
-	return showDuration(*at.(*time.Duration))
+	return formatDuration(*pointer.(*time.Duration))
 }
 
-// showDuration returns the text of a duration without zeros at the end: 1h, not 1h0m0s.
-func showDuration(d time.Duration) string {
+// formatDuration formats a duration without trailing zero units: 1h, not 1h0m0s.
+func formatDuration(d time.Duration) string {
 	text := d.String()
 	for _, end := range []string{"m0s", "h0m"} {
 		if strings.HasSuffix(text, end) {
@@ -300,70 +337,4 @@ func showDuration(d time.Duration) string {
 		}
 	}
 	return text
-}
-
-// A text stands for itself if it has only letters, digits and some signs. Otherwise it is quoted.
-// x*300 is short for 300 times x.
-
-// repeated is the least length of a text that is written as a repetition.
-const repeated = 20
-
-func quote(text string) string {
-	if len(text) >= repeated && strings.Trim(text, text[:1]) == "" && plain(text[:1]) {
-		return text[:1] + "*" + strconv.Itoa(len(text))
-	}
-	if text != "" && plain(text) {
-		return text
-	}
-	return strconv.Quote(text)
-}
-
-func plain(text string) bool {
-	for _, c := range []byte(text) {
-		if !('a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || strings.IndexByte("-_./:>*", c) >= 0) {
-			return false
-		}
-	}
-	_, _, repetition := repetition(text)
-	return !repetition
-}
-
-func unquote(word string) (string, error) {
-	if strings.HasPrefix(word, `"`) {
-		return strconv.Unquote(word)
-	}
-	if letter, n, ok := repetition(word); ok {
-		return strings.Repeat(letter, n), nil
-	}
-	return word, nil
-}
-
-// repetition reads a word such as x*300.
-func repetition(word string) (letter string, n int, ok bool) {
-	if len(word) < 3 || word[1] != '*' {
-		return "", 0, false
-	}
-	n, err := strconv.Atoi(word[2:])
-	return word[:1], n, err == nil && n >= 0
-}
-
-// split cuts a line into words. A word may have a quoted part, which may have spaces.
-func split(line string) (words []string, err error) {
-	for line = strings.TrimSpace(line); line != ""; line = strings.TrimLeft(line, " \t") {
-		end := 0
-		for end < len(line) && line[end] != ' ' && line[end] != '\t' {
-			if line[end] != '"' {
-				end++
-				continue
-			}
-			quoted, err := strconv.QuotedPrefix(line[end:])
-			if err != nil {
-				return nil, errors.New("quote without end")
-			}
-			end += len(quoted)
-		}
-		words = append(words, line[:end])
-		line = line[end:]
-	}
-	return words, nil
 }

@@ -14,8 +14,8 @@ import (
 //go:embed spec/*.txt
 var spec embed.FS
 
-// Specification returns the scripts of each file in the directory spec. They say how a bucket
-// behaves.
+// Specification returns the scripts that specify how a bucket behaves, by the name of their file in
+// the directory spec.
 func Specification() map[string][]Script {
 	names, err := fs.Glob(spec, "spec/*.txt")
 	if err != nil {
@@ -42,31 +42,38 @@ func Specification() map[string][]Script {
 // If the Place answers "unsupported", the rest of the script is skipped. See also [Skipper].
 func Run(t *testing.T, open func(t testing.TB) Place) {
 	t.Helper()
-	run(t, func(t *testing.T, s Script) {
+	forEachScript(t, func(t *testing.T, s Script) {
 		var err error
-		synctest.Test(t, func(t *testing.T) { err = test(s, open(t)) })
-		report(t, err) // outside, where it can skip the subtest
+		synctest.Test(t, func(t *testing.T) { err = testUnlessSkipped(s, open(t)) })
+		report(t, err) // outside the bubble, so that it can skip the subtest
 	})
 }
+
+// timingRetries is how often RunInRealTime retries a failed script that sleeps, because a loaded
+// machine misses deadlines.
+const timingRetries = 2
 
 // RunInRealTime is like Run, for implementations that do not work in a bubble, for example because
 // they use the network. The scripts run in parallel. Some sleep for days, so the Place should
 // answer "unsupported" to a sleep that is too long for it.
 func RunInRealTime(t *testing.T, open func(t testing.TB) Place) {
 	t.Helper()
-	run(t, func(t *testing.T, s Script) {
+	forEachScript(t, func(t *testing.T, s Script) {
 		t.Parallel()
-		err := test(s, open(t))
-		for range 2 {
-			if err != nil && !errors.Is(err, errors.ErrUnsupported) && s.sleeps() {
-				err = test(s, open(t)) // a busy machine misses deadlines
+		err := testUnlessSkipped(s, open(t))
+		for range timingRetries {
+			failed := err != nil && !errors.Is(err, errors.ErrUnsupported)
+			if !failed || !s.sleeps() {
+				break
 			}
+			err = testUnlessSkipped(s, open(t))
 		}
 		report(t, err)
 	})
 }
 
-func run(t *testing.T, test func(t *testing.T, s Script)) {
+// forEachScript runs test as a subtest for each script of the specification.
+func forEachScript(t *testing.T, test func(t *testing.T, s Script)) {
 	for file, scripts := range Specification() {
 		for _, s := range scripts {
 			t.Run(file+"/"+s.Name, func(t *testing.T) { test(t, s) })
@@ -74,14 +81,15 @@ func run(t *testing.T, test func(t *testing.T, s Script)) {
 	}
 }
 
-// test is Test, but respects a Skipper.
-func test(s Script, p Place) error {
+// testUnlessSkipped is like [Script.Test], but respects a [Skipper].
+func testUnlessSkipped(s Script, p Place) error {
 	if p, ok := p.(Skipper); ok && p.Skip(s) {
 		return fmt.Errorf("%w: the place has other rules", errors.ErrUnsupported)
 	}
 	return s.Test(p)
 }
 
+// report skips or fails the test, depending on the result of a script.
 func report(t *testing.T, err error) {
 	t.Helper()
 	switch {

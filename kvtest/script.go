@@ -4,13 +4,14 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
 )
 
-// A Script is a promise, with operations and answers that show it:
+// A Script states a rule, with operations and expected answers that demonstrate it:
 //
 //	# stale: Update rejects a revision that is not the newest, and changes nothing.
 //	create-bucket history=3 -> ok
@@ -21,11 +22,10 @@ import (
 //		1 color=red
 //		2 color=blue
 //
-// An answer with several lines is indented. "(not in NATS)" behind the name marks what NATS servers
-// do not have or do otherwise.
+// An answer with several lines is indented. "(not in NATS)" after the name marks behavior that NATS
+// servers do not support, or in which they differ.
 //
-// 8x in front of an operation has eight goroutines execute it at the same time. Their answers are
-// sorted:
+// The prefix 8x makes eight goroutines run an operation concurrently. Their answers are sorted:
 //
 //	8x create leader me -> 1 | 7x error: key exists
 type Script struct {
@@ -37,35 +37,20 @@ type Script struct {
 
 // A Step is an operation with its answer.
 type Step struct {
-	Times  int // how many goroutines execute it at the same time; 0 if the caller does
+	Times  int // how many goroutines run it concurrently; 0 if the caller runs it
 	Op     Op
 	Answer string
 }
 
 const notInNATS = " (not in NATS)"
 
-// ParseScripts reads scripts. Blank lines are ignored.
+// ParseScripts parses scripts. It ignores blank lines.
 func ParseScripts(text string) (scripts []Script, err error) {
 	for i, line := range strings.Split(text, "\n") {
-		last := len(scripts) - 1
-		switch {
-		case strings.TrimSpace(line) == "":
+		if strings.TrimSpace(line) == "" {
 			continue
-		case line[0] == '#':
-			var s Script
-			if s, err = parseTitle(line); err == nil {
-				scripts = append(scripts, s)
-			}
-		case last < 0:
-			err = fmt.Errorf("the first line is no title")
-		case line[0] == '\t':
-			err = scripts[last].continueAnswer(line[1:])
-		default:
-			var s Step
-			if s, err = parseStep(line); err == nil {
-				scripts[last].Steps = append(scripts[last].Steps, s)
-			}
 		}
+		scripts, err = appendLine(scripts, line)
 		if err != nil {
 			return nil, fmt.Errorf("line %d: %w", i+1, err)
 		}
@@ -73,10 +58,34 @@ func ParseScripts(text string) (scripts []Script, err error) {
 	return scripts, nil
 }
 
+// appendLine parses a line, which begins a new script or continues the last script.
+func appendLine(scripts []Script, line string) ([]Script, error) {
+	if strings.HasPrefix(line, "#") {
+		script, err := parseTitle(line)
+		if err != nil {
+			return nil, err
+		}
+		return append(scripts, script), nil
+	}
+	if len(scripts) == 0 {
+		return nil, errors.New("the first line is no title")
+	}
+	script := &scripts[len(scripts)-1]
+	if answer, ok := strings.CutPrefix(line, "\t"); ok {
+		return scripts, script.continueAnswer(answer)
+	}
+	step, err := parseStep(line)
+	if err != nil {
+		return nil, err
+	}
+	script.Steps = append(script.Steps, step)
+	return scripts, nil
+}
+
 func parseTitle(line string) (s Script, err error) {
 	name, promise, ok := strings.Cut(strings.TrimLeft(line, "# "), ": ")
 	if !ok {
-		return s, fmt.Errorf("a title is # name: promise")
+		return s, errors.New("a title is # name: promise")
 	}
 	s.Promise = promise
 	s.Name, s.NotInNATS = strings.CutSuffix(name, notInNATS)
@@ -87,7 +96,8 @@ func parseStep(line string) (s Step, err error) {
 	line, s.Answer = cutAnswer(line)
 	if times, rest, ok := strings.Cut(line, "x "); ok {
 		if n, err := strconv.Atoi(times); err == nil {
-			s.Times, line = n, rest
+			s.Times = n
+			line = rest
 		}
 	}
 	s.Op, err = ParseOp(line)
@@ -98,18 +108,23 @@ func parseStep(line string) (s Step, err error) {
 func cutAnswer(line string) (op, answer string) {
 	const arrow = " -> "
 	for i := 0; i < len(line); i++ {
-		if quoted, err := strconv.QuotedPrefix(line[i:]); err == nil && line[i] == '"' {
-			i += len(quoted) - 1
-		} else if strings.HasPrefix(line[i:], arrow) {
+		if strings.HasPrefix(line[i:], arrow) {
 			return line[:i], line[i+len(arrow):]
+		}
+		if line[i] != '"' {
+			continue
+		}
+		if quoted, err := strconv.QuotedPrefix(line[i:]); err == nil {
+			i += len(quoted) - 1
 		}
 	}
 	return line, ""
 }
 
+// continueAnswer appends a line to the answer of the last step.
 func (s *Script) continueAnswer(line string) error {
 	if len(s.Steps) == 0 {
-		return fmt.Errorf("an answer without an operation")
+		return errors.New("an answer without an operation")
 	}
 	step := &s.Steps[len(s.Steps)-1]
 	if step.Answer != "" {
@@ -156,11 +171,11 @@ func (s Step) Play(p Place) string {
 		running.Go(func() { answers[i] = p.Do(s.Op) })
 	}
 	running.Wait()
-	return together(answers)
+	return combineAnswers(answers)
 }
 
-// together returns the answers to concurrent operations in an order that does not depend on chance.
-func together(answers []string) string {
+// combineAnswers joins the answers of concurrent operations in a deterministic order.
+func combineAnswers(answers []string) string {
 	count := map[string]int{}
 	for _, a := range answers {
 		count[a]++
@@ -168,9 +183,7 @@ func together(answers []string) string {
 	if count[Unsupported] > 0 {
 		return Unsupported
 	}
-	slices.SortFunc(answers, func(a, b string) int { // revisions first, "ok" before "error"
-		return cmp.Or(cmp.Compare(revisionOf(a)-1, revisionOf(b)-1), strings.Compare(b, a))
-	})
+	slices.SortFunc(answers, compareAnswers)
 	answers = slices.Compact(answers)
 	for i, a := range answers {
 		if n := count[a]; n > 1 {
@@ -180,12 +193,26 @@ func together(answers []string) string {
 	return strings.Join(answers, " | ")
 }
 
-// Test plays a script on a place. It returns an error with the first answer that differs, or one that
-// matches [errors.ErrUnsupported] if the place does not have an operation.
+// compareAnswers orders revisions first, then "ok", then errors.
+func compareAnswers(a, b string) int {
+	rank := func(answer string) uint64 {
+		if revision := revisionOf(answer); revision > 0 {
+			return revision
+		}
+		return math.MaxUint64
+	}
+	if order := cmp.Compare(rank(a), rank(b)); order != 0 {
+		return order
+	}
+	return strings.Compare(b, a)
+}
+
+// Test runs the script on p, and returns an error that shows the first unexpected answer. If p does
+// not support an operation, the error matches [errors.ErrUnsupported].
 func (s Script) Test(p Place) error {
 	var played strings.Builder
 	for _, step := range s.Steps {
-		got := Step{step.Times, step.Op, step.Play(p)}
+		got := Step{Times: step.Times, Op: step.Op, Answer: step.Play(p)}
 		switch got.Answer {
 		case step.Answer:
 			fmt.Fprintln(&played, step)
@@ -198,8 +225,8 @@ func (s Script) Test(p Place) error {
 	return nil
 }
 
-// Record plays a script on a place and replaces the answers. It keeps them if the place does not have
-// an operation.
+// Record runs the script on p, and replaces the expected answers with those of p. If p does not
+// support an operation, the script is unchanged.
 func (s *Script) Record(p Place) {
 	steps := slices.Clone(s.Steps)
 	for i := range steps {
