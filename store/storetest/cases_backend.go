@@ -100,7 +100,8 @@ func bucketsKept(r *trial) {
 
 func bucketsNames(r *trial) {
 	names := []string{
-		"-", "--", "0", "CON", "KV_x", "LOCK", "_", "a", "A", "con", "lock", "tmp", strings.Repeat("n", 252),
+		"-", "--", "0", "CON", "KV_x", "LOCK", "_", "a", "A", "con", "lock", "tmp",
+		strings.Repeat("n", 252),
 		"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-",
 	}
 	for i, name := range names {
@@ -111,12 +112,13 @@ func bucketsNames(r *trial) {
 }
 
 func bucketsConfig(r *trial) {
-	all := make([]byte, 256)
-	for i := range all {
-		all[i] = byte(i)
-	}
+	all := allBytes()
 	configs := map[string][]byte{
-		"binary": all, "empty": {}, "large": bytes.Repeat(all, 1<<10), "line": []byte("{}\n"), "none": nil,
+		"binary": all,
+		"empty":  {},
+		"large":  bytes.Repeat(all, 1<<10),
+		"line":   []byte("{}\n"),
+		"none":   nil,
 	}
 	for name, config := range configs {
 		log, err := r.backend.Create(name, slices.Clone(config))
@@ -130,7 +132,8 @@ func bucketsConfig(r *trial) {
 		}
 		for _, b := range buckets {
 			if !bytes.Equal(b.Config, configs[b.Name]) {
-				r.Fatalf("the config of bucket %q is %s, want %s", b.Name, brief(b.Config), brief(configs[b.Name]))
+				r.Fatalf("the config of bucket %q is %s, want %s",
+					b.Name, brief(b.Config), brief(configs[b.Name]))
 			}
 		}
 		r.reopen()
@@ -202,7 +205,8 @@ func configureKept(r *trial) {
 	r.append(log, puts(3), nil)
 	for range 2 {
 		r.reopen()
-		if b := r.buckets(); len(b) != 2 || string(b[0].Config) != "config of a" || string(b[1].Config) != "shorter" {
+		b := r.buckets()
+		if len(b) != 2 || string(b[0].Config) != "config of a" || string(b[1].Config) != "shorter" {
 			r.Fatalf("the buckets are %q", b)
 		}
 		r.wantRevisions(r.log("b"), 1, 2, 3)

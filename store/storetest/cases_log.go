@@ -13,7 +13,8 @@ import (
 var logCases = []testCase{
 	{
 		name: "append/order", need: anyStore, run: appendOrder,
-		promise: "revisions ascend within and between Appends, possibly with gaps; Append returns ErrOrder for others",
+		promise: "revisions ascend within and between Appends, possibly with gaps; Append returns " +
+			"ErrOrder for others",
 	},
 	{
 		name: "append/rejected", need: durable, run: appendRejected,
@@ -195,7 +196,10 @@ func recordsFields(r *trial) {
 		{Revision: 1, Operation: store.Put, Key: "a", Value: []byte("1"), Created: 0},
 		{Revision: 2, Operation: store.Delete, Key: "a", Created: -1},
 		{Revision: 3, Operation: store.Purge, Key: "b", Created: math.MaxInt64, Deadline: 1},
-		{Revision: 4, Operation: store.Put, Key: "b", Value: []byte("4"), Created: math.MinInt64, Deadline: math.MaxInt64},
+		{
+			Revision: 4, Operation: store.Put, Key: "b", Value: []byte("4"),
+			Created: math.MinInt64, Deadline: math.MaxInt64,
+		},
 		{Revision: 5, Operation: store.Delete, Key: "c", Created: 1, Deadline: 1_900_000_000_123_456_789},
 		{Revision: store.MaxRevision, Operation: store.Put, Key: "c", Value: []byte("last"), Created: 2},
 	}
@@ -205,13 +209,12 @@ func recordsFields(r *trial) {
 
 func recordsBinary(r *trial) {
 	log := r.create("b")
-	all := make([]byte, 256)
-	for i := range all {
-		all[i] = byte(i)
-	}
+	all := allBytes()
+	keys := []string{"\x00", "a", "a\x00", "line\nline", "ü\xff", string(all), strings.Repeat("k", 4000)}
+	contents := [][]byte{nil, {}, {0}, all, []byte("\r\n"), bytes.Repeat(all, 1<<10)}
 	var recs []store.Record
-	for _, key := range []string{"\x00", "a", "a\x00", "line\nline", "ü\xff", string(all), strings.Repeat("k", 4000)} {
-		for _, value := range [][]byte{nil, {}, {0}, all, []byte("\r\n"), bytes.Repeat(all, 1<<10)} {
+	for _, key := range keys {
+		for _, value := range contents {
 			recs = append(recs, store.Record{
 				Revision: uint64(len(recs) + 1), Operation: store.Put, Key: key, Value: value, Created: 1,
 			})

@@ -16,7 +16,8 @@ var valueCases = []testCase{
 	},
 	{
 		name: "value/unknown", need: values, run: valueUnknown,
-		promise: "Value returns ErrNotFound for revisions that were rejected or never appended, and perhaps for trimmed ones",
+		promise: "Value returns ErrNotFound for revisions that were rejected or never appended, " +
+			"and perhaps for trimmed ones",
 	},
 	{
 		name: "value/private", need: values, run: valuePrivate,
@@ -66,7 +67,13 @@ var valueCases = []testCase{
 
 func valueRead(r *trial) {
 	log := r.create("b")
-	want := map[uint64]string{1: "", 2: "\x00", 3: "two\nlines", 4: strings.Repeat("long", 1<<16), 9: "last"}
+	want := map[uint64]string{
+		1: "",
+		2: "\x00",
+		3: "two\nlines",
+		4: strings.Repeat("long", 1<<16),
+		9: "last",
+	}
 	for _, revision := range []uint64{1, 2, 3, 4, 9} {
 		rec := put(revision)
 		rec.Value = []byte(want[revision])
@@ -86,7 +93,7 @@ func valueUnknown(r *trial) {
 	log := r.filled("b", 1, 2, 5)
 	r.append(log, nil, []uint64{2})
 	r.wantErr(log.Append(puts(6, 6), nil), store.ErrOrder, "append 6 twice")
-	r.wantForgotten(log, 2)
+	r.wantIntactOrReclaimed(log, 2)
 	for range 2 {
 		for _, revision := range []uint64{0, 3, 4, 6} {
 			r.wantNoValue(log, revision)
@@ -94,7 +101,7 @@ func valueUnknown(r *trial) {
 		r.wantValue(log, 1, valueOf(1))
 		log = r.reopened("b")
 		r.wantRevisions(log, 1, 5)
-		r.wantForgotten(log, 2)
+		r.wantIntactOrReclaimed(log, 2)
 	}
 }
 
@@ -126,21 +133,7 @@ func valueDuringAppends(r *trial) {
 	faults := make([]string, readers)
 	var group sync.WaitGroup
 	for i := range readers {
-		group.Go(func() {
-			for last := false; !last && faults[i] == ""; {
-				select {
-				case <-done:
-					last = true
-				default:
-				}
-				release := log.Pin()
-				value, err := log.Value(1)
-				release()
-				if err != nil || string(value) != valueOf(1) {
-					faults[i] = "the value of revision 1 is " + brief(value)
-				}
-			}
-		})
+		group.Go(func() { faults[i] = readUntil(done, log) })
 	}
 	r.append(log, puts(2), nil)
 	for revision := uint64(3); revision <= last; revision++ {
@@ -155,6 +148,25 @@ func valueDuringAppends(r *trial) {
 	r.wantRevisions(r.reopened("b"), 1, last)
 }
 
+// readUntil pins the log and reads revision 1 repeatedly, and once more after done is closed. It
+// describes the first wrong result, or returns "".
+func readUntil(done <-chan struct{}, log store.ValueReader) (fault string) {
+	for finished := false; !finished; {
+		select {
+		case <-done:
+			finished = true
+		default:
+		}
+		release := log.Pin()
+		value, err := log.Value(1)
+		release()
+		if err != nil || string(value) != valueOf(1) {
+			return "the value of revision 1 is " + brief(value)
+		}
+	}
+	return ""
+}
+
 func publishTrimmed(r *trial) {
 	log := r.filled("b", 1, 2).(store.ValueReader)
 	r.must(log.Append(puts(3, 4), []uint64{1, 3}), "append and trim")
@@ -162,10 +174,10 @@ func publishTrimmed(r *trial) {
 	release := log.Pin()
 	log.Publish()
 	r.wantValue(log, 4, valueOf(4))
-	r.wantForgotten(log, 3)
+	r.wantIntactOrReclaimed(log, 3)
 	r.wantValue(log, 1, valueOf(1))
 	release()
-	r.wantForgotten(log, 1)
+	r.wantIntactOrReclaimed(log, 1)
 	r.wantValue(log, 2, valueOf(2))
 }
 
@@ -173,11 +185,11 @@ func publishByNext(r *trial) {
 	log := r.filled("b", 1, 2).(store.ValueReader)
 	r.must(log.Append(puts(3), []uint64{1}), "append and trim")
 	r.must(log.Append(puts(4), []uint64{2}), "append and trim")
-	r.wantForgotten(log, 1)
+	r.wantIntactOrReclaimed(log, 1)
 	r.wantValue(log, 2, valueOf(2))
 	r.wantValue(log, 3, valueOf(3))
 	log.Publish()
-	r.wantForgotten(log, 2)
+	r.wantIntactOrReclaimed(log, 2)
 	r.wantValue(log, 4, valueOf(4))
 	r.wantRevisions(r.reopened("b"), 3, 4)
 }
@@ -208,11 +220,11 @@ func pinTrimmed(r *trial) {
 		r.wantValue(log, revision, valueOf(revision))
 	}
 	release()
-	r.wantForgotten(log, 2)
-	r.wantForgotten(log, 4)
+	r.wantIntactOrReclaimed(log, 2)
+	r.wantIntactOrReclaimed(log, 4)
 	r.wantValue(log, 1, valueOf(1))
 	r.append(log, nil, []uint64{1})
-	r.wantForgotten(log, 1)
+	r.wantIntactOrReclaimed(log, 1)
 	r.wantRevisions(r.reopened("b"), 3, 5)
 }
 
@@ -227,12 +239,12 @@ func pinSeveral(r *trial) {
 	r.append(log, nil, []uint64{3})
 	third := log.Pin()
 	second()
-	r.wantForgotten(log, 2)
+	r.wantIntactOrReclaimed(log, 2)
 	r.append(log, nil, []uint64{4})
 	r.wantValue(log, 4, valueOf(4))
 	third()
 	for revision := range uint64(4) {
-		r.wantForgotten(log, revision+1)
+		r.wantIntactOrReclaimed(log, revision+1)
 	}
 	r.wantRevisions(r.reopened("b"))
 }
@@ -244,7 +256,7 @@ func pinNotReplayed(r *trial) {
 	again := r.reopened("b")
 	release()
 	r.wantRevisions(again, 2)
-	r.wantForgotten(again, 1)
+	r.wantIntactOrReclaimed(again, 1)
 }
 
 func pinClosed(r *trial) {

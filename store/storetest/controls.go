@@ -23,12 +23,12 @@ const (
 
 // controls are the faults and gates that a test has set.
 type controls struct {
-	controlMu sync.Mutex
-	counts    map[Call]int
-	before    map[Call]func() error
-	faults    map[Call]map[int]error // by the number of the call
-	gates     map[Call]*Gate
-	exits     map[Call]*Gate
+	controlMu  sync.Mutex
+	counts     map[Call]int
+	before     map[Call]func() error
+	faults     map[Call]map[int]error // by the number of the call
+	entryGates map[Call]*Gate         // see Hold
+	exitGates  map[Call]*Gate         // see HoldReturn
 }
 
 // call counts a call and runs f, subject to the controls.
@@ -39,9 +39,12 @@ func (c *controls) call(kind Call, f func() error) error {
 	}
 	c.counts[kind]++
 	fault := c.faults[kind][c.counts[kind]]
-	before, gate, exit := c.before[kind], c.gates[kind], c.exits[kind]
+	before := c.before[kind]
+	entry := c.entryGates[kind]
+	exit := c.exitGates[kind]
 	c.controlMu.Unlock()
-	gate.pass()
+
+	entry.pass()
 	if before != nil {
 		if err := before(); err != nil {
 			return err
@@ -88,11 +91,11 @@ func (c *controls) Fail(kind Call, n int, err error) {
 }
 
 // Hold makes all later calls of a kind block before they do anything, until the gate is opened.
-func (c *controls) Hold(kind Call) *Gate { return c.addGate(kind, &c.gates) }
+func (c *controls) Hold(kind Call) *Gate { return c.addGate(kind, &c.entryGates) }
 
 // HoldReturn makes all later calls of a kind block after their work, before they return, until the
 // gate is opened.
-func (c *controls) HoldReturn(kind Call) *Gate { return c.addGate(kind, &c.exits) }
+func (c *controls) HoldReturn(kind Call) *Gate { return c.addGate(kind, &c.exitGates) }
 
 func (c *controls) addGate(kind Call, gates *map[Call]*Gate) *Gate {
 	c.controlMu.Lock()
@@ -142,15 +145,15 @@ func (g *Gate) Open() {
 	})
 }
 
-// busy detects concurrent calls.
-type busy struct{ calls atomic.Int32 }
+// An overlapDetector rejects concurrent calls.
+type overlapDetector struct{ calls atomic.Int32 }
 
-func (b *busy) enter() error {
-	if b.calls.Add(1) > 1 {
-		b.calls.Add(-1)
+func (d *overlapDetector) enter() error {
+	if d.calls.Add(1) > 1 {
+		d.calls.Add(-1)
 		return fmt.Errorf("%w: two calls at once", errMisuse)
 	}
 	return nil
 }
 
-func (b *busy) leave() { b.calls.Add(-1) }
+func (d *overlapDetector) leave() { d.calls.Add(-1) }

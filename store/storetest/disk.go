@@ -24,7 +24,7 @@ import (
 // rules: concurrent calls where they are not allowed, a log opened twice, or a backend closed
 // before its logs.
 type Disk struct {
-	values bool
+	valueReader bool // its logs implement store.ValueReader
 	controls
 
 	mu      sync.Mutex // guards the fields below; not held while a call is blocked
@@ -41,7 +41,7 @@ func NewDisk() *Disk { return &Disk{buckets: map[string]*diskBucket{}} }
 // NewValueDisk returns an empty disk whose logs are ValueReaders and omit the values in Records.
 func NewValueDisk() *Disk {
 	d := NewDisk()
-	d.values = true
+	d.valueReader = true
 	return d
 }
 
@@ -69,9 +69,13 @@ func (d *Disk) MustOpen() store.Backend {
 func (d *Disk) Copy() *Disk {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	c := &Disk{values: d.values, buckets: map[string]*diskBucket{}}
+	c := &Disk{valueReader: d.valueReader, buckets: map[string]*diskBucket{}}
 	for name, b := range d.buckets {
-		c.buckets[name] = &diskBucket{config: b.config, records: maps.Clone(b.records), newest: b.newest}
+		c.buckets[name] = &diskBucket{
+			config:  b.config,
+			records: maps.Clone(b.records),
+			newest:  b.newest,
+		}
 	}
 	return c
 }
@@ -86,17 +90,17 @@ type diskBucket struct {
 
 // A diskBackend is an open disk.
 type diskBackend struct {
-	disk   *Disk
-	busy   busy
-	closed bool
+	disk    *Disk
+	overlap overlapDetector
+	closed  bool
 }
 
 // call runs f as a call of kind c, subject to the controls.
 func (b *diskBackend) call(c Call, f func() error) error {
-	if err := b.busy.enter(); err != nil {
+	if err := b.overlap.enter(); err != nil {
 		return err
 	}
-	defer b.busy.leave()
+	defer b.overlap.leave()
 	return b.disk.call(c, func() error {
 		b.disk.mu.Lock()
 		defer b.disk.mu.Unlock()
@@ -119,7 +123,8 @@ func (b *diskBackend) find(name string) (*diskBucket, error) {
 func (b *diskBackend) Buckets() (buckets []store.Bucket, err error) {
 	err = b.call(Buckets, func() error {
 		for _, name := range slices.Sorted(maps.Keys(b.disk.buckets)) {
-			buckets = append(buckets, store.Bucket{Name: name, Config: slices.Clone(b.disk.buckets[name].config)})
+			config := slices.Clone(b.disk.buckets[name].config)
+			buckets = append(buckets, store.Bucket{Name: name, Config: config})
 		}
 		return nil
 	})
@@ -157,20 +162,21 @@ func (b *diskBackend) Open(name string) (log store.Log, err error) {
 func (b *diskBackend) Configure(name string, config []byte) error {
 	return b.call(Configure, func() error {
 		bucket, err := b.find(name)
-		if err == nil {
-			bucket.config = slices.Clone(config)
+		if err != nil {
+			return err
 		}
-		return err
+		bucket.config = slices.Clone(config)
+		return nil
 	})
 }
 
 func (b *diskBackend) Delete(name string) error {
 	return b.call(Delete, func() error {
-		_, err := b.find(name)
-		if err == nil {
-			delete(b.disk.buckets, name)
+		if _, err := b.find(name); err != nil {
+			return err
 		}
-		return err
+		delete(b.disk.buckets, name)
+		return nil
 	})
 }
 
@@ -192,9 +198,9 @@ func (b *diskBackend) Close() error {
 
 // A diskLog is the open log of a bucket.
 type diskLog struct {
-	disk   *Disk
-	bucket *diskBucket
-	busy   busy
+	disk    *Disk
+	bucket  *diskBucket
+	overlap overlapDetector
 
 	// The lock of the disk guards the fields below.
 
@@ -208,6 +214,7 @@ type diskLog struct {
 	pinned      map[uint64]pinnedValue // trimmed, but readable because of a pin
 }
 
+// A pinnedValue is the value of a trimmed revision.
 type pinnedValue struct {
 	value []byte
 	trim  int // number of the Publish that trimmed it
@@ -222,11 +229,16 @@ type diskPin struct {
 // openLog opens a log. The disk is locked.
 func (d *Disk) openLog(b *diskBucket) store.Log {
 	l := &diskLog{
-		disk: d, bucket: b, newest: b.newest, unpublished: map[uint64]struct{}{}, trimming: map[uint64][]byte{},
-		pins: map[*diskPin]struct{}{}, pinned: map[uint64]pinnedValue{},
+		disk:        d,
+		bucket:      b,
+		newest:      b.newest,
+		unpublished: map[uint64]struct{}{},
+		trimming:    map[uint64][]byte{},
+		pins:        map[*diskPin]struct{}{},
+		pinned:      map[uint64]pinnedValue{},
 	}
 	b.log = l
-	if d.values {
+	if d.valueReader {
 		return diskValueLog{l}
 	}
 	return l
@@ -250,18 +262,19 @@ func (l *diskLog) Records() iter.Seq2[store.Replayed, error] {
 			}
 			return nil
 		})
+		if err != nil {
+			yield(store.Replayed{}, err)
+			return
+		}
 		for _, r := range all {
 			replayed := store.Replayed{Record: r, Size: len(r.Value)}
 			replayed.Value = slices.Clone(r.Value)
-			if l.disk.values {
+			if l.disk.valueReader {
 				replayed.Value = nil
 			}
 			if !yield(replayed, nil) {
 				return
 			}
-		}
-		if err != nil {
-			yield(store.Replayed{}, err)
 		}
 	}
 }
@@ -273,10 +286,10 @@ func (l *diskLog) Newest() uint64 {
 }
 
 func (l *diskLog) Append(recs []store.Record, trim []uint64) error {
-	if err := l.busy.enter(); err != nil {
+	if err := l.overlap.enter(); err != nil {
 		return err
 	}
-	defer l.busy.leave()
+	defer l.overlap.leave()
 	return l.disk.call(Append, func() error {
 		l.disk.mu.Lock()
 		defer l.disk.mu.Unlock()
@@ -310,6 +323,7 @@ func checkOrder(newest uint64, recs []store.Record) error {
 	return nil
 }
 
+// trim removes records. Their values stay readable until Publish.
 func (l *diskLog) trim(revisions []uint64) {
 	for _, revision := range revisions {
 		if r, ok := l.bucket.records[revision]; ok {
@@ -324,7 +338,7 @@ func (l *diskLog) publish() {
 	l.publishes++
 	for revision, value := range l.trimming {
 		if l.isPinned(revision, l.publishes) {
-			l.pinned[revision] = pinnedValue{value, l.publishes}
+			l.pinned[revision] = pinnedValue{value: value, trim: l.publishes}
 		}
 	}
 	l.newest = l.bucket.newest
@@ -392,10 +406,10 @@ func (l diskValueLog) find(revision uint64) (value []byte, ok bool) {
 
 // Publish panics if it is called during another call, because it cannot return an error.
 func (l diskValueLog) Publish() {
-	if err := l.busy.enter(); err != nil {
+	if err := l.overlap.enter(); err != nil {
 		panic(err)
 	}
-	defer l.busy.leave()
+	defer l.overlap.leave()
 	l.disk.mu.Lock()
 	defer l.disk.mu.Unlock()
 	l.publish()
@@ -405,12 +419,14 @@ func (l diskValueLog) Publish() {
 func (l diskValueLog) Pin() (release func()) {
 	l.disk.mu.Lock()
 	defer l.disk.mu.Unlock()
-	pin := &diskPin{l.publishes, l.newest}
+	pin := &diskPin{publishes: l.publishes, newest: l.newest}
 	l.pins[pin] = struct{}{}
 	return func() {
 		l.disk.mu.Lock()
 		defer l.disk.mu.Unlock()
 		delete(l.pins, pin)
-		maps.DeleteFunc(l.pinned, func(revision uint64, p pinnedValue) bool { return !l.isPinned(revision, p.trim) })
+		maps.DeleteFunc(l.pinned, func(revision uint64, p pinnedValue) bool {
+			return !l.isPinned(revision, p.trim)
+		})
 	}
 }

@@ -7,17 +7,24 @@ import (
 	"github.com/revkv/kv/store"
 )
 
-// put returns a record. Equal revisions make equal records.
+// firstCreated is a plausible creation time, in nanoseconds since 1970.
+const firstCreated = 1_700_000_000_000_000_000
+
+// put returns a record whose fields depend only on its revision.
 func put(revision uint64) store.Record {
 	return store.Record{
-		Revision: revision, Operation: store.Put, Key: fmt.Sprintf("key.%d", revision%3),
-		Value: fmt.Appendf(nil, "value %d", revision), Created: 1_700_000_000_000_000_000 + int64(revision),
+		Revision:  revision,
+		Operation: store.Put,
+		Key:       fmt.Sprintf("key.%d", revision%3),
+		Value:     fmt.Appendf(nil, "value %d", revision),
+		Created:   firstCreated + int64(revision),
 	}
 }
 
 // valueOf returns the value that put gives a revision.
 func valueOf(revision uint64) string { return string(put(revision).Value) }
 
+// puts returns the records of put for several revisions.
 func puts(revisions ...uint64) []store.Record {
 	recs := make([]store.Record, len(revisions))
 	for i, revision := range revisions {
@@ -35,10 +42,19 @@ func upTo(n int) []uint64 {
 	return revisions
 }
 
+// allBytes returns each byte value once.
+func allBytes() []byte {
+	all := make([]byte, 256)
+	for i := range all {
+		all[i] = byte(i)
+	}
+	return all
+}
+
 // same compares records. A nil value equals an empty one.
 func same(a, b *store.Record) bool {
-	return a.Revision == b.Revision && a.Operation == b.Operation && a.Key == b.Key && bytes.Equal(a.Value, b.Value) &&
-		a.Created == b.Created && a.Deadline == b.Deadline
+	return a.Revision == b.Revision && a.Operation == b.Operation && a.Key == b.Key &&
+		bytes.Equal(a.Value, b.Value) && a.Created == b.Created && a.Deadline == b.Deadline
 }
 
 func describe(r *store.Record) string {
@@ -48,9 +64,9 @@ func describe(r *store.Record) string {
 
 // brief quotes bytes, and shortens long ones.
 func brief(b []byte) string {
-	const most = 64
-	if len(b) > most {
-		return fmt.Sprintf("%q and %d more bytes", b[:most], len(b)-most)
+	const limit = 64
+	if len(b) > limit {
+		return fmt.Sprintf("%q and %d more bytes", b[:limit], len(b)-limit)
 	}
 	return fmt.Sprintf("%q", b)
 }

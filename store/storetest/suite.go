@@ -34,7 +34,7 @@ func Run(t *testing.T, newPlace func(testing.TB) Place) {
 	}
 }
 
-// A need is what a case needs from an implementation.
+// A need is a level of capability that a case requires. Each level includes the lower ones.
 type need int
 
 const (
@@ -63,8 +63,11 @@ func (c *testCase) check(t testing.TB, place Place) {
 	}()
 	r := &trial{TB: t, place: place}
 	r.open()
-	if have := r.kind(); have < c.need {
-		t.Skip(map[need]string{durable: "the store is volatile", values: "the store is not a ValueReader"}[c.need])
+	if r.capability() < c.need {
+		if c.need == durable {
+			t.Skip("the store is volatile")
+		}
+		t.Skip("the store is not a ValueReader")
 	}
 	c.run(r)
 	r.close()

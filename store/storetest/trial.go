@@ -40,8 +40,8 @@ func (r *trial) reopen() {
 	r.open()
 }
 
-// kind creates and deletes a bucket to find out which interfaces its store has.
-func (r *trial) kind() need {
+// capability creates and deletes a bucket to detect which interfaces its log implements.
+func (r *trial) capability() need {
 	r.Helper()
 	const name = "what-is-this"
 	log, err := r.backend.Create(name, nil)
@@ -121,14 +121,17 @@ func (r *trial) replay(log store.Log) (recs []store.Record) {
 			value, err := reader.Value(rec.Revision)
 			r.must(err, "read the value of replayed revision %d", rec.Revision)
 			if len(rec.Value) > 0 && string(rec.Value) != string(value) {
-				r.Fatalf("revision %d is replayed with value %s, but Value returns %s", rec.Revision, brief(rec.Value), brief(value))
+				r.Fatalf("revision %d is replayed with value %s, but Value returns %s",
+					rec.Revision, brief(rec.Value), brief(value))
 			}
 			rec.Value = value
 		case len(rec.Value) != replayed.Size:
-			r.Fatalf("revision %d is replayed with value %s, but the store is not a ValueReader", rec.Revision, brief(rec.Value))
+			r.Fatalf("revision %d is replayed with value %s, but the store is not a ValueReader",
+				rec.Revision, brief(rec.Value))
 		}
 		if replayed.Size != len(rec.Value) {
-			r.Fatalf("revision %d is replayed with size %d, its value is %s", rec.Revision, replayed.Size, brief(rec.Value))
+			r.Fatalf("revision %d is replayed with size %d, its value is %s",
+				rec.Revision, replayed.Size, brief(rec.Value))
 		}
 		recs = append(recs, rec)
 	}
@@ -142,7 +145,8 @@ func (r *trial) wantReplay(log store.Log, want []store.Record) {
 	for i := range max(len(have), len(want)) {
 		switch {
 		case i >= len(have):
-			r.Fatalf("revision %d is missing: %d records are replayed, want %d", want[i].Revision, len(have), len(want))
+			r.Fatalf("revision %d is missing: %d records are replayed, want %d",
+				want[i].Revision, len(have), len(want))
 		case i >= len(want):
 			r.Fatalf("unexpected revision %d is replayed", have[i].Revision)
 		case !same(&have[i], &want[i]):
@@ -172,14 +176,17 @@ func (r *trial) wantNoValue(log store.Log, revision uint64) {
 	r.wantErr(err, store.ErrNotFound, "read the value of revision %d", revision)
 }
 
-// wantForgotten fails unless a trimmed revision is reclaimed or still has its value.
-func (r *trial) wantForgotten(log store.Log, revision uint64) {
+// wantIntactOrReclaimed fails unless a trimmed revision is reclaimed or still has its value.
+func (r *trial) wantIntactOrReclaimed(log store.Log, revision uint64) {
 	r.Helper()
 	value, err := log.(store.ValueReader).Value(revision)
 	if err != nil {
 		r.wantErr(err, store.ErrNotFound, "read the value of trimmed revision %d", revision)
-	} else if string(value) != valueOf(revision) {
-		r.Fatalf("the value of trimmed revision %d is %s, want none or %s", revision, brief(value), brief([]byte(valueOf(revision))))
+		return
+	}
+	if string(value) != valueOf(revision) {
+		r.Fatalf("the value of trimmed revision %d is %s, want none or %s",
+			revision, brief(value), brief([]byte(valueOf(revision))))
 	}
 }
 

@@ -66,18 +66,21 @@ func (c Call) String() string {
 
 // controls are the faults and limits that a test has set.
 type controls struct {
-	calls    int
-	before   func(Call)
-	stop     int // number of the call that cuts the power, or 0
-	stopped  bool
-	faults   map[int]fault
-	broken   fault // for all changes from call brokenAt on, unless its err is nil
-	brokenAt int
-	capacity int64 // negative for no limit
-	quota    Quota
+	calls  int // number of the last call
+	before func(Call)
 
-	changeNeeds, renameNeeds int64      // bytes that must be free; see SetCopyOnWrite
-	rng                      *rand.Rand // for failed Syncs; may be nil
+	stopAt  int // number of the call that cuts the power, or 0
+	stopped bool
+
+	faults      map[int]fault // by the number of the call
+	lasting     fault         // for all changes from call lastingFrom on, unless its err is nil
+	lastingFrom int
+	rng         *rand.Rand // for failed Syncs; may be nil
+
+	capacity    int64 // negative for no limit
+	quota       Quota
+	changeNeeds int64 // free bytes that an overwrite or a Truncate needs; see SetCopyOnWrite
+	renameNeeds int64 // free bytes that a Rename needs
 }
 
 // A fault makes a call fail.
@@ -95,7 +98,9 @@ func (d *FS) call(c Call, do func(*fault) error) error {
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.stopped = d.stopped || d.stop > 0 && c.N >= d.stop
+	if d.stopAt > 0 && c.N >= d.stopAt {
+		d.stopped = true
+	}
 	err := ErrPowerCut
 	if !d.stopped {
 		err = do(d.fault(c))
@@ -136,8 +141,8 @@ func (d *FS) fault(c Call) *fault {
 	if f, ok := d.faults[c.N]; ok {
 		return &f
 	}
-	if d.broken.err != nil && c.N >= d.brokenAt && c.Kind.Changes() {
-		return &d.broken
+	if d.lasting.err != nil && c.N >= d.lastingFrom && c.Kind.Changes() {
+		return &d.lasting
 	}
 	return nil
 }
@@ -166,7 +171,7 @@ func (d *FS) Before(f func(Call)) {
 func (d *FS) StopAt(n int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.stop = n
+	d.stopAt = n
 }
 
 // Fail makes call n fail with err, such as syscall.EIO. Like on real systems, Close and Unlock
@@ -185,7 +190,7 @@ func (d *FS) FailShort(n, bytes int, err error) {
 	if d.faults == nil {
 		d.faults = map[int]fault{}
 	}
-	d.faults[n] = fault{err, bytes}
+	d.faults[n] = fault{err: err, bytes: bytes}
 }
 
 // FailFrom makes all changes from call n on fail with err, like a disk that has become read-only. A
@@ -193,8 +198,8 @@ func (d *FS) FailShort(n, bytes int, err error) {
 func (d *FS) FailFrom(n int, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.broken = fault{err: err}
-	d.brokenAt = n
+	d.lasting = fault{err: err}
+	d.lastingFrom = n
 }
 
 // SetRand sets the source of randomness for failed Syncs. Each pending write is then kept, lost or

@@ -38,7 +38,7 @@ func (c *content) readAt(p []byte, off int64) int {
 	for len(p) > 0 {
 		i, begin := off/pageSize, off%pageSize
 		part := p[:min(int64(len(p)), pageSize-begin)]
-		if i < int64(len(c.pages)) && c.pages[i] != nil {
+		if c.hasPage(i) {
 			copy(part, c.pages[i].bytes[begin:])
 		} else {
 			clear(part)
@@ -56,7 +56,7 @@ func (c *content) writeAt(p []byte, off int64) {
 	}
 	c.extend(off + int64(len(p)))
 	for len(p) > 0 {
-		n := copy(c.page(off / pageSize)[off%pageSize:], p)
+		n := copy(c.writablePage(off / pageSize)[off%pageSize:], p)
 		p = p[n:]
 		off += int64(n)
 	}
@@ -70,26 +70,29 @@ func (c *content) truncate(size int64) {
 	if size < c.size {
 		pages := (size + pageSize - 1) / pageSize
 		c.pages = c.pages[:min(int64(len(c.pages)), pages)]
-		if rest := size % pageSize; rest > 0 && pages == int64(len(c.pages)) && c.pages[pages-1] != nil {
-			clear(c.page(pages - 1)[rest:])
+		if rest := size % pageSize; rest > 0 && c.hasPage(pages-1) {
+			clear(c.writablePage(pages - 1)[rest:])
 		}
 	}
 	c.size = size
 }
 
-// page returns a page for writing.
-func (c *content) page(i int64) []byte {
+// hasPage reports whether a page is allocated.
+func (c *content) hasPage(i int64) bool { return i < int64(len(c.pages)) && c.pages[i] != nil }
+
+// writablePage returns the bytes of a page. It allocates a missing page, and copies a shared one.
+func (c *content) writablePage(i int64) []byte {
 	for int64(len(c.pages)) <= i {
 		c.pages = append(c.pages, nil)
 	}
 	p := c.pages[i]
 	if p == nil || p.owner != c.owner {
-		mine := &page{owner: c.owner}
+		private := &page{owner: c.owner}
 		if p != nil {
-			mine.bytes = p.bytes
+			private.bytes = p.bytes
 		}
-		c.pages[i] = mine
-		p = mine
+		c.pages[i] = private
+		p = private
 	}
 	return p.bytes[:]
 }

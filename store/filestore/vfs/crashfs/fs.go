@@ -33,18 +33,22 @@ func New() *FS {
 	return newFS(names{visible: newTree(root), durable: newTree(root)})
 }
 
+// unlimited is the capacity of a file system without a limit.
+const unlimited = -1
+
 func newFS(n names) *FS {
-	return &FS{names: n, open: map[io.Closer]string{}, controls: controls{capacity: -1}}
+	return &FS{names: n, open: map[io.Closer]string{}, controls: controls{capacity: unlimited}}
 }
 
 // List implements vfs.FS.
 func (d *FS) List(dir string) (list []string, err error) {
 	err = d.callOrFail(Call{Kind: List, Name: dir}, func() error {
 		n, err := d.dir(dir)
-		if err == nil {
-			list = slices.Sorted(maps.Keys(d.names.visible.dirs[n]))
+		if err != nil {
+			return err
 		}
-		return err
+		list = slices.Sorted(maps.Keys(d.names.visible.dirs[n]))
+		return nil
 	})
 	return list, err
 }
@@ -81,10 +85,11 @@ func (d *FS) OpenWrite(name string) (vfs.File, error) {
 func (d *FS) Create(name string) (vfs.File, error) {
 	return d.openFile(Call{Kind: Create, Name: name}, func(name string) (*node, error) {
 		n, err := d.fileOrNew(name)
-		if err == nil {
-			n.apply(change{at: 0})
+		if err != nil {
+			return nil, err
 		}
-		return n, err
+		n.apply(change{at: 0}) // truncate
+		return n, nil
 	})
 }
 
@@ -93,14 +98,14 @@ func (d *FS) Rename(from, to string) error {
 	return d.callOrFail(Call{Kind: Rename, Name: from, To: to}, func() error {
 		t := d.names.visible
 		old, n, err := t.find(from)
-		if err == nil && n == nil {
-			err = fs.ErrNotExist
-		}
 		if err != nil {
 			return err
 		}
-		if free, err := d.freeSpace(); free < d.renameNeeds {
-			return err
+		if n == nil {
+			return fs.ErrNotExist
+		}
+		if free, errFull := d.freeSpace(); free < d.renameNeeds {
+			return errFull
 		}
 		at, existing, err := t.find(to)
 		switch {
@@ -147,10 +152,11 @@ func (d *FS) OpenDir(dir string) (vfs.Dir, error) {
 	h := &dirHandle{d: d, name: dir}
 	err := d.callOrFail(Call{Kind: OpenDir, Name: dir}, func() (err error) {
 		h.node, err = d.dir(dir)
-		if err == nil {
-			d.open[h] = dir
+		if err != nil {
+			return err
 		}
-		return err
+		d.open[h] = dir
+		return nil
 	})
 	if err != nil {
 		return nil, err
@@ -287,30 +293,33 @@ const maxSize = 1 << 36
 func (d *FS) Free(string) (int64, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.capacity < 0 && d.quota.Bytes == 0 {
+	if !d.hasSpaceLimit() {
 		return 0, errors.ErrUnsupported
 	}
 	free, _ := d.freeSpace()
 	return free, nil
 }
 
+// hasSpaceLimit reports whether a capacity or a quota limits the total length of the files.
+func (d *FS) hasSpaceLimit() bool { return d.capacity >= 0 || d.quota.Bytes != 0 }
+
 // freeSpace returns how many bytes can be added to files, and the error of a call that adds more.
-func (d *FS) freeSpace() (free int64, err error) {
-	free, err = maxSize, syscall.ENOSPC
-	if d.capacity < 0 && d.quota.Bytes == 0 {
-		return free, err
+func (d *FS) freeSpace() (free int64, errFull error) {
+	if !d.hasSpaceLimit() {
+		return maxSize, syscall.ENOSPC
 	}
 	used := int64(0)
 	for _, n := range d.names.visible.walk() {
 		used += n.visible.size
 	}
+	free = maxSize
 	if d.capacity >= 0 {
 		free = max(d.capacity-used, 0)
 	}
 	if d.quota.Bytes > 0 && d.quota.Bytes-used < free {
-		free, err = max(d.quota.Bytes-used, 0), syscall.EDQUOT
+		return max(d.quota.Bytes-used, 0), syscall.EDQUOT
 	}
-	return free, err
+	return free, syscall.ENOSPC
 }
 
 // checkFileQuota returns an error if the quota permits no more files.
@@ -318,7 +327,7 @@ func (d *FS) checkFileQuota() error {
 	if d.quota.Files == 0 {
 		return nil
 	}
-	n := -1 // the root
+	n := -1 // the root does not count
 	for range d.names.visible.walk() {
 		n++
 	}

@@ -24,10 +24,11 @@ func (d *FS) openFile(c Call, find func(name string) (*node, error)) (vfs.File, 
 	h := &handle{d: d, name: c.Name, writable: c.Kind != Open}
 	err := d.callOrFail(c, func() (err error) {
 		h.node, err = find(c.Name)
-		if err == nil {
-			d.open[h] = c.Name
+		if err != nil {
+			return err
 		}
-		return err
+		d.open[h] = c.Name
+		return nil
 	})
 	if err != nil {
 		return nil, err
@@ -96,28 +97,28 @@ func (h *handle) WriteAt(p []byte, off int64) (n int, err error) {
 // limit returns how many bytes of a write fit, and an error if that is not all.
 func (h *handle) limit(p []byte, off int64) (int, error) {
 	size := h.node.visible.size
-	free, err := h.d.freeSpace()
+	free, errFull := h.d.freeSpace()
 	if off < size && free < h.d.changeNeeds {
-		return 0, err
+		return 0, errFull
 	}
 	fits := max(min(size+free, maxSize)-off, 0)
 	if int64(len(p)) <= fits {
 		return len(p), nil
 	}
-	return int(fits), err
+	return int(fits), errFull
 }
 
 // Truncate implements vfs.File.
 func (h *handle) Truncate(size int64) error {
 	return h.callOrFail(Truncate, func() error {
-		free, err := h.d.freeSpace()
+		free, errFull := h.d.freeSpace()
 		switch {
 		case !h.writable || size < 0:
 			return syscall.EINVAL
 		case size > min(h.node.visible.size+free, maxSize):
-			return err
+			return errFull
 		case size != h.node.visible.size && free < h.d.changeNeeds:
-			return err
+			return errFull
 		}
 		h.node.apply(change{at: size})
 		return nil

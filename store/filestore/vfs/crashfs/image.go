@@ -54,16 +54,20 @@ func (d *FS) Everything() *FS {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	copies := map[*node]*node{}
-	of := func(n *node) *node {
+	copyOf := func(n *node) *node {
 		if n != nil && copies[n] == nil {
 			copies[n] = n.copy()
 		}
 		return copies[n]
 	}
-	c := names{visible: d.names.visible.copy(of), durable: d.names.durable.copy(of)}
+	c := names{visible: d.names.visible.copy(copyOf), durable: d.names.durable.copy(copyOf)}
 	for _, m := range d.names.pending {
-		from, to := dirEntry{of(m.from.dir), m.from.name}, dirEntry{of(m.to.dir), m.to.name}
-		c.pending = append(c.pending, move{of(m.node), from, to, m.failed})
+		c.pending = append(c.pending, move{
+			node:   copyOf(m.node),
+			from:   dirEntry{copyOf(m.from.dir), m.from.name},
+			to:     dirEntry{copyOf(m.to.dir), m.to.name},
+			failed: m.failed,
+		})
 	}
 	return newFS(c)
 }
@@ -88,7 +92,7 @@ func (d *FS) Files() (files []Info) {
 	defer d.mu.Unlock()
 	for path, n := range d.names.visible.walk() {
 		if !n.dir {
-			files = append(files, Info{path, n.visible.size})
+			files = append(files, Info{Name: path, Size: n.visible.size})
 		}
 	}
 	slices.SortFunc(files, func(a, b Info) int { return strings.Compare(a.Name, b.Name) })

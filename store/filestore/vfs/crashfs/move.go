@@ -36,9 +36,9 @@ func (m move) apply(t tree) {
 func (m move) try(t tree) tree {
 	moved := t.clone()
 	m.apply(moved)
-	left := moved.under(t.root)
+	reachable := moved.under(t.root)
 	for n := range t.under(t.root) {
-		if !left[n] && !n.removed {
+		if !reachable[n] && !n.removed {
 			return t
 		}
 	}
@@ -88,12 +88,12 @@ func (n *names) sync(dir *node) {
 		return
 	}
 	dirs := map[*node]bool{dir: true}
-	all := false
+	allEarlier := false // every earlier move is needed
 	onDisk := sync.OnceValue(func() map[*node]bool { return n.durable.under(n.durable.root) })
 	var done, rest []move
 	for _, m := range slices.Backward(n.pending) {
 		changed := m.dirs()
-		if !all && !slices.ContainsFunc(changed, func(d *node) bool { return dirs[d] }) {
+		if !allEarlier && !slices.ContainsFunc(changed, func(d *node) bool { return dirs[d] }) {
 			rest = append(rest, m)
 			continue
 		}
@@ -101,7 +101,9 @@ func (n *names) sync(dir *node) {
 		for _, d := range changed {
 			dirs[d] = true
 		}
-		all = all || len(changed) > 1 && m.to.dir != nil && !onDisk()[m.to.dir]
+		if len(changed) > 1 && m.to.dir != nil && !onDisk()[m.to.dir] {
+			allEarlier = true
+		}
 	}
 	for _, m := range slices.Backward(done) {
 		m.apply(n.durable)
@@ -113,7 +115,9 @@ func (n *names) sync(dir *node) {
 // failSync is a sync that fails. A power cut may or may not leave the moves in the directory.
 func (n *names) failSync(dir *node) {
 	for i, m := range n.pending {
-		n.pending[i].failed = m.failed || slices.Contains(m.dirs(), dir)
+		if slices.Contains(m.dirs(), dir) {
+			n.pending[i].failed = true
+		}
 	}
 }
 

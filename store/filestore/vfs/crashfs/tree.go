@@ -48,17 +48,17 @@ func (t tree) clone() tree {
 	return c
 }
 
-// copy returns a copy of the tree with the nodes that of returns. It omits nodes for which of
-// returns nil.
-func (t tree) copy(of func(*node) *node) tree {
-	c := newTree(of(t.root))
+// copy returns a copy of the tree with the nodes that copyOf returns. It omits the nodes for which
+// copyOf returns nil.
+func (t tree) copy(copyOf func(*node) *node) tree {
+	c := newTree(copyOf(t.root))
 	for dir, entries := range t.dirs {
-		if of(dir) == nil {
+		if copyOf(dir) == nil {
 			continue
 		}
-		c.dirs[of(dir)] = map[string]*node{}
+		c.dirs[copyOf(dir)] = map[string]*node{}
 		for name, n := range entries {
-			c.dirs[of(dir)][name] = of(n)
+			c.dirs[copyOf(dir)][name] = copyOf(n)
 		}
 	}
 	return c

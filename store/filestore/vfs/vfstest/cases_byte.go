@@ -58,7 +58,7 @@ var byteCases = []testCase{
 		promise: "WriteAt does not keep the caller's buffer, and ReadAt returns copies",
 	},
 	{
-		name: "write/together", run: writeTogether,
+		name: "write/together", run: writeConcurrently,
 		promise: "different ranges can be written and read concurrently",
 	},
 	{
@@ -75,7 +75,8 @@ var byteCases = []testCase{
 	},
 	{
 		name: "replaced/open", run: replacedOpen,
-		promise: "an open file can be read until it is closed, even after it was removed or replaced; replacing it may fail with fs.ErrPermission",
+		promise: "an open file can be read until it is closed, even after it was removed or " +
+			"replaced; replacing it may fail with fs.ErrPermission",
 	},
 	{
 		name: "closed", run: closed,
@@ -158,10 +159,14 @@ func read(r *trial) {
 func write(r *trial) {
 	want := []byte(strings.Repeat("0123456789", 1000))
 	f := r.created("a", string(want))
-	for _, at := range []struct{ off, n int }{{0, 1}, {4095, 2}, {100, 9000}, {9999, 1}, {9000, 5000}, {14_000, 8192}} {
+	ranges := []struct{ off, n int }{
+		{0, 1}, {4095, 2}, {100, 9000}, {9999, 1}, {9000, 5000}, {14_000, 8192},
+	}
+	for _, at := range ranges {
 		data := strings.Repeat("x", at.n)
 		r.write(f, data, int64(at.off))
-		want = append(want[:at.off], append([]byte(data), want[min(at.off+at.n, len(want)):]...)...)
+		end := min(at.off+at.n, len(want))
+		want = slices.Replace(want, at.off, end, []byte(data)...)
 		r.wantBytes(f, string(want))
 	}
 }
@@ -196,7 +201,7 @@ func writePrivate(r *trial) {
 	r.wantBytes(f, "abc")
 }
 
-func writeTogether(r *trial) {
+func writeConcurrently(r *trial) {
 	const writers, writes, size = 8, 50, 100
 	f := r.created("a", "")
 	errs := make([]error, writers)
@@ -268,7 +273,8 @@ func replacedOpen(r *trial) {
 	removed, replaced := r.opened("removed"), r.opened("replaced")
 	r.must(r.files.Remove(r.path("removed")), "remove a file that is open")
 	r.put("new", "new")
-	if err := r.files.Rename(r.path("new"), r.path("replaced")); errors.Is(err, fs.ErrPermission) {
+	err := r.files.Rename(r.path("new"), r.path("replaced"))
+	if errors.Is(err, fs.ErrPermission) { // Windows cannot replace an open file
 		r.wantBytes(replaced, "old bytes")
 		r.must(replaced.Close(), "close")
 		r.must(r.files.Rename(r.path("new"), r.path("replaced")), "replace a file that was open")
@@ -276,7 +282,8 @@ func replacedOpen(r *trial) {
 	} else {
 		r.must(err, "replace a file that is open")
 	}
-	if names, err := r.files.List(r.path("")); err != nil || slices.Contains(names, "removed") {
+	names, err := r.files.List(r.path(""))
+	if err != nil || slices.Contains(names, "removed") {
 		r.wantBytes(removed, "old bytes")
 		r.must(removed.Close(), "close") // the name is in use until then
 		removed = nil

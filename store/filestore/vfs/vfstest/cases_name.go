@@ -47,11 +47,13 @@ var nameCases = []testCase{
 	},
 	{
 		name: "rename/missing", run: renameMissing,
-		promise: "Rename of a missing file or into a missing directory returns fs.ErrNotExist, and changes nothing",
+		promise: "Rename of a missing file or into a missing directory returns fs.ErrNotExist, " +
+			"and changes nothing",
 	},
 	{
 		name: "rename/onto directory", run: renameOnto,
-		promise: "Rename never replaces a directory, replaces a file by a directory, or moves a directory into itself",
+		promise: "Rename never replaces a directory, replaces a file by a directory, or moves a " +
+			"directory into itself",
 	},
 	{
 		name: "rename/open", run: renameOpen,
@@ -63,7 +65,8 @@ var nameCases = []testCase{
 	},
 	{
 		name: "remove/rejected", run: removeRejected,
-		promise: "Remove returns fs.ErrNotExist for a missing name and an error for a directory that is not empty, and changes nothing",
+		promise: "Remove returns fs.ErrNotExist for a missing name and an error for a directory " +
+			"that is not empty, and changes nothing",
 	},
 	{
 		name: "remove/again", run: removeAgain,
@@ -75,7 +78,8 @@ var nameCases = []testCase{
 	},
 	{
 		name: "lock", run: lock,
-		promise: "Lock returns vfs.ErrLocked for a locked file, and for no other file, until the Closer is closed",
+		promise: "Lock returns vfs.ErrLocked for a locked file, and for no other file, until the " +
+			"Closer is closed",
 	},
 	{
 		name: "lock/file", run: lockFile,
@@ -126,12 +130,13 @@ func paths(r *trial) {
 	const sep = string(filepath.Separator)
 	r.makeDir("a")
 	r.put("a/x", "1")
-	for _, name := range []string{"a" + sep + sep + "x", "a" + sep + "." + sep + "x", "a" + sep + ".." + sep + "a" + sep + "x"} {
-		f, err := r.files.Open(r.dir + sep + name)
+	for _, name := range []string{"a//x", "a/./x", "a/../a/x"} {
+		f, err := r.files.Open(r.dir + sep + filepath.FromSlash(name)) // r.path would clean it
 		r.wantBytes(keep(r, f, err), "1")
 	}
 	names, err := r.files.List(r.dir + sep + "a" + sep)
-	if r.must(err, "list"); len(names) != 1 {
+	r.must(err, "list")
+	if len(names) != 1 {
 		r.Fatalf("with a separator at the end the names are %q", names)
 	}
 }

@@ -99,16 +99,16 @@ func (r *trial) wantBytes(f vfs.File, want string) {
 func (r *trial) wantRead(f vfs.File, off int64, n int, want string) {
 	r.Helper()
 	p := bytes.Repeat([]byte{0xff}, n)
-	n, err := f.ReadAt(p, off)
-	if len(p) > len(want) {
+	read, err := f.ReadAt(p, off)
+	if n > len(want) {
 		if err != io.EOF {
-			r.Fatalf("reading %d bytes at %d: the error is %v, want io.EOF", len(p), off, err)
+			r.Fatalf("reading %d bytes at %d: the error is %v, want io.EOF", n, off, err)
 		}
 	} else if err != io.EOF {
-		r.must(err, "read %d bytes at %d", len(p), off)
+		r.must(err, "read %d bytes at %d", n, off)
 	}
-	if string(p[:n]) != want {
-		r.Fatalf("reading %d bytes at %d gives %s, want %s", len(p), off, brief(string(p[:n])), brief(want))
+	if string(p[:read]) != want {
+		r.Fatalf("reading %d bytes at %d gives %s, want %s", n, off, brief(string(p[:read])), brief(want))
 	}
 }
 
@@ -154,9 +154,11 @@ func (r *trial) wantAnyErr(err error, what string, args ...any) {
 	}
 }
 
+// brief quotes a string, and shortens a long one.
 func brief(data string) string {
-	if len(data) > 40 {
-		return fmt.Sprintf("%q... (%d bytes)", data[:40], len(data))
+	const limit = 40
+	if len(data) > limit {
+		return fmt.Sprintf("%q... (%d bytes)", data[:limit], len(data))
 	}
 	return fmt.Sprintf("%q", data)
 }
