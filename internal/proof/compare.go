@@ -4,13 +4,12 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/revkv/kv/kvtest"
 )
 
-// Compare plays operations on a place and returns the first step whose answer differs from that of
-// the model, with the right answer. It returns ok if there is none.
+// Compare runs operations on a model and on an implementation. It returns the index and both
+// answers of the first operation on which they disagree, or ok if there is none.
 func Compare(m *Model, p kvtest.Place, ops []kvtest.Op) (i int, want, got string, ok bool) {
 	for i, op := range ops {
 		want, got := m.Do(op), p.Do(op)
@@ -21,91 +20,43 @@ func Compare(m *Model, p kvtest.Place, ops []kvtest.Op) (i int, want, got string
 	return 0, "", "", true
 }
 
-// same reports whether an answer is right. A watcher may say later than the model that it has caught
-// up, but not after the last event. It may also deliver markers that were removed, and the ends of keys that have none: see kv.Event.Gone.
+// same reports whether an implementation's answer agrees with the model's. A watcher may deliver
+// CaughtUp later than the model does. It may also deliver markers that the model has removed, and
+// synthetic ones: see kv.Event.Gone.
 func same(op kvtest.Op, want, got string) bool {
-	if op.Do != "read" || want == got {
-		return want == got
-	}
-	w, g := strings.Split(want, "\n"), strings.Split(got, "\n")
-	g = slices.DeleteFunc(g, func(line string) bool {
-		fields := strings.Fields(line) // revision, key, operation
-		return len(fields) > 2 && (fields[2] == "DELETE" || fields[2] == "PURGE") && !slices.Contains(w, line)
-	})
-	if len(g) == 0 {
-		g = []string{kvtest.ListAnswer(nil, nil)}
-	}
-	if slices.Equal(w, g) {
+	if want == got {
 		return true
 	}
-	i, j := slices.Index(w, kvtest.CaughtUp), slices.Index(g, kvtest.CaughtUp)
-	return 0 <= i && i < j && slices.Equal(slices.Delete(w, i, i+1), slices.Delete(g, j, j+1))
+	if op.Do != "read" {
+		return false
+	}
+	wantLines := strings.Split(want, "\n")
+	gotLines := slices.DeleteFunc(strings.Split(got, "\n"), func(line string) bool {
+		return isMarkerLine(line) && !slices.Contains(wantLines, line)
+	})
+	if len(gotLines) == 0 {
+		gotLines = []string{kvtest.ListAnswer(nil, nil)}
+	}
+	return slices.Equal(wantLines, gotLines) || catchesUpLater(wantLines, gotLines)
 }
 
-// Shrink returns a shorter list of operations for which fails still returns true.
-func Shrink(ops []kvtest.Op, fails func([]kvtest.Op) bool) []kvtest.Op {
-	for n := len(ops) / 2; n > 0; {
-		before := len(ops)
-		for i := len(ops) - n; i >= 0; i -= n {
-			if shorter := without(ops, i, i+n); fails(shorter) {
-				ops = shorter
-				i = min(i, len(ops))
-			}
-		}
-		if len(ops) == before {
-			n /= 2
-		}
-	}
-	return ops
+// isMarkerLine reports whether a line of an answer is a delete or purge marker.
+func isMarkerLine(line string) bool {
+	fields := strings.Fields(line) // revision, key, operation
+	return len(fields) > 2 && (fields[2] == "DELETE" || fields[2] == "PURGE")
 }
 
-// without returns operations without some of them. The revisions that the others name are renumbered.
-func without(ops []kvtest.Op, from, to int) (rest []kvtest.Op) {
-	m := NewModel(time.Time{})
-	type write struct {
-		bucket string
-		first  uint64 // the revision before it
-		n      uint64 // how many revisions it wrote
+// catchesUpLater reports whether got differs from want only by a later CaughtUp.
+func catchesUpLater(want, got []string) bool {
+	i := slices.Index(want, kvtest.CaughtUp)
+	j := slices.Index(got, kvtest.CaughtUp)
+	if i < 0 || j <= i {
+		return false
 	}
-	var gone []write
-	for i, op := range ops {
-		before := m.last(op.Bucket)
-		m.Do(op)
-		after := m.last(op.Bucket)
-		if after < before { // the bucket was deleted
-			gone = slices.DeleteFunc(gone, func(w write) bool { return w.bucket == op.Bucket })
-		}
-		if from <= i && i < to {
-			gone = append(gone, write{op.Bucket, before, max(after, before) - before})
-			continue
-		}
-		renumber := func(revision *uint64) {
-			was := *revision
-			for _, w := range gone {
-				if w.bucket == op.Bucket && was > w.first {
-					*revision -= min(w.n, was-w.first)
-				}
-			}
-		}
-		op.Batch = slices.Clone(op.Batch)
-		for _, o := range append([]*kvtest.Op{&op}, pointers(op.Batch)...) {
-			renumber(&o.Revision)
-			renumber(&o.Last)
-			renumber(&o.Resume)
-		}
-		rest = append(rest, op)
-	}
-	return rest
+	return slices.Equal(slices.Concat(want[:i], want[i+1:]), slices.Concat(got[:j], got[j+1:]))
 }
 
-func pointers(ops []kvtest.Op) (at []*kvtest.Op) {
-	for i := range ops {
-		at = append(at, &ops[i])
-	}
-	return at
-}
-
-// Contents returns everything that a place keeps, as text.
+// Contents returns the status and the kept revisions of every bucket as a string.
 func Contents(p kvtest.Place) (text string) {
 	for _, name := range bucketNames(p) {
 		text += bucketContents(p, name)
@@ -122,7 +73,9 @@ func bucketNames(p kvtest.Place) []string {
 }
 
 func bucketContents(p kvtest.Place, name string) (text string) {
-	for _, op := range []kvtest.Op{{Do: "status", Bucket: name}, {Do: "dump", Bucket: name, Details: true}} {
+	status := kvtest.Op{Do: "status", Bucket: name}
+	dump := kvtest.Op{Do: "dump", Bucket: name, Details: true}
+	for _, op := range []kvtest.Op{status, dump} {
 		text += fmt.Sprintln(kvtest.Step{Op: op, Answer: p.Do(op)})
 	}
 	return text

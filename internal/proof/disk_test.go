@@ -82,11 +82,7 @@ func record(ops []kvtest.Op) (r recording) {
 	r.states = []*Model{m.Clone()}
 	for _, op := range ops {
 		if op.Do == "sleep" {
-			for _, b := range m.buckets {
-				if _, _, at, ok := b.nextToExpire(); ok {
-					op.For = min(op.For, at.Sub(m.now))
-				}
-			}
+			op.For = m.nextDeadline(m.now.Add(op.For)).Sub(m.now)
 		}
 		r.steps = append(r.steps, kvtest.Step{Op: op, Answer: m.Do(op)})
 		r.states = append(r.states, m.Clone())

@@ -11,20 +11,26 @@ import (
 	"github.com/revkv/kv/kvtest"
 )
 
-// A Generator makes random operations. Most of them succeed, because it looks at a model that
-// executes them too.
+// A Generator generates random operations. Most of them succeed, because it takes their arguments
+// from the state of a model. The caller runs each operation on that model.
 type Generator struct {
 	*Model
 	Choose func(n int) int // returns a number from 0 to n-1
 	Profile
 }
 
-// A Profile says which operations a generator makes.
+// A Profile selects the operations of a generator.
 type Profile struct {
-	NATS   bool     // only what NATS servers have
-	Skip   []string // operations that are left out
-	Values int      // values are shorter than this; 0 means 12
+	NATS   bool     // only operations and options that NATS servers support
+	Skip   []string // operations to omit
+	Values int      // values are shorter than this; 0 means defaultValueLimit
 }
+
+// defaultValueLimit is the default of Profile.Values.
+const defaultValueLimit = 12
+
+// otherBucket is the second bucket of a generator, besides the default bucket.
+const otherBucket = "other"
 
 // Random returns a source of choices for a seed.
 func Random(seed uint64) func(n int) int { return rand.New(rand.NewPCG(seed, seed)).IntN }
@@ -33,25 +39,46 @@ func Random(seed uint64) func(n int) int { return rand.New(rand.NewPCG(seed, see
 type choice struct {
 	weight int
 	do     string
-	nats   bool
+	nats   bool // NATS servers support it
 }
 
+// choices are all operations. Their order determines the sequence of a seed.
 var choices = []choice{
-	{24, "put", true}, {8, "create", true}, {8, "update", true}, {7, "delete", true}, {4, "purge", true},
-	{4, "revert", false}, {6, "apply", false}, {2, "purge-deletes", true},
-	{8, "get", true}, {6, "get-revision", true}, {6, "history", true}, {4, "keys", true}, {4, "entries", false}, {4, "dump", true},
-	{4, "watch", true}, {16, "read", true}, {1, "stop", true}, {2, "status", true}, {1, "buckets", true},
-	{2, "update-bucket", true}, {1, "create-or-update-bucket", true}, {1, "create-bucket", true}, {2, "delete-bucket", true},
-	{4, "copy-bucket", false}, {8, "sleep", false}, {2, "reopen", false},
+	{do: "put", weight: 24, nats: true},
+	{do: "create", weight: 8, nats: true},
+	{do: "update", weight: 8, nats: true},
+	{do: "delete", weight: 7, nats: true},
+	{do: "purge", weight: 4, nats: true},
+	{do: "revert", weight: 4},
+	{do: "apply", weight: 6},
+	{do: "purge-deletes", weight: 2, nats: true},
+	{do: "get", weight: 8, nats: true},
+	{do: "get-revision", weight: 6, nats: true},
+	{do: "history", weight: 6, nats: true},
+	{do: "keys", weight: 4, nats: true},
+	{do: "entries", weight: 4},
+	{do: "dump", weight: 4, nats: true},
+	{do: "watch", weight: 4, nats: true},
+	{do: "read", weight: 16, nats: true},
+	{do: "stop", weight: 1, nats: true},
+	{do: "status", weight: 2, nats: true},
+	{do: "buckets", weight: 1, nats: true},
+	{do: "update-bucket", weight: 2, nats: true},
+	{do: "create-or-update-bucket", weight: 1, nats: true},
+	{do: "create-bucket", weight: 1, nats: true},
+	{do: "delete-bucket", weight: 2, nats: true},
+	{do: "copy-bucket", weight: 4},
+	{do: "sleep", weight: 8},
+	{do: "reopen", weight: 2},
 }
 
-// writes are the operations that apply can have.
+// writes are the operations that a batch can contain.
 var writes = []string{"put", "create", "update", "delete", "purge", "revert"}
 
 // Next returns the next operation. The first one creates the bucket.
 func (g *Generator) Next() kvtest.Op {
 	if g.buckets[kvtest.DefaultBucket] == nil {
-		return g.make("create-bucket")
+		return g.generate("create-bucket")
 	}
 	var do []string
 	for _, c := range choices {
@@ -60,28 +87,29 @@ func (g *Generator) Next() kvtest.Op {
 		}
 	}
 	next := pick(g, do...)
-	if next == "read" && !g.once(10) && len(g.running()) == 0 {
+	if next == "read" && !g.oneIn(10) && len(g.running()) == 0 {
 		next = "watch"
 	}
-	return g.make(next)
+	return g.generate(next)
 }
 
+// pick returns a random element.
 func pick[T any](g *Generator, of ...T) T { return of[g.Choose(len(of))] }
 
-// once reports true once in n times.
-func (g *Generator) once(n int) bool { return g.Choose(n) == n-1 }
+// oneIn returns true with a probability of 1/n.
+func (g *Generator) oneIn(n int) bool { return g.Choose(n) == n-1 }
 
-// make returns an operation with random arguments.
-func (g *Generator) make(do string) kvtest.Op {
+// generate returns an operation with random arguments and options.
+func (g *Generator) generate(do string) kvtest.Op {
 	op := kvtest.Op{Do: do}
 	switch do {
 	case "copy-bucket":
-		op.Bucket = "other"
+		op.Bucket = otherBucket
 	case "create-bucket", "delete-bucket":
-		op.Bucket = pick(g, "", "", "other")
+		op.Bucket = pick(g, "", "", otherBucket)
 	default:
-		if g.buckets["other"] != nil && g.once(8) {
-			op.Bucket = "other"
+		if g.buckets[otherBucket] != nil && g.oneIn(8) {
+			op.Bucket = otherBucket
 		}
 	}
 	for _, argument := range strings.Fields(kvtest.Syntax[do]) {
@@ -93,10 +121,7 @@ func (g *Generator) make(do string) kvtest.Op {
 		case "revision":
 			op.Revision = g.revisionOf(op)
 		case "watcher":
-			op.Watcher = pick(g, "v", "w")
-			if running := g.running(); do != "watch" && len(running) > 0 && !g.once(20) {
-				op.Watcher = pick(g, running...)
-			}
+			op.Watcher = g.watcherName(do)
 		case "patterns":
 			op.Patterns = g.patterns(op)
 		case "batch":
@@ -107,21 +132,31 @@ func (g *Generator) make(do string) kvtest.Op {
 			op.Age = pick(g, -1, 0, time.Second, 5*time.Second)
 		}
 	}
-	g.options(&op)
+	g.setOptions(&op)
 	return op
 }
 
 // batch returns writes, of which several can have the same key.
 func (g *Generator) batch() (batch []kvtest.Op) {
 	for range 1 + g.Choose(4) {
-		op := g.make(pick(g, writes...))
+		op := g.generate(pick(g, writes...))
 		op.Bucket = ""
 		batch = append(batch, op)
 	}
 	return batch
 }
 
-// running returns the names of the watchers that have not ended.
+// watcherName returns a watcher for an operation. Read and stop usually get a running one.
+func (g *Generator) watcherName(do string) string {
+	name := pick(g, "v", "w")
+	running := g.running()
+	if do != "watch" && len(running) > 0 && !g.oneIn(20) {
+		name = pick(g, running...)
+	}
+	return name
+}
+
+// running returns the names of the watchers that have not stopped.
 func (g *Generator) running() (names []string) {
 	for name, w := range g.watchers {
 		if w.err == nil {
@@ -132,30 +167,31 @@ func (g *Generator) running() (names []string) {
 	return names
 }
 
+// key returns one of a few keys, and rarely an invalid one.
 func (g *Generator) key() string {
-	if g.once(80) {
+	if g.oneIn(80) {
 		return pick(g, "", ".", "a..b", "a b", "*", "a.>", strings.Repeat("k", kv.MaxKeyLength+1))
 	}
 	return pick(g, "a", "b", "c", "a.b", "a.c", "a.b.c")
 }
 
 func (g *Generator) value() string {
-	return strings.Repeat(pick(g, "x", "y", "z"), g.Choose(g.longest()))
+	return strings.Repeat(pick(g, "x", "y", "z"), g.Choose(g.valueLimit()))
 }
 
-func (g *Generator) longest() int { return cmp.Or(g.Values, 12) }
+func (g *Generator) valueLimit() int { return cmp.Or(g.Values, defaultValueLimit) }
 
-// revisionOf returns a revision for an operation, in most cases one that fits its key.
+// revisionOf returns a revision for an operation, usually a kept revision of its key.
 func (g *Generator) revisionOf(op kvtest.Op) uint64 {
 	b := g.buckets[cmp.Or(op.Bucket, kvtest.DefaultBucket)]
-	if b == nil || g.once(6) {
+	if b == nil || g.oneIn(6) {
 		return uint64(g.Choose(12))
 	}
 	history := b.keys[op.Key]
 	if len(history) == 0 {
 		return 0
 	}
-	if op.Do == "update" && !g.once(8) {
+	if op.Do == "update" && !g.oneIn(8) {
 		return history[len(history)-1].number
 	}
 	return pick(g, history...).number
@@ -163,31 +199,31 @@ func (g *Generator) revisionOf(op kvtest.Op) uint64 {
 
 // patterns returns one pattern for a listing, and several for a watch.
 func (g *Generator) patterns(op kvtest.Op) (patterns []string) {
-	if g.once(40) {
+	if g.oneIn(40) {
 		return []string{pick(g, "", "a..b", "a*", ">.a")}
 	}
 	patterns = []string{pick(g, ">", "a.>", "*", "a.*", "*.b", "a")}
-	if op.Do == "watch" && g.once(4) {
+	if op.Do == "watch" && g.oneIn(4) {
 		patterns = append(patterns, pick(g, "b", "c", "a.b.c"))
 	}
 	return patterns
 }
 
-// options sets random options that an operation has.
-func (g *Generator) options(op *kvtest.Op) {
+// setOptions sets random options among those that the operation supports.
+func (g *Generator) setOptions(op *kvtest.Op) {
 	switch op.Do {
 	case "create-bucket", "update-bucket", "create-or-update-bucket":
 		op.History = pick(g, 0, 1, 2, 3, 5)
-		op.MaxValue = pick(g, 0, 0, 0, g.longest()-2)
-		op.MaxBytes = pick(g, 0, 0, 0, 5*g.longest())
+		op.MaxValue = pick(g, 0, 0, 0, g.valueLimit()-2)
+		op.MaxBytes = pick(g, 0, 0, 0, 5*g.valueLimit())
 		op.TTL = pick(g, 0, 0, 5*time.Second)
 		op.MarkerTTL = pick(g, 0, 0, 3*time.Second)
 	case "put", "update", "revert":
-		if !g.NATS && g.once(8) {
+		if !g.NATS && g.oneIn(8) {
 			op.TTL = g.ttl()
 		}
 	case "create", "purge":
-		if g.once(6) {
+		if g.oneIn(6) {
 			op.TTL = g.ttl()
 		}
 	case "keys", "entries":
@@ -196,19 +232,22 @@ func (g *Generator) options(op *kvtest.Op) {
 		}
 		op.After = pick(g, "", "", "a", "a.b")
 		op.Limit = pick(g, 0, 0, 1, 2)
-		op.Reverse = g.once(4)
+		op.Reverse = g.oneIn(4)
 	case "watch":
-		op.IncludeHistory, op.UpdatesOnly, op.IgnoreDeletes, op.MetaOnly = g.once(3), g.once(4), g.once(4), g.once(8)
-		if g.once(4) {
+		op.IncludeHistory = g.oneIn(3)
+		op.UpdatesOnly = g.oneIn(4)
+		op.IgnoreDeletes = g.oneIn(4)
+		op.MetaOnly = g.oneIn(8)
+		if g.oneIn(4) {
 			op.Resume = g.revisionOf(*op)
 		}
 	}
-	if (op.Do == "delete" || op.Do == "purge") && g.once(6) {
+	if (op.Do == "delete" || op.Do == "purge") && g.oneIn(6) {
 		op.Last = g.revisionOf(*op)
 	}
 	switch op.Do {
 	case "get", "get-revision", "history", "entries", "read":
-		op.Details = !g.NATS && g.once(3)
+		op.Details = !g.NATS && g.oneIn(3)
 	}
 }
 

@@ -9,12 +9,12 @@ import (
 	"github.com/revkv/kv/kvtest"
 )
 
-// Rewrite records the answers of the specification anew, in the files of a directory. Place returns
-// a new place for a script, or nil to keep its answers.
+// Rewrite records the answers of the specification again, and writes its files to dir. The function
+// place returns a new implementation for a script, or nil to keep the answers of the script.
 func Rewrite(dir string, place func(kvtest.Script) kvtest.Place) error {
 	for file, scripts := range kvtest.Specification() {
 		texts := make([]string, len(scripts))
-		var recording sync.WaitGroup // some places need time
+		var recording sync.WaitGroup // some implementations sleep in real time
 		for i, s := range scripts {
 			recording.Go(func() {
 				if p := place(s); p != nil {
@@ -24,7 +24,8 @@ func Rewrite(dir string, place func(kvtest.Script) kvtest.Place) error {
 			})
 		}
 		recording.Wait()
-		if err := os.WriteFile(filepath.Join(dir, file+".txt"), []byte(strings.Join(texts, "\n")), 0o644); err != nil {
+		path := filepath.Join(dir, file+".txt")
+		if err := os.WriteFile(path, []byte(strings.Join(texts, "\n")), 0o644); err != nil {
 			return err
 		}
 	}

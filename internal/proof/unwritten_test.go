@@ -34,7 +34,7 @@ func failSometimes(t *testing.T, seed uint64, disk *storetest.Disk) (failures in
 		op := g.Next()
 		if op.Do == "update-bucket" || op.Do == "create-or-update-bucket" || op.Do == "sleep" || op.Do == "reopen" {
 			disk.Fail(storetest.Append, 1, nil) // these append several times, and cannot be undone
-		} else if g.once(3) {
+		} else if g.oneIn(3) {
 			disk.Fail(storetest.Append, 1, full)
 		}
 		got := p.Do(op)

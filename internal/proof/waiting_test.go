@@ -25,7 +25,7 @@ func TestWaitingWrites(t *testing.T) {
 			place := kvtest.NewEngine(db)
 			g := Generator{Model: NewModel(time.Now()), Choose: Random(*seed + i)}
 			for range 30 {
-				create := g.make("create-or-update-bucket")
+				create := g.generate("create-or-update-bucket")
 				create.Bucket = ""
 				require.Equal(t, g.Do(create), place.Do(create))
 				before, last := g.Clone(), g.last("")
@@ -38,14 +38,14 @@ func TestWaitingWrites(t *testing.T) {
 				want, got := make([]string, 5), make([]string, 5)
 				for i := range want {
 					if i == 1 && create.MarkerTTL == 0 { // limit markers would wait too
-						pause := g.make("sleep")
+						pause := g.generate("sleep")
 						g.Do(pause)
 						before.Do(pause)
 						time.Sleep(pause.For)
 					}
-					op := g.make(pick(&g, append(writes, "apply")...))
+					op := g.generate(pick(&g, append(writes, "apply")...))
 					if revertsAfter(op, last) { // which needs a visible revision
-						op = g.make("put")
+						op = g.generate("put")
 					}
 					want[i] = kvtest.Step{Op: op, Answer: g.Do(op)}.String()
 					go func() { got[i] = kvtest.Step{Op: op, Answer: place.Do(op)}.String() }()
@@ -79,7 +79,7 @@ func TestWriteDuringRead(t *testing.T) {
 			require.Equal(t, g.Do(create), place.Do(create))
 			interrupted := 0
 			for range 200 {
-				read, write := g.make(pick(&g, "get", "get-revision", "history", "entries")), g.make(pick(&g, writes...))
+				read, write := g.generate(pick(&g, "get", "get-revision", "history", "entries")), g.generate(pick(&g, writes...))
 				before := g.Do(read)
 				var began atomic.Bool
 				written := make(chan string, 1)
