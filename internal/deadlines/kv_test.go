@@ -190,7 +190,7 @@ var kvTable = deadlines.Table{
 	"Watcher.Events": onWatcher(func(ctx ctx, w *kv.Watcher) error { return drain(w.Events(ctx)) }),
 	"Watcher.Next":   onWatcher(func(ctx ctx, w *kv.Watcher) error { return errOf(w.Next(ctx)) }),
 
-	// These open a directory themselves, and share no lock with a database.
+	// These share no lock with a database: see directory_test.go.
 	"Follow": nil, "Repair": nil, "Restore": nil, "Verify": nil,
 }
 
