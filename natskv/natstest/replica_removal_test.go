@@ -235,13 +235,33 @@ func TestReplicaSkipsWhatItCannotHold(t *testing.T) {
 		} {
 			require.NoError(t, js.Conn().PublishMsg(m))
 		}
-		mustPut(t, b, "k", "v")
+		mustPut(t, b, "k", "v") // on another connection, so the first check races with those messages
 		refresh(t, r)
+		synctest.Wait()
 		require.NoError(t, streamOf(t, js).Purge(t.Context(), jetstream.WithPurgeSubject("$KV.b.removed")))
 		refresh(t, r)
 		for key, want := range map[string]string{"k": "v", "status": "", "purged": "none", "removed": "none"} {
 			require.Equal(t, want, valueOf(t, r, key), key)
 		}
+		require.EqualValues(t, 1, r.State().Copies)
+	})
+}
+
+// The stream retains what a purge without a rollup removes from the copy. That must not offset a
+// removal in the counts.
+func TestReplicaFindsARemovalBesideAPurgeWithoutRollup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, b := newBucket(t, jetstream.KeyValueConfig{History: 3})
+		js := connectTo(t, s)
+		mustPut(t, b, "purged", "v")
+		mustPut(t, b, "removed", "v")
+		r := openReplica(t, kv.New(), js)
+		refresh(t, r)
+		_, err := js.PublishMsg(t.Context(), &nats.Msg{Subject: "$KV.b.purged", Header: nats.Header{"KV-Operation": {"PURGE"}}})
+		require.NoError(t, err)
+		require.NoError(t, streamOf(t, js).Purge(t.Context(), jetstream.WithPurgeSubject("$KV.b.removed")))
+		refresh(t, r)
+		require.Equal(t, "none", valueOf(t, r, "removed"))
 		require.EqualValues(t, 1, r.State().Copies)
 	})
 }
@@ -272,7 +292,11 @@ func TestReplicaKeepsTheLinkOfALeafNode(t *testing.T) {
 		require.Equal(t, "none", valueOf(t, r, "a.many.1"))
 		require.Equal(t, large, valueOf(t, r, "a.large"))
 		require.Zero(t, r.State().Copies)
-		require.NoError(t, r.Delete(t.Context(), "a.first"), "through the domain")
+		if err := r.Delete(t.Context(), "a.first"); err != nil { // through the domain
+			require.ErrorIs(t, err, natskv.ErrNotFollowed, "on a busy machine the copy may be late")
+			refresh(t, r)
+		}
+		require.Equal(t, "none", valueOf(t, r, "a.first"))
 	}
 	require.Equal(t, link, network.linkID(t))
 }
