@@ -5,6 +5,7 @@ package main
 import (
 	"bytes"
 	"errors"
+	"io"
 	"os"
 	"os/exec"
 	"os/signal"
@@ -26,18 +27,43 @@ import (
 type lockTest struct {
 	*testing.T
 	work, buckets string
+	// Every process of the test inherits the write end of this pipe, so the read end reports EOF
+	// once all of them have exited, whoever their parents are by then.
+	exited, alive *os.File
 }
+
+// aliveDescriptor is the number of lockTest.alive in processes. Scripts use lower ones.
+const aliveDescriptor = 9
+
+// renewedTTL is for tests that wait for a renewal, which starts after a quarter of the TTL and has
+// half of it to finish.
+const renewedTTL = "20s"
 
 func newLockTest(t *testing.T) lockTest {
 	t.Parallel()
 	l := lockTest{T: t, work: t.TempDir(), buckets: filepath.Join(t.TempDir(), "buckets")}
 	done(t, l.buckets, "", "add", "B")
+	var err error
+	l.exited, l.alive, err = os.Pipe()
+	require.NoError(t, err)
+	t.Cleanup(l.awaitProcesses)
 	return l
+}
+
+// awaitProcesses waits until no process can write to the directories of the test. A supervisor
+// outlives a killed launcher, and closes the directory after its release has become visible.
+func (l lockTest) awaitProcesses() {
+	defer l.exited.Close()
+	require.NoError(l, l.alive.Close())
+	require.NoError(l, l.exited.SetReadDeadline(time.Now().Add(time.Minute)))
+	_, err := io.ReadAll(l.exited)
+	require.NoError(l, err, "a process outlives the test")
 }
 
 func (l lockTest) command(name string, args ...string) *exec.Cmd {
 	cmd := exec.Command(name, args...)
 	cmd.Dir = l.work
+	cmd.ExtraFiles = append(make([]*os.File, aliveDescriptor-syscall.Stderr-1), l.alive)
 	cmd.Env = append(os.Environ(), "KV_DIR="+l.buckets, "KV_SERVER=", "GORACE=atexit_sleep_ms=0", "ENV=", "PS1=ready> ")
 	return cmd
 }
@@ -142,7 +168,7 @@ func TestLockForwardsSignals(t *testing.T) {
 
 func TestLockIsRenewedUntilDescendantsExit(t *testing.T) {
 	l := newLockTest(t)
-	cmd := l.start(stubbornStep, "--ttl", "8s", "--grace", "5m")
+	cmd := l.start(stubbornStep, "--ttl", renewedTTL, "--grace", "5m")
 	step := l.pid("step")
 	require.NoError(t, cmd.Process.Signal(syscall.SIGTERM))
 	l.eventually("the wait is reported", func() bool { return strings.Contains(l.file("stderr"), "the lock is held until") })
@@ -164,7 +190,7 @@ func TestLockKillsAfterGracePeriod(t *testing.T) {
 
 func TestLostLockKillsDescendants(t *testing.T) {
 	l := newLockTest(t)
-	cmd := l.start(stubbornStep, "--ttl", "8s", "--grace", "5m")
+	cmd := l.start(stubbornStep, "--ttl", renewedTTL, "--grace", "5m")
 	step := l.pid("step")
 	done(t, l.buckets, "", "put", "B", "job", "stolen", "--wait", "1m")
 	require.NotZero(t, waitStatus(t, cmd))
@@ -225,7 +251,7 @@ func TestLockSupervisesDaemons(t *testing.T) {
 
 func TestStoppedLockIsRenewed(t *testing.T) {
 	l := newLockTest(t)
-	cmd := l.start(stubbornStep, "--ttl", "8s")
+	cmd := l.start(stubbornStep, "--ttl", renewedTTL)
 	l.pid("step")
 	require.NoError(t, cmd.Process.Signal(syscall.SIGSTOP))
 	l.awaitRenewal()
@@ -315,7 +341,7 @@ const (
 	// echoLines is an interactive command.
 	echoLines = `sh -c 'echo $$ > shell; while read line; do echo "got $line"; done'`
 	// lockPrefix runs a command under the lock.
-	lockPrefix = "kv lock B job --ttl 8s --wait 1m -- "
+	lockPrefix = "kv lock B job --ttl " + renewedTTL + " --wait 1m -- "
 )
 
 func TestLockInTerminal(t *testing.T) {

@@ -40,7 +40,11 @@ func startNATSIn(t *testing.T, dir, config string) *natsserver.Server {
 	s, err := natsserver.NewServer(options)
 	require.NoError(t, err)
 	s.Start()
-	t.Cleanup(func() { stopNATS(s) })
+	t.Cleanup(func() {
+		stopNATS(s)
+		// Shutdown does not wait for every goroutine that writes to the directory.
+		require.Eventually(t, func() bool { return os.RemoveAll(dir) == nil }, time.Minute, time.Millisecond)
+	})
 	require.True(t, s.ReadyForConnections(time.Minute))
 	return s
 }

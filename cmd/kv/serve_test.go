@@ -50,6 +50,7 @@ func serveLogging(t *testing.T, dir string, flags ...string) (url string, log *b
 	stop = func() {
 		if cancel(); !stopped {
 			stopped = true
+			_, _ = io.Copy(io.Discard, said) // an unread message would block the command
 			assert.Equal(t, statusDone, <-status)
 		}
 	}

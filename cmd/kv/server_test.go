@@ -113,16 +113,21 @@ func TestKeysOfOtherClients(t *testing.T) {
 	}
 }
 
-func TestServerMistakes(t *testing.T) {
+// notAServer returns the address of a listener that closes every connection.
+func notAServer(t *testing.T) string {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
-	defer l.Close()
-	go func() { // a program that is no server
+	t.Cleanup(func() { l.Close() })
+	go func() {
 		for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
 			conn.Close()
 		}
 	}()
-	other := l.Addr().String()
+	return l.Addr().String()
+}
+
+func TestServerMistakes(t *testing.T) {
+	other := notAServer(t)
 	r := runOn(t, other, "", "ls")
 	require.Equal(t, statusFailed, r.status)
 	require.Contains(t, r.err, "cannot connect to "+other)
@@ -153,13 +158,15 @@ func TestCheckAddress(t *testing.T) {
 
 // No message has a password or a token, whatever is wrong with the address.
 func TestSecretsInAddresses(t *testing.T) {
+	host := strings.NewReplacer("HOST", notAServer(t))
 	for url, want := range map[string]string{
-		"nats://ann:secret@127.0.0.1:1":                    "nats://ann:<password>@127.0.0.1:1",
-		"nats://secret@127.0.0.1:1":                        "nats://<token>@127.0.0.1:1",
-		"ann:secret@127.0.0.1:1":                           "ann:<password>@127.0.0.1:1",
-		"nats://ann:%zz@secret@127.0.0.1:1":                "nats://ann:<password>@127.0.0.1:1",
-		"tls://127.0.0.1:1, tls://ann:/secret@127.0.0.1:1": "tls://127.0.0.1:1, tls://ann:<password>@127.0.0.1:1",
+		"nats://ann:secret@HOST":             "nats://ann:<password>@HOST",
+		"nats://secret@HOST":                 "nats://<token>@HOST",
+		"ann:secret@HOST":                    "ann:<password>@HOST",
+		"nats://ann:%zz@secret@HOST":         "nats://ann:<password>@HOST",
+		"tls://HOST, tls://ann:/secret@HOST": "tls://HOST, tls://ann:<password>@HOST",
 	} {
+		url, want := host.Replace(url), host.Replace(want)
 		r := runOn(t, url, "", "ls")
 		require.Equal(t, statusFailed, r.status)
 		require.NotContains(t, r.err, "secret")
