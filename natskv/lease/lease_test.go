@@ -175,7 +175,9 @@ func TestLead(t *testing.T) {
 	})
 }
 
-func TestInvalidOptions(t *testing.T) {
+func TestInvalidOptions(t *testing.T) { synctest.Test(t, testInvalidOptions) }
+
+func testInvalidOptions(t *testing.T) {
 	js := natskv.New(kv.New())
 	b, err := js.CreateKeyValue(t.Context(), jetstream.KeyValueConfig{Bucket: "leases", TTL: 5 * time.Second})
 	require.NoError(t, err)

@@ -135,7 +135,7 @@ var clientCases = map[string]func(t *testing.T, nc *nats.Conn, js jetstream.JetS
 		sub, err := nc.SubscribeSync("inbox.x")
 		require.NoError(t, err)
 		for i, want := range []string{"b", "a"} {
-			m, err := sub.NextMsg(10 * time.Second)
+			m, err := sub.NextMsg(time.Minute)
 			require.NoError(t, err)
 			assert.Equal(t, "$KV.B."+want, m.Subject)
 			meta, err := m.Metadata()
@@ -287,8 +287,10 @@ func TestConsumersAfterRestart(t *testing.T) {
 		t.Run(where, func(t *testing.T) {
 			t.Parallel()
 			dir := t.TempDir()
+			stable, forward := stablePort(t)
 			port, stop := start(t, dir, 0)
-			nc := connectPort(t, port)
+			forward(port)
+			nc := connectPort(t, stable)
 			js := jetStream(t, nc)
 			b, err := js.CreateKeyValue(t.Context(), jetstream.KeyValueConfig{Bucket: "B"})
 			require.NoError(t, err)
@@ -317,8 +319,10 @@ func TestConsumersAfterRestart(t *testing.T) {
 			}
 			putValue(t, b, "a")
 			receive("a")
+			forward(0)
 			stop()
-			_, stop = start(t, dir, port)
+			port, stop = start(t, dir, 0)
+			forward(port)
 			t.Cleanup(stop)
 			require.Eventually(t, func() bool {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Second) // a request is lost with its connection

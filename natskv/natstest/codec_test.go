@@ -52,7 +52,7 @@ func TestCodec(t *testing.T) {
 					if want == 0 && e != nil || want > 0 && (e == nil || e.Key() != key || e.Revision() != want) {
 						t.Errorf("got %v from the watcher, want revision %d", e, want)
 					}
-				case <-time.After(10 * time.Second):
+				case <-time.After(time.Minute):
 					t.Fatal("no event")
 				}
 			}

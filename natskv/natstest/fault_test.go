@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
-	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/stretchr/testify/require"
 )
@@ -63,23 +62,18 @@ func TestWatcherCloses(t *testing.T) {
 // A write during a reconnect times out, and happens later.
 func TestWriteAfterTimeout(t *testing.T) {
 	t.Parallel()
-	o := &server.Options{Host: "127.0.0.1", Port: -1, JetStream: true, StoreDir: t.TempDir(), NoLog: true, NoSigs: true}
-	stop := func(s *server.Server) {
-		s.Shutdown()
-		s.WaitForShutdown()
-	}
-	s := startListening(t, o)
-	nc, err := nats.Connect(s.ClientURL(), nats.Timeout(time.Minute), nats.MaxReconnects(-1), nats.ReconnectWait(100*time.Millisecond))
-	succeed(t, err)
-	defer nc.Close()
-	js := jetStream(t, nc)
+	dir := t.TempDir()
+	s := start(t, dir)
+	var l line
+	l.to(s)
+	js := l.connect(t)
 	b, err := js.CreateKeyValue(t.Context(), jetstream.KeyValueConfig{Bucket: "b"})
 	succeed(t, err)
 
-	stop(s)
-	for nc.Status() == nats.CONNECTED {
-		time.Sleep(time.Millisecond)
-	}
+	l.to(nil)
+	s.Shutdown()
+	s.WaitForShutdown()
+	eventually(t, "disconnected", js.Conn().IsReconnecting)
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
 	_, err = b.PutString(ctx, "a", "late")
@@ -87,8 +81,7 @@ func TestWriteAfterTimeout(t *testing.T) {
 		t.Fatalf("error %v", err)
 	}
 
-	s = startListening(t, o)
-	defer stop(s)
+	l.to(start(t, dir))
 	require.Eventually(t, func() bool {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()

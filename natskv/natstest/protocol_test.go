@@ -96,6 +96,7 @@ func talk(t *testing.T, to net.Addr, commands string) (info map[string]any, line
 		case strings.HasPrefix(line, "PONG"):
 			return info, lines
 		case strings.HasPrefix(line, "INFO"): // again, for clients that follow changes of a cluster
+		case strings.HasPrefix(line, "PING"): // a server measures the round trip after two seconds
 		default:
 			lines += strings.TrimRight(line, "\r\n") + "~"
 		}

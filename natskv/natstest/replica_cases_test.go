@@ -384,6 +384,7 @@ func TestReplicaWithOtherPackages(t *testing.T) {
 		require.Error(t, err)
 	}
 	l.to(s)
+	refresh(t, r) // an earlier request could be lost with the old connection
 	require.NoError(t, held.Release(t.Context()))
 	holder, err := lease.Holder(t.Context(), r, "leader")
 	require.NoError(t, err)

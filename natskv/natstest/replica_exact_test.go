@@ -109,6 +109,7 @@ func TestReplicaOfAPartPurgesAndRestarts(t *testing.T) {
 	require.EqualValues(t, 2, r.State().Newest)
 	require.NoError(t, r.Close())
 	l.to(nil)
+	eventually(t, "disconnected", js.Conn().IsReconnecting)
 	r = openReplica(t, db, js, natskv.OnlyKeys("a.*"))
 	require.EqualValues(t, 2, r.State().Revision)
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)

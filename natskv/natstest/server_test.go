@@ -2,6 +2,7 @@ package natstest
 
 import (
 	"flag"
+	"os"
 	"testing"
 	"time"
 
@@ -54,6 +55,7 @@ func start(t testing.TB, dir string) *server.Server {
 	if err != nil {
 		t.Fatal(err)
 	}
+	removeAfterTest(t, dir)
 	s.Start()
 	t.Cleanup(func() {
 		s.Shutdown()
@@ -65,10 +67,19 @@ func start(t testing.TB, dir string) *server.Server {
 	return s
 }
 
+// removeAfterTest removes the directory of a server, and retries. Shutdown waits only 100 ms for the
+// goroutines that store consumers, and the cleanup of t.TempDir fails if one of them is still writing.
+func removeAfterTest(t testing.TB, dir string) {
+	t.Cleanup(func() {
+		eventually(t, "the server's directory is removed", func() bool { return os.RemoveAll(dir) == nil })
+	})
+}
+
 // startListening starts a server with a port, which the options have afterwards. While a server restarts, another connection of
 // the machine can have its port. Then startListening waits.
 func startListening(t testing.TB, o *server.Options) *server.Server {
 	t.Helper()
+	removeAfterTest(t, o.StoreDir)
 	for began := time.Now(); time.Since(began) < time.Minute; time.Sleep(10 * time.Millisecond) {
 		s, err := server.NewServer(o)
 		if err != nil {

@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/stretchr/testify/require"
@@ -18,16 +17,12 @@ import (
 // TestTill stops and starts the server while a till is in use, and starts the till while the server is away.
 func TestTill(t *testing.T) {
 	t.Parallel()
-	options := &server.Options{JetStream: true, StoreDir: t.TempDir(), Host: "127.0.0.1", Port: server.RANDOM_PORT, NoLog: true, NoSigs: true}
-	s := startListening(t, options.Clone())
-	stop := func() {
-		s.Shutdown()
-		s.WaitForShutdown()
-	}
+	store := t.TempDir()
+	stable, forward := stablePort(t)
+	port, stop := sites["server"](t, store, 0)
+	forward(port)
 	defer func() { stop() }()
-	url := s.ClientURL()
-	_, err := fmt.Sscanf(url, "nats://127.0.0.1:%d", &options.Port)
-	require.NoError(t, err)
+	url := fmt.Sprint("nats://127.0.0.1:", stable)
 	nc, err := nats.Connect(url, nats.Timeout(time.Minute))
 	require.NoError(t, err)
 	defer nc.Close()
@@ -62,6 +57,7 @@ func TestTill(t *testing.T) {
 	eventually(t, "online", func() bool { return ask("?") == "online" })
 	require.Equal(t, "2.80", ask("tea"))
 	require.Equal(t, "changed", ask("tea=2.90"))
+	forward(0)
 	stop()
 	eventually(t, "offline", func() bool { return ask("?") == "offline" })
 	require.Equal(t, "2.90", ask("tea"))
@@ -69,8 +65,8 @@ func TestTill(t *testing.T) {
 	ask, end = start()
 	require.Equal(t, "offline", ask("?"))
 	require.Equal(t, "2.90", ask("tea"))
-	s = startListening(t, options.Clone())
-	require.True(t, s.ReadyForConnections(time.Minute))
+	port, stop = sites["server"](t, store, 0)
+	forward(port)
 	eventually(t, "online again", func() bool { return ask("?") == "online" })
 	require.Equal(t, "changed", ask("tea=3.00"))
 	require.Equal(t, "3.00", ask("tea"))

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/netip"
 	"net/url"
 	"sync"
 	"sync/atomic"
@@ -101,8 +102,8 @@ func distantPort(t testing.TB, target *atomic.Value, oneWay *atomic.Int64) strin
 			if err != nil {
 				return
 			}
-			address, known := target.Load().(string)
-			if !known {
+			address, _ := target.Load().(string)
+			if address == "" {
 				_ = near.Close()
 				continue
 			}
@@ -118,12 +119,27 @@ func distantPort(t testing.TB, target *atomic.Value, oneWay *atomic.Int64) strin
 	return l.Addr().String()
 }
 
+// stablePort returns a port that leads to the port which was last passed to forward, or nowhere after
+// 0. The port of a stopped server would not do, because another test can get it.
+func stablePort(t testing.TB) (port int, forward func(port int)) {
+	var target atomic.Value
+	address := netip.MustParseAddrPort(distantPort(t, &target, new(atomic.Int64)))
+	return int(address.Port()), func(port int) {
+		if port == 0 {
+			target.Store("")
+		} else {
+			target.Store(fmt.Sprint("127.0.0.1:", port))
+		}
+	}
+}
+
 // startWith starts a server on the loopback interface, or without a port if o has none.
 func startWith(t testing.TB, o *server.Options) *server.Server {
 	t.Helper()
 	o.Host = "127.0.0.1"
 	o.DontListen = o.Port == 0
 	o.StoreDir = t.TempDir()
+	removeAfterTest(t, o.StoreDir)
 	o.NoLog = true
 	o.NoSigs = true
 	s, err := server.NewServer(o)

@@ -56,7 +56,8 @@ func TestConnectMessages(t *testing.T) {
 	require.NoError(t, err)
 	assert.Equal(t, "3", string(answer.Data))
 	assert.Equal(t, "kg", answer.Header.Get("Unit"))
-	require.NoError(t, a.Flush())
+	require.NoError(t, b.FlushTimeout(time.Minute)) // the answer has been routed to all subscriptions
+	require.NoError(t, a.FlushTimeout(time.Minute))
 	n, _, err := all.Pending()
 	require.NoError(t, err)
 	assert.Equal(t, 2, n, "the request and one answer")

@@ -44,6 +44,6 @@ func TestConnect(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, closeAll())
 	}
-	_, _, err := connect("nats://localhost:1", "")
+	_, _, err := connect("nats://invalid address", "")
 	require.Error(t, err)
 }
