@@ -2,6 +2,7 @@ package broker
 
 import (
 	"bufio"
+	"io"
 	"net"
 	"strings"
 	"testing"
@@ -46,6 +47,19 @@ func TestRejectedClients(t *testing.T) {
 			require.Equal(t, "this process: "+string(want), <-reports)
 		})
 	}
+}
+
+// A client that is rejected between two writes still learns the reason.
+func TestWriteAfterRejection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _ := dialProtected(t)
+		c.write("CONNECT {}\n")
+		synctest.Wait()
+		c.write("PING\n")
+		require.Equal(t, "-ERR 'Authorization Violation'", c.line())
+		_, err := c.Write([]byte("PING\r\n"))
+		require.ErrorIs(t, err, io.ErrClosedPipe)
+	})
 }
 
 // Sending bytes does not extend the time for authentication.

@@ -116,6 +116,12 @@ func (b *buffer) Read(p []byte) (int, error) {
 	return n, nil
 }
 
+func (b *buffer) hasUnread() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.data.Len() > 0
+}
+
 func (b *buffer) close() {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -9,8 +9,18 @@ import (
 // halves the latency of a request.
 type pipe struct{ in, out *buffer }
 
-func (p *pipe) Read(b []byte) (int, error)  { return p.in.Read(b) }
-func (p *pipe) Write(b []byte) (int, error) { return p.out.Write(b) }
+func (p *pipe) Read(b []byte) (int, error) { return p.in.Read(b) }
+
+// Write drops b without an error if the connection is closed and the client has yet to read why.
+// The Go client writes CONNECT and PING separately, and would otherwise report a failed PING in
+// place of the rejection of its credentials.
+func (p *pipe) Write(b []byte) (int, error) {
+	n, err := p.out.Write(b)
+	if err != nil && p.in.hasUnread() {
+		return len(b), nil
+	}
+	return n, err
+}
 
 func (p *pipe) Close() error {
 	p.in.close()
