@@ -10,7 +10,7 @@ package kvtest
 //	keys, buckets                  the names, one per line, or "none"
 //	status                         the configuration and the revision count: history=1 values=3
 //	everything else                ok
-//	an error                       the message of the sentinel in package kv: "error: key not found";
+//	an error                       the message of its sentinel: "error: key not found";
 //	                               apply names the operation too: "error: operation 1: key exists"
 //	an unsupported operation       unsupported
 //

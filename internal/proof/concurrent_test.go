@@ -3,7 +3,6 @@ package proof
 import (
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"reflect"
 	"runtime"
 	"slices"
@@ -17,64 +16,12 @@ import (
 	"github.com/anishathalye/porcupine"
 	"github.com/stretchr/testify/require"
 
-	"github.com/revkv/kv"
 	"github.com/revkv/kv/kvtest"
-	"github.com/revkv/kv/store"
-	"github.com/revkv/kv/store/filestore/vfs/crashfs"
-	"github.com/revkv/kv/store/storetest"
 )
 
-// busy are places whose disks take time, so that other goroutines run during a call.
-var busy = map[string]func(t testing.TB) *kvtest.Engine{
-	"memory": func(testing.TB) *kvtest.Engine { return kvtest.NewEngine(kv.New()) },
-	"store":  func(t testing.TB) *kvtest.Engine { return onStore(t, slowStore(storetest.NewDisk())) },
-	"values in the store": func(t testing.TB) *kvtest.Engine {
-		return onStore(t, slowStore(storetest.NewValueDisk()))
-	},
-	"files": func(t testing.TB) *kvtest.Engine {
-		disk := crashfs.New()
-		disk.Before(func(crashfs.Call) { pause() })
-		return onDisk(t, disk)
-	},
-}
-
-// failing is a place whose disk fails after some writes.
-func failing(t testing.TB) *kvtest.Engine {
-	disk := slowStore(storetest.NewValueDisk())
-	disk.Fail(storetest.Append, 1+rand.IntN(15), errDisk)
-	return onStore(t, disk)
-}
-
-var errDisk = fmt.Errorf("%w: the disk is broken", store.ErrFailed)
-
-// onStore returns a place on a store that is not made of files.
-func onStore(t testing.TB, disk *storetest.Disk) *kvtest.Engine {
-	p, err := kvtest.OpenEngine(func() (*kv.DB, error) { return kv.OpenBackend(disk.MustOpen()) })
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, p.DB().Close()) })
-	return p
-}
-
-func slowStore(disk *storetest.Disk) *storetest.Disk {
-	for _, call := range []storetest.Call{storetest.Append, storetest.Value} {
-		disk.Before(call, func() error {
-			pause()
-			return nil
-		})
-	}
-	return disk
-}
-
-// pause lets other goroutines run, now and then for long.
-func pause() {
-	for range rand.IntN(8) * []int{1, 1, 1, 50}[rand.IntN(4)] {
-		runtime.Gosched()
-	}
-}
-
-// TestLinearizable has goroutines play random operations at the same time. Some sequential order of
-// them must give the same answers on the model. Then the place is opened again, and must have what
-// readers saw: no write was visible that is not durable.
+// TestLinearizable runs random operations concurrently. Some sequential order of them must give the
+// same answers on the model. After reopening, the database must have the contents that readers saw:
+// only durable writes were visible.
 func TestLinearizable(t *testing.T) {
 	check := func(open func(testing.TB) *kvtest.Engine) func(t *testing.T) {
 		return func(t *testing.T) {
@@ -86,15 +33,16 @@ func TestLinearizable(t *testing.T) {
 	for name, open := range busy {
 		t.Run(name, check(open))
 	}
-	t.Run("failing store", check(failing))
+	t.Run("failing store", check(onFailingStore))
 }
 
 func checkHistory(t *testing.T, seed uint64, open func(testing.TB) *kvtest.Engine) {
 	var h history
 	synctest.Test(t, func(t *testing.T) {
 		p := open(t)
-		m, ops := setUp(t, p, random(seed, 30, only(writes, reads, []string{"apply", "purge-deletes"})))
-		h.begin = m
+		profile := only(writes, reads, []string{"apply", "purge-deletes"})
+		m, ops := setUp(t, p, randomOps(seed, 30, profile))
+		h.initial = m
 		h.play(p, ops)
 		before := Contents(p)
 		if p.Do(kvtest.Op{Do: "reopen"}) == "ok" {
@@ -102,12 +50,12 @@ func checkHistory(t *testing.T, seed uint64, open func(testing.TB) *kvtest.Engin
 		}
 	})
 	if !h.linearizable() {
-		t.Fatalf("seed %d: no order of these operations explains the answers\n%v%v", seed, Contents(h.begin), h)
+		t.Fatalf("seed %d: no order of these operations explains the answers\n%v%v", seed, Contents(h.initial), h)
 	}
 }
 
-// setUp creates the buckets and returns the other operations, for the default bucket, without
-// details: the clock of the model stands still.
+// setUp runs the operations that create buckets. It returns the other operations, changed to use
+// the default bucket and to omit times, because the clock of the model does not advance.
 func setUp(t *testing.T, p kvtest.Place, ops []kvtest.Op) (m *Model, rest []kvtest.Op) {
 	m = NewModel(time.Now())
 	for _, op := range ops {
@@ -115,19 +63,20 @@ func setUp(t *testing.T, p kvtest.Place, ops []kvtest.Op) (m *Model, rest []kvte
 			require.Equal(t, m.Do(op), p.Do(op))
 			continue
 		}
-		op.Bucket, op.Details = "", false
+		op.Bucket = ""
+		op.Details = false
 		rest = append(rest, op)
 	}
 	return m, rest
 }
 
-// A history is what several goroutines did at the same time.
+// A history records concurrent calls.
 type history struct {
-	begin *Model // the state before
-	calls []porcupine.Operation
+	initial *Model
+	calls   []porcupine.Operation
 }
 
-// play deals operations to goroutines, which execute them at the same time.
+// play distributes operations over goroutines, which run them concurrently.
 func (h *history) play(p kvtest.Place, ops []kvtest.Op) {
 	const goroutines = 5
 	h.calls = make([]porcupine.Operation, len(ops))
@@ -138,9 +87,12 @@ func (h *history) play(p kvtest.Place, ops []kvtest.Op) {
 		running.Go(func() {
 			<-start
 			for i := id; i < len(ops); i += goroutines {
-				call := clock.Add(1)
-				answer := p.Do(ops[i])
-				h.calls[i] = porcupine.Operation{ClientId: id, Input: ops[i], Call: call, Output: answer, Return: clock.Add(1)}
+				c := &h.calls[i]
+				c.ClientId = id
+				c.Input = ops[i]
+				c.Call = clock.Add(1)
+				c.Output = p.Do(ops[i])
+				c.Return = clock.Add(1)
 			}
 		})
 	}
@@ -159,55 +111,49 @@ func (h history) String() string {
 	return text.String()
 }
 
-// A state is a model. After a write has failed in the store, nothing can be written.
+// A state is a state of the linearizability checker. After the store has failed, it rejects writes.
 type state struct {
 	*Model
 	failed bool
 }
 
+// linearizable reports whether some sequential order of the calls explains their answers. A check
+// that times out on a loaded machine counts as passed.
 func (h history) linearizable() bool {
-	return porcupine.CheckOperationsTimeout(porcupine.Model{
-		Init: func() any { return state{h.begin, false} },
-		Step: func(before, op, answer any) (bool, any) { return before.(state).step(op.(kvtest.Op), answer.(string)) },
-		Equal: func(a, b any) bool {
-			return a.(state).failed == b.(state).failed && reflect.DeepEqual(a.(state).buckets, b.(state).buckets)
+	model := porcupine.Model{
+		Init: func() any { return state{Model: h.initial} },
+		Step: func(before, op, answer any) (bool, any) {
+			return before.(state).step(op.(kvtest.Op), answer.(string))
 		},
-	}, h.calls, time.Minute) != porcupine.Illegal // Unknown means that a busy machine needs longer
+		Equal: func(a, b any) bool { return a.(state).equal(b.(state)) },
+	}
+	return porcupine.CheckOperationsTimeout(model, h.calls, time.Minute) != porcupine.Illegal
+}
+
+func (s state) equal(other state) bool {
+	return s.failed == other.failed && reflect.DeepEqual(s.buckets, other.buckets)
 }
 
 // step reports whether an operation can have an answer in a state, and returns the next state.
 func (s state) step(op kvtest.Op, answer string) (bool, state) {
-	if answer == kvtest.ErrorAnswer(kv.ErrReadOnly) {
-		return true, state{s.Model, true}
+	if answer == readOnly {
+		return true, state{Model: s.Model, failed: true}
 	}
-	next := state{s.Clone(), s.failed}
+	next := state{Model: s.Clone(), failed: s.failed}
 	want := next.Do(op)
-	if s.failed && !reflect.DeepEqual(s.buckets, next.buckets) {
+	if s.failed && !s.equal(next) {
 		return false, s
 	}
-	// Of several reasons to reject a batch any may be given.
+	// If there are several reasons to reject a batch, the engine may report any of them.
 	return want == answer || op.Do == "apply" && isError(want) && isError(answer), next
 }
 
-// reads are operations that see one state.
-var reads = []string{"get", "get-revision", "history", "keys", "entries", "status"}
-
-// only returns the profile of a generator that makes only these operations.
-func only(do ...[]string) (p Profile) {
-	for _, c := range choices {
-		if !slices.Contains(slices.Concat(do...), c.do) {
-			p.Skip = append(p.Skip, c.do)
-		}
-	}
-	return p
-}
-
-// The checker of TestLinearizable rejects what only a broken place does.
+// The checker of TestLinearizable rejects the histories of a broken implementation.
 func TestNotLinearizable(t *testing.T) {
 	for _, row := range []struct {
-		ok       bool
-		together bool // the operations overlap
-		script   string
+		ok      bool
+		overlap bool // the operations are concurrent
+		script  string
 	}{
 		{true, false, "put a x -> 1\nget a -> 1 a=x"},
 		{false, false, "put a x -> 1\nget a -> error: key not found"},
@@ -220,11 +166,17 @@ func TestNotLinearizable(t *testing.T) {
 	} {
 		scripts, err := kvtest.ParseScripts("# name: promise\n" + row.script)
 		require.NoError(t, err)
-		h := history{begin: NewModel(time.Time{})}
-		h.begin.Do(kvtest.Op{Do: "create-bucket"})
+		h := history{initial: NewModel(time.Time{})}
+		h.initial.Do(kvtest.Op{Do: "create-bucket"})
 		for i, step := range scripts[0].Steps {
-			call := porcupine.Operation{ClientId: i, Input: step.Op, Call: int64(2 * i), Output: step.Answer, Return: int64(2*i + 1)}
-			if row.together {
+			call := porcupine.Operation{
+				ClientId: i,
+				Input:    step.Op,
+				Output:   step.Answer,
+				Call:     int64(2 * i),
+				Return:   int64(2*i + 1),
+			}
+			if row.overlap {
 				call.Return = 100
 			}
 			h.calls = append(h.calls, call)
@@ -233,8 +185,8 @@ func TestNotLinearizable(t *testing.T) {
 	}
 }
 
-// A key that is written all the time always has a value and a history, and readers never see an older
-// one.
+// A key that is written continuously always has a value and a full history, and reads are
+// monotonic.
 func TestReadsDuringWrites(t *testing.T) {
 	for name, open := range busy {
 		writes := 5000
@@ -256,11 +208,12 @@ func TestReadsDuringWrites(t *testing.T) {
 				}()
 				for seen := uint64(0); !done.Load(); runtime.Gosched() { // the writer may need this processor
 					e, err := b.Get(t.Context(), "k")
-					history, historyErr := b.History(t.Context(), "k")
-					if err != nil || historyErr != nil || e.Revision < seen || len(history) != 2 || history[1].Revision < e.Revision {
-						t.Errorf("after revision %d: revision %d, %v; %d revisions, %v", seen, e.Revision, err, len(history), historyErr)
-						break
-					}
+					require.NoError(t, err)
+					require.GreaterOrEqual(t, e.Revision, seen)
+					history, err := b.History(t.Context(), "k")
+					require.NoError(t, err)
+					require.Len(t, history, 2)
+					require.GreaterOrEqual(t, history[1].Revision, e.Revision)
 					seen = history[1].Revision
 				}
 				synctest.Wait()

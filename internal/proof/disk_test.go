@@ -3,6 +3,7 @@ package proof
 import (
 	"errors"
 	"flag"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -16,41 +17,44 @@ import (
 
 var crashAll = flag.Bool("crash.all", false, "crash and fail at every disk call instead of some")
 
-// A syncPolicy is a sync policy, and what a power cut may remove under it.
+// A syncPolicy is a sync option, with the writes that a power cut may lose under it.
 type syncPolicy struct {
 	option kv.OpenOption
-	weak   bool          // the newest writes of each bucket
-	every  time.Duration // if not 0, only writes that are not older
+	weak   bool          // a power cut may lose the newest writes of each bucket
+	every  time.Duration // if not 0, writes that are older than this are durable
 	mapped bool          // files claim to be mapped, so that the store preallocates segments
 }
 
+const syncInterval = 2 * time.Second
+
 var syncPolicies = map[string]syncPolicy{
 	"always": {option: kv.SyncAlways()},
-	"every":  {option: kv.SyncEvery(2 * time.Second), weak: true, every: 2 * time.Second},
+	"every":  {option: kv.SyncEvery(syncInterval), weak: true, every: syncInterval},
 	"never":  {option: kv.SyncNever(), weak: true},
-	"mapped": {option: kv.SyncEvery(2 * time.Second), weak: true, every: 2 * time.Second, mapped: true},
+	"mapped": {option: kv.SyncEvery(syncInterval), weak: true, every: syncInterval, mapped: true},
 }
 
-// midnight is the time at which every testing/synctest bubble begins.
-var midnight = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
+// bubbleStart is the time at which every testing/synctest bubble begins.
+var bubbleStart = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// open opens a database. Segments have the least size, so that they are rotated and compacted often.
+// open opens a database with the policy. The caller closes it.
 func (p *syncPolicy) open(disk *crashfs.FS) (*kvtest.Engine, error) {
 	var fsys vfs.FS = disk
 	if p.mapped {
 		fsys = mappedFS{disk}
 	}
 	place, err := kvtest.OpenEngine(func() (*kv.DB, error) {
-		return kv.Open("parent/db", kv.FileSystem(fsys), kv.SegmentSize(4096), kv.CompactAt(0.2), p.option)
+		return openCompacting(fsys, "parent/db", p.option)
 	})
-	if err == nil {
-		place.Start = midnight
+	if err != nil {
+		return nil, err
 	}
-	return place, err
+	place.Start = bubbleStart
+	return place, nil
 }
 
-// A mappedFS is a file system whose files claim to be mapped. They are not, but a crash has the same
-// effect on stores to mapped memory as on write calls.
+// A mappedFS is a file system whose files only claim to be mapped. That is sufficient, because a
+// crash has the same effect on stores to mapped memory as on write calls.
 type mappedFS struct{ vfs.FS }
 
 type mappedFile struct{ vfs.File }
@@ -69,16 +73,21 @@ func mapped(file vfs.File, err error) (vfs.File, error) {
 	return mappedFile{file}, nil
 }
 
+// isSegmentSync reports whether a call syncs a segment of a log.
+func isSegmentSync(c crashfs.Call) bool {
+	return c.Kind == crashfs.Sync && strings.HasSuffix(c.Name, ".seg")
+}
+
 // A recording is a list of operations with the answers of the model.
 type recording struct {
 	steps  []kvtest.Step
 	states []*Model // before each step, and at the end
 }
 
-// record plays operations on the model. A sleep ends when the next revision expires, so that each
+// record runs operations on the model. It shortens each sleep to the next deadline, so that each
 // disk call has one state before it and one after it.
 func record(ops []kvtest.Op) (r recording) {
-	m := NewModel(midnight)
+	m := NewModel(bubbleStart)
 	r.states = []*Model{m.Clone()}
 	for _, op := range ops {
 		if op.Do == "sleep" {
@@ -92,20 +101,21 @@ func record(ops []kvtest.Op) (r recording) {
 
 // first returns the first n steps as a script.
 func (r *recording) first(n int) string {
-	return kvtest.Script{Name: "recording", Promise: "A disk loses nothing.", Steps: r.steps[:min(n, len(r.steps))]}.String()
+	steps := r.steps[:min(n, len(r.steps))]
+	return kvtest.Script{Name: "recording", Promise: "A disk loses nothing.", Steps: steps}.String()
 }
 
 // A diskRun plays a recording on a simulated disk.
 type diskRun struct {
 	recording
-	policy syncPolicy
-	disk   *crashfs.FS
-	place  *kvtest.Engine
-	hasty  bool // steps do not wait for compaction
+	policy            syncPolicy
+	disk              *crashfs.FS
+	place             *kvtest.Engine
+	overlapCompaction bool // steps do not wait for compaction
 
-	mu     sync.Mutex // guards what follows
+	mu     sync.Mutex // guards the fields below
 	at     int        // the step in progress
-	closed int        // the newest state that Close has made durable; what expires during opening is not in it
+	closed int        // the newest state that Close has made durable, before any expiry in Open
 }
 
 func newDiskRun(ops []kvtest.Op, policy syncPolicy) *diskRun {
@@ -117,15 +127,16 @@ func (r *diskRun) open() (err error) {
 	return err
 }
 
-// play makes steps until one has another answer than that of the model, and returns it. It returns ok
-// at the end.
+// play runs the remaining steps. It stops at the first answer that differs from the model's, and
+// returns it. It is ok if there is none.
 func (r *diskRun) play() (answer string, ok bool) {
 	for r.at < len(r.steps) {
 		step := r.steps[r.at]
-		if answer := r.place.Do(step.Op); answer != step.Answer {
+		answer := r.place.Do(step.Op)
+		if answer != step.Answer {
 			return answer, false
 		}
-		if !r.hasty {
+		if !r.overlapCompaction {
 			synctest.Wait()
 		}
 		r.next()
@@ -133,12 +144,14 @@ func (r *diskRun) play() (answer string, ok bool) {
 	return "", true
 }
 
+// position is for goroutines other than the one that runs the steps.
 func (r *diskRun) position() (at, closed int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.at, r.closed
 }
 
+// next advances to the next step.
 func (r *diskRun) next() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -148,8 +161,9 @@ func (r *diskRun) next() {
 	r.at++
 }
 
-// shorten fails if operations have an error. It reports one for as few of them as it finds.
-func shorten(t *testing.T, ops []kvtest.Op, errorOf func([]kvtest.Op) error) {
+// shrinkOnFailure fails the test if errorOf returns an error. It first spends up to a minute on
+// minimizing the operations.
+func shrinkOnFailure(t *testing.T, ops []kvtest.Op, errorOf func([]kvtest.Op) error) {
 	t.Helper()
 	var last error
 	start := time.Now()

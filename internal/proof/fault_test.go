@@ -22,51 +22,69 @@ import (
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 
-// A diskFault is a way for a disk to fail.
+// A diskFault is a failure mode of a disk.
 type diskFault struct {
 	cause   error
-	lasting bool // until the disk is repaired
-	cases   func(*crashfs.FS) int
-	begin   func(disk *crashfs.FS, n int, rng *rand.Rand) // for n below cases
+	lasting bool // the fault lasts until the disk is repaired
+
+	// cases returns the number of variants, given the disk after a run without a fault.
+	cases func(*crashfs.FS) int
+	// inject sets up variant n on a new disk.
+	inject func(disk *crashfs.FS, n int, rng *rand.Rand)
 }
 
 var diskFaults = map[string]diskFault{
-	"one call": {cause: syscall.EIO, cases: (*crashfs.FS).Calls, begin: func(disk *crashfs.FS, n int, rng *rand.Rand) {
-		disk.SetRand(rng) // for syncs
-		disk.FailShort(n+1, rng.IntN(300), syscall.EIO)
-	}},
-	"some syncs": {cause: syscall.EIO, cases: (*crashfs.FS).Calls, begin: func(disk *crashfs.FS, n int, rng *rand.Rand) {
-		disk.SetRand(rng)
-		chosen := rng.Uint64()
-		var syncs atomic.Int32
-		disk.Before(func(c crashfs.Call) {
-			if c.N > n && c.Kind == crashfs.Sync {
-				if i := syncs.Add(1) - 1; i == 0 || i < maxFailures && chosen>>i&1 == 1 {
-					disk.Fail(c.N, syscall.EIO)
-				}
-			}
-		})
-	}},
-	"all writes": {cause: syscall.EIO, lasting: true, cases: (*crashfs.FS).Calls, begin: func(disk *crashfs.FS, n int, rng *rand.Rand) {
-		disk.SetRand(rng)
-		disk.FailFrom(disk.Calls()+n+1, syscall.EIO)
-	}},
-	"full": {cause: syscall.ENOSPC, lasting: true, cases: size, begin: func(disk *crashfs.FS, n int, _ *rand.Rand) {
-		disk.SetCapacity(int64(n) * sizeStep)
-	}},
+	"one call":   {cause: syscall.EIO, cases: (*crashfs.FS).Calls, inject: injectOneFailure},
+	"some syncs": {cause: syscall.EIO, cases: (*crashfs.FS).Calls, inject: injectSyncFailures},
+	"all writes": {cause: syscall.EIO, lasting: true, cases: (*crashfs.FS).Calls, inject: injectReadOnly},
+	"full":       {cause: syscall.ENOSPC, lasting: true, cases: capacitySteps, inject: injectCapacity},
 }
 
 const (
-	sizeStep    = 29 // bytes
-	maxFailures = 8  // of "some syncs"
+	capacityStep = 29 // bytes between two variants of "full"
+	maxFailures  = 8  // of "some syncs"
 )
 
-// size returns how full a disk is, in steps.
-func size(disk *crashfs.FS) (n int) {
+// injectOneFailure fails the call after the first n. A write may be partial.
+func injectOneFailure(disk *crashfs.FS, n int, rng *rand.Rand) {
+	disk.SetRand(rng) // for syncs
+	disk.FailShort(n+1, rng.IntN(300), syscall.EIO)
+}
+
+// injectSyncFailures fails the first sync after n calls, and a random subset of the next ones.
+func injectSyncFailures(disk *crashfs.FS, n int, rng *rand.Rand) {
+	disk.SetRand(rng)
+	failing := rng.Uint64() | 1 // one bit for each sync
+	var syncs atomic.Int32
+	disk.Before(func(c crashfs.Call) {
+		if c.N <= n || c.Kind != crashfs.Sync {
+			return
+		}
+		i := syncs.Add(1) - 1
+		if i < maxFailures && failing>>i&1 == 1 {
+			disk.Fail(c.N, syscall.EIO)
+		}
+	})
+}
+
+// injectReadOnly fails all changes after n more calls.
+func injectReadOnly(disk *crashfs.FS, n int, rng *rand.Rand) {
+	disk.SetRand(rng)
+	disk.FailFrom(disk.Calls()+n+1, syscall.EIO)
+}
+
+// injectCapacity limits the disk to n steps.
+func injectCapacity(disk *crashfs.FS, n int, _ *rand.Rand) {
+	disk.SetCapacity(int64(n) * capacityStep)
+}
+
+// capacitySteps returns the total size of the files, in steps.
+func capacitySteps(disk *crashfs.FS) int {
+	bytes := 0
 	for _, f := range disk.Files() {
-		n += int(f.Size)
+		bytes += int(f.Size)
 	}
-	return n / sizeStep
+	return bytes / capacityStep
 }
 
 // If a disk fails, no acknowledged write is lost.
@@ -75,19 +93,22 @@ func TestFault(t *testing.T) {
 		for what, fault := range diskFaults {
 			t.Run(name+"/"+what, func(t *testing.T) {
 				t.Parallel()
-				ops := lookBeforeCopies(random(*seed, 100, Profile{Skip: []string{"watch", "read", "stop"}, Values: 600}))
-				shorten(t, ops, func(ops []kvtest.Op) error { return failSome(t, ops, policy, fault) })
+				ops := readBeforeCopies(randomOps(*seed, 100, Profile{Skip: watchOps, Values: largeValues}))
+				shrinkOnFailure(t, ops, func(ops []kvtest.Op) error {
+					return failSome(t, ops, policy, fault)
+				})
 			})
 		}
 	}
 }
 
-// lookBeforeCopies reads the buckets before each copy. Limit markers are late after a fault, and a copy without them has
-// other revisions than the model's. The read shows that they are missing: see checkError.
-func lookBeforeCopies(ops []kvtest.Op) (all []kvtest.Op) {
+// readBeforeCopies inserts reads of the buckets before each copy. After a fault, limit markers are
+// late, and a copy without them has other revisions than in the model. The reads detect the missing
+// markers: see checkError.
+func readBeforeCopies(ops []kvtest.Op) (all []kvtest.Op) {
 	for _, op := range ops {
 		if op.Do == "copy-bucket" {
-			all = append(all, kvtest.Op{Do: "dump"}, kvtest.Op{Do: "dump", Bucket: "other"})
+			all = append(all, kvtest.Op{Do: "dump"}, kvtest.Op{Do: "dump", Bucket: otherBucket})
 		}
 		all = append(all, op)
 	}
@@ -98,17 +119,17 @@ func lookBeforeCopies(ops []kvtest.Op) (all []kvtest.Op) {
 func TestDeleteBucketOnFullDisk(t *testing.T) {
 	disk := crashfs.New()
 	place := onDisk(t, disk)
-	for _, name := range []string{"", "other"} {
+	for _, name := range []string{"", otherBucket} {
 		require.Equal(t, "ok", place.Do(kvtest.Op{Do: "create-bucket", Bucket: name}))
 		require.Equal(t, "1", place.Do(kvtest.Op{Do: "put", Bucket: name, Key: "k"}))
 	}
 	disk.SetCapacity(0)
-	require.Equal(t, "ok", place.Do(kvtest.Op{Do: "delete-bucket", Bucket: "other"}))
+	require.Equal(t, "ok", place.Do(kvtest.Op{Do: "delete-bucket", Bucket: otherBucket}))
 	disk.SetCapacity(-1)
 	require.Equal(t, "2", place.Do(kvtest.Op{Do: "put", Key: "k"}))
 }
 
-// failSome plays operations on disks that fail at different times.
+// failSome runs operations once without a fault, and then with a sample of the fault's variants.
 func failSome(t *testing.T, ops []kvtest.Op, policy syncPolicy, fault diskFault) (err error) {
 	cases := 0
 	synctest.Test(t, func(*testing.T) {
@@ -116,57 +137,72 @@ func failSome(t *testing.T, ops []kvtest.Op, policy syncPolicy, fault diskFault)
 		err = r.playBroken(fault)
 		cases = fault.cases(r.disk)
 	})
-	rng := rand.New(rand.NewPCG(1, 1))
-	for i, n := range rng.Perm(cases) {
-		if err != nil || i == atMost(7) {
-			break
-		}
-		synctest.Test(t, func(*testing.T) {
-			r := newDiskRun(ops, policy)
-			if fault.lasting { // otherwise the parent could stay unsynced, and Open changes nothing in it
-				err = errors.Join(r.disk.MakeDir("parent"), r.disk.MakeDir("parent/db"), vfs.SyncDir(r.disk, ""), vfs.SyncDir(r.disk, "parent"))
-			}
-			fault.begin(r.disk, n, rng)
-			if err = r.playBroken(fault); err != nil {
-				err = fmt.Errorf("%s\n%s, case %d: %w", r.first(r.at+1), fault.cause, n, err)
-			}
-		})
+	if err != nil {
+		return err
 	}
-	return err
+	rng := rand.New(rand.NewPCG(1, 1))
+	for _, n := range rng.Perm(cases)[:min(cases, sampleSize(7))] {
+		r := newDiskRun(ops, policy)
+		synctest.Test(t, func(t *testing.T) {
+			if fault.lasting {
+				makeDurableDirs(t, r.disk)
+			}
+			fault.inject(r.disk, n, rng)
+			err = r.playBroken(fault)
+		})
+		if err != nil {
+			return fmt.Errorf("%s\n%s, case %d: %w", r.first(r.at+1), fault.cause, n, err)
+		}
+	}
+	return nil
 }
 
-// playBroken plays the recording up to an error that lasts. Then it repairs the disk, and looks what
-// is there.
+// makeDurableDirs creates the directory of the database. If Open created it, a lasting fault could
+// leave the parent unsynced, and a later Open does not change the parent.
+func makeDurableDirs(t *testing.T, disk *crashfs.FS) {
+	require.NoError(t, disk.MakeDir("parent"))
+	require.NoError(t, disk.MakeDir("parent/db"))
+	require.NoError(t, vfs.SyncDir(disk, ""))
+	require.NoError(t, vfs.SyncDir(disk, "parent"))
+}
+
+// playBroken runs the recording up to a permanent error. Then it repairs the disk, and checks its
+// contents.
 func (r *diskRun) playBroken(fault diskFault) error {
-	err := r.open()
-	if err != nil {
+	if err := r.open(); err != nil {
 		return r.checkRepaired(fault, err)
 	}
+	err := r.playWithRetries(fault)
+	closeErr := r.place.DB().Close()
+	return errors.Join(err, r.checkRepaired(fault, closeErr))
+}
+
+// playWithRetries runs the steps until all are done, or a step fails permanently.
+func (r *diskRun) playWithRetries(fault diskFault) error {
 	for {
 		answer, ok := r.play()
 		if ok {
-			return r.checkRepaired(fault, r.place.DB().Close())
+			return nil
 		}
-		if ended, err := r.checkError(fault, answer); err != nil || ended {
-			return errors.Join(err, r.checkRepaired(fault, r.place.DB().Close()))
+		stopped, err := r.checkError(fault, answer)
+		if stopped || err != nil {
+			return err
 		}
 	}
 }
 
-// checkError checks an answer that differs from that of the model because the disk has failed. These
-// are the rules:
+// checkError checks an answer that differs from the model's because the disk has failed:
 //
-//   - An operation that returns the error of the disk has changed nothing. It can be repeated.
-//   - An operation that returns ErrReadOnly made the database read-only, or an earlier one did. Reads
-//     show all acknowledged writes and no other.
+//   - An operation that returns the error of the disk has changed nothing. It can be retried.
+//   - An operation that returns ErrReadOnly made the database read-only, or an earlier one did.
+//     Reads show all acknowledged writes and no other.
 //
-// It reports whether the run has ended.
-func (r *diskRun) checkError(fault diskFault, answer string) (ended bool, err error) {
+// It reports whether the run must stop.
+func (r *diskRun) checkError(fault diskFault, answer string) (stopped bool, err error) {
 	step := r.steps[r.at]
 	failed := answer == notWritten || strings.Contains(answer, fault.cause.Error())
-	probe := kvtest.Op{Do: "delete-bucket", Bucket: "none"}
-	isReadOnly := r.place.Do(probe) == readOnly
-	lacksMarker := !failed && slices.Contains(notOnDisk, step.Op.Do) // a limit marker is written later
+	isReadOnly := r.place.Do(kvtest.Op{Do: "delete-bucket", Bucket: "none"}) == readOnly
+	lacksMarker := !failed && slices.Contains(nonWrites, step.Op.Do) // a limit marker is written later
 	switch {
 	case !failed && !lacksMarker && !(isReadOnly && answer == readOnly):
 		return true, fmt.Errorf("got %s", answer)
@@ -178,7 +214,8 @@ func (r *diskRun) checkError(fault diskFault, answer string) (ended bool, err er
 		return true, r.checkVisible(r.states[r.at])
 	}
 	for range maxFailures {
-		if answer = r.place.Do(step.Op); answer != notWritten {
+		answer = r.place.Do(step.Op)
+		if answer != notWritten {
 			break
 		}
 	}
@@ -186,20 +223,16 @@ func (r *diskRun) checkError(fault diskFault, answer string) (ended bool, err er
 		return true, r.checkReadOnly(fault)
 	}
 	if answer != step.Answer {
-		return true, fmt.Errorf("got %s when it was repeated", answer)
+		return true, fmt.Errorf("got %s on a retry", answer)
 	}
 	r.next()
 	return false, nil
 }
 
-var (
-	readOnly   = kvtest.ErrorAnswer(kv.ErrReadOnly)
-	notWritten = kvtest.ErrorAnswer(kv.ErrNotWritten)
-)
-
 // checkReadOnly checks a database that has become read-only in this step.
 func (r *diskRun) checkReadOnly(fault diskFault) error {
-	for _, do := range []string{"create-bucket", "update-bucket", "put", "purge", "purge-deletes", "delete-bucket"} {
+	changes := []string{"create-bucket", "update-bucket", "put", "purge", "purge-deletes", "delete-bucket"}
+	for _, do := range changes {
 		for _, name := range bucketNames(r.place) {
 			op := kvtest.Op{Do: do, Key: "k", Bucket: name}
 			if do == "update-bucket" {
@@ -210,7 +243,8 @@ func (r *diskRun) checkReadOnly(fault diskFault) error {
 			}
 		}
 	}
-	if _, err := r.place.DB().CreateBucket(context.Background(), kv.Config{Bucket: "new"}); !errors.Is(err, fault.cause) {
+	_, err := r.place.DB().CreateBucket(context.Background(), kv.Config{Bucket: "new"})
+	if !errors.Is(err, fault.cause) {
 		return fmt.Errorf("the error does not have the cause: %w", err)
 	}
 	if replaces(r.steps[r.at].Op) && r.checkVisible(r.states[r.at+1]) == nil {
@@ -222,7 +256,11 @@ func (r *diskRun) checkReadOnly(fault diskFault) error {
 // replaces reports whether a failed operation may take effect, because it replaces a file or a
 // directory before other steps.
 func replaces(op kvtest.Op) bool {
-	return slices.Contains([]string{"update-bucket", "create-or-update-bucket", "delete-bucket", "copy-bucket"}, op.Do)
+	switch op.Do {
+	case "update-bucket", "create-or-update-bucket", "delete-bucket", "copy-bucket":
+		return true
+	}
+	return false
 }
 
 // checkVisible returns an error unless readers see a state.
@@ -235,12 +273,14 @@ func (r *diskRun) checkVisible(state *Model) error {
 	return nil
 }
 
-// visible returns the revisions that a place shows, without limit markers: a read-only database does
-// not write them.
+// visible returns the revisions that readers see. It omits limit markers, which a read-only
+// database does not write.
 func visible(p kvtest.Place) (text string) {
 	for _, name := range bucketNames(p) {
-		for line := range strings.SplitSeq(p.Do(kvtest.Op{Do: "dump", Bucket: name, Details: true}), "\n") {
-			if line != "none" && !(strings.Contains(line, " PURGE ") && strings.Contains(line, " expires=")) {
+		dump := p.Do(kvtest.Op{Do: "dump", Bucket: name, Details: true})
+		for line := range strings.SplitSeq(dump, "\n") {
+			isLimitMarker := strings.Contains(line, " PURGE ") && strings.Contains(line, " expires=")
+			if line != "none" && !isLimitMarker {
 				text += name + " " + line + "\n"
 			}
 		}
@@ -248,10 +288,11 @@ func visible(p kvtest.Place) (text string) {
 	return text
 }
 
-// checkRepaired repairs the disk after the database was closed, and crashes.
-func (r *diskRun) checkRepaired(fault diskFault, closed error) error {
-	if closed != nil && !errors.Is(closed, fault.cause) {
-		return closed
+// checkRepaired repairs the disk after the database was closed, and checks a crash at that moment.
+// closeErr is the error of Close, or of an Open that failed.
+func (r *diskRun) checkRepaired(fault diskFault, closeErr error) error {
+	if closeErr != nil && !errors.Is(closeErr, fault.cause) {
+		return closeErr
 	}
 	if open := r.disk.Unclosed(); len(open) > 0 {
 		return fmt.Errorf("files that are not closed: %v", open)
@@ -261,14 +302,20 @@ func (r *diskRun) checkRepaired(fault diskFault, closed error) error {
 	c := r.crash(crashfs.Call{N: r.disk.Calls() + 1})
 	c.lateMarkers = true
 	c.floor = r.closed // the fault may have prevented later syncs
-	for c.from > 0 && (r.steps[c.from-1].Op.Do == "sleep" || slices.Contains(notOnDisk, r.steps[c.from-1].Op.Do)) {
+	for c.from > 0 && onlyExpires(r.steps[c.from-1].Op) {
 		c.from-- // an expiry may not be durable, and then happens again
 	}
-	if closed == nil && (r.at == len(r.steps) || r.steps[r.at].Op.Do != "reopen") { // no Close has failed
+	finished := r.at == len(r.steps)
+	reopenFailed := !finished && r.steps[r.at].Op.Do == "reopen"
+	if closeErr == nil && !reopenFailed { // a successful Close makes everything durable
 		c.floor = c.from
 	}
-	if !fault.lasting && !errors.Is(closed, store.ErrFailed) && r.at < len(r.steps) && !replaces(r.steps[r.at].Op) {
-		c.to = r.at // the failed write was removed again
+	storeFailed := fault.lasting || errors.Is(closeErr, store.ErrFailed)
+	if !finished && !storeFailed && !replaces(r.steps[r.at].Op) {
+		c.to = r.at // the failed write was rolled back
 	}
 	return c.check()
 }
+
+// onlyExpires reports whether an operation changes nothing, except that revisions may expire.
+func onlyExpires(op kvtest.Op) bool { return op.Do == "sleep" || slices.Contains(nonWrites, op.Do) }

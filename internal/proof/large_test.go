@@ -18,8 +18,8 @@ import (
 	"github.com/revkv/kv/store/storetest"
 )
 
-// The engine handles many keys in portions, and has limits beyond which it works in another way.
-// Random operations do not get there.
+// The engine processes many keys in batches, and changes its algorithms at certain sizes. Random
+// operations do not reach those sizes.
 
 func createBucket(t *testing.T, db *kv.DB) *kv.Bucket {
 	t.Helper()
@@ -28,12 +28,15 @@ func createBucket(t *testing.T, db *kv.DB) *kv.Bucket {
 	return b
 }
 
+// nthKey returns a key with one of four prefixes.
+func nthKey(i int) string { return fmt.Sprintf("k.%d.%d", i%4, i) }
+
 // apply writes every step-th of n keys in one batch.
 func apply(t *testing.T, b *kv.Bucket, n, step int, op func(key string) kv.Op) {
 	t.Helper()
 	var ops []kv.Op
 	for i := 0; i < n; i += step {
-		ops = append(ops, op(fmt.Sprintf("k.%d.%d", i%4, i)))
+		ops = append(ops, op(nthKey(i)))
 	}
 	_, err := b.Apply(t.Context(), ops...)
 	require.NoError(t, err)
@@ -41,7 +44,7 @@ func apply(t *testing.T, b *kv.Bucket, n, step int, op func(key string) kv.Op) {
 
 func putEmpty(key string) kv.Op { return kv.PutOp(key, nil) }
 
-// Watchers deliver every one of many keys before CaughtUp, also if it is written again before that.
+// A watcher delivers each of many keys before CaughtUp, even if the key is overwritten first.
 func TestWatchManyKeys(t *testing.T) {
 	const n = 20000
 	for pattern, matching := range map[string]int{">": n, "k.>": n, "k.1.>": n / 4, "*.*.19999": 1} {
@@ -49,15 +52,17 @@ func TestWatchManyKeys(t *testing.T) {
 		apply(t, b, n, 1, putEmpty)
 		w, err := b.Watch(t.Context(), pattern)
 		require.NoError(t, err)
-		delivered, last := map[string]bool{}, uint64(0)
+		delivered := map[string]bool{}
+		last := uint64(0)
 		for e, err := range w.Events(t.Context()) {
 			require.NoError(t, err)
 			if e.CaughtUp {
 				break
 			}
-			require.Greater(t, e.Entry.Revision, last)
-			last = e.Entry.Revision
-			if delivered[e.Entry.Key] = true; len(delivered) == 100 {
+			require.Greater(t, e.Revision, last)
+			last = e.Revision
+			delivered[e.Key] = true
+			if len(delivered) == 100 {
 				for range 2 { // twice, so that the first revision is not kept
 					apply(t, b, n, 3, putEmpty)
 				}
@@ -68,7 +73,7 @@ func TestWatchManyKeys(t *testing.T) {
 	}
 }
 
-// PurgeDeletes removes many keys, and never one that is written at the same time.
+// PurgeDeletes removes many keys, and never a key that is written concurrently.
 func TestPurgeManyKeys(t *testing.T) {
 	const n = 6000
 	for name, open := range busy {
@@ -79,7 +84,7 @@ func TestPurgeManyKeys(t *testing.T) {
 				var running sync.WaitGroup
 				running.Go(func() {
 					for i := 0; i < n; i += 20 {
-						_, _ = b.Put(context.Background(), fmt.Sprintf("k.%d.%d", i%4, i), nil)
+						_, _ = b.Put(context.Background(), nthKey(i), nil)
 					}
 				})
 				require.NoError(t, b.PurgeDeletes(t.Context(), 0))
@@ -98,11 +103,11 @@ func TestPurgeManyKeys(t *testing.T) {
 	}
 }
 
-// Readers see a batch whole or not at all. A watcher that delivers its first revision can read its
-// last one.
+// A batch becomes visible atomically. When a watcher has delivered its first revision, its last
+// revision is readable.
 func TestLargeBatches(t *testing.T) {
 	const keys, batches = 1000, 50
-	first, last := "k.0.0", fmt.Sprintf("k.%d.%d", (keys-1)%4, keys-1)
+	first, last := nthKey(0), nthKey(keys-1)
 	for name, open := range busy {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

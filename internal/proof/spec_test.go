@@ -11,7 +11,7 @@ import (
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 
-var rewrite = flag.Bool("rewrite", false, "record the answers to what NATS does not have from the model")
+var rewrite = flag.Bool("rewrite", false, "record the model's answers for the scripts that are not in NATS")
 
 // The model follows the specification.
 func TestModel(t *testing.T) {

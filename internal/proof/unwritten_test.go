@@ -12,8 +12,8 @@ import (
 	"github.com/revkv/kv/store/storetest"
 )
 
-// TestNotWritten plays random operations on a store that fails every third append. The database goes
-// on as if the operations that were not written had never been called.
+// TestNotWritten runs random operations on a store that fails about a third of its appends. The
+// database continues as if the failed operations had never been called.
 func TestNotWritten(t *testing.T) {
 	for name, newDisk := range disks {
 		t.Run(name, func(t *testing.T) {
@@ -28,14 +28,18 @@ func TestNotWritten(t *testing.T) {
 
 func failSometimes(t *testing.T, seed uint64, disk *storetest.Disk) (failures int) {
 	full := errors.New("the disk is full")
-	m, p := NewModel(time.Now()), onStore(t, disk)
+	m := NewModel(time.Now())
+	p := onStore(t, disk)
 	g := Generator{Model: m, Choose: Random(seed), Profile: Profile{Skip: []string{"copy-bucket"}}}
 	for range 100 {
 		op := g.Next()
-		if op.Do == "update-bucket" || op.Do == "create-or-update-bucket" || op.Do == "sleep" || op.Do == "reopen" {
+		switch op.Do {
+		case "update-bucket", "create-or-update-bucket", "sleep", "reopen":
 			disk.Fail(storetest.Append, 1, nil) // these append several times, and cannot be undone
-		} else if g.oneIn(3) {
-			disk.Fail(storetest.Append, 1, full)
+		default:
+			if g.oneIn(3) {
+				disk.Fail(storetest.Append, 1, full)
+			}
 		}
 		got := p.Do(op)
 		if got == notWritten {

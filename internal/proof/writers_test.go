@@ -2,6 +2,7 @@ package proof
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -20,14 +21,17 @@ import (
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 
-// Writers apply batches to one bucket at the same time.
+// sharedBucket is the bucket of concurrent writers.
+const sharedBucket = "shared"
+
+// writers apply batches to one bucket concurrently.
 type writers struct {
 	place kvtest.Place
-	start *Model // when they begin
+	start *Model // the state before the first batch
 
-	mu      sync.Mutex // guards what follows
-	n       int        // how many batches have begun
-	done    []batch
+	mu      sync.Mutex    // guards the fields below
+	n       int           // how many batches have begun
+	done    []batch       // acknowledged
 	pending map[int]batch // by writer
 }
 
@@ -39,8 +43,8 @@ type batch struct {
 }
 
 func newWriters(place kvtest.Place) *writers {
-	w := &writers{place: place, start: NewModel(midnight), pending: map[int]batch{}}
-	create := kvtest.Op{Do: "create-bucket", Bucket: "shared", History: 3}
+	w := &writers{place: place, start: NewModel(bubbleStart), pending: map[int]batch{}}
+	create := kvtest.Op{Do: "create-bucket", Bucket: sharedBucket, History: 3}
 	w.start.Do(create)
 	place.Do(create)
 	return w
@@ -51,10 +55,11 @@ func (w *writers) write(writer int) (failure string) {
 	b := w.begin(writer)
 	b.answer = w.place.Do(b.op)
 	first, _, _ := strings.Cut(b.answer, " ")
-	var err error
-	if b.revision, err = strconv.ParseUint(first, 10, 64); err != nil {
+	revision, err := strconv.ParseUint(first, 10, 64)
+	if err != nil {
 		return b.answer
 	}
+	b.revision = revision
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	delete(w.pending, writer)
@@ -71,10 +76,14 @@ func (w *writers) begin(writer int) batch {
 	put := func(key string, size int) kvtest.Op {
 		return kvtest.Op{Do: "put", Key: key, Value: fmt.Sprint(w.n, strings.Repeat("v", size))}
 	}
-	b := batch{op: kvtest.Op{Do: "apply", Bucket: "shared", Batch: []kvtest.Op{
-		put(own, 0), put("common", rand.IntN(300)), put(own+".a", rand.IntN(300)),
+	ops := []kvtest.Op{
+		put(own, 0),
+		put("common", rand.IntN(300)),
+		put(own+".a", rand.IntN(300)),
 		{Do: []string{"delete", "purge"}[w.n%2], Key: fmt.Sprint(own, ".", w.n%5)},
-	}[:2+w.n%3]}}
+	}
+	length := 2 + w.n%3
+	b := batch{op: kvtest.Op{Do: "apply", Bucket: sharedBucket, Batch: ops[:length]}}
 	w.pending[writer] = b
 	return b
 }
@@ -96,31 +105,34 @@ func (w *writers) newest() (newest uint64) {
 	return newest
 }
 
-// check returns the state of the model for what a place has. That must be all batches up to some
-// revision, which is not below least. Batches that are not acknowledged are there or not.
+// check checks that p contains all batches up to some revision, which is not less than least.
+// Unacknowledged batches may be present or absent. It returns the matching state of the model.
 func (w *writers) check(p kvtest.Place, least uint64) (*Model, error) {
-	dump := kvtest.Op{Do: "dump", Bucket: "shared"}
+	dump := kvtest.Op{Do: "dump", Bucket: sharedBucket}
 	found := p.Do(dump)
 	newest := uint64(0)
-	first := map[string]uint64{} // by entry
+	revisions := map[string]uint64{} // by "key=value"
 	for line := range strings.SplitSeq(found, "\n") {
 		revision, entry, _ := strings.Cut(line, " ")
 		newest, _ = strconv.ParseUint(revision, 10, 64)
-		first[entry] = newest
+		revisions[entry] = newest
 	}
 	if newest < least {
 		return nil, fmt.Errorf("revision %d is missing in\n%s", least, found)
 	}
-	there := slices.DeleteFunc(slices.Clone(w.done), func(b batch) bool { return b.revision > newest })
+	present := slices.DeleteFunc(slices.Clone(w.done), func(b batch) bool { return b.revision > newest })
 	for _, b := range w.pending {
-		if b.revision = first[b.op.Batch[0].Key+"="+b.op.Batch[0].Value]; b.revision > 0 {
-			there = append(there, b)
+		first := b.op.Batch[0]
+		b.revision = revisions[first.Key+"="+first.Value]
+		if b.revision > 0 {
+			present = append(present, b)
 		}
 	}
-	slices.SortFunc(there, func(a, b batch) int { return cmp.Compare(a.revision, b.revision) })
+	slices.SortFunc(present, func(a, b batch) int { return cmp.Compare(a.revision, b.revision) })
 	m := w.start.Clone()
-	for _, b := range there {
-		if answer := m.Do(b.op); b.answer != "" && answer != b.answer {
+	for _, b := range present {
+		answer := m.Do(b.op)
+		if b.answer != "" && answer != b.answer {
 			return nil, fmt.Errorf("%v returned %s, want %s", b.op, b.answer, answer)
 		}
 	}
@@ -130,14 +142,16 @@ func (w *writers) check(p kvtest.Place, least uint64) (*Model, error) {
 	return m, nil
 }
 
-// run has five writers apply batches, each of them n or until one fails. It returns the failures.
+// run starts five writers. Each applies n batches, or stops at its first failure. It returns the
+// failure of each writer, or "".
 func (w *writers) run(n int, pause func()) []string {
 	failures := make([]string, 5)
 	var running sync.WaitGroup
 	for i := range failures {
 		running.Go(func() {
 			for range n {
-				if failures[i] = w.write(i); failures[i] != "" {
+				failures[i] = w.write(i)
+				if failures[i] != "" {
 					return
 				}
 				pause()
@@ -148,47 +162,63 @@ func (w *writers) run(n int, pause func()) []string {
 	return failures
 }
 
-// nap sleeps so that writers often continue together.
-func nap() { time.Sleep(time.Duration(rand.IntN(3)) * 100 * time.Millisecond) }
+// jitter sleeps for one of a few durations, so that writers often share a group commit.
+func jitter() { time.Sleep(time.Duration(rand.IntN(3)) * 100 * time.Millisecond) }
 
 // A crash during concurrent writes leaves all batches up to some revision.
 func TestCrashDuringConcurrentWrites(t *testing.T) {
-	type moment struct {
-		call    crashfs.Call // the next one
-		least   uint64       // the newest revision that is acknowledged
-		disk    *crashfs.FS
-		writers *writers
-	}
 	for name, policy := range syncPolicies {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				disk, rng := crashfs.New(), rand.New(rand.NewPCG(*seed, 0))
-				place, err := policy.open(disk)
-				require.NoError(t, err)
-				w := newWriters(place)
-				moments := before(disk, atMost(30), rng, func(call crashfs.Call) moment {
-					m := moment{call: call, least: w.newest(), disk: disk.Everything()}
-					m.writers = w.copy()
-					return m
-				}, func() {
-					require.Empty(t, strings.Join(w.run(50, nap), ""))
-					require.NoError(t, place.DB().Close())
-				})
-				for _, m := range moments {
-					for _, image := range crashImages(m.disk, rng) {
-						if image.cut && policy.weak {
-							m.least = 0
-						}
-						found, err := policy.open(image.disk)
-						require.NoError(t, err)
-						_, err = m.writers.check(found, m.least)
-						require.NoError(t, err, "before %v: %s", m.call, image.what)
-						require.NoError(t, found.DB().Close())
-					}
-				}
-			})
+			synctest.Test(t, func(t *testing.T) { crashDuringWrites(t, policy) })
 		})
 	}
+}
+
+func crashDuringWrites(t *testing.T, policy syncPolicy) {
+	disk := crashfs.New()
+	place, err := policy.open(disk)
+	require.NoError(t, err)
+	w := newWriters(place)
+
+	type crashPoint struct {
+		call         crashfs.Call // the next one
+		acknowledged uint64       // the newest revision
+		disk         *crashfs.FS
+		writers      *writers
+	}
+	capture := func(call crashfs.Call) crashPoint {
+		// The writers continue, so the order matters: the image contains at least the acknowledged
+		// revision, and at most the batches that have begun.
+		point := crashPoint{call: call, acknowledged: w.newest()}
+		point.disk = disk.Everything()
+		point.writers = w.copy()
+		return point
+	}
+	rng := rand.New(rand.NewPCG(*seed, 0))
+	points := sampleCalls(disk, sampleSize(30), rng, capture, func() {
+		require.Empty(t, strings.Join(w.run(50, jitter), ""))
+		require.NoError(t, place.DB().Close())
+	})
+	for _, point := range points {
+		for _, image := range crashImages(point.disk, rng) {
+			durable := point.acknowledged
+			if image.powerCut && policy.weak {
+				durable = 0
+			}
+			err := point.writers.checkDisk(policy, image.disk, durable)
+			require.NoError(t, err, "before %v: %s", point.call, image.description)
+		}
+	}
+}
+
+// checkDisk opens a disk, and calls check.
+func (w *writers) checkDisk(policy syncPolicy, disk *crashfs.FS, least uint64) error {
+	place, err := policy.open(disk)
+	if err != nil {
+		return err
+	}
+	_, err = w.check(place, least)
+	return errors.Join(err, place.DB().Close())
 }
 
 // If the disk breaks during concurrent writes, all of them return. Readers see exactly those that
@@ -208,8 +238,10 @@ func breakDuringWrites(t *testing.T, policy syncPolicy) {
 	place, err := policy.open(disk)
 	require.NoError(t, err)
 	w := newWriters(place)
-	disk.FailFrom(disk.Calls()+1+rand.IntN(200), syscall.EIO)
-	for _, failure := range w.run(50, nap) {
+	const maxGoodCalls = 200
+	disk.FailFrom(disk.Calls()+1+rand.IntN(maxGoodCalls), syscall.EIO)
+	// Each batch needs a disk call, so no writer can finish first, however the batches are grouped.
+	for _, failure := range w.run(maxGoodCalls+1, jitter) {
 		require.Contains(t, []string{readOnly, notWritten}, failure)
 	}
 	acknowledged := w.copy()
@@ -221,19 +253,15 @@ func breakDuringWrites(t *testing.T, policy syncPolicy) {
 	}
 
 	disk.FailFrom(0, nil)
-	place, err = policy.open(disk)
-	require.NoError(t, err)
-	_, err = w.check(place, w.newest())
-	require.NoError(t, err, "after the disk was repaired")
-	require.NoError(t, place.DB().Close())
+	require.NoError(t, w.checkDisk(policy, disk, w.newest()), "after the disk was repaired")
 }
 
-// If some syncs fail during concurrent writes, the others lose nothing: not at a power cut in between, and
-// not after a successful Close.
+// If some syncs fail during concurrent writes, every power cut leaves a prefix of the batches, and
+// a successful Close makes all acknowledged batches durable.
 func TestSomeSyncsFailDuringConcurrentWrites(t *testing.T) {
 	for name, policy := range syncPolicies {
 		t.Run(name, func(t *testing.T) {
-			for i := range uint64(atMost(20)) {
+			for i := range uint64(min(sampleSize(20), *runs)) {
 				synctest.Test(t, func(t *testing.T) { failSomeSyncs(t, policy, *seed+i) })
 			}
 		})
@@ -245,44 +273,37 @@ func failSomeSyncs(t *testing.T, policy syncPolicy, seed uint64) {
 	place, err := policy.open(disk)
 	require.NoError(t, err)
 	w := newWriters(place)
-	type moment struct {
+	type snapshot struct {
 		disk    *crashfs.FS
 		writers *writers
 	}
-	var moments []moment
+	var cuts []snapshot
 	var mu sync.Mutex
 	rng := rand.New(rand.NewPCG(seed, 0))
 	disk.Before(func(c crashfs.Call) {
 		mu.Lock()
 		defer mu.Unlock()
-		if c.Kind == crashfs.Sync && strings.HasSuffix(c.Name, ".seg") && rng.IntN(20) == 0 {
+		if isSegmentSync(c) && rng.IntN(20) == 0 {
 			disk.Fail(c.N, syscall.EIO)
 		}
 		if c.Kind.Changes() && rng.IntN(100) == 0 {
 			image := disk.Mix(rng)
-			moments = append(moments, moment{image, w.copy()})
+			cuts = append(cuts, snapshot{disk: image, writers: w.copy()})
 		}
 	})
 	for range 10 {
-		for _, failure := range w.run(20, nap) {
+		for _, failure := range w.run(20, jitter) {
 			require.Contains(t, []string{"", readOnly, notWritten}, failure)
 		}
 	}
-	closed := place.DB().Close()
+	closeErr := place.DB().Close()
 	disk.Before(nil)
-	check := func(m moment, least uint64) {
-		found, err := policy.open(m.disk)
-		require.NoError(t, err)
-		_, err = m.writers.check(found, least)
-		require.NoError(t, err)
-		require.NoError(t, found.DB().Close())
-	}
-	if closed == nil {
-		check(moment{disk.Strict(), w}, w.newest())
+	if closeErr == nil {
+		require.NoError(t, w.checkDisk(policy, disk.Strict(), w.newest()))
 	} else {
-		require.ErrorIs(t, closed, syscall.EIO)
+		require.ErrorIs(t, closeErr, syscall.EIO)
 	}
-	for _, m := range moments {
-		check(m, 0)
+	for _, cut := range cuts {
+		require.NoError(t, cut.writers.checkDisk(policy, cut.disk, 0))
 	}
 }
