@@ -57,6 +57,50 @@ func TestFollowersAreExact(t *testing.T) {
 	}
 }
 
+// A power cut can take back an Erase, which has no revision. A reader notices that even if it reads
+// the directory between the next writer's first disk calls.
+func TestReaderNoticesALostErase(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		var disk atomic.Pointer[crashfs.FS]
+		disk.Store(crashfs.New())
+		db, err := kv.Open("db", kv.FileSystem(disk.Load()), kv.SyncNever())
+		require.NoError(t, err)
+		defer db.Close()
+		b, err := db.CreateBucket(ctx, kv.Config{Bucket: "B"})
+		require.NoError(t, err)
+		revision, err := b.PutString(ctx, "erased", "1")
+		require.NoError(t, err)
+		require.NoError(t, db.Sync(ctx))
+		_, err = b.Erase(ctx, "erased", revision)
+		require.NoError(t, err)
+
+		other, err := kv.OpenReadOnly("db", kv.FileSystem(sharedDisk{disk.Load(), &disk}), kv.Live())
+		require.NoError(t, err)
+		defer other.Close()
+		live, err := other.Bucket(ctx, "B")
+		require.NoError(t, err)
+		var reader copied
+		reader.open(live)
+		require.NoError(t, reader.update(ctx))
+		require.Empty(t, reader.values)
+
+		cut := disk.Load().Strict()
+		disk.Store(cut)
+		cut.Before(func(call crashfs.Call) {
+			if call.Kind == crashfs.SyncDir {
+				time.Sleep(2 * time.Second) // the reader polls
+			}
+		})
+		next, err := kv.Open("db", kv.FileSystem(cut))
+		require.NoError(t, err)
+		cut.Before(nil)
+		defer next.Close()
+		require.NoError(t, reader.update(ctx))
+		require.Equal(t, map[string]string{"erased": "1"}, reader.values)
+	})
+}
+
 // followed is a bucket in a directory with its followers.
 type followed struct {
 	*testing.T
