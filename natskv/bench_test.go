@@ -1,6 +1,7 @@
 package natskv_test
 
 import (
+	"fmt"
 	"runtime"
 	"testing"
 
@@ -36,6 +37,36 @@ func BenchmarkSync(b *testing.B) {
 					}
 				}
 			})
+		})
+	}
+}
+
+// BenchmarkConsumer writes, fetches and acknowledges rounds of 500 entries. With "overwritten", the
+// next round replaces the entries in place of an acknowledgement.
+func BenchmarkConsumer(b *testing.B) {
+	const keys = 500
+	for _, mode := range []string{"acknowledged", "overwritten"} {
+		b.Run(mode, func(b *testing.B) {
+			db := kv.New()
+			bucket, err := db.CreateBucket(b.Context(), kv.Config{Bucket: "B"})
+			require.NoError(b, err)
+			_, js := connect(b, db)
+			c, err := js.CreateConsumer(b.Context(), "KV_B", jetstream.ConsumerConfig{Durable: "D"})
+			require.NoError(b, err)
+			for b.Loop() {
+				for key := range keys {
+					_, err := bucket.Put(b.Context(), fmt.Sprint("k", key), nil)
+					require.NoError(b, err)
+				}
+				batch, err := c.Fetch(keys)
+				require.NoError(b, err)
+				for m := range batch.Messages() {
+					if mode == "acknowledged" {
+						require.NoError(b, m.Ack())
+					}
+				}
+				require.NoError(b, batch.Error())
+			}
 		})
 	}
 }

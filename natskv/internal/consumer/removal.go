@@ -168,6 +168,9 @@ func lookUp(b *kv.Bucket, key string, revision uint64) (kept bool, expires time.
 	if err != nil || newest.Revision == revision {
 		return true, newest.Expires
 	}
+	if b.Config().History == 1 { // saves a scan (BenchmarkConsumer)
+		return false, time.Time{}
+	}
 	e, err := message.EntryAt(context.Background(), b, key, revision, kv.MetaOnly())
 	return !errors.Is(err, jserr.ErrNoMessage), earlier(e.Expires, newest.Expires)
 }
