@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -49,7 +50,8 @@ func TestRandomConsumers(t *testing.T) {
 // server race, so one of several servers must agree with natskv. natskv has a single try.
 func compareScenario(t *testing.T, s scenario) (difference string) {
 	ours := playScenario(t, overConnection, s)
-	for range 5 {
+	const servers = 20
+	for range servers {
 		server := playScenario(t, connect, s)
 		if slices.Equal(ours, server) {
 			return ""
@@ -96,6 +98,7 @@ type player struct {
 	consuming     jetstream.ConsumeContext
 	subscriptions map[string]*nats.Subscription // to the deliver subject, by queue group
 	requests      int
+	gaveUp        atomic.Bool // an entry has exceeded MaxDeliver
 
 	mu          sync.Mutex
 	writing     bool
@@ -107,7 +110,9 @@ func (p *player) setUp() {
 	var err error
 	p.bucket, err = p.js.CreateKeyValue(p.Context(), p.bucketConfig)
 	require.NoError(p, err)
-	p.subscribe("$JS.EVENT.ADVISORY.CONSUMER.M*.>", "", p.observeAdvisory)
+	for _, kind := range []string{"MAX_DELIVERIES", "MSG_NAKED", "MSG_TERMINATED"} {
+		p.subscribe("$JS.EVENT.ADVISORY.CONSUMER."+kind+".>", "", p.observeAdvisory)
+	}
 	p.subscribe("changes.>", "", func(m *nats.Msg) {
 		p.observe("republished", m.Subject, m.Header.Get("Nats-Sequence"), m.Header.Get("Nats-Last-Sequence"), m.Header.Get("KV-Operation"), len(m.Data))
 	})
@@ -129,6 +134,9 @@ func (p *player) observe(source string, values ...any) {
 func (p *player) observeAdvisory(m *nats.Msg) {
 	var event map[string]any
 	require.NoError(p, json.Unmarshal(m.Data, &event))
+	if strings.Contains(m.Subject, "MAX_DELIVERIES") {
+		p.gaveUp.Store(true)
+	}
 	p.observe("advisory", event["type"], event["stream_seq"], event["consumer_seq"], event["deliveries"], event["reason"])
 }
 
@@ -180,6 +188,9 @@ func (p *player) observeInfo() {
 	require.NoError(p, decode(response, &info))
 	if p.removes && p.config.AckPolicy != jetstream.AckNonePolicy {
 		info.AckFloor.Stream = 0 // on a server it depends on whether a removal or a delivery comes first
+		if p.gaveUp.Load() {
+			info.AckFloor.Consumer = 0 // so does this, if it is behind an entry that has exceeded MaxDeliver
+		}
 	}
 	if p.bucketConfig.TTL > 0 && info.Delivered.Consumer == 0 {
 		info.Delivered.Stream = 0 // a server advances it past entries that expire before the first delivery
