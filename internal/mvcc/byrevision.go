@@ -3,6 +3,8 @@ package mvcc
 import (
 	"sort"
 	"sync/atomic"
+
+	"github.com/revkv/kv/internal/prefetch"
 )
 
 // A revisionIndex finds versions by revision, for watchers, exports and expiry. For each revision
@@ -175,21 +177,20 @@ func (r *revisionIndex) nextBatch(buffer []*Version, after, last uint64) (batch 
 	return batch, upTo
 }
 
-// prefetchSlots reads the slots for hashes into the CPU cache. No branch depends on them, so the
-// misses overlap (BenchmarkWatchStart).
+// prefetchSlots loads the slots for hashes into the CPU cache (BenchmarkWatchStart).
 func (r *revisionIndex) prefetchSlots(hashes []atomic.Uint32) {
 	for i := range hashes {
-		hash := hashes[i].Load()
-		r.table.touch(hash)
-		r.table.touch(hash + slotsPerCacheLine - 1) // probing often reaches the next line
+		if hash := hashes[i].Load(); hash != 0 {
+			r.table.prefetch(hash)
+		}
 	}
 }
 
-// touchBlock reads the hash of a revision into the CPU cache, before a write removes it.
-func (r *revisionIndex) touchBlock(revision uint64) {
+// prefetch loads the hash of a revision into the CPU cache, before a write removes it.
+func (r *revisionIndex) prefetch(revision uint64) {
 	blocks := r.all()
 	if i := searchBlocks(blocks, revision/blockSize); i < len(blocks) {
-		blocks[i].hashes[revision%blockSize].Load()
+		prefetch.Value(&blocks[i].hashes[revision%blockSize])
 	}
 }
 

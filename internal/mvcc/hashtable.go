@@ -4,6 +4,8 @@ import (
 	"hash/maphash"
 	"iter"
 	"sync/atomic"
+
+	"github.com/revkv/kv/internal/prefetch"
 )
 
 // A hashTable maps each key to the head of its revision log. It is the shortcut past the B-tree for
@@ -95,10 +97,11 @@ func (t *hashTable) at(hash uint32, revision uint64) *Version {
 	}
 }
 
-// touch reads the first slot for a hash into the CPU cache.
-func (t *hashTable) touch(hash uint32) {
+// prefetch loads the first slots for a hash into the CPU cache.
+func (t *hashTable) prefetch(hash uint32) {
 	if p := t.shardOf(hash).Load(); p != nil {
-		p.slot(hash).newest.Load()
+		first := p.slots[hash&uint32(len(p.slots)-1):]
+		prefetch.Slice(first[:min(len(first), slotsPerCacheLine)])
 	}
 }
 
