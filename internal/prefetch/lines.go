@@ -2,5 +2,5 @@
 
 package prefetch
 
-// lines prefetches the cache lines from the address of the first one until an address after it.
+// lines prefetches the cache lines in the addresses [first, end). The range is not empty.
 func lines(first, end uintptr)
