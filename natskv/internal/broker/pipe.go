@@ -2,21 +2,25 @@ package broker
 
 import (
 	"net"
+	"sync/atomic"
 	"time"
 )
 
 // A pipe is the client's end of an in-process connection. Unlike net.Pipe it is buffered, which
 // halves the latency of a request.
-type pipe struct{ in, out *buffer }
+type pipe struct {
+	in, out  *buffer
+	rejected atomic.Bool // the broker has closed it before it accepted a CONNECT
+}
 
 func (p *pipe) Read(b []byte) (int, error) { return p.in.Read(b) }
 
-// Write drops b without an error if the connection is closed and the client has yet to read why.
+// Write drops b without an error if the client was rejected and has yet to read why.
 // The Go client writes CONNECT and PING separately, and would otherwise report a failed PING in
 // place of the rejection of its credentials.
 func (p *pipe) Write(b []byte) (int, error) {
 	n, err := p.out.Write(b)
-	if err != nil && p.in.hasUnread() {
+	if err != nil && p.rejected.Load() && p.in.hasUnread() {
 		return len(b), nil
 	}
 	return n, err
