@@ -2,8 +2,11 @@ package kv_test
 
 import (
 	"context"
+	"runtime"
 	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -66,4 +69,78 @@ func TestSubmitInvalid(t *testing.T) {
 	st, err := b.Status(t.Context())
 	require.NoError(t, err)
 	require.Zero(t, st.Newest)
+}
+
+// A write whose Submit has returned does not depend on its context.
+func TestSubmitOutlivesItsContext(t *testing.T) {
+	underContention(t, kv.Config{}, func(t *testing.T, b *kv.Bucket) {
+		var pending sync.WaitGroup
+		for range 100 {
+			request, finish := context.WithCancel(t.Context())
+			pending.Add(1)
+			b.Submit(request, kv.PutOp("k", nil), func(_ uint64, err error) {
+				assert.NoError(t, err)
+				pending.Done()
+			})
+			finish()
+			time.Sleep(time.Millisecond)
+		}
+		pending.Wait()
+	})
+}
+
+// A callback that submits the next write waits for a transaction that has reserved its key, and holds
+// up neither that transaction nor other writers.
+func TestSubmitFromCallback(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, _ := slowDisk(t, kv.Config{})
+		ctx, stop := context.WithCancel(t.Context())
+		stopped := make(chan struct{})
+		var next func(uint64, error)
+		next = func(_ uint64, err error) {
+			if err != nil {
+				close(stopped)
+				return
+			}
+			b.Submit(ctx, kv.PutOp("position", nil), next)
+		}
+		next(0, nil)
+
+		const work = 100 * time.Millisecond
+		defer keepCalling(time.Millisecond, func(int) {
+			began := time.Now()
+			assert.NoError(t, errOf(b.Put(t.Context(), "unrelated", nil)))
+			assert.Less(t, time.Since(began), work/2)
+		})()
+		for range 10 {
+			began := time.Now()
+			_, err := b.Transact(t.Context(), func(tx *kv.Tx) error {
+				_, _ = tx.Get("position")
+				time.Sleep(work)
+				return tx.Put("checkpoint", nil)
+			})
+			assert.NoError(t, err)
+			assert.Less(t, time.Since(began), 4*work)
+		}
+		stop()
+		<-stopped
+	})
+}
+
+// In memory, a chain of callbacks does not grow the stack without limit.
+func TestSubmitChainInMemory(t *testing.T) {
+	const writes = 50_000
+	b := newBucket(t, kv.New(), kv.Config{})
+	depth := make(chan int, 1)
+	var next func(uint64, error)
+	next = func(revision uint64, err error) {
+		assert.NoError(t, err)
+		if revision == writes {
+			depth <- runtime.Callers(0, make([]uintptr, 10*writes))
+			return
+		}
+		b.Submit(t.Context(), kv.PutOp("k", nil), next)
+	}
+	next(0, nil)
+	require.Less(t, <-depth, 2*writes)
 }

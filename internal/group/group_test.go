@@ -34,7 +34,7 @@ func TestGroups(t *testing.T) {
 		results := make([]int, 7) // a group reports while the next one is committed
 		for i, size := range []int{1, 30, 1, 5, 4, 1, 1} {
 			r := &Request[int]{Data: i + 1, Size: size}
-			q.Submit(t.Context(), r, func(error) { results[i] = r.Data })
+			q.Submit(r, func() { results[i] = r.Data })
 		}
 		synctest.Wait()
 		require.Empty(t, *committed)
@@ -80,7 +80,7 @@ func TestInterrupted(t *testing.T) {
 		q.Lock()
 		done := 0
 		for i := range 3 {
-			q.Submit(t.Context(), &Request[int]{Data: i}, func(error) {
+			q.Submit(&Request[int]{Data: i}, func() {
 				done++
 				runtime.Goexit()
 			})
@@ -98,11 +98,12 @@ func TestInterrupted(t *testing.T) {
 	})
 }
 
-// Any subset of the waiting requests can leave, the leader included. The others are committed in
-// their order.
+// Any subset of the waiting callers can leave, the leader included. The other requests are committed
+// in their order.
 func TestRequestsLeave(t *testing.T) {
+	const leaves, stays, submitted, started = 0, 1, 2, 3
 	const n = 4
-	for mask := range 1 << (2 * n) { // for each request: whether it leaves, whether it is submitted
+	for kinds := range 1 << (2 * n) { // two bits for each request
 		synctest.Test(t, func(t *testing.T) {
 			q, committed := groups()
 			q.Lock()
@@ -111,16 +112,23 @@ func TestRequestsLeave(t *testing.T) {
 			results := make(chan error, n)
 			var staying []int
 			for i := range n {
-				ctx := soon
-				if mask>>i&1 == 0 {
-					ctx = t.Context()
-					staying = append(staying, i)
-				}
 				r := &Request[int]{Data: i, Size: 1}
-				if mask>>(n+i)&1 == 0 {
-					q.Submit(ctx, r, func(err error) { results <- err })
-				} else {
-					go func() { results <- q.Do(ctx, r) }()
+				kind := kinds >> (2 * i) & 3
+				switch kind {
+				case leaves:
+					go func() { results <- q.Do(soon, r) }()
+				case stays:
+					go func() { results <- q.Do(t.Context(), r) }()
+				case submitted:
+					q.Submit(r, func() { results <- nil })
+				case started:
+					go func() {
+						<-q.Start(r)
+						results <- nil
+					}()
+				}
+				if kind != leaves {
+					staying = append(staying, i)
 				}
 				synctest.Wait()
 			}
@@ -152,13 +160,13 @@ func TestErrorMeansNotCommitted(t *testing.T) {
 				for i := range 100 {
 					ctx, cancel := context.WithTimeout(t.Context(), time.Duration((caller+i)%5)*time.Second)
 					r := &Request[bool]{Size: 1}
-					result := make(chan error, 1)
+					var err error
 					if caller%2 == 0 {
-						result <- q.Do(ctx, r)
+						err = q.Do(ctx, r)
 					} else {
-						q.Submit(ctx, r, func(err error) { result <- err })
+						<-q.Start(r)
 					}
-					if err := <-result; r.Data != (err == nil) {
+					if r.Data != (err == nil) {
 						t.Errorf("committed: %v, error: %v", r.Data, err)
 					}
 					cancel()
@@ -166,5 +174,46 @@ func TestErrorMeansNotCommitted(t *testing.T) {
 			})
 		}
 		callers.Wait()
+	})
+}
+
+// A callback that blocks delays neither the leader of its group nor the other waiters.
+func TestCallbackBlocks(t *testing.T) {
+	for _, leaderWaits := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			q, committed := groups()
+			q.Lock()
+			var callers sync.WaitGroup
+			do := func() {
+				callers.Go(func() { _ = q.Do(t.Context(), new(Request[int])) })
+				synctest.Wait()
+			}
+			if leaderWaits {
+				do()
+			}
+			q.Submit(new(Request[int]), func() { <-t.Context().Done() })
+			do()
+			started := q.Start(new(Request[int]))
+			q.Unlock()
+			callers.Wait()
+			<-started
+			require.Len(t, *committed, 1)
+		})
+	}
+}
+
+// Contains finds a request from its arrival to the end of its commit.
+func TestContains(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := New(func(*Request[int]) { time.Sleep(time.Second) }, 10, false)
+		contains := func(n int) bool { return q.Contains(func(r *Request[int]) bool { return r.Data == n }) }
+		first := q.Start(&Request[int]{Data: 1})
+		synctest.Wait()
+		second := q.Start(&Request[int]{Data: 2})
+		require.Equal(t, []bool{true, true, false}, []bool{contains(1), contains(2), contains(3)})
+		<-first
+		require.Equal(t, []bool{false, true}, []bool{contains(1), contains(2)})
+		<-second
+		require.False(t, contains(2))
 	})
 }

@@ -1,7 +1,5 @@
 package mvcc
 
-import "iter"
-
 // A writeSet holds versions that are not published, in the order of their writes. A nil writeSet
 // is empty.
 type writeSet struct {
@@ -11,7 +9,8 @@ type writeSet struct {
 
 type writeSetEntry struct {
 	*Version
-	earlier int // the index of the key's previous entry, or -1
+	earlier  int // the index of the key's previous entry, or -1
+	survivor int // the same among the entries that are published with this one
 }
 
 func (s *writeSet) len() int {
@@ -21,8 +20,9 @@ func (s *writeSet) len() int {
 	return len(s.entries)
 }
 
-func (s *writeSet) add(v *Version) {
-	s.entries = append(s.entries, writeSetEntry{v, s.indexOf(v.Key)})
+// add adds a version, given the index of the last entry of its key that it does not replace, or -1.
+func (s *writeSet) add(v *Version, survivor int) {
+	s.entries = append(s.entries, writeSetEntry{v, s.indexOf(v.Key), survivor})
 	switch {
 	case s.newest != nil:
 		s.newest[v.Key] = len(s.entries) - 1
@@ -65,13 +65,13 @@ func (s *writeSet) lastAmong(key string, n int) *Version {
 	return nil
 }
 
-// versions yields the versions of a key, newest first.
-func (s *writeSet) versions(key string) iter.Seq[*Version] {
-	return func(yield func(*Version) bool) {
-		for i := s.indexOf(key); i >= 0; i = s.entries[i].earlier {
-			if !yield(s.entries[i].Version) {
-				return
-			}
+// visit calls f with the versions of a key that are published, newest first, until it returns false.
+// It reports whether f always returned true.
+func (s *writeSet) visit(key string, f func(*Version) bool) bool {
+	for i := s.indexOf(key); i >= 0; i = s.entries[i].survivor {
+		if !f(s.entries[i].Version) {
+			return false
 		}
 	}
+	return true
 }

@@ -1,19 +1,23 @@
 // Package reservation protects the read set of a transaction from concurrent writes, so that a
 // transaction that keeps conflicting can commit.
 //
-// A [Claim] names keys that its owner reads and keys that it writes. Two claims conflict if one
-// writes what the other reads. Claims wait in a queue, and each is granted as a whole when no
-// conflicting claim is ahead of it. An owner never waits for a second claim, so claims cannot
-// deadlock.
+// One rule ensures progress: the older [Claim] wins. A write waits while an older claim has
+// reserved its key, and ignores younger ones. A transaction keeps its claim, and so its age, until
+// it ends. So no write disturbs the oldest transaction, and every transaction becomes the oldest.
+// Waits lead only from younger to older claims, so they cannot deadlock.
+//
+// A claim reserves keys only while it is granted, which is during an attempt. To avoid wasted
+// attempts, each one first waits for the older claims with which it is expected to conflict, because
+// one of the two writes what the other reads:
 //
 //	granted   1: reads job.>, writes sum
 //	waiting   2: reads sum, writes sum       after 1
 //	granted   3: reads ann, writes bob       conflicts with neither
 //
-// An ordinary write needs no claim unless a granted one reads its key. Then it joins the front of
-// the queue, so that it waits for running transactions only.
+// An ordinary write needs no claim unless its key is reserved. It then goes before the attempts that
+// have not begun, so that it waits for running transactions only.
 //
-// Reservations only ensure progress. Serializability comes from validation at the commit.
+// Reservations only ensure progress. Serializability comes from validation.
 package reservation
 
 import (
@@ -28,134 +32,176 @@ import (
 
 // A Table holds the claims of one bucket. The zero Table is empty.
 type Table struct {
-	active atomic.Bool // readers is not empty
+	active atomic.Bool // granted is not empty
 
-	mu      sync.Mutex // guards what follows, and the fields of claims
-	queue   list.List  // of *Claim, waiting and granted
-	readers []*Claim   // the granted claims that have a read set
+	mu           sync.Mutex // guards what follows, and the fields of claims
+	tickets      uint64     // how many claims were made
+	transactions list.List  // of *Claim, oldest first
+	writers      list.List  // the same for ordinary writes
+	granted      []*Claim   // of transactions
 }
 
-// A Claim is a place in the queue of a table.
+// A Claim is the place of a transaction or of an ordinary write in a table. Only Release may be
+// called concurrently with its other methods.
 type Claim struct {
 	table    *Table
-	reads    *Set // nil for an ordinary write
-	writes   []string
+	ticket   uint64 // smaller is older
+	queue    *list.List
 	position *list.Element // nil after Release
-	released chan struct{}
 
-	lastRemoved uint64 // see NoteRemoval
+	reads     *Set // nil for an ordinary write
+	announced func(key string) bool
+	writes    []string
+	changed   chan struct{} // closed when it may reserve less than before; nil while nothing waits
 }
 
 // IsActive reports whether any key is reserved. It takes no lock.
 func (t *Table) IsActive() bool { return t.active.Load() }
 
-// Reserve waits until a claim is granted, or until ctx is done. Until the claim is released, the
-// read set belongs to it.
-func (t *Table) Reserve(ctx context.Context, reads *Set, writes []string) (*Claim, error) {
-	c := &Claim{table: t, reads: reads, writes: writes, released: make(chan struct{})}
+// NewTransaction returns the claim of a transaction, which is not granted yet.
+func (t *Table) NewTransaction() *Claim {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	c.position = t.queue.PushBack(c)
-	if err := c.await(ctx, func() *Claim { return c.conflictFrom(c.position.Prev()) }); err != nil {
-		return nil, err
+	return t.add(&t.transactions, nil)
+}
+
+// NewWriter returns the claim of an ordinary write.
+func (t *Table) NewWriter(keys []string) *Claim {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.add(&t.writers, keys)
+}
+
+func (t *Table) add(queue *list.List, writes []string) *Claim {
+	t.tickets++
+	c := &Claim{table: t, ticket: t.tickets, queue: queue, writes: writes}
+	c.position = queue.PushBack(c)
+	return c
+}
+
+// Grant ends the previous attempt of a transaction, and waits until the next can begin or ctx is
+// done. That attempt is expected to make the given reads and writes. The reads are reserved, and the
+// set belongs to the claim.
+func (c *Claim) Grant(ctx context.Context, reads *Set, writes []string) error {
+	t := c.table
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	c.endAttempt()
+	c.reads = reads
+	c.writes = writes
+	if err := t.await(ctx, func() *Claim { return c.conflictFrom(c.position.Prev(), c.ticket) }); err != nil {
+		return err
 	}
-	t.readers = append(t.readers, c)
+	present := t.tickets // writers that arrive later could keep the transaction waiting for ever
+	if err := t.await(ctx, func() *Claim { return c.conflictFrom(t.writers.Back(), present) }); err != nil {
+		return err
+	}
+	t.granted = append(t.granted, c)
 	t.active.Store(true)
-	return c, nil
+	return nil
 }
 
-// Admit waits until no granted claim reads one of the keys, or until ctx is done. None is granted
-// before the caller releases the result.
-func (t *Table) Admit(ctx context.Context, keys []string) (*Claim, error) {
-	c := &Claim{table: t, writes: keys, released: make(chan struct{})}
+// Admit waits until no older claim reserves a key of an ordinary write, or until ctx is done.
+func (c *Claim) Admit(ctx context.Context) error {
+	c.table.mu.Lock()
+	defer c.table.mu.Unlock()
+	return c.admit(ctx)
+}
+
+func (c *Claim) admit(ctx context.Context) error {
+	return c.table.await(ctx, func() *Claim {
+		owner, _ := c.table.ownerOf(c.writes, c)
+		return owner
+	})
+}
+
+// Pass is Admit for a write that cannot be checked again later. It calls start before any other key
+// is reserved, so a transaction that reserves one of the keys can find the write and wait for it.
+func (t *Table) Pass(ctx context.Context, keys []string, start func()) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	c.position = t.queue.PushFront(c)
-	blocker := func() *Claim {
-		reader, _ := t.readerOf(keys, nil)
-		return reader
+	if len(t.granted) > 0 {
+		c := t.add(&t.writers, keys)
+		defer c.release()
+		if err := c.admit(ctx); err != nil {
+			return err
+		}
 	}
-	if err := c.await(ctx, blocker); err != nil {
-		return nil, err
-	}
-	return c, nil
+	start()
+	return nil
 }
 
-// Yield waits for the last claim in the queue that conflicts with a read set and a write set, or
-// until ctx is done. It claims nothing.
+// Yield waits for the youngest transaction that conflicts with a read set and a write set, or until
+// ctx is done. It claims nothing.
 func (t *Table) Yield(ctx context.Context, reads *Set, writes []string) error {
 	probe := Claim{reads: reads, writes: writes}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if other := probe.conflictFrom(t.queue.Back()); other != nil {
-		return t.awaitRelease(ctx, other)
+	if other := probe.conflictFrom(t.transactions.Back(), t.tickets); other != nil {
+		return t.awaitChange(ctx, other)
 	}
 	return nil
 }
 
-// Reserved returns one of the keys that a granted claim reads. It ignores the caller's own claim,
-// which can be nil.
+// Reserved returns one of the keys that a claim older than own has reserved. If own is nil, all
+// claims are older.
 func (t *Table) Reserved(keys []string, own *Claim) (key string, found bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	reader, key := t.readerOf(keys, own)
-	return key, reader != nil
+	owner, key := t.ownerOf(keys, own)
+	return key, owner != nil
 }
 
-// NoteRemoval tells the granted claims that read a key that it has lost data without a write.
-// Snapshots before the given revision are out of date for them.
-func (t *Table) NoteRemoval(key string, revision uint64) {
-	if !t.IsActive() {
-		return
-	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	for _, c := range t.readers {
-		if c.reads.Contains(key) {
-			c.lastRemoved = max(c.lastRemoved, revision)
-		}
-	}
-}
-
-func (t *Table) readerOf(keys []string, except *Claim) (reader *Claim, key string) {
-	for _, c := range t.readers {
-		if c == except {
+func (t *Table) ownerOf(keys []string, own *Claim) (owner *Claim, key string) {
+	for _, c := range t.granted {
+		if own != nil && c.ticket >= own.ticket {
 			continue
 		}
-		if i := slices.IndexFunc(keys, c.reads.Contains); i >= 0 {
+		if i := slices.IndexFunc(keys, c.reserves); i >= 0 {
 			return c, keys[i]
 		}
 	}
 	return nil, ""
 }
 
-// awaitRelease waits for the release of a claim. Table.mu is held, but not while it waits.
-func (t *Table) awaitRelease(ctx context.Context, c *Claim) error {
-	t.mu.Unlock()
-	defer t.mu.Lock()
-	select {
-	case <-c.released:
-	case <-ctx.Done():
-	}
-	return ctx.Err()
+func (c *Claim) reserves(key string) bool {
+	return c.reads.Contains(key) || c.announced != nil && c.announced(key)
 }
 
-// await waits until blocker returns nil. After an error the claim is released. Table.mu is held.
-func (c *Claim) await(ctx context.Context, blocker func() *Claim) error {
+// await waits until blocker returns nil. Table.mu is held, but not while it waits.
+func (t *Table) await(ctx context.Context, blocker func() *Claim) error {
 	for other := blocker(); other != nil; other = blocker() {
-		if err := c.table.awaitRelease(ctx, other); err != nil {
-			c.release()
+		if err := t.awaitChange(ctx, other); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// conflictFrom returns the nearest claim that conflicts with c, from a position towards the front
-// of the queue. Waiting for the nearest one makes each release wake few goroutines.
-func (c *Claim) conflictFrom(position *list.Element) *Claim {
+// awaitChange waits until a claim ends an attempt or an announcement, or is released.
+func (t *Table) awaitChange(ctx context.Context, c *Claim) error {
+	if c.changed == nil {
+		c.changed = make(chan struct{})
+	}
+	changed := c.changed
+	t.mu.Unlock()
+	defer t.mu.Lock()
+	select {
+	case <-changed:
+	case <-ctx.Done():
+	}
+	return ctx.Err()
+}
+
+// conflictFrom returns the nearest claim up to a ticket that is expected to conflict with c, from a
+// position towards the front of its queue. Waiting for the nearest one makes each release wake few
+// goroutines.
+func (c *Claim) conflictFrom(position *list.Element, ticket uint64) *Claim {
 	for ; position != nil; position = position.Prev() {
 		other := position.Value.(*Claim)
+		if other.ticket > ticket {
+			continue
+		}
 		if slices.ContainsFunc(c.writes, other.reads.Contains) || slices.ContainsFunc(other.writes, c.reads.Contains) {
 			return other
 		}
@@ -163,28 +209,60 @@ func (c *Claim) conflictFrom(position *list.Element) *Claim {
 	return nil
 }
 
-// AddKey adds a key to the read set of a claim of Reserve, and reports whether it is new.
-func (c *Claim) AddKey(key string) (grew bool) {
+// IsOldest reports whether the table has no older claim.
+func (c *Claim) IsOldest() bool {
+	t := c.table
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, oldest := range [...]*list.Element{t.transactions.Front(), t.writers.Front()} {
+		if oldest != nil && oldest.Value.(*Claim).ticket < c.ticket {
+			return false
+		}
+	}
+	return true
+}
+
+// HasKey reports whether a key is in the read set of a transaction. Only the owner changes that set,
+// so it needs no lock.
+func (c *Claim) HasKey(key string) bool { return c.reads.Contains(key) }
+
+// HasRange is HasKey for a range. It may miss one that was added under another pattern.
+func (c *Claim) HasRange(p subject.Pattern) bool { return c.reads.covers(p) }
+
+// Announce reserves the keys among which a transaction is about to read, until the next call of
+// AddKey or AddRange says which of them it has read.
+func (c *Claim) Announce(contains func(key string) bool) {
 	c.table.mu.Lock()
 	defer c.table.mu.Unlock()
-	return c.reads.AddKey(key)
+	c.announced = contains
+}
+
+// AddKey adds a key to the read set of a transaction.
+func (c *Claim) AddKey(key string) {
+	c.table.mu.Lock()
+	defer c.table.mu.Unlock()
+	c.reads.AddKey(key)
+	c.endAnnouncement()
 }
 
 // AddRange is AddKey for a range.
-func (c *Claim) AddRange(p subject.Pattern) (grew bool) {
+func (c *Claim) AddRange(p subject.Pattern) {
 	c.table.mu.Lock()
 	defer c.table.mu.Unlock()
-	return c.reads.AddRange(p)
+	c.reads.AddRange(p)
+	c.endAnnouncement()
 }
 
-// LastRemoved returns the greatest revision that NoteRemoval has passed to the claim.
-func (c *Claim) LastRemoved() uint64 {
-	c.table.mu.Lock()
-	defer c.table.mu.Unlock()
-	return c.lastRemoved
+// endAnnouncement lets the writers proceed that only the announcement has made wait.
+func (c *Claim) endAnnouncement() {
+	if c.announced == nil {
+		return
+	}
+	c.announced = nil
+	c.wakeWaiters()
 }
 
-// Release removes the claim from the queue. Further calls do nothing.
+// Release removes the claim from its table. Further calls do nothing.
 func (c *Claim) Release() {
 	c.table.mu.Lock()
 	defer c.table.mu.Unlock()
@@ -195,10 +273,25 @@ func (c *Claim) release() {
 	if c.position == nil {
 		return
 	}
-	t := c.table
-	t.queue.Remove(c.position)
+	c.queue.Remove(c.position)
 	c.position = nil
-	t.readers = slices.DeleteFunc(t.readers, func(other *Claim) bool { return other == c })
-	t.active.Store(len(t.readers) > 0)
-	close(c.released)
+	c.endAttempt()
+}
+
+func (c *Claim) endAttempt() {
+	t := c.table
+	t.granted = slices.DeleteFunc(t.granted, func(other *Claim) bool { return other == c })
+	if len(t.granted) == 0 {
+		t.granted = nil
+		t.active.Store(false)
+	}
+	c.announced = nil
+	c.wakeWaiters()
+}
+
+func (c *Claim) wakeWaiters() {
+	if c.changed != nil {
+		close(c.changed)
+		c.changed = nil
+	}
 }

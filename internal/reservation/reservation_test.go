@@ -28,14 +28,15 @@ func TestSetLikeList(t *testing.T) {
 			p, _ := subject.Parse(pick(texts))
 			p = p.Within(pick(bounds), pick(bounds))
 			patterns = append(patterns, p)
-			grew := set.AddRange(p)
-			require.False(t, set.AddRange(p))
+			covered := set.covers(p)
+			set.AddRange(p)
+			require.True(t, set.covers(p) || p.Until != "" && p.Until <= p.From, "seed %d", seed)
 
 			want := slices.DeleteFunc(slices.Clone(keys), func(key string) bool {
 				return !slices.ContainsFunc(patterns, func(p subject.Pattern) bool { return p.Match(key) })
 			})
 			require.Equal(t, want, set.filter(keys), "seed %d", seed)
-			require.True(t, grew || slices.Equal(before, want), "seed %d", seed)
+			require.True(t, !covered || slices.Equal(before, want), "seed %d", seed)
 		}
 	}
 }
@@ -50,42 +51,98 @@ func setOf(key string) *Set {
 	return s
 }
 
+// granted returns the granted claim of a transaction that reads one key.
+func granted(t *testing.T, table *Table, key string, writes ...string) *Claim {
+	c := table.NewTransaction()
+	require.NoError(t, c.Grant(t.Context(), setOf(key), writes))
+	return c
+}
+
+func isReserved(table *Table, key string, own *Claim) bool {
+	_, found := table.Reserved([]string{"other", key}, own)
+	return found
+}
+
 // Conflicting claims are granted in order, ordinary writes come first, and other claims never wait.
 func TestOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var table Table
 		ctx := t.Context()
-		running, err := table.Reserve(ctx, setOf("a"), []string{"a"})
-		require.NoError(t, err)
-		_, found := table.Reserved([]string{"b", "a"}, nil)
-		require.True(t, found)
-		_, found = table.Reserved([]string{"a"}, running)
-		require.False(t, found)
+		running := granted(t, &table, "a", "a")
 
-		granted := make(chan string, 5)
-		start := func(name string, claim func() (*Claim, error)) {
+		order := make(chan string, 5)
+		start := func(name string, c *Claim, wait func(*Claim) error) {
 			go func() {
-				if c, err := claim(); err == nil {
-					granted <- name
-					c.Release()
+				defer c.Release()
+				if wait(c) == nil {
+					order <- name
 				}
 			}()
 			synctest.Wait()
 		}
+		grant := func(ctx context.Context, key string, writes ...string) func(*Claim) error {
+			return func(c *Claim) error { return c.Grant(ctx, setOf(key), writes) }
+		}
 		soon, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
-		start("first", func() (*Claim, error) { return table.Reserve(ctx, setOf("a"), []string{"a"}) })
-		start("impatient", func() (*Claim, error) { return table.Reserve(soon, setOf("a"), []string{"a"}) })
-		start("second", func() (*Claim, error) { return table.Reserve(ctx, setOf("a"), nil) })
-		start("write", func() (*Claim, error) { return table.Admit(ctx, []string{"a"}) })
-		start("other", func() (*Claim, error) { return table.Reserve(ctx, setOf("b"), []string{"b"}) })
+		start("first", table.NewTransaction(), grant(ctx, "a", "a"))
+		start("impatient", table.NewTransaction(), grant(soon, "a", "a"))
+		start("second", table.NewTransaction(), grant(ctx, "a"))
+		start("write", table.NewWriter([]string{"a"}), func(c *Claim) error { return c.Admit(ctx) })
+		start("other", table.NewTransaction(), grant(ctx, "b", "b"))
 		require.Error(t, table.Yield(soon, nil, []string{"a"}))
+		require.Error(t, table.Pass(soon, []string{"a"}, func() { t.Error("started") }))
 		synctest.Wait()
 
 		running.Release()
-		require.Equal(t, []string{"other", "write", "first", "second"}, []string{<-granted, <-granted, <-granted, <-granted})
+		require.Equal(t, []string{"other", "write", "first", "second"}, []string{<-order, <-order, <-order, <-order})
 		synctest.Wait()
 		require.False(t, table.IsActive())
-		require.Zero(t, table.queue.Len())
+		require.Zero(t, table.transactions.Len()+table.writers.Len())
+	})
+}
+
+// Of two transactions that have come to read the same key, the older may write it. A claim keeps its
+// age in later attempts.
+func TestOlderClaimWins(t *testing.T) {
+	var table Table
+	older, younger := granted(t, &table, "a"), granted(t, &table, "b")
+	require.NoError(t, older.Grant(t.Context(), setOf("a"), nil))
+	younger.AddKey("c")
+	older.AddKey("c")
+	require.False(t, isReserved(&table, "c", older))
+	require.True(t, isReserved(&table, "c", younger))
+	require.True(t, isReserved(&table, "b", nil))
+	require.False(t, younger.IsOldest())
+	older.Release()
+	require.False(t, isReserved(&table, "c", younger))
+	require.True(t, younger.IsOldest())
+}
+
+// Overlapping transactions do not starve a writer: it waits for the older ones only.
+func TestWriterIgnoresYoungerClaims(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var table Table
+		older := granted(t, &table, "a")
+		writer := table.NewWriter([]string{"a"})
+		granted(t, &table, "b").AddKey("a")
+		time.AfterFunc(time.Second, older.Release)
+		began := time.Now()
+		require.NoError(t, writer.Admit(t.Context()))
+		require.Equal(t, time.Second, time.Since(began))
+	})
+}
+
+// An announcement makes writers wait only until the transaction knows what it has read.
+func TestAnnouncement(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var table Table
+		c := granted(t, &table, "a")
+		c.Announce(subject.All.Match)
+		time.AfterFunc(time.Second, func() { c.AddRange(subject.All.Within("", "c")) })
+		began := time.Now()
+		require.NoError(t, table.Pass(t.Context(), []string{"d"}, func() {}))
+		require.Equal(t, time.Second, time.Since(began))
+		require.True(t, isReserved(&table, "b", nil))
 	})
 }

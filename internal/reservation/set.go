@@ -1,48 +1,42 @@
 package reservation
 
 import (
-	"slices"
-	"sort"
+	"github.com/google/btree"
 
 	"github.com/revkv/kv/internal/subject"
 )
 
-// A Set holds keys and ranges of keys. A lookup does not visit unrelated ranges, so its cost does
-// not grow with their number. The zero Set is empty.
+// A Set holds keys and ranges of keys. Neither a lookup nor an addition visits unrelated ranges, in
+// whichever order they come. The zero Set is empty.
 type Set struct {
 	keys     map[string]struct{}
-	byText   map[string]*spans    // the bounds with which each pattern was added
-	matching subject.Tree[*spans] // the same, found by key
+	byText   map[string]spans    // the bounds with which each pattern was added
+	matching subject.Tree[spans] // the same, found by key
 }
 
-// AddKey adds a key, and reports whether it is new.
-func (s *Set) AddKey(key string) (grew bool) {
-	if s.Contains(key) {
-		return false
-	}
+// AddKey adds a key.
+func (s *Set) AddKey(key string) {
 	if s.keys == nil {
 		s.keys = map[string]struct{}{}
 	}
 	s.keys[key] = struct{}{}
-	return true
 }
 
-// AddRange adds the keys that match a pattern within its bounds. It returns false if the same
-// pattern was added before with these bounds or wider ones.
-func (s *Set) AddRange(p subject.Pattern) (grew bool) {
+// AddRange adds the keys that match a pattern within its bounds.
+func (s *Set) AddRange(p subject.Pattern) {
 	if p.Until != "" && p.Until <= p.From {
-		return false
+		return
 	}
-	bounds := s.byText[p.String()]
-	if bounds == nil {
+	bounds, found := s.byText[p.String()]
+	if !found {
 		if s.byText == nil {
-			s.byText = map[string]*spans{}
+			s.byText = map[string]spans{}
 		}
-		bounds = new(spans)
+		bounds = newSpans()
 		s.byText[p.String()] = bounds
 		s.matching.Add(p, bounds)
 	}
-	return bounds.add(span{p.From, p.Until})
+	bounds.add(span{p.From, p.Until})
 }
 
 // Contains reports whether the set contains a key. A nil Set is empty.
@@ -52,9 +46,19 @@ func (s *Set) Contains(key string) bool {
 	}
 	_, found := s.keys[key]
 	if !found && s.byText != nil {
-		s.matching.Match(key, func(bounds *spans) { found = found || bounds.contains(key) })
+		s.matching.Match(key, func(bounds spans) { found = found || bounds.contains(key) })
 	}
 	return found
+}
+
+// covers reports whether the pattern of p was added with its bounds or wider ones.
+func (s *Set) covers(p subject.Pattern) bool {
+	bounds, found := s.byText[p.String()]
+	if !found {
+		return false
+	}
+	around, found := bounds.floor(p.From)
+	return found && !around.endsBeforeEndOf(span{p.From, p.Until})
 }
 
 // A span is the keys with from <= key < until. An empty until is no bound.
@@ -62,28 +66,50 @@ type span struct{ from, until string }
 
 func (s span) endsBefore(key string) bool { return s.until != "" && s.until < key }
 
-// spans are sorted, and neither overlap nor touch.
-type spans []span
-
-// add merges a span with those that it overlaps or touches, and reports whether it adds any key.
-func (list *spans) add(s span) (grew bool) {
-	old := *list
-	first := sort.Search(len(old), func(i int) bool { return !old[i].endsBefore(s.from) })
-	end := sort.Search(len(old), func(i int) bool { return s.endsBefore(old[i].from) })
-	if first < end {
-		s.from = min(s.from, old[first].from)
-		if last := old[end-1]; last.until == "" || s.endsBefore(last.until) {
-			s.until = last.until
-		}
-		if s == old[first] {
-			return false
-		}
-	}
-	*list = slices.Replace(old, first, end, s)
-	return true
+func (s span) endsBeforeEndOf(other span) bool {
+	return s.until != "" && (other.until == "" || s.until < other.until)
 }
 
-func (list spans) contains(key string) bool {
-	i := sort.Search(len(list), func(i int) bool { return list[i].until == "" || key < list[i].until })
-	return i < len(list) && list[i].from <= key
+// spans are ordered by their beginning, and neither overlap nor touch.
+type spans struct{ *btree.BTreeG[span] }
+
+const spansDegree = 8
+
+func newSpans() spans {
+	less := func(a, b span) bool { return a.from < b.from }
+	return spans{btree.NewWithFreeListG(spansDegree, less, btree.NewFreeListG[span](0))}
+}
+
+// floor returns the last span that begins at or before a key.
+func (all spans) floor(key string) (s span, found bool) {
+	all.DescendLessOrEqual(span{from: key}, func(last span) bool {
+		s = last
+		found = true
+		return false
+	})
+	return s, found
+}
+
+// add merges a span with those that it overlaps or touches, from the last to the first.
+func (all spans) add(s span) {
+	for {
+		other, found := all.Max()
+		if s.until != "" {
+			other, found = all.floor(s.until)
+		}
+		if !found || other.endsBefore(s.from) {
+			break
+		}
+		all.Delete(other)
+		s.from = min(s.from, other.from)
+		if s.endsBeforeEndOf(other) {
+			s.until = other.until
+		}
+	}
+	all.ReplaceOrInsert(s)
+}
+
+func (all spans) contains(key string) bool {
+	s, found := all.floor(key)
+	return found && (s.until == "" || key < s.until)
 }
