@@ -313,3 +313,28 @@ func TestTransactRepeatsListing(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, 2, calls)
 }
+
+// A slow Edit commits under continuous writes of its key, and does not give up if its own function
+// writes the key.
+func TestSlowEditCommits(t *testing.T) {
+	underContention(t, kv.Config{}, func(t *testing.T, b *kv.Bucket) {
+		calls := 0
+		_, err := b.Edit(t.Context(), "k", func(kv.Entry) ([]byte, error) {
+			calls++
+			if calls < 20 {
+				putAll(t, b, "k")
+			}
+			return nil, nil
+		})
+		require.NoError(t, err)
+
+		defer keepCalling(time.Millisecond, func(int) { putAll(t, b, "k") })()
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		_, err = b.Edit(ctx, "k", func(kv.Entry) ([]byte, error) {
+			time.Sleep(100 * time.Millisecond)
+			return nil, nil
+		})
+		require.NoError(t, err)
+	})
+}

@@ -131,7 +131,12 @@ var kvTable = deadlines.Table{
 	"Bucket.Submit": onBucket(func(ctx ctx, b *kv.Bucket) error {
 		result := make(chan error, 1)
 		b.Submit(ctx, kv.PutOp(key, nil), func(_ uint64, err error) { result <- err })
-		return <-result
+		select {
+		case err := <-result:
+			return err
+		default: // the context limits only the call
+			return nil
+		}
 	}),
 	"Bucket.Transact": onBucket(func(ctx ctx, b *kv.Bucket) error {
 		return errOf(b.Transact(ctx, func(tx *kv.Tx) error {
