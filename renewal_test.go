@@ -117,3 +117,32 @@ func TestOnlyRenewalsDelayReads(t *testing.T) {
 		assert.Zero(t, time.Since(began))
 	})
 }
+
+// A snapshot does not advance past the expiry of a listed key while it waits for a renewal.
+func TestSnapshotKeepsExpiredKeyDuringRenewal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := crashfs.New()
+		db, err := kv.Open("db", kv.FileSystem(disk))
+		require.NoError(t, err)
+		defer db.Close()
+		b := newBucket(t, db, kv.Config{})
+		require.NoError(t, errOf(b.Put(t.Context(), "session", nil, kv.KeyTTL(100*time.Millisecond))))
+		require.NoError(t, errOf(b.Put(t.Context(), "x.1", nil, kv.KeyTTL(300*time.Millisecond))))
+		_, err = inAttempt(t, b, 3, func(tx *kv.Tx) error {
+			before := listTx(t, tx, "x.*")
+			disk.Before(func(call crashfs.Call) {
+				if call.Kind == crashfs.Sync {
+					time.Sleep(400 * time.Millisecond)
+				}
+			})
+			go func() { assert.NoError(t, renewals["Update"](t.Context(), b)) }()
+			time.Sleep(200 * time.Millisecond)
+			b.Submit(t.Context(), kv.PutOp("other", nil), func(uint64, error) {}) // its commit drops x.1
+			_, _ = tx.Get("new")
+			time.Sleep(10 * time.Millisecond)
+			require.Equal(t, before, listTx(t, tx, "x.*"))
+			return nil
+		})
+		require.NoError(t, err)
+	})
+}

@@ -219,8 +219,7 @@ func TestSnapshotAdvances(t *testing.T) {
 	})
 }
 
-// A change without a revision, or a marker, causes a retry only if a read would now have another
-// result.
+// A change without a revision causes a retry only if a read would now have another result.
 func TestTransactIgnoresUnrelatedChanges(t *testing.T) {
 	reads := map[string]func(tx *kv.Tx){
 		"Get":      func(tx *kv.Tx) { _, _ = tx.Get("x.value") },
@@ -251,7 +250,6 @@ func TestTransactIgnoresUnrelatedChanges(t *testing.T) {
 		"erase the past":    {erase("x.value", 1), []string{"History", "GetAt"}},
 		"erase the key":     {erase("x.value", math.MaxUint64), []string{"Get", "History", "GetAt", "Entries"}},
 		"purge deletes":     {func(e env) error { return e.b.PurgeDeletes(e, 0) }, nil},
-		"delete no value":   {func(e env) error { return errOf(e.b.Delete(e, "x.none")) }, []string{"Revision"}},
 		"delete the value":  {func(e env) error { return errOf(e.b.Delete(e, "x.value")) }, []string{"Get", "History", "GetAt", "Entries", "Revision"}},
 		"describe":          {configure(kv.Config{History: 5, Description: "new", MaxBytes: 1 << 20}), nil},
 		"add a TTL":         {configure(kv.Config{History: 5, TTL: time.Hour}), []string{"Get", "History", "GetAt", "Entries", "Revision"}},
@@ -336,5 +334,64 @@ func TestSlowEditCommits(t *testing.T) {
 			return nil, nil
 		})
 		require.NoError(t, err)
+	})
+}
+
+// Markers that expire do not make a third attempt fail that has only found no value.
+func TestTransactIgnoresMarkers(t *testing.T) {
+	everyDB(t, func(t *testing.T, db *kv.DB) {
+		b := newBucket(t, db, kv.Config{DeleteMarkerTTL: time.Second, LimitMarkerTTL: time.Hour})
+		require.NoError(t, errOf(b.Apply(t.Context(), kv.DeleteOp("a"), kv.DeleteOp("b"))))
+		calls := 0
+		_, err := inAttempt(t, b, 3, func(tx *kv.Tx) error {
+			calls++
+			require.ErrorIs(t, errOf(tx.Get("a")), kv.ErrKeyNotFound)
+			defer time.Sleep(time.Minute)
+			return tx.Create("b", nil)
+		})
+		require.NoError(t, err)
+		require.Equal(t, 1, calls)
+	})
+}
+
+// An attempt whose snapshot could not advance does not commit, even if the cause has gone by then.
+func TestStaleSnapshotDoesNotCommit(t *testing.T) {
+	everyDB(t, func(t *testing.T, db *kv.DB) {
+		b := newBucket(t, db, kv.Config{})
+		setTTL := func(ttl time.Duration) {
+			require.NoError(t, errOf(db.UpdateBucket(t.Context(), kv.Config{Bucket: b.Name(), TTL: ttl})))
+		}
+		var counts []int
+		_, err := inAttempt(t, b, 3, func(tx *kv.Tx) error {
+			listTx(t, tx, "a.*")
+			if counts == nil {
+				putAll(t, b, "b.1")
+				setTTL(time.Hour)
+				defer setTTL(0)
+			}
+			counts = append(counts, len(listTx(t, tx, "b.*")))
+			return tx.Put("result", nil)
+		})
+		require.NoError(t, err)
+		require.Equal(t, []int{0, 1}, counts)
+	})
+}
+
+// A revision that is in the future of an attempt stays there.
+func TestFutureRevisionStaysFuture(t *testing.T) {
+	everyDB(t, func(t *testing.T, db *kv.DB) {
+		b := newBucket(t, db, kv.Config{})
+		const future = 3 // after the writes of the first two attempts
+		var writer sync.WaitGroup
+		_, err := inAttempt(t, b, 3, func(tx *kv.Tx) error {
+			require.ErrorIs(t, errOf(tx.GetAt("busy", future)), kv.ErrFutureRevision)
+			writer.Go(func() { putAll(t, b, "new") })
+			time.Sleep(time.Millisecond)
+			_, _ = tx.Get("new")
+			require.ErrorIs(t, errOf(tx.GetAt("busy", future)), kv.ErrFutureRevision)
+			return nil
+		})
+		require.NoError(t, err)
+		writer.Wait()
 	})
 }

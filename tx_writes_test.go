@@ -2,6 +2,7 @@ package kv_test
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"runtime"
@@ -188,7 +189,7 @@ func TestTransactRewritesAreLinear(t *testing.T) {
 	require.Less(t, allocated(8000), 6*allocated(2000))
 }
 
-// A value, a batch or a transaction above its limit is rejected without a copy.
+// A value or a batch above its limit is rejected without a copy.
 func TestOversizedWritesAreNotCopied(t *testing.T) {
 	const size = 64 << 20
 	value := make([]byte, size)
@@ -198,21 +199,10 @@ func TestOversizedWritesAreNotCopied(t *testing.T) {
 	for i := range ops {
 		ops[i] = kv.PutOp(fmt.Sprint(i), value[:size/len(ops)])
 	}
-	inTx := func(write func(*kv.Tx) error) func(*kv.Bucket) error {
-		return func(b *kv.Bucket) error { return errOf(b.Transact(ctx, write)) }
-	}
 	writes := map[string]func(b *kv.Bucket) error{
-		"Put":          func(b *kv.Bucket) error { return errOf(b.Put(ctx, "k", value)) },
-		"PutString":    func(b *kv.Bucket) error { return errOf(b.PutString(ctx, "k", text)) },
-		"Apply":        func(b *kv.Bucket) error { return errOf(b.Apply(ctx, ops...)) },
-		"Tx.Put":       inTx(func(tx *kv.Tx) error { return tx.Put("k", value) }),
-		"Tx.PutString": inTx(func(tx *kv.Tx) error { return tx.PutString("k", text) }),
-		"Tx.Write": inTx(func(tx *kv.Tx) (err error) {
-			for _, op := range ops {
-				err = tx.Write(op)
-			}
-			return err
-		}),
+		"Put":       func(b *kv.Bucket) error { return errOf(b.Put(ctx, "k", value)) },
+		"PutString": func(b *kv.Bucket) error { return errOf(b.PutString(ctx, "k", text)) },
+		"Apply":     func(b *kv.Bucket) error { return errOf(b.Apply(ctx, ops...)) },
 	}
 	for want, cfg := range map[error]kv.Config{kv.ErrValueTooLarge: {MaxValueSize: 1000}, kv.ErrBucketFull: {MaxBytes: 1000}} {
 		for name, write := range writes {
@@ -225,33 +215,54 @@ func TestOversizedWritesAreNotCopied(t *testing.T) {
 	require.Less(t, allocatedBy(func() {
 		_, err := b.Put(ctx, "k", value, kv.Headers(map[string][]string{"By": {"ann"}}))
 		require.ErrorContains(t, err, fmt.Sprint(size+len("By: ann\r\n\r\n"), " bytes, the limit is 1000"))
+		_, err = b.Transact(ctx, func(tx *kv.Tx) error { return errors.Join(tx.Put("k", value), tx.PutString("k", text)) })
+		require.ErrorIs(t, err, kv.ErrValueTooLarge)
 	}), uint64(size/2))
 }
 
-// A transaction that has outgrown a limit commits nothing, even if its function ignores the error.
-// Values that it has replaced do not count.
-func TestTransactLimits(t *testing.T) {
-	const limit = 20 << 20
-	value := make([]byte, limit-100)
-	b := newBucket(t, kv.New(), kv.Config{MaxBytes: limit})
-	_, err := b.Transact(t.Context(), func(tx *kv.Tx) error {
-		require.NoError(t, tx.Put("a", value))
-		require.NoError(t, tx.Put("a", value))
-		require.ErrorIs(t, tx.Put("b", value), kv.ErrBucketFull)
-		return nil
-	})
-	require.ErrorIs(t, err, kv.ErrBucketFull)
-	require.Zero(t, newestOf(t, b, "a"))
-
+// The write that makes a transaction too large is not copied, and nothing is committed even if the
+// function ignores its error. Values that were replaced do not count.
+func TestTransactionTooLarge(t *testing.T) {
 	if testing.Short() {
-		return
+		t.Skip("allocates a gigabyte")
 	}
-	_, err = newBucket(t, kv.New(), kv.Config{}).Transact(t.Context(), func(tx *kv.Tx) error {
-		require.NoError(t, tx.Put("a", value))
-		require.ErrorIs(t, tx.Put("b", make([]byte, kv.MaxValueLength-len(value)+1)), kv.ErrValueTooLarge)
+	const size = 16 << 20
+	huge := make([]byte, kv.MaxValueLength-size+1)
+	b := newBucket(t, kv.New(), kv.Config{})
+	_, err := b.Transact(t.Context(), func(tx *kv.Tx) error {
+		require.NoError(t, tx.Put("a", huge[:2*size]))
+		require.NoError(t, tx.Put("a", huge[:size]))
+		require.Less(t, allocatedBy(func() {
+			require.ErrorContains(t, tx.Put("b", huge), fmt.Sprint(kv.MaxValueLength+1, " bytes"))
+		}), uint64(size))
 		return nil
 	})
 	require.ErrorIs(t, err, kv.ErrValueTooLarge)
+	require.Zero(t, newestOf(t, b, "a"))
+}
+
+// A transaction frees the values that it has replaced, also within a loop.
+func TestTransactFreesReplacedValues(t *testing.T) {
+	const writes, size = 64, 1 << 20
+	heap := func() int64 {
+		var stats runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&stats)
+		return int64(stats.HeapAlloc)
+	}
+	value := make([]byte, size)
+	b := newBucket(t, kv.New(), kv.Config{})
+	addJobs(t, b, writes)
+	_, err := b.Transact(t.Context(), func(tx *kv.Tx) error {
+		before := heap()
+		for range tx.Keys("job.*") {
+			require.NoError(t, tx.Put("summary", value))
+			listTx(t, tx, "other.*")
+		}
+		require.Less(t, heap()-before, int64(writes*size/4))
+		return nil
+	})
+	require.NoError(t, err)
 }
 
 // In a closed database no method of a transaction takes a key for absent.

@@ -99,8 +99,8 @@ func (e *Engine) awaitRenewal(ctx context.Context, v *Version) error {
 func (e *Engine) SettledView(ctx context.Context) (*View, error) { return e.settledViewIf(ctx, nil) }
 
 // settledViewIf is SettledView, but returns nil if a condition is given and does not hold. That is
-// called with Engine.mu held, and with the time of the view.
-func (e *Engine) settledViewIf(ctx context.Context, holds func(now int64) bool) (*View, error) {
+// called with Engine.mu held.
+func (e *Engine) settledViewIf(ctx context.Context, holds func() bool) (*View, error) {
 	now := e.clock.now() // first, so that expireDue leaves nothing that had expired by then
 	e.expiry.expireDue()
 	e.mu.Lock()
@@ -113,7 +113,7 @@ func (e *Engine) settledViewIf(ctx context.Context, holds func(now int64) bool) 
 	if err := e.Err(); err != nil {
 		return nil, err
 	}
-	if holds != nil && !holds(now) {
+	if holds != nil && !holds() {
 		return nil, nil
 	}
 	return e.views.openAt(now), nil

@@ -26,7 +26,7 @@ type lease struct {
 	claim *reservation.Claim
 	timer *time.Timer // releases the claim
 	ends  time.Time
-	stale bool // the snapshot has failed to advance, and never will
+	stale *TxConflict // why the snapshot could not advance, or nil
 }
 
 func newLease(ctx context.Context, claim *reservation.Claim, d time.Duration) *lease {
@@ -51,14 +51,8 @@ func (tx *Tx) reserveKey(key string) {
 	if claim.HasKey(key) {
 		return
 	}
-	defer claim.AddKey(key)
-	if !tx.announce(func(other string) bool { return other == key }) {
-		return
-	}
-	v := tx.engine.index.visible(key)
-	if v != tx.view.newest(key) || v != nil && tx.engine.Expired(v) {
-		tx.advance()
-	}
+	tx.reserve(func(other string) bool { return other == key })
+	claim.AddKey(key)
 }
 
 // listReserved is List for an attempt with a lease. It reads batches of growing size, and reserves
@@ -99,51 +93,42 @@ func (tx *Tx) listReserved(r Range, writes overlay, values bool) iter.Seq[*Versi
 // reserveRange prepares a listing. Its noteRange narrows the reservation to what was read.
 func (tx *Tx) reserveRange(r *Range) {
 	keys := r.upTo("")
-	if !tx.closed && !tx.lease.claim.HasRange(keys) && tx.announce(keys.Match) {
-		tx.advance()
+	if !tx.closed && !tx.lease.claim.HasRange(keys) {
+		tx.reserve(keys.Match)
 	}
 }
 
-// announce reserves keys, waits for their writes that are under way, and reports whether the snapshot
-// may advance. The lease does not run during that wait, which depends on the disk alone.
-func (tx *Tx) announce(contains func(key string) bool) bool {
-	if tx.lease.stale {
-		return false
-	}
-	tx.lease.claim.Announce(contains)
-	resume := tx.lease.pause()
-	defer resume()
-	return tx.engine.writer.awaitWrites(tx.lease.ctx, contains) == nil
-}
-
-// advance replaces the snapshot by the published state, unless an earlier read no longer holds.
-func (tx *Tx) advance() {
-	var view *View
-	if tx.validatePublishedRanges() == nil { // most of the work, without the lock
-		holds := func(now int64) bool { return tx.isUndisturbed(now) || tx.validate(now) == nil }
-		view, _ = tx.engine.settledViewIf(tx.lease.ctx, holds) // the commit reports an error again
-	}
-	if view == nil {
-		tx.lease.stale = true
+// reserve takes the three steps for some keys. It ignores the errors of the context and of a closed
+// engine, which the commit returns.
+func (tx *Tx) reserve(contains func(key string) bool) {
+	l := tx.lease
+	if l.stale != nil {
 		return
 	}
-	tx.view.Close()
-	tx.setView(view)
+	l.claim.Announce(contains)
+	resume := l.pause() // these waits depend on the disk, not on the function
+	defer resume()
+	if tx.engine.writer.awaitWrites(l.ctx, contains) != nil {
+		return
+	}
+	view, _ := tx.engine.settledViewIf(l.ctx, func() bool {
+		l.stale = tx.revalidate()
+		return l.stale == nil
+	})
+	if view != nil {
+		tx.view.Close()
+		tx.setView(view)
+	}
 }
 
-// isUndisturbed is a shortcut of validate for a transaction that has read more keys than others have
-// written since its snapshot. Without it, a function that keeps advancing takes quadratic time
+// revalidate returns why the reads so far no longer hold, or nil. It visits them only if the claim was
+// disturbed, or else a function that keeps advancing would take quadratic time
 // (BenchmarkTransactCost). Engine.mu is held.
-func (tx *Tx) isUndisturbed(now int64) bool {
-	index := &tx.engine.index
-	last := index.published.Load()
-	if last-tx.revision >= uint64(len(tx.reads)) || now >= tx.expiresAt || tx.mayHaveLostVersions() {
-		return false
+func (tx *Tx) revalidate() *TxConflict {
+	e := tx.engine
+	now := e.clock.now()
+	if tx.lease.claim.IsUndisturbed() && now < tx.expiresAt && e.config.Load() == tx.view.config {
+		return nil
 	}
-	for v := index.revisions.next(tx.revision, last); v != nil; v = index.revisions.next(v.Revision, last) {
-		if tx.lease.claim.HasKey(v.Key) {
-			return false
-		}
-	}
-	return true
+	return tx.validate(now)
 }

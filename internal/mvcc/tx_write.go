@@ -26,8 +26,11 @@ func (tx *Tx) Check(w *Write) *Rejection {
 	if r := tx.view.config.checkSize(w); r != nil {
 		return r
 	}
-	if w.If == Always {
+	switch w.If {
+	case Always:
 		return nil
+	case IfAbsent:
+		return checkCondition(w, tx.Get(w.Key))
 	}
 	return checkCondition(w, tx.Newest(w.Key))
 }
@@ -39,19 +42,6 @@ func (tx *Tx) SizeWith(w *Write) int64 {
 		size -= int64(len(tx.writes[i].Value))
 	}
 	return size
-}
-
-// CannotFit reports whether values of a size make the commit exceed Config.MaxBytes, whatever they
-// replace.
-func (tx *Tx) CannotFit(size int64) bool {
-	limit := tx.view.config.MaxBytes
-	if limit == 0 || size <= limit || tx.keepsEveryWrite { // such writes can trim each other
-		return false
-	}
-	e := tx.engine
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return size > e.index.counts.Bytes // a bucket above its limit accepts writes that do not add to it
 }
 
 // Write adds a write that has passed Check, and copies its value.
@@ -77,14 +67,14 @@ func (tx *Tx) Write(w Write) {
 func (tx *Tx) provisional(w *Write) *Version {
 	var replaced *Version
 	if w.KeepTTL {
-		replaced = tx.Newest(w.Key)
+		replaced = tx.Get(w.Key)
 	}
 	v := &Version{Key: w.Key, Op: w.Op, Flags: w.Flags, Size: uint32(len(w.Value)), Created: tx.view.openedAt}
 	if len(w.Value) > 0 {
 		v.data = &w.Value[0]
 	}
 	v.Deadline = tx.view.config.deadlineOf(w, v.Created)
-	if isValue(replaced) {
+	if replaced != nil {
 		v.Deadline = tx.engine.Expires(replaced)
 	}
 	return v
@@ -116,7 +106,7 @@ func (w *Write) inherit(previous *Write) {
 func (tx *Tx) discard(i int) {
 	tx.size -= int64(len(tx.writes[i].Value))
 	tx.writes[i] = Write{Op: discarded}
-	if tx.listings == 0 {
+	if len(tx.loops) == 0 || i >= tx.loops[len(tx.loops)-1] {
 		tx.own.entries[i].data = nil
 	}
 }

@@ -52,7 +52,19 @@ type Claim struct {
 	reads     *Set // nil for an ordinary write
 	announced func(key string) bool
 	writes    []string
-	changed   chan struct{} // closed when it may reserve less than before; nil while nothing waits
+	disturbed bool // see IsUndisturbed
+
+	attemptEnded, announcementEnded signal
+}
+
+// A signal wakes the goroutines that wait for the next occurrence of an event. Table.mu guards it.
+type signal struct{ next chan struct{} }
+
+func (s *signal) notify() {
+	if s.next != nil {
+		close(s.next)
+		s.next = nil
+	}
 }
 
 // IsActive reports whether any key is reserved. It takes no lock.
@@ -89,11 +101,11 @@ func (c *Claim) Grant(ctx context.Context, reads *Set, writes []string) error {
 	c.endAttempt()
 	c.reads = reads
 	c.writes = writes
-	if err := t.await(ctx, func() *Claim { return c.conflictFrom(c.position.Prev(), c.ticket) }); err != nil {
+	if err := t.await(ctx, func() *signal { return c.conflictFrom(c.position.Prev(), c.ticket) }); err != nil {
 		return err
 	}
 	present := t.tickets // writers that arrive later could keep the transaction waiting for ever
-	if err := t.await(ctx, func() *Claim { return c.conflictFrom(t.writers.Back(), present) }); err != nil {
+	if err := t.await(ctx, func() *signal { return c.conflictFrom(t.writers.Back(), present) }); err != nil {
 		return err
 	}
 	t.granted = append(t.granted, c)
@@ -109,9 +121,15 @@ func (c *Claim) Admit(ctx context.Context) error {
 }
 
 func (c *Claim) admit(ctx context.Context) error {
-	return c.table.await(ctx, func() *Claim {
-		owner, _ := c.table.ownerOf(c.writes, c)
-		return owner
+	return c.table.await(ctx, func() *signal {
+		owner, key := c.table.ownerOf(c.writes, c)
+		switch {
+		case owner == nil:
+			return nil
+		case owner.reads.Contains(key):
+			return &owner.attemptEnded
+		}
+		return &owner.announcementEnded
 	})
 }
 
@@ -137,8 +155,8 @@ func (t *Table) Yield(ctx context.Context, reads *Set, writes []string) error {
 	probe := Claim{reads: reads, writes: writes}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if other := probe.conflictFrom(t.transactions.Back(), t.tickets); other != nil {
-		return t.awaitChange(ctx, other)
+	if ended := probe.conflictFrom(t.transactions.Back(), t.tickets); ended != nil {
+		return t.awaitSignal(ctx, ended)
 	}
 	return nil
 }
@@ -168,42 +186,42 @@ func (c *Claim) reserves(key string) bool {
 	return c.reads.Contains(key) || c.announced != nil && c.announced(key)
 }
 
-// await waits until blocker returns nil. Table.mu is held, but not while it waits.
-func (t *Table) await(ctx context.Context, blocker func() *Claim) error {
-	for other := blocker(); other != nil; other = blocker() {
-		if err := t.awaitChange(ctx, other); err != nil {
+// await waits for the signals that blocker returns, until it returns nil.
+func (t *Table) await(ctx context.Context, blocker func() *signal) error {
+	for s := blocker(); s != nil; s = blocker() {
+		if err := t.awaitSignal(ctx, s); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// awaitChange waits until a claim ends an attempt or an announcement, or is released.
-func (t *Table) awaitChange(ctx context.Context, c *Claim) error {
-	if c.changed == nil {
-		c.changed = make(chan struct{})
+// awaitSignal waits for a signal, or until ctx is done. Table.mu is held, but not while it waits.
+func (t *Table) awaitSignal(ctx context.Context, s *signal) error {
+	if s.next == nil {
+		s.next = make(chan struct{})
 	}
-	changed := c.changed
+	next := s.next
 	t.mu.Unlock()
 	defer t.mu.Lock()
 	select {
-	case <-changed:
+	case <-next:
 	case <-ctx.Done():
 	}
 	return ctx.Err()
 }
 
-// conflictFrom returns the nearest claim up to a ticket that is expected to conflict with c, from a
-// position towards the front of its queue. Waiting for the nearest one makes each release wake few
-// goroutines.
-func (c *Claim) conflictFrom(position *list.Element, ticket uint64) *Claim {
+// conflictFrom finds the nearest claim up to a ticket that is expected to conflict with c, from a
+// position towards the front of its queue. It returns the signal of its end, or nil. Waiting for the
+// nearest claim makes each release wake few goroutines.
+func (c *Claim) conflictFrom(position *list.Element, ticket uint64) *signal {
 	for ; position != nil; position = position.Prev() {
 		other := position.Value.(*Claim)
 		if other.ticket > ticket {
 			continue
 		}
 		if slices.ContainsFunc(c.writes, other.reads.Contains) || slices.ContainsFunc(other.writes, c.reads.Contains) {
-			return other
+			return &other.attemptEnded
 		}
 	}
 	return nil
@@ -255,11 +273,33 @@ func (c *Claim) AddRange(p subject.Pattern) {
 
 // endAnnouncement lets the writers proceed that only the announcement has made wait.
 func (c *Claim) endAnnouncement() {
-	if c.announced == nil {
-		return
-	}
 	c.announced = nil
-	c.wakeWaiters()
+	c.announcementEnded.notify()
+}
+
+// NoteChange tells the claims that have reserved a key that it has changed nevertheless.
+func (t *Table) NoteChange(key string) {
+	if t.IsActive() {
+		t.noteChange(key)
+	}
+}
+
+func (t *Table) noteChange(key string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, c := range t.granted {
+		c.disturbed = c.disturbed || c.reserves(key)
+	}
+}
+
+// IsUndisturbed reports whether a granted claim is still held, and no reserved key has changed since
+// the last call.
+func (c *Claim) IsUndisturbed() bool {
+	c.table.mu.Lock()
+	defer c.table.mu.Unlock()
+	disturbed := c.disturbed
+	c.disturbed = false
+	return !disturbed && c.position != nil
 }
 
 // Release removes the claim from its table. Further calls do nothing.
@@ -285,13 +325,6 @@ func (c *Claim) endAttempt() {
 		t.granted = nil
 		t.active.Store(false)
 	}
-	c.announced = nil
-	c.wakeWaiters()
-}
-
-func (c *Claim) wakeWaiters() {
-	if c.changed != nil {
-		close(c.changed)
-		c.changed = nil
-	}
+	c.endAnnouncement()
+	c.attemptEnded.notify()
 }
