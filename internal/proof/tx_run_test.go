@@ -31,17 +31,18 @@ const (
 
 // A txHistory records the transactions of a bucket.
 type txHistory struct {
-	seed  uint64
-	ttl   time.Duration // of the bucket
-	hot   bool          // many goroutines contend for the keys, and functions do not sleep
-	start txState       // the state of the bucket before the first transaction
+	seed         uint64
+	ttl          time.Duration // of the bucket
+	limitMarkers bool          // the bucket writes them
+	hot          bool          // many goroutines contend for the keys, and functions do not sleep
+	start        txState       // the state of the bucket before the first transaction
 
 	newest atomic.Uint64 // the greatest revision that a transaction has returned
 
-	mu      sync.Mutex           // guards the fields below
-	created map[uint64]time.Time // of the revisions that a watcher has delivered, without limit markers
-	done    []txRecord
-	events  map[txEvent]int // may be nil
+	mu        sync.Mutex          // guards the fields below
+	delivered map[uint64]kv.Entry // by a watcher, by revision
+	done      []txRecord
+	events    map[txEvent]int // may be nil
 }
 
 // A txEvent is an outcome of an attempt. The tests count events to check their coverage.
@@ -50,7 +51,7 @@ type txEvent struct {
 	attempt int // reservedAttempt also stands for all later attempts
 }
 
-var txEventKinds = []string{"commit", "conflict", "expiry", "deadline"}
+var txEventKinds = []string{"commit", "intermediate write", "conflict", "expiry", "deadline"}
 
 // A txRecord describes the last attempt of a transaction.
 type txRecord struct {
@@ -69,7 +70,7 @@ func (h *txHistory) run(t *testing.T, b *kv.Bucket) {
 	if h.hot {
 		goroutines = 16
 	}
-	h.created = map[uint64]time.Time{}
+	h.delivered = map[uint64]kv.Entry{}
 	w, err := b.Watch(t.Context(), ">", kv.UpdatesOnly(), kv.EveryRevision(1e6))
 	require.NoError(t, err)
 	defer w.Stop()
@@ -99,11 +100,11 @@ func randomMillis(rng *rand.Rand, n int) time.Duration {
 // recordRevisions records the revisions that a watcher delivers, until it stops.
 func (h *txHistory) recordRevisions(w *kv.Watcher) {
 	for e, err := range w.Events(context.Background()) {
-		if err != nil || e.Operation == kv.Purge { // transactions do not purge
+		if err != nil || e.Gone {
 			continue
 		}
 		h.mu.Lock()
-		h.created[e.Revision] = e.Created
+		h.delivered[e.Revision] = e.Entry
 		h.mu.Unlock()
 	}
 }
@@ -155,16 +156,12 @@ func (h *txHistory) randomPlan(rng *rand.Rand) txPlan {
 func (plan txPlan) runSteps(tx *kv.Tx, rng *rand.Rand, r *txRecord) error {
 	r.began = time.Now()
 	r.steps = nil
-	r.writes = 0
 	for range plan.steps {
-		s := randomStep(rng, plan.readOnly)
+		s := randomStep(rng, plan.readOnly, r.steps)
 		if err := s.run(tx); err != nil {
 			return err
 		}
 		r.steps = append(r.steps, s)
-		if s.writes() {
-			r.writes++
-		}
 		yield()
 		if plan.slow && rng.IntN(3) == 0 {
 			time.Sleep(randomMillis(rng, 1000))
@@ -205,7 +202,6 @@ func (h *txHistory) transact(t *testing.T, b *kv.Bucket, rng *rand.Rand) {
 		}
 		if plan.aborts {
 			r.revision = tx.Revision()
-			r.writes = 0
 			return errAbort
 		}
 		return nil
@@ -225,7 +221,12 @@ func (h *txHistory) transact(t *testing.T, b *kv.Bucket, rng *rand.Rand) {
 	default:
 		require.NoError(t, err)
 		r.revision = revision
+		published, intermediate := splitWrites(r.steps)
+		r.writes = len(published)
 		h.count("commit", attempt)
+		if len(intermediate) > 0 {
+			h.count("intermediate write", attempt)
+		}
 	}
 	h.add(r)
 }
@@ -296,10 +297,16 @@ var txKeys = []string{"a", "b", "x.1", "x.2", "x.3", "x.4", "y.1", "y.2"}
 // oneOf returns a random element.
 func oneOf[T any](rng *rand.Rand, of ...T) T { return of[rng.IntN(len(of))] }
 
-func randomStep(rng *rand.Rand, readOnly bool) txStep {
+// randomStep returns a step to follow the earlier ones. It often uses one of their keys again.
+func randomStep(rng *rand.Rand, readOnly bool, earlier []txStep) txStep {
 	s := txStep{
-		do:  oneOf(rng, "get", "list", "put", "delete", "create", "update"),
+		do:  oneOf(rng, "get", "list", "put", "delete", "purge", "create", "update"),
 		key: oneOf(rng, txKeys...),
+	}
+	if len(earlier) > 0 && rng.IntN(3) == 0 {
+		if other := oneOf(rng, earlier...); other.do != "list" {
+			s.key = other.key
+		}
 	}
 	if readOnly {
 		s.do = oneOf(rng, "get", "list")
@@ -313,13 +320,24 @@ func randomStep(rng *rand.Rand, readOnly bool) txStep {
 		s.keepTTL = rng.IntN(4) == 0
 	}
 	s.value = fmt.Sprint(rng.Uint32())
-	if s.do == "delete" {
+	if s.operation() != kv.Put {
 		s.value = ""
 	}
 	return s
 }
 
-// writes reports whether the step has written a revision.
+// operation returns the operation of a step that writes.
+func (s *txStep) operation() kv.Operation {
+	switch s.do {
+	case "delete":
+		return kv.Delete
+	case "purge":
+		return kv.Purge
+	}
+	return kv.Put
+}
+
+// writes reports whether the step is a write that was accepted.
 func (s *txStep) writes() bool { return s.do != "get" && s.do != "list" && s.answer != rejected }
 
 // run runs the step, and sets its answer. An error stops the transaction.
@@ -377,6 +395,8 @@ func (s *txStep) write(tx *kv.Tx) error {
 	switch s.do {
 	case "delete":
 		return tx.Delete(s.key)
+	case "purge":
+		return tx.Purge(s.key)
 	case "create":
 		return tx.Create(s.key, []byte(s.value), opts...)
 	case "update": // only if the key has a value
