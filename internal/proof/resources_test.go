@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/store/filestore/vfs"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 
@@ -28,8 +29,8 @@ const (
 	diskSlack       = 256 << 10 // for the reserve, and for segments that are not full
 
 	// diskSizeTolerance is by how much the sum of Status.DiskSize may differ from the files of the
-	// buckets. It covers the manifests, and the preallocation of an active and a next segment.
-	diskSizeTolerance = 2*resourceSegmentSize + 4<<10
+	// buckets. It covers the manifests.
+	diskSizeTolerance = 4 << 10
 
 	// maxGoroutines is how many goroutines a busy database may run, whatever its size.
 	maxGoroutines = 4
@@ -76,7 +77,42 @@ func (p resourcePlace) open() (*kv.DB, error) {
 	case p.disk != nil:
 		return kv.Open(p.dir, kv.SegmentSize(resourceSegmentSize), kv.FileSystem(p.disk))
 	}
-	return kv.Open(p.dir, kv.SegmentSize(resourceSegmentSize), kv.SyncNever())
+	return kv.Open(p.dir, kv.SegmentSize(resourceSegmentSize), kv.FileSystem(unsyncedOS{}), kv.SyncNever())
+}
+
+// An unsyncedOS is the real file system without fsync. Even with SyncNever, a run rotates and
+// compacts hundreds of segments, and would mostly wait for the disk.
+type unsyncedOS struct{ vfs.OS }
+
+type (
+	unsyncedDir    struct{ vfs.Dir }
+	unsyncedFile   struct{ vfs.File }
+	unsyncedMapper struct{ vfs.Mapper }
+)
+
+func (unsyncedDir) Sync() error    { return nil }
+func (unsyncedFile) Sync() error   { return nil }
+func (unsyncedMapper) Sync() error { return nil }
+
+func (u unsyncedOS) Create(name string) (vfs.File, error)    { return unsynced(u.OS.Create(name)) }
+func (u unsyncedOS) OpenWrite(name string) (vfs.File, error) { return unsynced(u.OS.OpenWrite(name)) }
+
+func (u unsyncedOS) OpenDir(name string) (vfs.Dir, error) {
+	dir, err := u.OS.OpenDir(name)
+	if err != nil {
+		return nil, err
+	}
+	return unsyncedDir{dir}, nil
+}
+
+func unsynced(file vfs.File, err error) (vfs.File, error) {
+	if err != nil {
+		return nil, err
+	}
+	if mapper, ok := file.(vfs.Mapper); ok {
+		return unsyncedMapper{mapper}, nil
+	}
+	return unsyncedFile{file}, nil
 }
 
 // A dirSize is the total length of the files of a directory.
