@@ -83,3 +83,17 @@ func TestLockedByAnotherContainer(t *testing.T) {
 	require.NoError(t, os.WriteFile(marker, format.OpenMarker(os.Getpid(), "ANOTHERCONTAINER"), 0o600))
 	require.Equal(t, &store.LockedError{Dir: b.dir, PID: os.Getpid(), Elsewhere: true}, locked())
 }
+
+// An older opening without writes closes without an error, but leaves the token of the new writer.
+func TestEmptiedDirectoryWithoutWrites(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("Windows does not remove the lock file of an open directory")
+	}
+	old := newBucket(t, filestore.Options{FS: unsynced{}})
+	empty(t, old.dir)
+	now := open(t, old.dir, old.opts)
+	before := files(t, old.dir)
+	require.NoError(t, old.backend.Close())
+	require.Equal(t, before, files(t, old.dir))
+	require.NoError(t, now.Close())
+}

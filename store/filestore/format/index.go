@@ -45,8 +45,20 @@ func (w *IndexWriter) Reset() {
 	if cap(w.entries) > maxReusedIndex {
 		w.entries = nil
 	}
+	if cap(w.trimmed) > maxReusedIndex {
+		w.trimmed = nil
+	}
 	entries := append(w.entries[:0], make([]byte, indexPrefixLen)...)
 	*w = IndexWriter{entries: entries, trimmed: w.trimmed[:0]}
+}
+
+// Shrink releases the buffers of which the index uses less than a quarter.
+func (w *IndexWriter) Shrink() {
+	for _, buf := range []*[]byte{&w.entries, &w.trimmed} {
+		if len(*buf) < cap(*buf)/4 {
+			*buf = append([]byte(nil), *buf...)
+		}
+	}
 }
 
 // Grow allocates space for an index of n bytes.

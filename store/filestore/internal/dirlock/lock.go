@@ -110,7 +110,13 @@ func (l *Lock) WasClean() bool { return l != nil && l.wasClean }
 
 // MarkClean tells the next writer that everything in the directory is durable. The mark need not
 // be durable itself: after a power cut, everything that can be read is durable.
-func (l *Lock) MarkClean() error { return l.write(format.Marker(0)) }
+// It fails if another writer has taken over the directory.
+func (l *Lock) MarkClean() error {
+	if err := l.CheckToken(); err != nil {
+		return err
+	}
+	return l.write(format.Marker(0))
+}
 
 // Close unlocks the directory.
 func (l *Lock) Close() error {

@@ -37,12 +37,14 @@ const (
 	markerShare = 32
 	// shrinkFactor is how many times too large the ballast must be before it is truncated.
 	shrinkFactor = 4
+	// segmentGrowth bounds the segment that a log reports, as a multiple of the size that it reports.
+	segmentGrowth = 3
 	// writeSize is the size of one write to the ballast.
 	writeSize = 1 << 16
 )
 
 // A Reserve is the reserved space of a database directory. It is safe for concurrent use.
-// IsDepleted, Wait, Refill and Use also accept a nil Reserve, which has no space.
+// IsDepleted, Wait, Refill, Shrink and Use also accept a nil Reserve, which has no space.
 type Reserve struct {
 	fsys      vfs.FS
 	dir       string
@@ -90,6 +92,7 @@ func (r *Reserve) Account(delta, segment int64) {
 	defer r.mu.Unlock()
 	r.databaseSize += delta
 	r.largestSegment = max(r.largestSegment, segment)
+	r.largestSegment = min(r.largestSegment, segmentGrowth*r.databaseSize) // it may be gone
 
 	forMarkers := min(r.databaseSize/markerShare, r.largestSegment)
 	needed := r.largestSegment + forMarkers + r.nameSpace
@@ -167,6 +170,16 @@ func (r *Reserve) Refill() {
 	}
 }
 
+// Shrink truncates the ballast if it is far too large for the database.
+func (r *Reserve) Shrink() {
+	if r == nil {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.shrink()
+}
+
 // Lend frees some space for delete markers, and reports whether it has. It keeps the space that
 // compaction needs to copy a segment.
 func (r *Reserve) Lend() bool {
@@ -219,7 +232,7 @@ func (r *Reserve) lend(keep int64) bool {
 		if !r.removeBallast() {
 			return false
 		}
-		_ = r.resize(size) // otherwise delete markers could take all space
+		_ = r.extend(size) // otherwise delete markers could take all space
 	}
 	r.depleted.Store(true)
 	return true
@@ -259,7 +272,8 @@ func (r *Reserve) removeSpare() bool {
 // the directory cannot have a reserve, which must not stop writes.
 func (r *Reserve) refill() error {
 	r.measure()
-	err := r.resize(r.target)
+	r.shrink()
+	err := r.extend(r.target)
 	if err == nil {
 		err = r.createSpare()
 	}
@@ -284,12 +298,15 @@ func (r *Reserve) createSpare() error {
 	return nil
 }
 
-// resize extends the ballast to size, or truncates it if it is far too large. It writes random
-// bytes, because some file systems compress data.
-func (r *Reserve) resize(size int64) error {
-	if r.size > shrinkFactor*size {
-		_ = r.truncate(size) // the next call retries
+func (r *Reserve) shrink() {
+	if r.size > shrinkFactor*r.target {
+		_ = r.truncate(r.target) // the next call retries
 	}
+}
+
+// extend extends the ballast to size. It writes random bytes, because some file systems compress
+// data.
+func (r *Reserve) extend(size int64) error {
 	if r.size >= size {
 		return nil
 	}

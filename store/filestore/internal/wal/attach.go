@@ -35,6 +35,7 @@ func (l *Log) Attach(name string, data []byte) error {
 		return err
 	}
 	path := bucketdir.AttachmentPath(l.dir, name)
+	before := l.sizeOfOther(path)
 	var err error
 	if len(data) > 0 {
 		err = fsutil.ReplaceFile(l.env.FS, path, path+fsutil.TempSuffix, data, nil)
@@ -46,6 +47,11 @@ func (l *Log) Attach(name string, data []byte) error {
 	}
 	if err != nil {
 		return err
+	}
+	if l.usage.measured {
+		l.usage.others.Add(int64(len(data)) - before)
+	} else {
+		l.measureOthers()
 	}
 	return vfs.SyncDir(l.env.FS, l.dir)
 }

@@ -12,6 +12,19 @@ func (l *Log) chooseSegments() []*segment {
 	if l.compaction.urgentRatio > 0 {
 		return l.chooseForSpace(l.compaction.urgentRatio)
 	}
+	// A sweep alternates with other steps, so that it ends and new garbage stays bounded.
+	forSweep := l.chooseForSweep()
+	if forSweep != nil && l.compaction.steps%2 == 0 {
+		return forSweep
+	}
+	if forGarbage := l.chooseForGarbage(); forGarbage != nil {
+		return forGarbage
+	}
+	return forSweep
+}
+
+// chooseForGarbage returns the segments that background compaction rewrites next, or nil.
+func (l *Log) chooseForGarbage() []*segment {
 	if l.env.Reserve.IsDepleted() {
 		return l.chooseForSpace(fullDiskRatio)
 	}
@@ -42,7 +55,7 @@ func (l *Log) worstSegment(minRatio float64, eligible func(*segment) bool) int {
 func (l *Log) chooseForSpace(minRatio float64) []*segment {
 	stalled := l.isStalled()
 	worst := l.worstSegment(minRatio, func(seg *segment) bool {
-		return !seg.corrupt && (!stalled || seg.liveRecords == 0)
+		return seg.corrupt == nil && (!stalled || seg.liveRecords == 0)
 	})
 	if worst < 0 {
 		return nil
@@ -76,7 +89,7 @@ func (l *Log) chooseSmallSegments() []*segment {
 		to := from
 		for ; to < len(l.segments); to++ {
 			seg := l.segments[to]
-			if seg.corrupt || total+seg.compactedSize() > limit {
+			if seg.corrupt != nil || total+seg.compactedSize() > limit {
 				break
 			}
 			total += seg.compactedSize()
@@ -92,7 +105,7 @@ func (l *Log) chooseSmallSegments() []*segment {
 // isWorthRewriting reports whether a segment has at least half the share of garbage that starts
 // compaction.
 func (l *Log) isWorthRewriting(seg *segment) bool {
-	return !seg.corrupt && float64(seg.garbage) > float64(seg.size)*l.env.GarbageRatio/2
+	return seg.corrupt == nil && float64(seg.garbage) > float64(seg.size)*l.env.GarbageRatio/2
 }
 
 // excessGarbage returns by how many bytes the garbage of the log exceeds Env.GarbageRatio, counting

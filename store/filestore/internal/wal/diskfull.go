@@ -1,9 +1,6 @@
 package wal
 
-import (
-	"context"
-	"time"
-)
+import "time"
 
 // A full disk can fail a write, or only the sync after it:
 //
@@ -49,11 +46,12 @@ func (l *Log) compactForSpace(ratio float64) bool {
 	stepsBefore := c.steps
 	l.mu.Unlock()
 
-	_ = l.Compact(context.Background()) // the error of the append is more useful
+	_ = l.compactWhile(func() bool { return true }) // the error of the append is more useful
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	c.urgentRatio = 0
+	c.changed.Broadcast() // sweeps continue
 	return rotated || c.steps > stepsBefore
 }
 
@@ -97,6 +95,8 @@ func (l *Log) tryFreezeIfPoisoned() bool {
 		return false
 	}
 	defer l.work.Done()
+	l.maintenanceMu.Lock()
+	defer l.maintenanceMu.Unlock()
 	if !l.appendMu.TryLock() {
 		return false
 	}

@@ -16,12 +16,13 @@ const (
 )
 
 // An idleCheck is a timer that runs while a log has recent writes. It stops the log if the active
-// segment was moved, and closes the descriptors of the log once it is idle.
+// segment was moved, and releases the descriptors and buffers of the log once it is idle.
 type idleCheck struct {
 	mu              sync.Mutex  // guards changes of the other fields
 	timer           *time.Timer // nil while the log is idle
 	holdsDescriptor atomic.Bool // the log counts in Env.descriptorHolders
 	written         atomic.Bool // since the last check
+	releaseDue      atomic.Bool // the next append calls releaseWhileBusy
 }
 
 // scheduleIdleCheck is called after each write or sync, which may have opened a descriptor.
@@ -56,16 +57,25 @@ func (l *Log) checkIdle() {
 	defer l.work.Done()
 	err := l.withActive(func(seg *segment, _ int64) error { return seg.checkInPlace() })
 	_ = l.stopIfFatal(err) // the next append returns it
+	if idle := l.endInterval(); idle {
+		l.releaseWhenIdle()
+	}
+}
 
+// endInterval reports whether the log has become idle, and closes its descriptors then. Otherwise
+// it schedules the next check.
+func (l *Log) endInterval() (idle bool) {
 	c := &l.idle
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if written := c.written.Swap(false); written {
+		c.releaseDue.Store(true)
 		c.timer.Reset(idleInterval)
-		return
+		return false
 	}
 	c.timer = nil
 	l.closeDescriptors()
+	return true
 }
 
 // stopIdleCheck is for Close, after all work has finished.

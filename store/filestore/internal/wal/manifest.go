@@ -46,7 +46,11 @@ func (l *Log) editManifest(edit func(m *format.Manifest)) error {
 }
 
 func (l *Log) writeManifest(m *format.Manifest, prerequisite func() error) error {
-	return bucketdir.WriteManifest(l.env.FS, l.dir, m, prerequisite)
+	if err := bucketdir.WriteManifest(l.env.FS, l.dir, m, prerequisite); err != nil {
+		return err
+	}
+	l.countManifest(m)
+	return nil
 }
 
 // Delete deletes the bucket atomically. Close removes its files; if the log is closed already, the

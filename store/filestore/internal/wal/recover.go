@@ -1,7 +1,6 @@
 package wal
 
 import (
-	"context"
 	"errors"
 	"io"
 	"math"
@@ -67,7 +66,7 @@ func (l *Log) load() (torn *TornTail, err error) {
 		l.freeze()
 	}
 	l.indexesPending.Store(true)
-	l.accountSize(l.Size())
+	l.accountSize(l.listedSize())
 	return torn, nil
 }
 
@@ -97,7 +96,7 @@ func (l *Log) openOrReuse(entry format.Segment, reuse []*segment) (*segment, err
 			return seg, nil
 		}
 	}
-	return openSegment(l.env.FS, l.dir, l.manifest.Bucket, entry)
+	return l.openSegment(entry)
 }
 
 // verifyIndexes compares the checksums of the indexes of all sealed segments.
@@ -153,6 +152,7 @@ func (s *segment) scan(frames *format.Scanner, limit int64, visit func(*format.F
 		if err != nil {
 			return false, err
 		}
+		s.setFileSize(size)
 		frames.Reset(min(size, limit))
 		frame, err := frames.NextActive()
 		for err == nil && visit(frame) {
@@ -183,6 +183,7 @@ func (l *Log) freeze() {
 	l.frozen = seg
 	l.active = nil
 	l.trimsSealed = false
+	l.releaseIndex()
 }
 
 // Recover prepares a loaded log for appends. It can be called again, and then does the remaining
@@ -242,8 +243,8 @@ func (l *Log) awaitFrozenCopy() error {
 	err := l.compaction.err
 	stalled := l.isStalled()
 	l.mu.RUnlock()
-	if !stalled || err == nil { // a concurrent call of Compact has just reset the error
-		err = l.Compact(context.Background())
+	if !stalled || err == nil { // a concurrent call has just reset the error
+		err = l.compactWhile(func() bool { return l.frozen != nil || len(l.compaction.sweeps) == 0 })
 	}
 	switch {
 	case !l.hasFrozen():
@@ -275,11 +276,12 @@ func (l *Log) loadIndexes() error {
 	}
 	l.manifestMu.Lock()
 	defer l.manifestMu.Unlock()
-	l.mu.Lock()
-	defer l.mu.Unlock()
 	if !l.indexesPending.Load() || l.closed.Load() {
 		return nil
 	}
+	l.measureOthers()
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	trimmed, err := l.decodeIndexes(nil)
 	if err != nil {
 		return err

@@ -9,6 +9,7 @@ import (
 	"github.com/revkv/kv/store/filestore/format"
 	"github.com/revkv/kv/store/filestore/internal/bucketdir"
 	"github.com/revkv/kv/store/filestore/internal/fsutil"
+	"github.com/revkv/kv/store/filestore/internal/reserve"
 	"github.com/revkv/kv/store/filestore/vfs"
 )
 
@@ -18,6 +19,8 @@ const (
 	segmentsPerLog = 16
 	// segmentSizeRange is the ratio of Env.SegmentSize to the segment size of a small log.
 	segmentSizeRange = 8
+	// firstAccountAt is the size at which a growing active segment is first reported to the reserve.
+	firstAccountAt = 2 * reserve.MinSize
 )
 
 // segmentSize returns the size at which a segment of this log is sealed. l.mu is held.
@@ -125,7 +128,7 @@ func (l *Log) sealActive(next *segment) error {
 		return errRecoveryPending
 	}
 	seg := l.active
-	keep := seg != nil && (seg.liveRecords > 0 || l.trimsSealed || l.hasPins())
+	keep := seg != nil && (seg.liveRecords > 0 || l.trimsSealed)
 
 	m := *l.manifest
 	m.Newest = l.newest
@@ -151,16 +154,20 @@ func (l *Log) sealActive(next *segment) error {
 		return l.stopIfFatal(err)
 	}
 	l.manifest = &m
+	var dropped []*segment
+	if seg != nil && !keep {
+		seg.obsolete.Store(true)
+		seg.closeDescriptor() // a pin may keep the file for long
+		dropped = []*segment{seg}
+	}
 
 	l.mu.Lock()
 	if keep {
 		seg.markSealed(sealedSize, l.index.TrimmedLen())
 		l.segments = append(slices.Clip(l.segments), seg)
 	}
-	if next != nil {
-		next.addedAfterPin = l.pins.last
-	}
 	l.active = next
+	unpinned := l.pins.retire(dropped...)
 	l.rotateAt = l.segmentSize()
 	l.compaction.requestCheck()
 	l.mu.Unlock()
@@ -168,11 +175,29 @@ func (l *Log) sealActive(next *segment) error {
 	l.publishManifest()
 	l.index.Reset()
 	l.trimsSealed = false
+	l.rotatedRecently = true
 	if keep {
 		fsutil.Detach(seg.file)
-	} else if seg != nil {
-		seg.remove()
 	}
+	releaseAll(unpinned)
+	return nil
+}
+
+// sealEarly seals the active segment before it is full, so that compaction can rewrite it.
+// l.appendMu is held, and all appends are published.
+func (l *Log) sealEarly() error {
+	l.manifestMu.Lock()
+	defer l.manifestMu.Unlock()
+	if err := l.checkOwned(); err != nil {
+		return err
+	}
+	extended := l.active.Extended
+	if err := l.env.Reserve.Use(func() error { return l.rotate(extended) }); err != nil {
+		return err
+	}
+	l.active.closeDescriptor() // the log may be idle
+	l.releaseBuffers()
+	l.accountAt = firstAccountAt
 	return nil
 }
 
@@ -209,7 +234,7 @@ func (l *Log) prepare() {
 	if l.fatalError() != nil || l.deleted || l.active == nil {
 		return
 	}
-	l.accountSize(l.Size())
+	l.accountSize(l.listedSize())
 	if !l.nextPrepared.Load() || l.next != nil {
 		return
 	}
@@ -253,8 +278,9 @@ func (l *Log) createSegment() (*segment, error) {
 	encoded := header.Encode()
 	end := int64(len(encoded))
 	seg := &segment{Header: header, fsys: l.env.FS, name: name, file: file, start: end, end: end, size: end}
+	seg.usage = l.usage
 	seg.ref()
-	if _, err := file.WriteAt(encoded, 0); err != nil {
+	if err := seg.writeAt(encoded, 0); err != nil {
 		seg.remove()
 		return nil, err
 	}

@@ -34,8 +34,13 @@ func (s *segment) preallocate(end int64) {
 	} else {
 		_, err = s.file.WriteAt(zeros[:s.allocated-end], end)
 	}
-	if err != nil {
-		s.allocated = math.MaxInt64 // writeIndex truncates the file
+	if err == nil {
+		s.setFileSize(s.allocated)
+		return
+	}
+	s.allocated = math.MaxInt64 // writeIndex truncates the file
+	if size, err := s.file.Size(); err == nil {
+		s.setFileSize(size)
 	}
 }
 
@@ -52,12 +57,12 @@ func (s *segment) markExtended() error {
 
 // writeIndex appends the index to the frames, and makes the file durable.
 func (s *segment) writeIndex(index []byte) error {
-	if _, err := s.file.WriteAt(index, s.end); err != nil {
+	if err := s.writeAt(index, s.end); err != nil {
 		return err
 	}
 	size := s.end + int64(len(index))
 	if size < s.allocated {
-		if err := s.file.Truncate(size); err != nil {
+		if err := s.truncateTo(size); err != nil {
 			return err
 		}
 	}
@@ -136,7 +141,7 @@ func (s *segment) truncate() error {
 	s.allocated = 0
 	synced := min(s.synced.Swap(0), s.end) // the new length is not durable yet
 
-	err = s.file.Truncate(s.end)
+	err = s.truncateTo(s.end)
 	s.needsTruncate = fsutil.IsFull(err) || fsutil.IsDenied(err) && !s.poisoned.Load()
 	if s.needsTruncate {
 		s.allocated = math.MaxInt64 // writeIndex truncates the file

@@ -1,0 +1,145 @@
+package wal
+
+import (
+	"errors"
+	"io/fs"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+
+	"github.com/revkv/kv/store/filestore/format"
+	"github.com/revkv/kv/store/filestore/internal/bucketdir"
+	"github.com/revkv/kv/store/filestore/internal/fsutil"
+	"github.com/revkv/kv/store/filestore/vfs"
+)
+
+// diskUsage counts the bytes in the directory of a bucket as its files change, so that Size needs
+// no I/O.
+type diskUsage struct {
+	segments atomic.Int64 // all that the log has opened or created, until their files are removed
+	manifest atomic.Int64
+	others   atomic.Int64 // attachments; for a reader also the segments that no manifest lists
+	measured bool         // others is known; guarded by Log.manifestMu
+
+	mu        sync.Mutex
+	unremoved []obsoleteFile // their removal has failed
+}
+
+// An obsoleteFile is the closed file of a segment that has left the log.
+type obsoleteFile struct {
+	name string
+	size int64
+}
+
+// remove removes a file. After an error it still counts, until retryRemovals succeeds.
+func (u *diskUsage) remove(fsys vfs.FS, f obsoleteFile) error {
+	err := fsutil.RemoveIfExists(fsys, f.name)
+	if err == nil {
+		u.segments.Add(-f.size)
+		return nil
+	}
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.unremoved = append(u.unremoved, f)
+	return err
+}
+
+// retryRemovals removes the files whose removal has failed.
+func (u *diskUsage) retryRemovals(fsys vfs.FS) error {
+	u.mu.Lock()
+	files := u.unremoved
+	u.unremoved = nil
+	u.mu.Unlock()
+	var errs []error
+	for _, f := range files {
+		errs = append(errs, u.remove(fsys, f))
+	}
+	return errors.Join(errs...)
+}
+
+// Size implements store.Compacter. It includes preallocated space, the output of a running
+// compaction, replaced segments that still exist, attachments and the manifest. A log that has only
+// its manifest is empty, and has size 0.
+func (l *Log) Size() int64 {
+	contents := l.usage.segments.Load() + l.usage.others.Load()
+	if contents == 0 {
+		return 0
+	}
+	return contents + l.usage.manifest.Load()
+}
+
+// listedSize returns the size of the segments that the manifest lists, without preallocated space.
+func (l *Log) listedSize() int64 {
+	l.mu.RLock()
+	defer l.mu.RUnlock()
+	var size int64
+	for _, seg := range l.allSegments() {
+		size += seg.size
+	}
+	return size
+}
+
+// setFileSize records the length of the file.
+func (s *segment) setFileSize(size int64) {
+	before := s.fileSize.Swap(size)
+	s.usage.segments.Add(size - before)
+}
+
+// writeAt writes to the file, and records its new length.
+func (s *segment) writeAt(p []byte, offset int64) error {
+	n, err := s.file.WriteAt(p, offset)
+	if end := offset + int64(n); end > s.fileSize.Load() {
+		s.setFileSize(end)
+	}
+	return err
+}
+
+// truncateTo sets the length of the file, and records it.
+func (s *segment) truncateTo(size int64) error {
+	if err := s.file.Truncate(size); err != nil {
+		return err
+	}
+	s.setFileSize(size)
+	return nil
+}
+
+// countManifest records the size of the current manifest.
+func (l *Log) countManifest(m *format.Manifest) {
+	data, _ := m.Encode() // it was read or written in this form
+	l.usage.manifest.Store(int64(len(data)))
+}
+
+// measureOthers finds the size of the files that the log does not hold open. Errors make the result
+// too small, and must not fail a read or a write. l.manifestMu is held.
+func (l *Log) measureOthers() {
+	l.countManifest(l.manifest)
+	names, err := l.env.FS.List(l.dir)
+	l.usage.measured = err == nil
+	if err != nil {
+		return
+	}
+	listed := map[string]bool{}
+	for _, entry := range l.manifest.Segments {
+		listed[format.SegmentName(entry.Number)] = true
+	}
+	var total int64
+	for _, name := range names {
+		unlisted := l.env.ReadOnly && format.IsSegment(name) && !listed[name]
+		if unlisted || bucketdir.IsAttachment(name) {
+			total += l.sizeOfOther(filepath.Join(l.dir, name))
+		}
+	}
+	l.usage.others.Store(total)
+}
+
+// sizeOfOther returns the size of a file, or 0 if it is missing or unreadable. l.manifestMu is held.
+func (l *Log) sizeOfOther(path string) int64 {
+	size, err := fsutil.FileSize(l.env.FS, path)
+	if err == nil {
+		return size
+	}
+	if !errors.Is(err, fs.ErrNotExist) {
+		l.usage.measured = false
+	}
+	return 0
+}
