@@ -272,7 +272,7 @@ func TestBuffersShrink(t *testing.T) {
 		"many appends": func(b *bucket) { b.burst(300_000, 10_000, 0) },
 		"large append": func(b *bucket) { b.burst(200_000, 200_000, 0) },
 		"large value":  func(b *bucket) { b.burst(1, 1, 8<<20) },
-		"medium value": func(b *bucket) { b.burst(1, 1, 800<<10) },
+		"medium value": func(b *bucket) { b.burst(1, 1, 1000<<10) },
 		"many pins": func(b *bucket) {
 			var pins []func()
 			for range 200_000 {
@@ -301,9 +301,8 @@ func TestBuffersShrink(t *testing.T) {
 						catchUp(t, tail)
 						time.Sleep(100 * time.Millisecond)
 					}
-					grown := liveHeap() - before
-					t.Log(grown)
-					require.Less(t, grown, int64(512<<10))
+					// The reader keeps up to 256 KiB, and the active segment indexes its tombstones.
+					require.Less(t, liveHeap()-before, int64(768<<10))
 					b.check()
 				})
 			})

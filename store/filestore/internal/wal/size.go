@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io/fs"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -119,8 +120,12 @@ func (l *Log) measureOthers() {
 		return
 	}
 	listed := map[string]bool{}
-	for _, entry := range l.manifest.Segments {
-		listed[format.SegmentName(entry.Number)] = true
+	for _, seg := range l.allSegments() {
+		name := format.SegmentName(seg.Number)
+		listed[name] = true
+		if _, exists := slices.BinarySearch(names, name); !exists && l.env.ReadOnly {
+			seg.setFileSize(0) // the writer has replaced it since
+		}
 	}
 	var total int64
 	for _, name := range names {
