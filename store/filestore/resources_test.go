@@ -268,6 +268,7 @@ func (b *bucket) burst(n, batch, size int) {
 
 // After a peak, the writer and a live reader return to the memory that they had before.
 func TestBuffersShrink(t *testing.T) {
+	bulky(t)
 	peaks := map[string]func(b *bucket){
 		"many appends": func(b *bucket) { b.burst(300_000, 10_000, 0) },
 		"large append": func(b *bucket) { b.burst(200_000, 200_000, 0) },
