@@ -7,8 +7,8 @@ import (
 	"github.com/revkv/kv/store"
 )
 
-// A sweeper is a store.Compacter that offers Compact in two parts, and then leaves no trimmed record
-// however many appends run concurrently.
+// A sweeper is a store.Compacter that offers Compact in two parts, and then leaves no trimmed
+// record however many appends run concurrently.
 type sweeper interface {
 	// Seal ends the file that receives appends. It is called between appends.
 	Seal() error

@@ -65,8 +65,8 @@ func (r *Reader) fill(at, n int64) error {
 	return nil
 }
 
-// Reset discards the buffer, to read the file again with another size. It reuses the memory unless a
-// large read has enlarged it.
+// Reset discards the buffer, to read the file again with another size. It reuses the memory unless
+// a large read has enlarged it.
 func (r *Reader) Reset(size int64) {
 	if cap(r.buf) > readAhead {
 		r.buf = nil

@@ -6,7 +6,7 @@ import "slices"
 //
 // The segments at the time of a pin contain every value that is readable then, so a pin holds
 // exactly these. All pins between two changes of the log's segments share one pinSet. A pin
-// therefore takes constant time, and each set costs as much as the manifest that lists its segments.
+// therefore takes constant time, and each set costs as much as writing one manifest.
 type pins struct {
 	open    int        // the number of pins that are not released
 	current *pinSet    // the set for new pins, or nil
@@ -134,7 +134,7 @@ func (l *Log) dropUnapplied() {
 // Log.mu guards it.
 type releases struct{ started, finished int }
 
-// releaseInBackground drops the log's references to retired segments. Removing a large file is slow.
+// releaseInBackground drops the log's references to retired segments. Removing a file is slow.
 func (l *Log) releaseInBackground(segments []*segment) {
 	if len(segments) == 0 {
 		return

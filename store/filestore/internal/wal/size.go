@@ -137,7 +137,7 @@ func (l *Log) measureOthers() {
 	l.usage.others.Store(total)
 }
 
-// sizeOfOther returns the size of a file, or 0 if it is missing or unreadable. l.manifestMu is held.
+// sizeOfOther returns the size of a file, or 0 after an error. l.manifestMu is held.
 func (l *Log) sizeOfOther(path string) int64 {
 	size, err := fsutil.FileSize(l.env.FS, path)
 	if err == nil {
