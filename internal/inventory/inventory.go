@@ -8,6 +8,7 @@ import (
 	"github.com/google/btree"
 
 	"github.com/revkv/kv/internal/header"
+	"github.com/revkv/kv/internal/shrink"
 )
 
 // A Value identifies a value of a key. The zero Value is an unknown one. Times are in Unix
@@ -40,6 +41,7 @@ func Digest(value []byte, headers map[string][]string) uint64 {
 // An Inventory maps keys to values. Methods that only read may be called concurrently.
 type Inventory struct {
 	values    map[string]Value
+	peak      shrink.Peak             // of values
 	deadlines *btree.BTreeG[deadline] // of the values that expire
 }
 
@@ -83,6 +85,7 @@ func (in *Inventory) Set(key string, v Value) {
 func (in *Inventory) Delete(key string) {
 	in.dropDeadline(key)
 	delete(in.values, key)
+	in.values = shrink.Map(in.values, &in.peak)
 }
 
 func (in *Inventory) dropDeadline(key string) {

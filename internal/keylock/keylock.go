@@ -7,6 +7,8 @@ import (
 	"errors"
 	"sync"
 	"time"
+
+	"github.com/revkv/kv/internal/shrink"
 )
 
 // Errors of [Table.Lock].
@@ -19,6 +21,7 @@ var (
 type Table struct {
 	mu     sync.Mutex
 	locks  map[string]*lock
+	peak   shrink.Peak // of locks
 	closed bool
 }
 
@@ -81,6 +84,7 @@ func (t *Table) leave(key string, l *lock) {
 	l.users--
 	if l.users == 0 {
 		delete(t.locks, key)
+		t.locks = shrink.Map(t.locks, &t.peak)
 	}
 }
 
