@@ -1,5 +1,10 @@
 package subject
 
+import (
+	"slices"
+	"strings"
+)
+
 // A Set is a list of patterns. A key matches it if it matches one of them.
 type Set struct {
 	Patterns []Pattern
@@ -19,16 +24,40 @@ func NewSet(patterns []Pattern) (s Set, covering, covered int, ok bool) {
 	for i, p := range patterns {
 		s.tree.Add(p, i)
 	}
-	ok = true
-	for i, p := range patterns {
+	for i, p := range slices.Backward(patterns) {
+		covering = i
 		s.tree.Covering(p, func(other int) {
 			if other != i {
-				covering, covered = other, i
-				ok = false
+				covering = other
 			}
 		})
+		if covering != i {
+			return s, covering, i, false
+		}
 	}
-	return s, covering, covered, ok
+	return s, 0, 0, true
+}
+
+// Cover returns patterns that match all keys of s, and whose ranges of keys do not overlap. They
+// can match other keys too:
+//
+//	a.*.x  a.*.y  a.b  c.*  d    are covered by    a.>  c.*  d
+func (s *Set) Cover() []Pattern {
+	if len(s.Patterns) == 1 {
+		return s.Patterns
+	}
+	sorted := slices.Clone(s.Patterns)
+	slices.SortFunc(sorted, func(a, b Pattern) int { return strings.Compare(a.Prefix, b.Prefix) })
+	cover := sorted[:1]
+	for _, p := range sorted[1:] {
+		last := &cover[len(cover)-1]
+		if last.Exact || !strings.HasPrefix(p.Prefix, last.Prefix) {
+			cover = append(cover, p)
+		} else if !last.OnlyBounds() {
+			last.text = last.Prefix + ">"
+		}
+	}
+	return cover
 }
 
 // Match reports whether key matches one of the patterns.

@@ -83,5 +83,5 @@ func TestAllShortPatterns(t *testing.T) {
 	for _, text := range texts {
 		tree.Remove(parse(t, text), text)
 	}
-	require.Equal(t, Tree[string]{root: node[string]{tokens: map[string]*node[string]{}, rest: []string{}}}, tree, "nothing is left")
+	require.Equal(t, Tree[string]{root: node[string]{tokens: map[string]*node[string]{}, rest: bag[string]{list: []string{}}}}, tree, "nothing is left")
 }

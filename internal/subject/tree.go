@@ -1,8 +1,9 @@
 package subject
 
 import (
-	"slices"
 	"strings"
+
+	"github.com/revkv/kv/internal/shrink"
 )
 
 // A Tree is a trie that holds values under patterns, and finds those whose pattern matches a key.
@@ -16,8 +17,9 @@ type Tree[T comparable] struct{ root node[T] }
 
 type node[T comparable] struct {
 	tokens map[string]*node[T] // the children, including that for '*'
-	values []T                 // of patterns that end here
-	rest   []T                 // of patterns that continue with '>'
+	peak   shrink.Peak         // of tokens
+	values bag[T]              // of patterns that end here
+	rest   bag[T]              // of patterns that continue with '>'
 }
 
 // Add adds a value under a pattern.
@@ -26,7 +28,7 @@ func (t *Tree[T]) Add(p Pattern, value T) { t.root.add(p.text, value) }
 func (n *node[T]) add(text string, value T) {
 	token, text, more := strings.Cut(text, ".")
 	if token == ">" {
-		n.rest = append(n.rest, value)
+		n.rest.add(value)
 		return
 	}
 	child := n.tokens[token]
@@ -40,7 +42,7 @@ func (n *node[T]) add(text string, value T) {
 	if more {
 		child.add(text, value)
 	} else {
-		child.values = append(child.values, value)
+		child.values.add(value)
 	}
 }
 
@@ -50,27 +52,19 @@ func (t *Tree[T]) Remove(p Pattern, value T) { t.root.remove(p.text, value) }
 func (n *node[T]) remove(text string, value T) {
 	token, text, more := strings.Cut(text, ".")
 	if token == ">" {
-		n.rest = without(n.rest, value)
+		n.rest.remove(value)
 		return
 	}
 	child := n.tokens[token]
 	if more {
 		child.remove(text, value)
 	} else {
-		child.values = without(child.values, value)
+		child.values.remove(value)
 	}
-	if len(child.tokens) == 0 && len(child.values) == 0 && len(child.rest) == 0 {
+	if len(child.tokens) == 0 && len(child.values.list) == 0 && len(child.rest.list) == 0 {
 		delete(n.tokens, token)
+		n.tokens = shrink.Map(n.tokens, &n.peak)
 	}
-}
-
-// without removes one occurrence of a value from a list, and does not preserve the order.
-func without[T comparable](list []T, value T) []T {
-	var zero T
-	last := len(list) - 1
-	list[slices.Index(list, value)] = list[last]
-	list[last] = zero
-	return list[:last]
 }
 
 // Match calls f for each value whose pattern matches key.
@@ -81,7 +75,7 @@ func (t *Tree[T]) Covering(p Pattern, f func(T)) { t.root.covering(p.text, f) }
 
 // covering calls f for the values below n whose patterns cover text, a key or a pattern.
 func (n *node[T]) covering(text string, f func(T)) {
-	for _, value := range n.rest {
+	for _, value := range n.rest.list {
 		f(value)
 	}
 	if len(n.tokens) == 0 || text == ">" {
@@ -98,7 +92,7 @@ func (n *node[T]) covering(text string, f func(T)) {
 		case more:
 			child.covering(text, f)
 		default:
-			for _, value := range child.values {
+			for _, value := range child.values.list {
 				f(value)
 			}
 		}
