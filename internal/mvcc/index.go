@@ -168,6 +168,9 @@ func (x *index) revert(lost *Version) {
 func (x *index) setNewest(hash uint32, old, newest *Version) {
 	if newest == nil {
 		x.table.remove(hash, old.Key) // old was dropped, so the key has left its tree
+		for kind := range x.ordered {
+			x.ordered[kind].limitChanges(x.maxChanges())
+		}
 		return
 	}
 	x.table.store(hash, newest)
@@ -187,9 +190,12 @@ func (x *index) setNewest(hash uint32, old, newest *Version) {
 // noteChange records that a key has entered or left a tree.
 func (x *index) noteChange(kind treeKind, key string) {
 	if kind != noTree {
-		x.ordered[kind].noteChange(key, max(x.table.count, maxBatch))
+		x.ordered[kind].noteChange(key, x.maxChanges())
 	}
 }
+
+// maxChanges returns by how many changes a tree may lag.
+func (x *index) maxChanges() int { return max(x.table.count, maxBatch) }
 
 // A cursor is a position in the hash table, for calls that change many keys in batches. The zero
 // cursor is the beginning.
@@ -201,9 +207,6 @@ type cursor struct {
 
 // done reports whether the cursor is at the end.
 func (c *cursor) done() bool { return c.shardIndex == tableShards }
-
-// finish moves the cursor to the end.
-func (c *cursor) finish() { c.shardIndex = tableShards }
 
 // maxVisitedSlots limits the time of one call of visit.
 const maxVisitedSlots = 8 * maxBatch

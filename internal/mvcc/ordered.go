@@ -2,9 +2,11 @@ package mvcc
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 
+	"github.com/revkv/kv/internal/shrink"
 	"github.com/revkv/kv/store"
 )
 
@@ -18,6 +20,13 @@ const (
 	noTree
 
 	treeKinds = int(noTree)
+)
+
+// Selections of trees.
+var (
+	bothTrees   = []treeKind{valueTree, markerTree}
+	onlyValues  = []treeKind{valueTree}
+	onlyMarkers = []treeKind{markerTree}
 )
 
 // treeOf returns which tree holds a key, given its newest version or nil.
@@ -55,6 +64,7 @@ type orderedKeys struct {
 	merged  uint64      // current includes the changes before this number
 	first   uint64      // the number of changes[0]
 	changes []string    // keys that have entered or left the tree
+	peak    shrink.Peak // of changes
 	logging bool        // a view was opened since the last reset
 }
 
@@ -67,14 +77,19 @@ type sharedTree struct {
 func (t *sharedTree) acquire() { t.users.Add(1) }
 func (t *sharedTree) release() { t.users.Add(-1) }
 
-// noteChange records that a key has entered or left the tree. Beyond limit changes, building a new
-// tree is cheaper than merging, so the tree is discarded.
+// noteChange records that a key has entered or left the tree.
 func (o *orderedKeys) noteChange(key string, limit int) {
 	if !o.logging {
 		o.first++
 		return
 	}
 	o.changes = append(o.changes, key)
+	o.limitChanges(limit)
+}
+
+// limitChanges discards the tree if it lags by more than limit changes. Building a new tree is then
+// cheaper than merging, and the old one may hold many removed keys.
+func (o *orderedKeys) limitChanges(limit int) {
 	if len(o.changes) <= limit {
 		return
 	}
@@ -86,13 +101,12 @@ func (o *orderedKeys) noteChange(key string, limit int) {
 
 // discardChanges discards the changes before a number.
 func (o *orderedKeys) discardChanges(before uint64) {
-	if before > o.first {
-		o.changes = o.changes[before-o.first:]
-		o.first = before
+	if before <= o.first {
+		return
 	}
-	if len(o.changes) == 0 {
-		o.changes = nil // the array may be large
-	}
+	o.peak.Note(len(o.changes))
+	o.changes = shrink.Slice(o.changes[before-o.first:], &o.peak)
+	o.first = before
 }
 
 // reset discards the tree and all changes. The next ordered read builds a new tree.
@@ -100,6 +114,7 @@ func (o *orderedKeys) reset() {
 	o.first += uint64(len(o.changes))
 	o.current = nil
 	o.changes = nil
+	o.peak = 0
 	o.logging = false
 }
 
@@ -290,18 +305,27 @@ func buildTree(items []item) *tree {
 // Building the tree while opening would cost programs that never list that time, and 26 bytes a
 // key.
 func (v *View) Prepare(ctx context.Context, r *Range, markers bool) error {
-	if ctx.Done() == nil || r.Pattern.Exact {
+	switch {
+	case r.Pattern.Exact:
 		return nil
+	case markers:
+		return v.prepareTrees(ctx, bothTrees)
+	default:
+		return v.prepareTrees(ctx, onlyValues)
 	}
-	if v.mergeIsQuick(valueTree) && (!markers || v.mergeIsQuick(markerTree)) {
+}
+
+// prepareTrees is Prepare for some trees.
+func (v *View) prepareTrees(ctx context.Context, kinds []treeKind) error {
+	isSlow := func(kind treeKind) bool { return !v.mergeIsQuick(kind) }
+	if ctx.Done() == nil || !slices.ContainsFunc(kinds, isSlow) {
 		return nil
 	}
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		v.mergeChanges(valueTree)
-		if markers {
-			v.mergeChanges(markerTree)
+		for _, kind := range kinds {
+			v.mergeChanges(kind)
 		}
 	}()
 	select {

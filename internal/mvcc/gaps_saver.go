@@ -1,0 +1,111 @@
+package mvcc
+
+import (
+	"context"
+	"slices"
+
+	"github.com/revkv/kv/store"
+)
+
+// allRevisions stands in provisional Gaps for the newest revision at the time of a crash.
+const allRevisions = store.MaxRevision
+
+// A gapsSaver saves the Gaps that erasures cause, provisionally during a burst: see burst.go. The
+// lock of the write queue guards it.
+type gapsSaver struct {
+	engine *Engine
+	burst  burst
+
+	// While exact is the recorded Gaps, the saved one is provisional in the kinds of open. Configure
+	// replaces the recorded Gaps, and saves it.
+	exact *Gaps
+	open  gapKinds
+}
+
+// gapKinds is a set of the ways in which erasures change Gaps.
+type gapKinds uint8
+
+const (
+	cutHistories gapKinds = 1 << iota // keys have lost their older versions
+	goneKeys                          // keys were removed with their markers
+)
+
+func (s *gapsSaver) currentBurst() *burst { return &s.burst }
+
+func (s *gapsSaver) isProvisional() bool {
+	return s.exact != nil && s.exact == s.engine.gaps.Recorded()
+}
+
+// record makes g current, after it has made Gaps durable that include g. Changed says how g differs
+// from the current Gaps. Both locks are held.
+func (s *gapsSaver) record(ctx context.Context, g *Gaps, changed gapKinds) error {
+	e := s.engine
+	if e.journal.volatile || e.gaps.save == nil || !s.burst.note() {
+		return e.gaps.record(ctx, g)
+	}
+	if !s.isProvisional() {
+		s.open = 0
+	}
+	if open := s.open | changed; open != s.open {
+		provisional := g.withAll(open, e.index.depth)
+		if err := e.unlocked(func() error { return e.gaps.save(ctx, provisional) }); err != nil {
+			return err
+		}
+		s.open = open
+	}
+	s.exact = g
+	e.gaps.recorded.Store(g)
+	e.settleAfterBurst(func(e *Engine) settler { return &e.gapsSaver })
+	return nil
+}
+
+// settle implements settler. After an error the provisional Gaps remain, which are never wrong.
+func (s *gapsSaver) settle() {
+	e := s.engine
+	if !s.isProvisional() || e.journal.health.Err() != nil {
+		return
+	}
+	s.open = 0 // the next erasure saves again, whichever Gaps are durable
+	if err := e.gaps.save(context.Background(), s.exact); err == nil {
+		s.exact = nil
+	}
+}
+
+// recover limits provisional Gaps that a crash has left to the revisions that exist, so that later
+// ones are not affected. Both locks are held.
+func (s *gapsSaver) recover() {
+	e := s.engine
+	g := e.gaps.Recorded()
+	if g == nil || g.Gone != allRevisions && !slices.Contains(g.Depth, allRevisions) {
+		return
+	}
+	s.exact = g.upTo(e.index.published.Load())
+	e.gaps.recorded.Store(s.exact)
+	_ = e.unlocked(func() error {
+		s.settle()
+		return nil
+	})
+}
+
+// withAll returns g as if erasures of some kinds had affected all keys at all revisions.
+func (g *Gaps) withAll(kinds gapKinds, depth int) *Gaps {
+	next := *g
+	if kinds&goneKeys != 0 {
+		next.Gone = allRevisions
+	}
+	if kinds&cutHistories == 0 {
+		return &next
+	}
+	return next.withDepth(0, max(depth, len(g.Depth)), allRevisions)
+}
+
+// upTo returns g for a bucket that has reached a revision.
+func (g *Gaps) upTo(revision uint64) *Gaps {
+	next := *g
+	next.Gone = min(g.Gone, revision)
+	next.Depth = slices.Clone(g.Depth)
+	for n := range next.Depth {
+		next.Depth[n] = min(next.Depth[n], revision)
+	}
+	return &next
+}
