@@ -3,6 +3,8 @@ package mvcc
 import (
 	"context"
 	"slices"
+
+	"github.com/revkv/kv/internal/subject"
 )
 
 // A keyWalk finds the keys that an erasure may concern, in batches. It can find other keys too. If
@@ -39,16 +41,17 @@ func (x *erasure) chooseWalk(ctx context.Context) (keyWalk, error) {
 	if x.deleted && index.counts.Markers*sparseMarkers < index.counts.Keys {
 		return &treeWalk{listWalk: listWalk{index: index}, engine: e, left: keys, trees: onlyMarkers}, nil
 	}
+	allKeys := x.pattern == subject.All
 	if x.last < index.published.Load() {
 		fewRevisions := x.last < revisionOf(index.oldest())+maxBatch
-		if fewRevisions || !x.pattern.Bounded() {
+		if fewRevisions || allKeys {
 			return &revisionWalk{index: index, after: min(index.keptAfter, x.last), last: x.last}, nil
 		}
 	}
-	if x.pattern.Bounded() {
-		return &treeWalk{listWalk: listWalk{index: index}, engine: e, left: keys, trees: bothTrees}, nil
+	if allKeys {
+		return &tableWalk{index: index}, nil
 	}
-	return &tableWalk{index: index}, nil
+	return &treeWalk{listWalk: listWalk{index: index}, engine: e, left: keys, trees: bothTrees}, nil
 }
 
 // A tableWalk visits all keys.

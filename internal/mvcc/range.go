@@ -50,7 +50,8 @@ type batch [readAhead]item
 // their number whenever b is full. Passing a slice instead would move b to the heap.
 //
 // Only the last key of a batch is compared with the end of the range. BTreeG.AscendRange would read
-// every key.
+// every key. If a whole batch lies in a gap of the pattern, the walk seeks to the end of that gap
+// (BenchmarkCost).
 func (r *Range) batches(t *tree, b *batch, yield func(n int) bool) {
 	from, until := r.bounds()
 	pastEnd := func(i int) bool {
@@ -61,6 +62,7 @@ func (r *Range) batches(t *tree, b *batch, yield func(n int) bool) {
 	}
 	n, expected := 0, r.Expected
 	size := firstBatchSize(expected)
+	seeks := true // the walk starts at from, or in reverse at until
 	flush := func() (more bool) {
 		items := b[:n]
 		more = !pastEnd(n - 1)
@@ -72,12 +74,23 @@ func (r *Range) batches(t *tree, b *batch, yield func(n int) bool) {
 		}
 		if !r.Pattern.OnlyBounds() {
 			prefetchKeys(items)
+			var first, last string
+			if more && len(items) >= minSkipped {
+				first, last = items[0].key, items[len(items)-1].key
+			}
 			items = slices.DeleteFunc(items, func(it item) bool { return !r.Pattern.Match(it.key) })
+			if first != "" && len(items) == 0 {
+				from, until, seeks = r.skipGap(from, until, first, last)
+			}
 		}
 		expected -= n
 		size = nextBatchSize(expected)
 		n = 0
-		return yield(len(items)) && more
+		if !yield(len(items)) {
+			seeks = false
+			return false
+		}
+		return more && !seeks
 	}
 	add := func(it item) bool {
 		// Copying the whole struct would stall on store forwarding (BenchmarkList).
@@ -86,18 +99,44 @@ func (r *Range) batches(t *tree, b *batch, yield func(n int) bool) {
 		n++
 		return n < size || flush()
 	}
-	switch {
-	case !r.Reverse && from == "":
-		t.Ascend(add)
-	case !r.Reverse:
-		t.AscendGreaterOrEqual(item{key: from}, add)
-	case until == "":
-		t.Descend(add)
-	default:
-		t.DescendLessOrEqual(item{key: until}, add)
+	for seeks {
+		seeks = false
+		r.iterate(t, from, until, add)
 	}
 	if n > 0 {
 		flush()
+	}
+}
+
+// iterate calls f with the items of a tree from the beginning of an interval on, in the order of the
+// range. In reverse it includes until.
+func (r *Range) iterate(t *tree, from, until string, f func(item) bool) {
+	switch {
+	case !r.Reverse && from == "":
+		t.Ascend(f)
+	case !r.Reverse:
+		t.AscendGreaterOrEqual(item{key: from}, f)
+	case until == "":
+		t.Descend(f)
+	default:
+		t.DescendLessOrEqual(item{key: until}, f)
+	}
+}
+
+// minSkipped is how many keys in a row must lie in a gap before a walk seeks to its end.
+const minSkipped = readAhead
+
+// skipGap returns what is left of an interval after the gap of the pattern that contains two keys,
+// and whether there is such a gap.
+func (r *Range) skipGap(from, until, first, last string) (newFrom, newUntil string, ok bool) {
+	gapFrom, gapUntil, ok := r.Pattern.Gap(first, last)
+	switch {
+	case ok && r.Reverse && gapFrom != "":
+		return from, gapFrom, true
+	case ok && !r.Reverse && gapUntil != "":
+		return gapUntil, until, true
+	default:
+		return from, until, false
 	}
 }
 

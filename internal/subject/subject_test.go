@@ -83,5 +83,7 @@ func TestAllShortPatterns(t *testing.T) {
 	for _, text := range texts {
 		tree.Remove(parse(t, text), text)
 	}
-	require.Equal(t, Tree[string]{root: node[string]{tokens: map[string]*node[string]{}, rest: bag[string]{list: []string{}}}}, tree, "nothing is left")
+	require.Empty(t, tree.root.tokens)
+	require.Empty(t, tree.root.values.list)
+	require.Empty(t, tree.root.rest.list)
 }
