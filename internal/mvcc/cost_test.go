@@ -1,0 +1,245 @@
+package mvcc
+
+import (
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/google/btree"
+	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv/internal/subject"
+	"github.com/revkv/kv/store"
+)
+
+func patternOf(t *testing.T, text string) subject.Pattern {
+	p, reason := subject.Parse(text)
+	require.Empty(t, reason)
+	return p
+}
+
+func deleteKey(t *testing.T, e *Engine, key string) {
+	_, err := e.Commit(t.Context(), []Write{{Op: store.Delete, Key: key}})
+	require.NoError(t, err)
+}
+
+// visitedKeys returns the keys that the walk of an erasure passes. Between is called between the
+// two steps of each batch.
+func visitedKeys(t *testing.T, x *erasure, between func()) (keys []string) {
+	walk, err := x.chooseWalk(t.Context())
+	require.NoError(t, err)
+	for !walk.done() {
+		require.NoError(t, walk.prepare(t.Context()))
+		between()
+		walk.visit(func(v *Version) bool {
+			keys = append(keys, v.Key)
+			return false
+		})
+	}
+	return keys
+}
+
+func TestErasurePassesFewKeys(t *testing.T) {
+	e := inMemory(Config{Depth: 2})
+	for i := range 5000 {
+		put(t, e, fmt.Sprint("user.", i/10, ".", i%10), 0)
+	}
+	deleteKey(t, e, "user.7.3")
+	for want, x := range map[int]*erasure{
+		10: {pattern: patternOf(t, "user.7.>"), last: math.MaxUint64},
+		1:  {pattern: subject.All, last: math.MaxUint64, deleted: true},
+		3:  {pattern: subject.All, last: 3},
+		4:  {pattern: patternOf(t, "user.>"), last: 4},
+	} {
+		x.engine = e
+		require.Len(t, visitedKeys(t, x, func() {}), want)
+	}
+}
+
+func TestErasureFindsKeysThatAreWrittenBeforeItsLock(t *testing.T) {
+	e := inMemory(Config{Depth: 1})
+	put(t, e, "a.1", 0)
+	put(t, e, "a.2", 0)
+	x := &erasure{engine: e, pattern: patternOf(t, "a.*"), last: math.MaxUint64}
+	keys := visitedKeys(t, x, func() {
+		put(t, e, "a.0", 0)
+		put(t, e, "b.0", 0)
+		deleteKey(t, e, "a.2")
+	})
+	require.Equal(t, []string{"a.0", "a.1", "a.2"}, keys)
+}
+
+// All walks agree with the definition, also over several batches and with retained versions.
+func TestEraseInBatches(t *testing.T) {
+	const writes = 12_000
+	for _, text := range []string{">", "0.>", "*.*", "*.7"} {
+		for _, last := range []uint64{100, writes / 2, math.MaxUint64} {
+			rng := rand.New(rand.NewPCG(1, last))
+			e, p := inMemory(Config{Depth: 3}), patternOf(t, text)
+			for range writes {
+				key := fmt.Sprint(rng.IntN(2), ".", rng.IntN(2000))
+				if rng.IntN(3) == 0 {
+					deleteKey(t, e, key)
+				} else {
+					put(t, e, key, 0)
+				}
+			}
+			before, err := e.View()
+			require.NoError(t, err)
+			all := slices.Collect(before.Versions())
+			n, err := e.Erase(t.Context(), p, last)
+			require.NoError(t, err)
+			for _, v := range all {
+				erased := v.Revision <= last && p.Match(v.Key)
+				require.Equal(t, erased, !v.isKept(), "%s up to %d: revision %d", text, last, v.Revision)
+				if erased {
+					n--
+				}
+			}
+			require.Zero(t, n)
+		}
+	}
+}
+
+// The expected number of moves is 7.5 in each order, and 100 has a chance of less than 1e-70.
+func TestClosingViewsMovesVersionsRarely(t *testing.T) {
+	const views = 1000
+	for name, order := range map[string]func([]*View){
+		"oldest first": func([]*View) {},
+		"newest first": slices.Reverse[[]*View],
+		"random": func(v []*View) {
+			rand.New(rand.NewPCG(1, 2)).Shuffle(len(v), func(i, j int) { v[i], v[j] = v[j], v[i] })
+		},
+	} {
+		e := inMemory(Config{Depth: 1})
+		put(t, e, "a", 0)
+		for range views {
+			_, err := e.View()
+			require.NoError(t, err)
+		}
+		put(t, e, "a", 0)
+		open := e.views.all()
+		order(open)
+		moves := 0
+		for _, v := range open {
+			require.EqualValues(t, 1, v.Newest("a").Revision, name)
+			moves += len(v.retained)
+			v.Close()
+		}
+		require.Less(t, moves, 100, name)
+		require.Nil(t, e.index.revisions.at(1), name)
+	}
+}
+
+func TestWalkSkipsGaps(t *testing.T) {
+	seeks := 0
+	keys := btree.NewG(treeDegree, func(a, b item) bool {
+		seeks++
+		return a.key < b.key
+	})
+	var all []string
+	for i := range 6000 {
+		all = append(all, fmt.Sprint(i%3, ".", i/3), fmt.Sprint(i%3, ".7.", i/3))
+	}
+	slices.Sort(all)
+	for _, key := range all {
+		keys.ReplaceOrInsert(item{key, new(revisionLog)})
+	}
+	for _, text := range []string{"*.7", "*.0", "*.999", "*.x", "*.7.5", "1.*.5", "*", "*.*.1500"} {
+		for _, reverse := range []bool{false, true} {
+			r := Range{Pattern: patternOf(t, text), Reverse: reverse}
+			got := []string{}
+			seeks = 0
+			r.walk(keys, func(it item) bool {
+				got = append(got, it.key)
+				return true
+			})
+			if reverse {
+				slices.Reverse(got)
+			}
+			want := slices.DeleteFunc(slices.Clone(all), func(key string) bool { return !r.Pattern.Match(key) })
+			require.Equal(t, want, got, "%+v", r)
+			require.Positive(t, seeks, "%+v", r)
+		}
+	}
+}
+
+// A watcher that skips the writes of other keys misses none of its own.
+func TestWatcherSkipsOtherKeys(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 2))
+	e := inMemory(Config{Depth: 1})
+	w := follow(t, e, WatchOptions{UpdatesOnly: true}, "mine.*")
+	for range 50 {
+		var want, got []uint64
+		for i := range rng.IntN(20) {
+			want = append(want, put(t, e, fmt.Sprint("mine.", i), 0))
+			for range rng.IntN(3 * skipInterval) {
+				put(t, e, fmt.Sprint("other.", rng.Int()), 0)
+			}
+		}
+		for {
+			event, ok, err := w.Next()
+			require.NoError(t, err)
+			if !ok {
+				break
+			}
+			got = append(got, event.Revision)
+		}
+		require.Equal(t, want, got)
+	}
+	put(t, e, "other.1", 0)
+	mine := put(t, e, "mine.1", 0)
+	w.skipOtherKeys(mine)
+	require.Equal(t, mine-1, w.position)
+}
+
+func TestUnreadWatcherForgetsRemovalsWithItsSnapshot(t *testing.T) {
+	e := inMemory(Config{Depth: 1})
+	e.watchers.minDroppedBytes = 1
+	known := put(t, e, "known", 0)
+	for i := range 100 {
+		put(t, e, fmt.Sprint(i), 0)
+	}
+	w := follow(t, e, WatchOptions{From: known + 1, Seen: known}, ">")
+	_, err := e.Erase(t.Context(), subject.All, math.MaxUint64)
+	require.NoError(t, err)
+	for w.view.Load() != nil {
+		put(t, e, "busy", 0)
+	}
+	require.Len(t, w.newRemovals, 1)
+	event, _, err := w.Next()
+	require.NoError(t, err)
+	require.True(t, event.Gone)
+	require.Equal(t, "known", event.Key)
+}
+
+func TestScanSince(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 2))
+	e := inMemory(Config{Depth: 2})
+	name := func() string { return fmt.Sprint(rng.IntN(3), ".", rng.IntN(100)) }
+	for range 300 {
+		put(t, e, name(), 0)
+		deleteKey(t, e, name())
+		v, err := e.View()
+		require.NoError(t, err)
+		put(t, e, name(), 0)
+		p := patternOf(t, []string{">", "1.>", "*.7"}[rng.IntN(3)])
+		r := &Range{Pattern: p, After: []string{"", name()}[rng.IntN(2)], Reverse: rng.IntN(2) == 0}
+		revision := v.revision - min(v.revision, rng.Uint64N(30))
+		var want, got []uint64
+		v.scan(r, scanOptions{markers: true}, func(x *Version) bool {
+			if x.Revision > revision {
+				want = append(want, x.Revision)
+			}
+			return true
+		})
+		v.scanSince(revision, r, func(x *Version) bool {
+			got = append(got, x.Revision)
+			return true
+		})
+		require.Equal(t, want, got)
+		v.Close()
+	}
+}
