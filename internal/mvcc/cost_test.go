@@ -189,7 +189,9 @@ func TestWatcherSkipsOtherKeys(t *testing.T) {
 		}
 		require.Equal(t, want, got)
 	}
-	put(t, e, "other.1", 0)
+	for range skipInterval {
+		put(t, e, "other.1", 0)
+	}
 	mine := put(t, e, "mine.1", 0)
 	w.skipOtherKeys(mine)
 	require.Equal(t, mine-1, w.position)

@@ -1,41 +1,39 @@
 package mvcc
 
-import "slices"
-
-// recentMatches are the revisions of the last writes that match a watcher. With them, a watcher of
-// a few keys skips the writes of all others instead of reading them (BenchmarkCost).
+// recentMatches records where the writes that match a watcher were far apart. With that, a watcher
+// of a few keys skips the writes of all others instead of reading them (BenchmarkCost).
 type recentMatches struct {
-	revisions [8]uint64 // a ring; every match after the least of them is in it
-	count     uint      // of all matches
+	last  uint64         // no later revision matches
+	count uint           // of all gaps
+	gaps  [4]revisionGap // a ring of the latest ones
 }
+
+// A revisionGap is a range without a match: after < revision <= last.
+type revisionGap struct{ after, last uint64 }
 
 // skipInterval is after how many versions without an event a watcher looks at its recentMatches,
-// which takes a lock.
+// which takes a lock. Shorter gaps are not recorded.
 const skipInterval = 32
 
-// init begins the record after a revision.
-func (m *recentMatches) init(published uint64) {
-	for i := range m.revisions {
-		m.revisions[i] = published
-	}
-}
-
 func (m *recentMatches) add(revision uint64) {
-	m.revisions[m.count%uint(len(m.revisions))] = revision
-	m.count++
+	if revision > m.last+skipInterval {
+		m.gaps[m.count%uint(len(m.gaps))] = revisionGap{m.last, revision - 1}
+		m.count++
+	}
+	m.last = revision
 }
 
 // skip advances a position, at most to last, over the revisions that are known not to match.
 func (m *recentMatches) skip(position, last uint64) uint64 {
-	if position < slices.Min(m.revisions[:]) {
-		return position
+	if position >= m.last {
+		return max(position, last)
 	}
-	for _, revision := range m.revisions {
-		if revision > position {
-			last = min(last, revision-1)
+	for _, gap := range m.gaps {
+		if gap.after <= position {
+			position = max(position, min(gap.last, last))
 		}
 	}
-	return max(position, last)
+	return position
 }
 
 // skipOtherKeys advances the position of the watcher, at most to last, over the writes of keys that
