@@ -174,8 +174,8 @@ func TestPositionsDuringErasures(t *testing.T) {
 	}
 }
 
-// A crash during a burst makes the past unknown, but not what follows. A single erasure, a pause and
-// Close each leave the exact state.
+// A crash during a burst makes the past unknown, but not what follows. A single erasure, a pause
+// and Close each leave the exact state.
 func TestStateAfterErasures(t *testing.T) {
 	for name, c := range map[string]struct {
 		rounds int

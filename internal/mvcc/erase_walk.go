@@ -112,8 +112,8 @@ func (w *listWalk) visit(f func(*Version) bool) {
 	}
 }
 
-// A treeWalk visits the keys of a range. It reads each batch from a view of its own, which is closed
-// before the batch is erased and so retains nothing.
+// A treeWalk visits the keys of a range. It reads each batch from a view of its own, which is
+// closed before the batch is erased and so retains nothing.
 type treeWalk struct {
 	listWalk // the batch
 	engine   *Engine
@@ -180,8 +180,9 @@ func (w *treeWalk) visit(f func(*Version) bool) {
 	w.listWalk.visit(f)
 }
 
-// addWrittenKeys adds the keys that were written since the view was opened, unless they are too many.
-// Without them an erasure could drop a new version of one key, and miss an older one of a new key.
+// addWrittenKeys adds the keys that were written since the view was opened, unless they are too
+// many. Without them an erasure could drop a new version of one key, and miss an older one of a new
+// key.
 func (w *treeWalk) addWrittenKeys() {
 	revisions, published := &w.index.revisions, w.index.published.Load()
 	if published == w.revision || published-w.revision > maxVisitedSlots {

@@ -108,8 +108,8 @@ func (r *Range) batches(t *tree, b *batch, yield func(n int) bool) {
 	}
 }
 
-// iterate calls f with the items of a tree from the beginning of an interval on, in the order of the
-// range. In reverse it includes until.
+// iterate calls f with the items of a tree from the beginning of an interval on, in the order of
+// the range. In reverse it includes until.
 func (r *Range) iterate(t *tree, from, until string, f func(item) bool) {
 	switch {
 	case !r.Reverse && from == "":

@@ -1,9 +1,9 @@
 // Package shrink frees the memory of slices and maps that were once much larger. Go keeps that
 // memory: a map never shrinks, and a slice holds its whole array, also the part before its start.
 //
-// The owner of a collection keeps a [Peak] beside it, and calls [Slice] or [Map] after each removal.
-// The collection is copied when it has fallen to a quarter of its peak, so a removal takes amortized
-// constant time.
+// The owner of a collection keeps a [Peak] beside it, and calls [Slice] or [Map] after each
+// removal. The collection is copied when it has fallen to a quarter of its peak, so a removal takes
+// amortized constant time.
 package shrink
 
 import "maps"
