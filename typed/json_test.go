@@ -1,0 +1,61 @@
+package typed_test
+
+import (
+	"math/big"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv/typed"
+)
+
+// roundTrip requires that value is encoded as want, and decoded again.
+func roundTrip[T any](t *testing.T, value T, want string) {
+	t.Helper()
+	codec := typed.JSON[T]()
+	data, err := codec.Encode(value)
+	require.NoError(t, err)
+	require.Equal(t, want, string(data))
+	decoded, err := codec.Decode(data)
+	require.NoError(t, err)
+	require.Equal(t, value, decoded)
+}
+
+// A label has a marshaler, but no unmarshaler.
+type label struct{ Name string }
+
+func (l *label) MarshalText() ([]byte, error) { return []byte(l.Name), nil }
+
+// A renamed has a marshaler whose output the default decoder ignores.
+type renamed struct{ Name string }
+
+func (r *renamed) MarshalJSON() ([]byte, error) { return []byte(`{"title":"` + r.Name + `"}`), nil }
+
+func TestJSONCallsPointerMarshalers(t *testing.T) {
+	type wallet struct{ Balance big.Int }
+	type chain struct {
+		Share big.Rat
+		Next  *chain
+	}
+	n := *big.NewInt(70)
+	roundTrip(t, n, `70`)
+	roundTrip(t, &n, `70`)
+	roundTrip(t, wallet{n}, `{"Balance":70}`)
+	roundTrip(t, [1]wallet{{n}}, `[{"Balance":70}]`)
+	roundTrip(t, chain{Share: *big.NewRat(1, 3)}, `{"Share":"1/3","Next":null}`)
+	roundTrip(t, map[string]big.Int{"a": n}, `{"a":70}`)
+	roundTrip(t, map[int]map[string]wallet{1: {"a": {n}}, 2: nil}, `{"1":{"a":{"Balance":70}},"2":null}`)
+	roundTrip(t, (*wallet)(nil), `null`)
+}
+
+func TestJSONKeepsTheEncodingThatItCanDecode(t *testing.T) {
+	roundTrip(t, label{"red"}, `{"Name":"red"}`)
+	roundTrip(t, renamed{"red"}, `{"Name":"red"}`)
+}
+
+func TestJSONRejectsAValueThatItWouldLose(t *testing.T) {
+	type ledger struct{ Balances map[string]big.Int }
+	roundTrip(t, ledger{}, `{"Balances":null}`)
+	_, err := typed.JSON[ledger]().Encode(ledger{map[string]big.Int{"a": *big.NewInt(70)}})
+	require.ErrorContains(t, err, "a map needs pointers to encode elements with big.Int")
+}
