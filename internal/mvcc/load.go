@@ -32,6 +32,7 @@ func (e *Engine) Read() error {
 	newest := max(e.index.published.Load(), e.journal.log.Newest()) // that may have been trimmed
 	e.index.published.Store(newest)
 	e.positions.load()
+	e.gaps.load()
 	e.saveCorrections(fixes)
 	return nil
 }

@@ -1,0 +1,233 @@
+package mvcc
+
+import (
+	"context"
+	"encoding/hex"
+	"hash/crc32"
+	"slices"
+	"strings"
+	"sync/atomic"
+
+	"github.com/revkv/kv/store"
+)
+
+// When the newest version of a key expires, the key loses older values that had not expired:
+//
+//	1 put a   2 put b   3 put a with a TTL, expired       a had a value from 1 until 3
+//
+// The kept versions do not show that, so the engine records it for reads of the past. Keys whose
+// values expire in the order of their revisions, such as sessions, lose nothing.
+
+// A Loss says that a key may have had a value at the revisions from From to To-1, which was lost
+// when a later version expired.
+type Loss struct {
+	// Key has a short hash of each token, so that the name of an expired key does not stay on disk.
+	Key string `json:"key,omitempty"`
+	// Prefix means that the loss concerns all keys that begin with these tokens.
+	Prefix bool   `json:"prefix,omitempty"`
+	From   uint64 `json:"from"`
+	To     uint64 `json:"to"`
+	At     int64  `json:"at"` // revision To was created at this time or before
+}
+
+// Losses is the part of [Gaps] that lists the losses. It is immutable.
+type Losses struct {
+	List []Loss `json:"list,omitempty"`
+	// Open means that the writer has stopped saving each loss, so any key may have had one.
+	Open bool `json:"open,omitempty"`
+}
+
+const (
+	maxLosses      = 32 // more are merged
+	maxLossTokens  = 8  // of Loss.Key
+	hashedTokenLen = 4
+
+	// maxLossSaves is how often an opening saves losses before an append. That takes fsyncs, so the
+	// last time it saves them as open, and closing saves the exact list.
+	maxLossSaves = 16
+)
+
+func hashToken(token string) string {
+	sum := crc32.ChecksumIEEE([]byte(token))
+	return hex.EncodeToString([]byte{byte(sum >> 8), byte(sum)})
+}
+
+// setKey makes l a loss of one key.
+func (l *Loss) setKey(key string) {
+	var hashes strings.Builder
+	for token := range strings.SplitSeq(key, ".") {
+		if hashes.Len() == maxLossTokens*hashedTokenLen {
+			l.Prefix = true
+			break
+		}
+		hashes.WriteString(hashToken(token))
+	}
+	l.Key = hashes.String()
+}
+
+// covers reports whether the value may have been current at a revision.
+func (l *Loss) covers(revision uint64) bool { return l.From <= revision && revision < l.To }
+
+// mayMatch reports whether the key may match the text of a pattern.
+func (l *Loss) mayMatch(pattern string) bool {
+	rest := l.Key
+	for token := range strings.SplitSeq(pattern, ".") {
+		switch {
+		case len(rest) < hashedTokenLen:
+			return l.Prefix
+		case token == ">":
+			return true
+		case token != "*" && !strings.HasPrefix(rest, hashToken(token)):
+			return false
+		}
+		rest = rest[hashedTokenLen:]
+	}
+	return rest == ""
+}
+
+// addLoss adds l to a list, or extends an element that concerns its keys.
+func addLoss(list []Loss, l Loss) []Loss {
+	for i := range list {
+		other := &list[i]
+		if other.Key != l.Key && !(other.Prefix && strings.HasPrefix(l.Key, other.Key)) {
+			continue
+		}
+		other.Prefix = other.Prefix || l.Prefix
+		other.From = min(other.From, l.From)
+		other.To = max(other.To, l.To)
+		other.At = max(other.At, l.At)
+		return list
+	}
+	return append(list, l)
+}
+
+// mergeLosses halves a list by merging the losses of keys with the longest common prefixes.
+func mergeLosses(list []Loss) []Loss {
+	for length := maxLossTokens * hashedTokenLen; len(list) > maxLosses/2; length -= hashedTokenLen {
+		var merged []Loss
+		for _, l := range list {
+			if len(l.Key) > length {
+				l.Key = l.Key[:length]
+				l.Prefix = true
+			}
+			merged = addLoss(merged, l)
+		}
+		list = merged
+	}
+	return list
+}
+
+// lossOf returns the loss that the expiry of v causes, without its key. History has the versions of
+// the key, newest first, including those that have expired.
+func (e *Engine) lossOf(v *Version, history []*Version, gaps *Gaps, now int64) (l Loss, found bool) {
+	var successor *Version // of the newest lost value
+	oldest := history[len(history)-1]
+	hadOlder := oldest.since < oldest.Revision && !gaps.isComplete(history, e.config.Load().Depth)
+	olderHaveExpired := oldest.outlastsOlder && e.expiredAt(oldest, now)
+	if hadOlder && !olderHaveExpired {
+		l.From = oldest.since
+		successor = oldest
+	}
+	if v == history[0] { // it takes the older versions with it
+		for i := len(history) - 1; i > 0; i-- {
+			if x := history[i]; x.Op == store.Put && !e.expiredAt(x, now) {
+				if successor == nil {
+					l.From = x.Revision
+				}
+				successor = history[i-1]
+			}
+		}
+	}
+	if successor == nil {
+		return Loss{}, false
+	}
+	l.To = successor.Revision
+	l.At = min(e.Created(successor), now)
+	return l, true
+}
+
+// mayCauseLoss reports whether v may expire before an older value of its key.
+func (v *Version) mayCauseLoss() bool { return v.Deadline != 0 && !v.outlastsOlder }
+
+// A lossList holds the losses of an engine that does not follow a log. Engine.mu guards the fields
+// that are not atomic.
+type lossList struct {
+	list    []Loss
+	unsaved bool                   // the list must be saved before the next append
+	saves   int                    // during this opening
+	saved   atomic.Pointer[Losses] // what is stored with the Gaps, or nil
+}
+
+func (s *lossList) add(l Loss) {
+	s.list = addLoss(s.list, l)
+	if len(s.list) > maxLosses {
+		s.list = mergeLosses(s.list)
+	}
+	s.unsaved = true
+}
+
+func (s *lossList) isOpen() bool {
+	saved := s.saved.Load()
+	return saved != nil && saved.Open
+}
+
+// upTo returns a copy of the losses of a log whose newest revision was created by a time.
+func (s *Losses) upTo(newest uint64, created int64) []Loss {
+	switch {
+	case s == nil:
+		return nil
+	case s.Open:
+		return []Loss{{Prefix: true, To: newest, At: created}}
+	}
+	return slices.Clone(s.List)
+}
+
+// noteExpiry records the loss that the expiry of v is about to cause, and reports whether there is
+// one. Engine.mu is held.
+func (t *GapTracker) noteExpiry(v, newest *Version) bool {
+	if !v.mayCauseLoss() {
+		return false
+	}
+	e := t.engine
+	var buffer [4]*Version
+	history := buffer[:0]
+	for x := newest; x != nil && len(history) < int(newest.kept); x = x.older.Load() {
+		if x.isKept() {
+			history = append(history, x)
+		}
+	}
+	l, found := e.lossOf(v, history, t.currentLocked(), e.clock.now())
+	if found {
+		l.setKey(v.Key)
+		t.losses.add(l)
+	}
+	return found
+}
+
+// saveLosses is called before each append: no tombstone may be durable before the loss that it
+// causes is. After a failure the append proceeds, because it may free space, and the next one
+// retries. Both locks are held, but Engine.mu not during I/O.
+func (t *GapTracker) saveLosses() {
+	s := &t.losses
+	if !s.unsaved || s.isOpen() {
+		return
+	}
+	s.saves++
+	old := s.saved.Swap(&Losses{List: slices.Clone(s.list), Open: s.saves >= maxLossSaves})
+	if err := t.record(context.Background(), t.currentLocked()); err != nil {
+		s.saved.Store(old)
+		return
+	}
+	s.unsaved = false
+}
+
+// allLosses returns a copy of the losses.
+func (t *GapTracker) allLosses() []Loss {
+	e := t.engine
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if g := t.Recorded(); e.readOnly != nil && g != nil { // the writer has saved them
+		return g.Losses.upTo(e.index.published.Load(), e.clock.lastCreated)
+	}
+	return slices.Clone(t.losses.list)
+}

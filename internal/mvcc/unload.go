@@ -1,0 +1,114 @@
+package mvcc
+
+import (
+	"time"
+
+	"github.com/revkv/kv/store"
+)
+
+// An engine without users can be filled for a moment, to expire its versions. Unload, CloseLog and
+// ReplaceLog then return it to its state after Init.
+
+// Log returns the store's log. It must not be called concurrently with ReplaceLog.
+func (e *Engine) Log() store.Log { return e.journal.log }
+
+// Deadlines says when the kept versions of an engine expire. A time is [Never] if there is no such
+// version.
+type Deadlines struct {
+	First, Last int64
+	FirstMarker int64 // when the first limit marker is due
+}
+
+// Never is a time that is never reached.
+const Never = never
+
+// Deadlines returns when the kept versions expire. It takes time in proportion to their number.
+func (e *Engine) Deadlines() Deadlines {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	d := Deadlines{First: never, FirstMarker: never}
+	leavesMarkers := e.config.Load().MarkerTTL > 0
+	for _, newest := range e.index.table.all() {
+		for v := newest; v != nil; v = v.older.Load() {
+			at := e.Expires(v)
+			if at == 0 || !v.isKept() {
+				continue
+			}
+			d.First = min(d.First, at)
+			d.Last = max(d.Last, at)
+			if leavesMarkers && v == newest && v.Op != store.Purge {
+				d.FirstMarker = min(d.FirstMarker, at)
+			}
+		}
+	}
+	if d.First == never {
+		d.Last = never
+	}
+	return d
+}
+
+// HasHadDeadlines reports whether the engine has had a version with a TTL of its own.
+func (e *Engine) HasHadDeadlines() bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.expiry.used
+}
+
+// Due returns when a record expires, or [Never]. It returns now if the record was written with a
+// wrong clock, because only Read knows the corrections.
+func (c *Config) Due(r *store.Record, now int64) int64 {
+	at := c.expires(r.Created)
+	if r.Deadline != 0 {
+		at = min(at, r.Deadline)
+	}
+	if at != never && r.Created > after(now, maxStep) {
+		return now
+	}
+	return at
+}
+
+// Unload stops expiry and releases all versions. It reports whether the log has a tombstone for
+// each expired version. If not, they expire again after the next Read.
+func (e *Engine) Unload() (trimmed bool) {
+	e.lock()
+	defer e.unlock()
+	trimmed = len(e.journal.untrimmed) == 0
+	e.expiry.started = false
+	e.expiry.close()
+	e.expiry.due.Store(never)
+	e.journal.untrimmed = nil
+	e.journal.retryAt = never
+	e.writer.limitMarkers = nil
+
+	newest := e.index.published.Load()
+	e.index = index{}
+	e.index.init()
+	e.index.setDepth(e.config.Load().Depth)
+	e.index.published.Store(newest) // for GapTracker.Final
+	return trimmed
+}
+
+// ReplaceLog gives an unloaded engine its reopened log, for the next Read. If the engine is closed,
+// the caller closes the log.
+func (e *Engine) ReplaceLog(log store.Log) error {
+	e.writer.queue.Lock()
+	defer e.writer.queue.Unlock()
+	j := &e.journal
+	j.attaching.Lock() // attachments can be read without loading the bucket
+	defer j.attaching.Unlock()
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if err := e.Err(); err != nil {
+		return err
+	}
+	j.log = log
+	j.values, _ = log.(store.ValueReader)
+	if attached, ok := log.(attachments); ok {
+		j.attachments = attached
+	}
+	e.index.published.Store(0)
+	e.positions = Positions{engine: e}
+	e.clock = wallClock{openedAt: time.Now()}
+	e.expiry.used = false
+	return nil
+}

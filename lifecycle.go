@@ -1,0 +1,162 @@
+package kv
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/revkv/kv/store"
+)
+
+// This file loads, unloads and closes the engine of a bucket.
+//
+// After Open a bucket is unused, and its engine is empty. The first user fills the engine for good.
+// Before that, the reaper may fill it, and empties it again unless a user has come in the meantime.
+
+// A fileLog is a log that can be inspected without loading it, and reopened. The logs of package
+// filestore are.
+type fileLog interface {
+	store.Log
+	SealedNewest() (newest uint64, ok bool)
+	EachSealed(visit func(*store.Record)) error
+	SetConfigAtClose(config []byte)
+	Superseded()
+}
+
+// load reads the log when the bucket is first used. If ctx is done first, the load continues for the
+// next caller. After a transient error the next caller retries.
+func (b *Bucket) load(ctx context.Context) error {
+	if !b.unused.Load() {
+		return nil
+	}
+	return b.loading.Detach(ctx, func() error {
+		if err := b.fillEngine(); err != nil {
+			return err
+		}
+		b.unused.Store(false)
+		b.db.reaper.forget(b)
+		return nil
+	})
+}
+
+// fillEngine reads the log and starts expiry, unless that is done. b.loading is held.
+func (b *Bucket) fillEngine() error {
+	if !b.empty.Load() {
+		return b.engine.Err()
+	}
+	err := b.reopenLog()
+	if err == nil {
+		err = b.engine.Read()
+	}
+	if err != nil {
+		return fmt.Errorf("kv: open bucket %q: %w", b.name, err)
+	}
+	b.unknownDeadlines = b.noDeadlinesUpTo.Load() != b.engine.Published()
+	b.empty.Store(false)
+	if b.engine.Gaps().Recorded() == nil && b.db.readOnly() == nil { // written by an earlier release
+		_ = b.engine.Gaps().Upgrade() // after an error the next Open retries
+	}
+	b.engine.Start()
+	return nil
+}
+
+// emptyEngine undoes fillEngine for an unused bucket. Reopening the log releases its indexes too.
+// After an error, expired revisions may remain in the log. db.admin and b.loading are held.
+func (b *Bucket) emptyEngine() error {
+	var untrimmed error
+	if trimmed := b.engine.Unload(); !trimmed {
+		untrimmed = ErrNotWritten
+	}
+	b.saveFinal()
+	b.empty.Store(true)
+	b.logClosed = true
+	if err := b.engine.CloseLog(); err != nil {
+		return errors.Join(b.fail(err), b.reopenLog())
+	}
+	return errors.Join(untrimmed, b.reopenLog())
+}
+
+// reopenLog opens the log if emptyEngine has closed it. b.loading is held.
+func (b *Bucket) reopenLog() error {
+	if !b.logClosed {
+		return nil
+	}
+	log, err := b.openLog()
+	if err != nil {
+		return err
+	}
+	old := b.engine.Log()
+	if err := b.engine.ReplaceLog(log); err != nil {
+		return errors.Join(err, log.Close())
+	}
+	old.(fileLog).Superseded()
+	b.logClosed = false
+	return nil
+}
+
+func (b *Bucket) openLog() (store.Log, error) {
+	b.db.backendMu.Lock()
+	defer b.db.backendMu.Unlock()
+	if err := b.engine.Err(); err != nil { // a new bucket may have the name of this one
+		return nil, err
+	}
+	return b.db.backend.Open(b.logName())
+}
+
+// sync is the part of DB.Sync for one bucket.
+func (b *Bucket) sync(ctx context.Context) error {
+	if !b.unused.Load() {
+		return b.engine.Journal().Sync(ctx)
+	}
+	// The bucket has no writes to wait for, so a load or the reaper need not delay the caller.
+	if !b.loading.TryLock() {
+		return nil
+	}
+	defer b.loading.Unlock()
+	if b.logClosed || !b.empty.Load() && b.unused.Load() {
+		return nil
+	}
+	return b.engine.Journal().Sync(ctx)
+}
+
+// saveFinal stores what the engine knows after its last append, for the next Open. Without it, that
+// Open assumes less, as it does after a crash.
+func (b *Bucket) saveFinal() {
+	cfg := b.savedCfg.Load()
+	if cfg == nil || b.empty.Load() || b.db.readOnly() != nil {
+		return
+	}
+	gaps, needed := b.engine.Gaps().Final()
+	if gaps == nil {
+		return
+	}
+	if needed {
+		_ = b.save(context.Background(), *cfg, gaps)
+	}
+	log, ok := b.engine.Log().(fileLog)
+	if !ok {
+		return
+	}
+	if !b.unknownDeadlines && !b.engine.HasHadDeadlines() {
+		b.noDeadlinesUpTo.Store(b.engine.Published())
+	}
+	if encoded, err := b.catalogEntry(*cfg, gaps).encode(); err == nil {
+		log.SetConfigAtClose(encoded)
+	}
+}
+
+// shutdown makes all calls return reason, including those that wait in Edit.
+func (b *Bucket) shutdown(reason error) {
+	b.engine.Shutdown(reason)
+	b.edits.Close()
+	b.db.reaper.forget(b)
+}
+
+// close shuts the bucket down and closes its log.
+func (b *Bucket) close(reason error) error {
+	b.shutdown(reason)
+	if reason == ErrClosed { // otherwise it is deleted
+		b.saveFinal()
+	}
+	return b.engine.CloseLog()
+}

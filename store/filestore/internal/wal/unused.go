@@ -1,0 +1,87 @@
+package wal
+
+import (
+	"slices"
+
+	"github.com/revkv/kv/store"
+	"github.com/revkv/kv/store/filestore/format"
+)
+
+// The methods of this file let the engine expire the records of a bucket that is not in use,
+// without keeping its indexes in memory.
+
+// SealedNewest returns the greatest revision of the log without decoding an index. It is not ok if
+// the log has an active or frozen segment.
+func (l *Log) SealedNewest() (newest uint64, ok bool) {
+	m := l.Manifest()
+	isActive := func(seg format.Segment) bool { return seg.Size == 0 }
+	return m.Newest, !slices.ContainsFunc(m.Segments, isActive)
+}
+
+// EachSealed calls visit with each record of the sealed and frozen segments, including trimmed
+// records. The record has no value, and is valid during the call. EachSealed holds one index in
+// memory at a time, and delays no other call except Close, by the time to read one index.
+func (l *Log) EachSealed(visit func(*store.Record)) error {
+	if !l.beginWork() {
+		return store.ErrClosed
+	}
+	defer l.work.Done()
+	l.mu.RLock()
+	segments := l.segments
+	for _, seg := range segments {
+		seg.ref()
+	}
+	l.mu.RUnlock()
+	defer func() {
+		for _, seg := range segments {
+			seg.unrefQuietly()
+		}
+	}()
+	for _, seg := range segments {
+		if err := l.eachOfSegment(seg, visit); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (l *Log) eachOfSegment(seg *segment, visit func(*store.Record)) (err error) {
+	if l.closed.Load() {
+		return store.ErrClosed
+	}
+	l.mu.RLock() // loadIndexes can run concurrently
+	index, reader, end := seg.frozenIndex, seg.reader(), seg.end
+	l.mu.RUnlock()
+	if index == nil {
+		index, err = format.ReadIndex(reader, seg.Salt, end)
+		if err != nil {
+			return err
+		}
+	}
+	_, err = index.Each(func(e *format.Entry) error {
+		visit(&e.Record)
+		return nil
+	})
+	return err
+}
+
+// SetConfigAtClose replaces the configuration if Close has to write a manifest anyway, which is so
+// after an append. It costs no I/O. No append may follow.
+func (l *Log) SetConfigAtClose(config []byte) {
+	l.manifestMu.Lock()
+	defer l.manifestMu.Unlock()
+	if l.active == nil {
+		return
+	}
+	m := *l.manifest
+	m.Config = slices.Clone(config)
+	l.manifest = &m
+}
+
+// Superseded is called on a closed log after its directory was loaded again, so that the reserve
+// does not count the files twice.
+func (l *Log) Superseded() {
+	l.manifestMu.Lock()
+	defer l.manifestMu.Unlock()
+	l.accountSize(0)
+}
