@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"runtime"
 	"slices"
@@ -202,6 +203,7 @@ func TestOversizedWritesAreNotCopied(t *testing.T) {
 	writes := map[string]func(b *kv.Bucket) error{
 		"Put":       func(b *kv.Bucket) error { return errOf(b.Put(ctx, "k", value)) },
 		"PutString": func(b *kv.Bucket) error { return errOf(b.PutString(ctx, "k", text)) },
+		"Load":      func(b *kv.Bucket) error { return errOf(b.Load(ctx, maps.All(map[string][]byte{"k": value}))) },
 		"Apply":     func(b *kv.Bucket) error { return errOf(b.Apply(ctx, ops...)) },
 	}
 	for want, cfg := range map[error]kv.Config{kv.ErrValueTooLarge: {MaxValueSize: 1000}, kv.ErrBucketFull: {MaxBytes: 1000}} {

@@ -1,6 +1,7 @@
 package mvcc
 
 import (
+	"context"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -86,7 +87,7 @@ func TestEraseInBatches(t *testing.T) {
 					put(t, e, key, 0)
 				}
 			}
-			before, err := e.View()
+			before, err := e.View(context.Background())
 			require.NoError(t, err)
 			all := slices.Collect(before.Versions())
 			n, err := e.Erase(t.Context(), p, last)
@@ -116,7 +117,7 @@ func TestClosingViewsMovesVersionsRarely(t *testing.T) {
 		e := inMemory(Config{Depth: 1})
 		put(t, e, "a", 0)
 		for range views {
-			_, err := e.View()
+			_, err := e.View(context.Background())
 			require.NoError(t, err)
 		}
 		put(t, e, "a", 0)
@@ -224,7 +225,7 @@ func TestScanSince(t *testing.T) {
 	for range 300 {
 		put(t, e, name(), 0)
 		deleteKey(t, e, name())
-		v, err := e.View()
+		v, err := e.View(context.Background())
 		require.NoError(t, err)
 		put(t, e, name(), 0)
 		p := patternOf(t, []string{">", "1.>", "*.7"}[rng.IntN(3)])

@@ -133,7 +133,7 @@ func (w *treeWalk) prepare(ctx context.Context) error {
 	if err := w.engine.AwaitLargeCommit(ctx); err != nil {
 		return err
 	}
-	view, err := w.engine.View()
+	view, err := w.engine.View(ctx)
 	if err != nil {
 		return err
 	}

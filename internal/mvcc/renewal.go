@@ -93,28 +93,3 @@ func (e *Engine) awaitRenewal(ctx context.Context, v *Version) error {
 	}
 	return e.writer.awaitCommit(ctx)
 }
-
-// SettledView opens a view of the published state, after the commit in progress if that renews an
-// expired key. The caller closes it.
-func (e *Engine) SettledView(ctx context.Context) (*View, error) { return e.settledViewIf(ctx, nil) }
-
-// settledViewIf is SettledView, but returns nil if a condition is given and does not hold. That is
-// called with Engine.mu held.
-func (e *Engine) settledViewIf(ctx context.Context, holds func() bool) (*View, error) {
-	now := e.clock.now() // first, so that expireDue leaves nothing that had expired by then
-	e.expiry.expireDue()
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if e.renewals.isDue(now) { // later commits renew nothing that had expired by now
-		if err := e.unlocked(func() error { return e.writer.awaitCommit(ctx) }); err != nil {
-			return nil, err
-		}
-	}
-	if err := e.Err(); err != nil {
-		return nil, err
-	}
-	if holds != nil && !holds() {
-		return nil, nil
-	}
-	return e.views.openAt(now), nil
-}

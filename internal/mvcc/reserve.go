@@ -111,7 +111,7 @@ func (tx *Tx) reserve(contains func(key string) bool) {
 	if tx.engine.writer.awaitWrites(l.ctx, contains) != nil {
 		return
 	}
-	view, _ := tx.engine.settledViewIf(l.ctx, func() bool {
+	view, _ := tx.engine.viewIf(l.ctx, func() bool {
 		l.stale = tx.revalidate()
 		return l.stale == nil
 	})

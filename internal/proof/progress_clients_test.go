@@ -140,9 +140,8 @@ func (c *client) takeJob(tx *kv.Tx) error {
 	return errors.New("the queue is empty")
 }
 
-// edit uses a key that only Edit writes. Edit reserves nothing, so other writers could starve it.
 func (c *client) edit(ctx context.Context) error {
-	_, err := c.b.Edit(ctx, "edited", func(old kv.Entry) ([]byte, error) {
+	_, err := c.b.Edit(ctx, c.randomHotKey(), func(old kv.Entry) ([]byte, error) {
 		c.work()
 		return old.Value, nil
 	})
