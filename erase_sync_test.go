@@ -1,6 +1,8 @@
 package kv_test
 
 import (
+	"bytes"
+	"context"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -16,7 +18,10 @@ import (
 )
 
 // afterBurst is longer than the pause that ends a burst of erasures.
-const afterBurst = 2 * time.Minute
+const afterBurst = 6 * time.Second
+
+// exactErasures is how many erasures in a row save the exact state.
+const exactErasures = 4
 
 // openErasing opens a bucket with a history on a simulated disk.
 func openErasing(t *testing.T, disk *crashfs.FS, sync kv.OpenOption) (*kv.DB, *kv.Bucket) {
@@ -46,24 +51,32 @@ var erasures = map[string]func(t *testing.T, b *kv.Bucket, key string){
 	},
 }
 
+// beginBurst erases until the saved state is provisional.
+func beginBurst(t *testing.T, b *kv.Bucket, erase func(*testing.T, *kv.Bucket, string)) {
+	for i := range exactErasures + 1 {
+		erase(t, b, fmt.Sprint("burst.", i))
+	}
+}
+
+// isExact reports whether a bucket knows that a revision has created its key below "new".
+func isExact(t *testing.T, b *kv.Bucket, revision uint64) bool {
+	_, err := b.ChangesSince(t.Context(), "new.>", revision-1)
+	if err != nil {
+		require.ErrorIs(t, err, kv.ErrHistoryTrimmed)
+	}
+	return err == nil
+}
+
 func TestErasuresAddNoSyncs(t *testing.T) {
-	const rounds, appends = 50, 3
+	const rounds = 50
 	for name, erase := range erasures {
-		for policy, c := range map[string]struct {
-			option kv.OpenOption
-			syncs  int64
-		}{
-			"never":  {kv.SyncNever(), 0},
-			"every":  {kv.SyncEvery(time.Hour), 0},
-			"always": {kv.SyncAlways(), rounds * appends},
-		} {
+		for policy, option := range map[string]kv.OpenOption{"never": kv.SyncNever(), "every": kv.SyncEvery(time.Hour)} {
 			t.Run(name+"/"+policy, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					disk := crashfs.New()
-					_, b := openErasing(t, disk, c.option)
+					_, b := openErasing(t, disk, option)
 					b.Position(revise(t, b, "first", "1"))
-					erase(t, b, "a")
-					erase(t, b, "b")
+					beginBurst(t, b, erase)
 					var syncs atomic.Int64
 					disk.Before(func(c crashfs.Call) {
 						if c.Kind == crashfs.Sync || c.Kind == crashfs.SyncDir {
@@ -72,9 +85,9 @@ func TestErasuresAddNoSyncs(t *testing.T) {
 					})
 					for i := range rounds {
 						erase(t, b, fmt.Sprint(i))
-						time.Sleep(10 * time.Second)
+						time.Sleep(time.Second)
 					}
-					require.Equal(t, c.syncs, syncs.Load())
+					require.Zero(t, syncs.Load())
 				})
 			})
 		}
@@ -142,7 +155,9 @@ func TestPositionsDuringErasures(t *testing.T) {
 			for step := range 40 {
 				key := fmt.Sprint(rng.IntN(4))
 				switch rng.IntN(10) {
-				case 0, 1:
+				case 0:
+					beginBurst(t, b, erasures["value"])
+				case 1:
 					require.NoError(t, errOf(b.Erase(ctx, key, math.MaxUint64)))
 				case 2:
 					require.NoError(t, errOf(b.Delete(ctx, key)))
@@ -174,34 +189,34 @@ func TestPositionsDuringErasures(t *testing.T) {
 	}
 }
 
-// A crash during a burst makes the past unknown, but not what follows. A single erasure, a pause
-// and Close each leave the exact state.
+// A crash during a burst makes the past unknown, but not what follows. All other crashes leave the
+// exact state.
 func TestStateAfterErasures(t *testing.T) {
+	const many = 2 * exactErasures
+	nothing := func(*kv.DB) error { return nil }
 	for name, c := range map[string]struct {
+		sync   kv.OpenOption
 		rounds int
 		end    func(*kv.DB) error
 		exact  bool
 	}{
-		"single": {1, func(*kv.DB) error { return nil }, true},
-		"burst":  {3, func(*kv.DB) error { return nil }, false},
-		"pause":  {3, func(*kv.DB) error { time.Sleep(afterBurst); return nil }, true},
-		"close":  {3, (*kv.DB).Close, true},
+		"always": {kv.SyncAlways(), many, nothing, true},
+		"few":    {kv.SyncNever(), exactErasures, nothing, true},
+		"burst":  {kv.SyncNever(), many, nothing, false},
+		"pause":  {kv.SyncNever(), many, func(*kv.DB) error { time.Sleep(afterBurst); return nil }, true},
+		"sync":   {kv.SyncNever(), many, func(db *kv.DB) error { return db.Sync(context.Background()) }, true},
+		"close":  {kv.SyncNever(), many, (*kv.DB).Close, true},
 	} {
 		for kind, erase := range erasures {
 			t.Run(name+"/"+kind, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					ctx, disk := t.Context(), crashfs.New()
-					db, b := openErasing(t, disk, kv.SyncAlways())
+					db, b := openErasing(t, disk, c.sync)
 					for i := range c.rounds {
 						erase(t, b, fmt.Sprint(i))
 					}
-					// isExact reports whether the bucket knows that a revision has created its key.
 					isExact := func(b *kv.Bucket, revision uint64, position string) bool {
-						_, err := b.ChangesSince(ctx, "new.>", revision-1)
-						if err != nil {
-							require.ErrorIs(t, err, kv.ErrHistoryTrimmed)
-						}
-						return err == nil && resumes(t, b, kv.Resume(position))
+						return isExact(t, b, revision) && resumes(t, b, kv.Resume(position))
 					}
 					revision := revise(t, b, "new.1", "1")
 					position := b.Position(revision)
@@ -209,7 +224,7 @@ func TestStateAfterErasures(t *testing.T) {
 					require.NoError(t, c.end(db))
 					synctest.Wait()
 
-					disk = disk.Strict()
+					disk = disk.Everything()
 					db, b = openErasing(t, disk, kv.SyncAlways())
 					require.Equal(t, c.exact, isExact(b, revision, position))
 					if kind == "history" {
@@ -227,17 +242,80 @@ func TestStateAfterErasures(t *testing.T) {
 	}
 }
 
-// A new configuration replaces the provisional state, so the next erasure must save it again.
-func TestErasureAfterNewConfiguration(t *testing.T) {
+// One call leaves the exact state, however many batches it takes, and makes few fsyncs.
+func TestStateAfterLargeErasure(t *testing.T) {
+	const keys, maxSyncs = 12_000, 16
 	ctx, disk := t.Context(), crashfs.New()
-	db, b := openErasing(t, disk, kv.SyncAlways())
-	erase := erasures["history"]
-	erase(t, b, "a")
-	erase(t, b, "b")
-	require.NoError(t, errOf(db.UpdateBucket(ctx, kv.Config{Bucket: "B", History: 5, Description: "new"})))
-	erase(t, b, "c")
-	db, err := kv.Open("db", kv.FileSystem(disk.Strict()))
+	_, b := openErasing(t, disk, kv.SyncNever())
+	ops := make([]kv.Op, keys)
+	for i := range ops {
+		ops[i] = kv.PutOp(fmt.Sprintf("old.%05d", i), nil)
+	}
+	require.NoError(t, errOf(b.Apply(ctx, ops...)))
+	require.NoError(t, errOf(b.Apply(ctx, ops...)))
+	revision := revise(t, b, "new.1", "1")
+	var syncs atomic.Int64
+	disk.Before(func(c crashfs.Call) {
+		if c.Kind == crashfs.Sync || c.Kind == crashfs.SyncDir {
+			syncs.Add(1)
+		}
+	})
+	require.NoError(t, errOf(b.Erase(ctx, "old.>", keys)))
+	require.LessOrEqual(t, syncs.Load(), int64(maxSyncs))
+	_, b = openErasing(t, disk.Everything(), kv.SyncNever())
+	require.True(t, isExact(t, b, revision))
+}
+
+// A hookedBuffer calls a function before its first write.
+type hookedBuffer struct {
+	bytes.Buffer
+	first func()
+}
+
+func (w *hookedBuffer) Write(p []byte) (int, error) {
+	if w.Len() == 0 {
+		w.first()
+	}
+	return w.Buffer.Write(p)
+}
+
+// A backup has the exact state, also if a burst continues while it is written.
+func TestBackupDuringErasures(t *testing.T) {
+	ctx := t.Context()
+	db, b := openErasing(t, crashfs.New(), kv.SyncNever())
+	require.NoError(t, errOf(db.CreateBucket(ctx, kv.Config{Bucket: "A"}))) // is written first
+	beginBurst(t, b, erasures["history"])
+	revision := revise(t, b, "new.1", "1")
+	archive := &hookedBuffer{first: func() { beginBurst(t, b, erasures["history"]) }}
+	require.NoError(t, db.Backup(ctx, archive))
+
+	dir := t.TempDir()
+	require.NoError(t, kv.Restore(ctx, archive, dir))
+	restored, err := kv.Open(dir)
 	require.NoError(t, err)
-	defer db.Close()
-	require.ErrorIs(t, errOf(bucket(t, db, "B").Undo(ctx, "c", 6)), kv.ErrHistoryTrimmed)
+	defer restored.Close()
+	require.True(t, isExact(t, bucket(t, restored, "B"), revision))
+}
+
+// Other saves replace the provisional state, so the next erasure must save it again.
+func TestErasureAfterOtherSave(t *testing.T) {
+	for name, save := range map[string]func(*testing.T, *kv.DB, *kv.Bucket){
+		"configuration": func(t *testing.T, db *kv.DB, _ *kv.Bucket) {
+			require.NoError(t, errOf(db.UpdateBucket(t.Context(), kv.Config{Bucket: "B", History: 5, Description: "new"})))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				disk := crashfs.New()
+				db, b := openErasing(t, disk, kv.SyncNever())
+				erase := erasures["history"]
+				beginBurst(t, b, erase)
+				save(t, db, b)
+				erase(t, b, "c")
+				cut := revise(t, b, "later", "1") - 1
+				_, b = openErasing(t, disk.Everything(), kv.SyncNever())
+				require.ErrorIs(t, errOf(b.Undo(t.Context(), "c", cut)), kv.ErrHistoryTrimmed)
+			})
+		})
+	}
 }

@@ -14,7 +14,6 @@ const allRevisions = store.MaxRevision
 // lock of the write queue guards it.
 type gapsSaver struct {
 	engine *Engine
-	burst  burst
 
 	// While exact is the recorded Gaps, the saved one is provisional in the kinds of open. Configure
 	// replaces the recorded Gaps, and saves it.
@@ -30,45 +29,43 @@ const (
 	goneKeys                          // keys were removed with their markers
 )
 
-func (s *gapsSaver) currentBurst() *burst { return &s.burst }
-
 func (s *gapsSaver) isProvisional() bool {
 	return s.exact != nil && s.exact == s.engine.gaps.Recorded()
 }
 
 // record makes g current, after it has made Gaps durable that include g. Changed says how g differs
 // from the current Gaps. Both locks are held.
-func (s *gapsSaver) record(ctx context.Context, g *Gaps, changed gapKinds) error {
+func (s *gapsSaver) record(ctx context.Context, g *Gaps, changed gapKinds, provisional bool) error {
 	e := s.engine
-	if e.journal.volatile || e.gaps.save == nil || !s.burst.note() {
+	if !provisional || e.gaps.save == nil {
 		return e.gaps.record(ctx, g)
 	}
 	if !s.isProvisional() {
 		s.open = 0
 	}
 	if open := s.open | changed; open != s.open {
-		provisional := g.withAll(open, e.index.depth)
-		if err := e.unlocked(func() error { return e.gaps.save(ctx, provisional) }); err != nil {
+		wide := g.withAll(open, e.index.depth)
+		if err := e.unlocked(func() error { return e.gaps.save(ctx, wide) }); err != nil {
 			return err
 		}
 		s.open = open
 	}
 	s.exact = g
 	e.gaps.recorded.Store(g)
-	e.settleAfterBurst(func(e *Engine) settler { return &e.gapsSaver })
 	return nil
 }
 
-// settle implements settler. After an error the provisional Gaps remain, which are never wrong.
-func (s *gapsSaver) settle() {
-	e := s.engine
-	if !s.isProvisional() || e.journal.health.Err() != nil {
-		return
+// settle saves the exact Gaps if the saved ones are provisional. Both locks are held.
+func (s *gapsSaver) settle() error {
+	if !s.isProvisional() {
+		return nil
 	}
 	s.open = 0 // the next erasure saves again, whichever Gaps are durable
-	if err := e.gaps.save(context.Background(), s.exact); err == nil {
-		s.exact = nil
+	if err := s.engine.gaps.record(context.Background(), s.exact); err != nil {
+		return err
 	}
+	s.exact = nil
+	return nil
 }
 
 // recover limits provisional Gaps that a crash has left to the revisions that exist, so that later
@@ -81,10 +78,8 @@ func (s *gapsSaver) recover() {
 	}
 	s.exact = g.upTo(e.index.published.Load())
 	e.gaps.recorded.Store(s.exact)
-	_ = e.unlocked(func() error {
-		s.settle()
-		return nil
-	})
+	e.burst.unsettled.Store(true)
+	e.settle()
 }
 
 // withAll returns g as if erasures of some kinds had affected all keys at all revisions.
