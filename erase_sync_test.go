@@ -6,11 +6,13 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
@@ -24,8 +26,8 @@ const afterBurst = 6 * time.Second
 const exactErasures = 4
 
 // openErasing opens a bucket with a history on a simulated disk.
-func openErasing(t *testing.T, disk *crashfs.FS, sync kv.OpenOption) (*kv.DB, *kv.Bucket) {
-	db, err := kv.Open("db", kv.FileSystem(disk), sync)
+func openErasing(t *testing.T, disk *crashfs.FS, policy kv.OpenOption) (*kv.DB, *kv.Bucket) {
+	db, err := kv.Open("db", kv.FileSystem(disk), policy)
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = db.Close() })
 	b, err := db.EnsureBucket(t.Context(), kv.Config{Bucket: "B", History: 5})
@@ -297,12 +299,21 @@ func TestBackupDuringErasures(t *testing.T) {
 	require.True(t, isExact(t, bucket(t, restored, "B"), revision))
 }
 
+// loseValue lets a value expire early with its successor, which the bucket saves in its catalog.
+func loseValue(t *testing.T, _ *kv.DB, b *kv.Bucket) {
+	revise(t, b, "lost", "1")
+	revise(t, b, "lost", "2", kv.KeyTTL(time.Second))
+	time.Sleep(2 * time.Second)
+	put(t, b, "after")
+}
+
 // Other saves replace the provisional state, so the next erasure must save it again.
 func TestErasureAfterOtherSave(t *testing.T) {
 	for name, save := range map[string]func(*testing.T, *kv.DB, *kv.Bucket){
 		"configuration": func(t *testing.T, db *kv.DB, _ *kv.Bucket) {
 			require.NoError(t, errOf(db.UpdateBucket(t.Context(), kv.Config{Bucket: "B", History: 5, Description: "new"})))
 		},
+		"loss": loseValue,
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -318,4 +329,34 @@ func TestErasureAfterOtherSave(t *testing.T) {
 			})
 		})
 	}
+}
+
+// An erasure between two batches of a smaller History saves its gaps with the new configuration.
+func TestErasureDuringNewConfiguration(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, disk := t.Context(), crashfs.New()
+		db, b := openErasing(t, disk, kv.SyncAlways())
+		ops := make([]kv.Op, 9000)
+		for i := range ops {
+			ops[i] = kv.PutOp(fmt.Sprint(i/3), nil)
+		}
+		require.NoError(t, errOf(b.Apply(ctx, ops...)))
+		first := revise(t, b, "cut", "1")
+		put(t, b, "cut")
+
+		resume := make(chan struct{})
+		disk.Before(func(crashfs.Call) { <-resume })
+		var calls sync.WaitGroup
+		calls.Go(func() { assert.NoError(t, errOf(db.UpdateBucket(ctx, kv.Config{Bucket: "B", History: 2}))) })
+		synctest.Wait()
+		calls.Go(func() { assert.NoError(t, errOf(b.Erase(ctx, "cut", first))) })
+		synctest.Wait()
+		close(resume)
+		calls.Wait()
+
+		db, err := kv.Open("db", kv.FileSystem(disk.Strict()))
+		require.NoError(t, err)
+		defer db.Close()
+		require.EqualValues(t, 2, bucket(t, db, "B").Config().History)
+	})
 }

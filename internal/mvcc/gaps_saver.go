@@ -15,10 +15,13 @@ const allRevisions = store.MaxRevision
 type gapsSaver struct {
 	engine *Engine
 
-	// While exact is the recorded Gaps, the saved one is provisional in the kinds of open. Configure
-	// replaces the recorded Gaps, and saves it.
-	exact *Gaps
-	open  gapKinds
+	provisional bool // the saved Gaps may be provisional
+
+	// The saved Gaps cover all erasures of these kinds, as long as the tracker has these Gaps and
+	// Losses. Configure and saveLosses each replace one of them, and save the exact state.
+	open   gapKinds
+	gaps   *Gaps
+	losses *Losses
 }
 
 // gapKinds is a set of the ways in which erasures change Gaps.
@@ -29,10 +32,6 @@ const (
 	goneKeys                          // keys were removed with their markers
 )
 
-func (s *gapsSaver) isProvisional() bool {
-	return s.exact != nil && s.exact == s.engine.gaps.Recorded()
-}
-
 // record makes g current, after it has made Gaps durable that include g. Changed says how g differs
 // from the current Gaps. Both locks are held.
 func (s *gapsSaver) record(ctx context.Context, g *Gaps, changed gapKinds, provisional bool) error {
@@ -40,9 +39,11 @@ func (s *gapsSaver) record(ctx context.Context, g *Gaps, changed gapKinds, provi
 	if !provisional || e.gaps.save == nil {
 		return e.gaps.record(ctx, g)
 	}
-	if !s.isProvisional() {
+	losses := e.gaps.losses.saved.Load()
+	if s.gaps != e.gaps.Recorded() || s.losses != losses {
 		s.open = 0
 	}
+	s.provisional = true
 	if open := s.open | changed; open != s.open {
 		wide := g.withAll(open, e.index.depth)
 		if err := e.unlocked(func() error { return e.gaps.save(ctx, wide) }); err != nil {
@@ -50,21 +51,23 @@ func (s *gapsSaver) record(ctx context.Context, g *Gaps, changed gapKinds, provi
 		}
 		s.open = open
 	}
-	s.exact = g
+	s.gaps = g
+	s.losses = losses
 	e.gaps.recorded.Store(g)
 	return nil
 }
 
 // settle saves the exact Gaps if the saved ones are provisional. Both locks are held.
 func (s *gapsSaver) settle() error {
-	if !s.isProvisional() {
+	if !s.provisional {
 		return nil
 	}
 	s.open = 0 // the next erasure saves again, whichever Gaps are durable
-	if err := s.engine.gaps.record(context.Background(), s.exact); err != nil {
+	gaps := &s.engine.gaps
+	if err := gaps.record(context.Background(), gaps.Recorded()); err != nil {
 		return err
 	}
-	s.exact = nil
+	s.provisional = false
 	return nil
 }
 
@@ -76,8 +79,8 @@ func (s *gapsSaver) recover() {
 	if g == nil || g.Gone != allRevisions && !slices.Contains(g.Depth, allRevisions) {
 		return
 	}
-	s.exact = g.upTo(e.index.published.Load())
-	e.gaps.recorded.Store(s.exact)
+	e.gaps.recorded.Store(g.upTo(e.index.published.Load()))
+	s.provisional = true
 	e.burst.unsettled.Store(true)
 	e.settle()
 }
