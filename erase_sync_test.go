@@ -331,6 +331,28 @@ func TestErasureAfterOtherSave(t *testing.T) {
 	}
 }
 
+// After a crash during a burst, no time before it may get the newest state for an answer.
+func TestTimeOfMarkersAfterCrash(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, disk := t.Context(), crashfs.New()
+		_, b := openErasing(t, disk, kv.SyncNever())
+		beginBurst(t, b, erasures["marker"])
+		put(t, b, "kept", "a")
+		time.Sleep(time.Second)
+		hadValue := time.Now()
+		time.Sleep(time.Second)
+		require.NoError(t, errOf(b.Delete(ctx, "a")))
+		require.NoError(t, b.PurgeDeletes(ctx, 0))
+
+		_, b = openErasing(t, disk.Everything(), kv.SyncNever())
+		revision, err := b.RevisionAt(ctx, hadValue)
+		if err == nil {
+			_, err = b.GetAt(ctx, "a", revision)
+		}
+		require.ErrorIs(t, err, kv.ErrHistoryTrimmed)
+	})
+}
+
 // An erasure between two batches of a smaller History saves its gaps with the new configuration.
 func TestErasureDuringNewConfiguration(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

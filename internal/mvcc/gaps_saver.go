@@ -79,7 +79,7 @@ func (s *gapsSaver) recover() {
 	if g == nil || g.Gone != allRevisions && !slices.Contains(g.Depth, allRevisions) {
 		return
 	}
-	e.gaps.recorded.Store(g.upTo(e.index.published.Load()))
+	e.gaps.recorded.Store(g.upTo(e.index.published.Load(), e.clock.openedAt.UnixNano()))
 	s.provisional = true
 	e.burst.unsettled.Store(true)
 	e.settle()
@@ -97,10 +97,13 @@ func (g *Gaps) withAll(kinds gapKinds, depth int) *Gaps {
 	return next.withDepth(0, max(depth, len(g.Depth)), allRevisions)
 }
 
-// upTo returns g for a bucket that has reached a revision.
-func (g *Gaps) upTo(revision uint64) *Gaps {
+// upTo returns g for a bucket that has reached a revision by a time.
+func (g *Gaps) upTo(revision uint64, at int64) *Gaps {
 	next := *g
-	next.Gone = min(g.Gone, revision)
+	if g.Gone > revision {
+		next.Gone = revision
+		next.GoneAt = at
+	}
 	next.Depth = slices.Clone(g.Depth)
 	for n := range next.Depth {
 		next.Depth[n] = min(next.Depth[n], revision)
