@@ -26,13 +26,12 @@ func deleteKey(t *testing.T, e *Engine, key string) {
 	require.NoError(t, err)
 }
 
-// visitedKeys returns the keys that the walk of an erasure passes. Between is called between the
-// two steps of each batch.
+// visitedKeys returns the keys that the walk of an erasure passes. Between is called before each
+// batch.
 func visitedKeys(t *testing.T, x *erasure, between func()) (keys []string) {
 	walk, err := x.chooseWalk(t.Context())
 	require.NoError(t, err)
 	for !walk.done() {
-		require.NoError(t, walk.prepare(t.Context()))
 		between()
 		walk.visit(func(v *Version) bool {
 			keys = append(keys, v.Key)
@@ -245,4 +244,19 @@ func TestScanSince(t *testing.T) {
 		require.Equal(t, want, got)
 		v.Close()
 	}
+}
+
+func TestErasureEndsWhileKeysAreAdded(t *testing.T) {
+	e := inMemory(Config{Depth: 1})
+	keys := 0
+	addKeys := func() {
+		require.Less(t, keys, 20*maxBatch)
+		for range 2 * maxBatch {
+			put(t, e, fmt.Sprintf("log.%06d", keys), 0)
+			keys++
+		}
+	}
+	addKeys()
+	x := &erasure{engine: e, pattern: patternOf(t, "log.*"), last: math.MaxUint64}
+	require.GreaterOrEqual(t, len(visitedKeys(t, x, addKeys)), 2*maxBatch)
 }

@@ -10,8 +10,6 @@ import (
 // A keyWalk finds the keys that an erasure may concern, in batches. It can find other keys too. If
 // there are few, one batch has them all, so a small erasure is atomic.
 type keyWalk interface {
-	// prepare does the work for the next visit that needs no lock.
-	prepare(ctx context.Context) error
 	// visit calls f once with the newest version of each of the next keys, until f has enough or a
 	// batch is complete. The versions are kept. Engine.mu is held.
 	visit(f func(newest *Version) (enough bool))
@@ -26,20 +24,28 @@ const sparseMarkers = 16
 // chooseWalk returns the walk that passes the fewest other keys (BenchmarkCost).
 func (x *erasure) chooseWalk(ctx context.Context) (keyWalk, error) {
 	e := x.engine
-	index := &e.index
 	if x.pattern.Exact {
-		return &listWalk{index: index, keys: []string{x.pattern.Prefix}}, nil
+		return &listWalk{index: &e.index, keys: []string{x.pattern.Prefix}}, nil
 	}
 	if err := e.mu.LockContext(ctx); err != nil {
 		return nil, err
 	}
-	defer e.mu.Unlock()
-	if e.readOnly != nil {
-		return nil, e.readOnly
+	walk, trees := x.chooseSource()
+	e.mu.Unlock()
+	if walk != nil {
+		return walk, nil
 	}
-	keys := Range{Pattern: x.pattern}
+	return x.newTreeWalk(ctx, trees)
+}
+
+// chooseSource returns either a walk, or the trees that one is to read. Engine.mu is held.
+func (x *erasure) chooseSource() (keyWalk, []treeKind) {
+	index := &x.engine.index
+	if x.engine.readOnly != nil { // the first batch fails
+		return &tableWalk{index: index}, nil
+	}
 	if x.deleted && index.counts.Markers*sparseMarkers < index.counts.Keys {
-		return &treeWalk{listWalk: listWalk{index: index}, engine: e, left: keys, trees: onlyMarkers}, nil
+		return nil, onlyMarkers
 	}
 	allKeys := x.pattern == subject.All
 	if x.last < index.published.Load() {
@@ -51,7 +57,7 @@ func (x *erasure) chooseWalk(ctx context.Context) (keyWalk, error) {
 	if allKeys {
 		return &tableWalk{index: index}, nil
 	}
-	return &treeWalk{listWalk: listWalk{index: index}, engine: e, left: keys, trees: bothTrees}, nil
+	return nil, bothTrees
 }
 
 // A tableWalk visits all keys.
@@ -59,8 +65,6 @@ type tableWalk struct {
 	index *index
 	cursor
 }
-
-func (w *tableWalk) prepare(context.Context) error { return nil }
 
 func (w *tableWalk) visit(f func(*Version) bool) { w.index.visit(&w.cursor, f) }
 
@@ -70,8 +74,6 @@ type revisionWalk struct {
 	after, last uint64 // the revisions that are left
 	finished    bool
 }
-
-func (w *revisionWalk) prepare(context.Context) error { return nil }
 
 func (w *revisionWalk) done() bool { return w.finished }
 
@@ -98,12 +100,10 @@ type listWalk struct {
 	keys  []string // that are left
 }
 
-func (w *listWalk) prepare(context.Context) error { return nil }
-
 func (w *listWalk) done() bool { return len(w.keys) == 0 }
 
 func (w *listWalk) visit(f func(*Version) bool) {
-	for len(w.keys) > 0 {
+	for range min(len(w.keys), maxVisitedSlots) {
 		newest := w.index.newest(w.keys[0])
 		w.keys = w.keys[1:]
 		if newest.isKept() && f(newest) {
@@ -112,84 +112,74 @@ func (w *listWalk) visit(f func(*Version) bool) {
 	}
 }
 
-// A treeWalk visits the keys of a range. It reads each batch from a view of its own, which is
-// closed before the batch is erased and so retains nothing.
+// A treeWalk visits the keys that matched a pattern when it began, so writers cannot keep it from
+// ending.
 type treeWalk struct {
-	listWalk // the batch
-	engine   *Engine
-	left     Range      // the keys after the batch
+	listWalk
+	pattern  subject.Pattern
 	trees    []treeKind // that hold the keys
-	isLast   bool       // no keys follow the batch
-	caughtUp bool       // addWrittenKeys was called
-	revision uint64     // of the view of the batch
+	revision uint64     // at which the keys were read
+	begun    bool       // visit was called
 }
 
-func (w *treeWalk) done() bool { return w.isLast && w.listWalk.done() }
-
-func (w *treeWalk) prepare(ctx context.Context) error {
-	if !w.listWalk.done() {
-		return nil
+// newTreeWalk reads the keys from a view, which it closes so that no erased version is retained.
+func (x *erasure) newTreeWalk(ctx context.Context, trees []treeKind) (keyWalk, error) {
+	e := x.engine
+	if err := e.AwaitLargeCommit(ctx); err != nil {
+		return nil, err
 	}
-	if err := w.engine.AwaitLargeCommit(ctx); err != nil {
-		return err
-	}
-	view, err := w.engine.View(ctx)
+	view, err := e.View(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if err := view.prepareTrees(ctx, w.trees); err != nil {
-		return err
+	if err := view.prepareTrees(ctx, trees); err != nil {
+		return nil, err
 	}
 	defer view.Close()
-	w.revision = view.revision
-	w.keys = nil
-	for _, kind := range w.trees { // in one view, because a key can move between the trees
-		if !w.readTree(view, kind) {
-			return w.engine.Err()
+	w := &treeWalk{listWalk: listWalk{index: &e.index}, pattern: x.pattern, trees: trees, revision: view.revision}
+	for _, kind := range trees { // in one view, because a key can move between the trees
+		if !w.readTree(ctx, view, kind) {
+			return nil, e.Err()
 		}
 	}
-	slices.Sort(w.keys)
-	w.isLast = len(w.keys) < maxBatch
-	if !w.isLast {
-		w.keys = w.keys[:maxBatch]
-		w.left.After = w.keys[maxBatch-1]
-	}
-	return nil
+	return w, ctx.Err()
 }
 
-// readTree adds the first maxBatch keys that are left in a tree. It fails if the engine is closed.
-func (w *treeWalk) readTree(view *View, kind treeKind) (ok bool) {
+// readTree adds the matching keys of a tree, until ctx is done. It fails if the engine is closed.
+func (w *treeWalk) readTree(ctx context.Context, view *View, kind treeKind) (ok bool) {
 	t := view.acquireTree(kind)
 	if t == nil {
 		return false
 	}
 	defer t.release()
-	end := len(w.keys) + maxBatch
-	w.left.walk(t.tree, func(it item) bool {
+	keys := Range{Pattern: w.pattern}
+	keys.walk(t.tree, func(it item) bool {
 		w.keys = append(w.keys, it.key)
-		return len(w.keys) < end
+		return ctx.Err() == nil
 	})
 	return true
 }
 
+func (w *treeWalk) done() bool { return w.begun && w.listWalk.done() }
+
 func (w *treeWalk) visit(f func(*Version) bool) {
-	if w.isLast && !w.caughtUp {
-		w.caughtUp = true // only once, or writers could keep the walk from ending
+	if !w.begun && len(w.keys) < maxBatch {
 		w.addWrittenKeys()
 	}
+	w.begun = true
 	w.listWalk.visit(f)
 }
 
 // addWrittenKeys adds the keys that were written since the view was opened, unless they are too
-// many. Without them an erasure could drop a new version of one key, and miss an older one of a new
-// key.
+// many. Without them a small erasure would not be atomic: it could drop a new version of one key,
+// and miss an older one of a new key.
 func (w *treeWalk) addWrittenKeys() {
 	revisions, published := &w.index.revisions, w.index.published.Load()
 	if published == w.revision || published-w.revision > maxVisitedSlots {
 		return
 	}
 	for v := revisions.next(w.revision, published); v != nil; v = revisions.next(v.Revision, published) {
-		if w.left.Pattern.Match(v.Key) && slices.Contains(w.trees, treeOf(v)) {
+		if w.pattern.Match(v.Key) && slices.Contains(w.trees, treeOf(v)) {
 			w.keys = append(w.keys, v.Key)
 		}
 	}
