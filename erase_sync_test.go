@@ -256,6 +256,7 @@ func TestStateAfterLargeErasure(t *testing.T) {
 	require.NoError(t, errOf(b.Apply(ctx, ops...)))
 	require.NoError(t, errOf(b.Apply(ctx, ops...)))
 	revision := revise(t, b, "new.1", "1")
+	keysWithValue(t, b) // the erasure then proceeds in key order, and each batch widens the gaps
 	var syncs atomic.Int64
 	disk.Before(func(c crashfs.Call) {
 		if c.Kind == crashfs.Sync || c.Kind == crashfs.SyncDir {

@@ -77,6 +77,7 @@ func TestHeapAfterPeak(t *testing.T) {
 		},
 		"erased prefix": func(b *kv.Bucket) any {
 			fill(b)
+			require.NoError(t, last(b.Keys(ctx, ">")))
 			require.NoError(t, errOf(b.Erase(ctx, "key.>", math.MaxUint64)))
 			return nil
 		},

@@ -41,8 +41,26 @@ func visitedKeys(t *testing.T, x *erasure, between func()) (keys []string) {
 	return keys
 }
 
+// withTrees makes the erasures of an engine use the B-trees from the first one on.
+func withTrees(e *Engine) *Engine {
+	e.index.erasureScans = maxErasureScans
+	return e
+}
+
+func TestRareErasuresBuildNoTree(t *testing.T) {
+	e := inMemory(Config{Depth: 1})
+	for i := range maxErasureScans + 1 {
+		require.Nil(t, e.index.ordered[valueTree].current)
+		put(t, e, fmt.Sprint("a.", i), 0)
+		n, err := e.Erase(t.Context(), patternOf(t, "a.*"), math.MaxUint64)
+		require.NoError(t, err)
+		require.Equal(t, 1, n)
+	}
+	require.NotNil(t, e.index.ordered[valueTree].current)
+}
+
 func TestErasurePassesFewKeys(t *testing.T) {
-	e := inMemory(Config{Depth: 2})
+	e := withTrees(inMemory(Config{Depth: 2}))
 	for i := range 5000 {
 		put(t, e, fmt.Sprint("user.", i/10, ".", i%10), 0)
 	}
@@ -59,7 +77,7 @@ func TestErasurePassesFewKeys(t *testing.T) {
 }
 
 func TestErasureFindsKeysThatAreWrittenBeforeItsLock(t *testing.T) {
-	e := inMemory(Config{Depth: 1})
+	e := withTrees(inMemory(Config{Depth: 1}))
 	put(t, e, "a.1", 0)
 	put(t, e, "a.2", 0)
 	x := &erasure{engine: e, pattern: patternOf(t, "a.*"), last: math.MaxUint64}
@@ -77,7 +95,7 @@ func TestEraseInBatches(t *testing.T) {
 	for _, text := range []string{">", "0.>", "*.*", "*.7"} {
 		for _, last := range []uint64{100, writes / 2, math.MaxUint64} {
 			rng := rand.New(rand.NewPCG(1, last))
-			e, p := inMemory(Config{Depth: 3}), patternOf(t, text)
+			e, p := withTrees(inMemory(Config{Depth: 3})), patternOf(t, text)
 			for range writes {
 				key := fmt.Sprint(rng.IntN(2), ".", rng.IntN(2000))
 				if rng.IntN(3) == 0 {
@@ -247,7 +265,7 @@ func TestScanSince(t *testing.T) {
 }
 
 func TestErasureEndsWhileKeysAreAdded(t *testing.T) {
-	e := inMemory(Config{Depth: 1})
+	e := withTrees(inMemory(Config{Depth: 1}))
 	keys := 0
 	addKeys := func() {
 		require.Less(t, keys, 20*maxBatch)

@@ -21,6 +21,10 @@ type keyWalk interface {
 // the deleted keys is cheaper than reading the hash table.
 const sparseMarkers = 16
 
+// maxErasureScans is how many erasures read the hash table before one builds the B-trees. These take
+// longer to build than one scan, and keep their memory.
+const maxErasureScans = 2
+
 // chooseWalk returns the walk that passes the fewest other keys (BenchmarkCost).
 func (x *erasure) chooseWalk(ctx context.Context) (keyWalk, error) {
 	e := x.engine
@@ -55,6 +59,10 @@ func (x *erasure) chooseSource() (keyWalk, []treeKind) {
 		}
 	}
 	if allKeys {
+		return &tableWalk{index: index}, nil
+	}
+	if index.ordered[valueTree].current == nil && index.erasureScans < maxErasureScans {
+		index.erasureScans++
 		return &tableWalk{index: index}, nil
 	}
 	return nil, bothTrees

@@ -30,6 +30,8 @@ type index struct {
 	depth      int    // how many versions a key keeps
 	hasHistory bool   // a key can have several kept versions
 	keptAfter  uint64 // all kept versions have a greater revision
+
+	erasureScans int // see maxErasureScans
 }
 
 func (x *index) init() { x.revisions.table = &x.table }
