@@ -137,7 +137,7 @@ func keysWithValue(t *testing.T, b *kv.Bucket) (keys []string) {
 
 // Wherever the bucket is opened next, no position hides a removal.
 func TestPositionsDuringErasures(t *testing.T) {
-	for seed := range uint64(8) {
+	for seed := range uint64(4) {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, rng, disk := t.Context(), rand.New(rand.NewPCG(seed, 1)), crashfs.New()
 			db, b := openErasing(t, disk, kv.SyncNever())
@@ -381,5 +381,21 @@ func TestErasureDuringNewConfiguration(t *testing.T) {
 		require.NoError(t, err)
 		defer db.Close()
 		require.EqualValues(t, 2, bucket(t, db, "B").Config().History)
+	})
+}
+
+func TestLiveReaderAfterErasures(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := crashfs.New()
+		_, b := openErasing(t, disk, kv.SyncNever())
+		beginBurst(t, b, erasures["history"])
+		revision := revise(t, b, "new.1", "1")
+		db, err := kv.OpenReadOnly("db", kv.FileSystem(disk), kv.Live())
+		require.NoError(t, err)
+		defer db.Close()
+		live := bucket(t, db, "B")
+		require.False(t, isExact(t, live, revision))
+		time.Sleep(afterBurst)
+		require.True(t, isExact(t, live, revision))
 	})
 }

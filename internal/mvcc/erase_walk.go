@@ -21,8 +21,8 @@ type keyWalk interface {
 // the deleted keys is cheaper than reading the hash table.
 const sparseMarkers = 16
 
-// maxErasureScans is how many erasures read the hash table before one builds the B-trees. These take
-// longer to build than one scan, and keep their memory.
+// maxErasureScans is how many erasures read the hash table before one builds the B-trees. These
+// take longer to build than one scan, and keep their memory.
 const maxErasureScans = 2
 
 // chooseWalk returns the walk that passes the fewest other keys (BenchmarkCost).
