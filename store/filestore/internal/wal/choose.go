@@ -1,5 +1,7 @@
 package wal
 
+import "encoding/binary"
+
 // minMerge is the minimum number of small segments that are worth merging.
 const minMerge = 8
 
@@ -29,10 +31,13 @@ func (l *Log) chooseForGarbage() []*segment {
 		return l.chooseForSpace(fullDiskRatio)
 	}
 	worst := l.worstSegment(0, l.isWorthRewriting)
-	if worst < 0 || l.excessGarbage() <= 0 {
-		return l.chooseSmallSegments()
+	if worst >= 0 && l.excessGarbage() > 0 {
+		return l.withNeighbors(worst)
 	}
-	return l.withNeighbors(worst)
+	if seg := l.chooseForTombstones(); seg != nil {
+		return []*segment{seg}
+	}
+	return l.chooseSmallSegments()
 }
 
 // worstSegment returns the index of the eligible segment with the largest share of garbage, or -1
@@ -61,6 +66,36 @@ func (l *Log) chooseForSpace(minRatio float64) []*segment {
 		return nil
 	}
 	return []*segment{l.segments[worst]}
+}
+
+// chooseForTombstones returns a segment to rewrite for its tombstones, or nil.
+//
+// A tombstone is obsolete once its record has left the files. Only a rewrite finds out which ones
+// are, so they do not count as the garbage of a segment. But the log needs just one tombstone per
+// dead record. If it has far more, the segments with many tombstones take turns, oldest file first.
+func (l *Log) chooseForTombstones() *segment {
+	const copies = 2 // in a frame, and in the index
+	minShare := l.env.GarbageRatio / 2
+	var oldest *segment
+	var total, tombstoneBytes int64
+	deadRecords := int64(len(l.compaction.queued))
+	for _, seg := range l.segments {
+		total += seg.size
+		tombstoneBytes += seg.tombstoneBytes
+		deadRecords += int64(len(seg.locations) - seg.liveRecords)
+		hasMany := float64(copies*seg.tombstoneBytes) > minShare*float64(seg.size)
+		if !hasMany || seg.tombstonesNeeded || seg.corrupt != nil {
+			continue
+		}
+		if oldest == nil || seg.Number < oldest.Number {
+			oldest = seg
+		}
+	}
+	obsolete := copies * (tombstoneBytes - deadRecords*binary.MaxVarintLen64)
+	if obsolete <= max(int64(minShare*float64(total)), l.segmentSize()/checksPerSegment) {
+		return nil
+	}
+	return oldest
 }
 
 // withNeighbors returns the segment at index i and its neighbors that are worth rewriting. A step
