@@ -10,10 +10,13 @@ import (
 	"io/fs"
 	"maps"
 	"path/filepath"
+	"runtime"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv/store"
@@ -359,3 +362,24 @@ func TestRestoreLocks(t *testing.T) {
 type readerFunc func(p []byte) (int, error)
 
 func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
+
+// A backup may begin while a closed log is opened again. The race detector checks this test.
+func TestBackupDuringReopen(t *testing.T) {
+	const rounds = 50
+	disk := crashfs.New()
+	b := newBucket(t, filestore.Options{FS: disk})
+	require.NoError(t, b.Close())
+	disk.Before(func(crashfs.Call) { runtime.Gosched() }) // the goroutines take turns
+	var backups sync.WaitGroup
+	defer backups.Wait()
+	backups.Go(func() {
+		for range rounds {
+			assert.NoError(t, b.backend.Backup(t.Context(), io.Discard))
+		}
+	})
+	for range rounds {
+		log, err := b.backend.Open("b")
+		require.NoError(t, err)
+		require.NoError(t, log.Close())
+	}
+}
