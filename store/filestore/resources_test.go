@@ -8,6 +8,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -343,4 +344,31 @@ func TestOverlappingPinsReleaseMappings(t *testing.T) {
 		require.Less(t, mappedSegments(t, b.dir), 30)
 		require.Less(t, descriptors(t, b.dir), 15)
 	})
+}
+
+// A slow writer that overwrites large values causes no more rotations than a fast one. Each
+// rotation costs several fsyncs.
+func TestSlowOverwritesFillTheirSegments(t *testing.T) {
+	for name, pause := range map[string]time.Duration{"busy": 200 * time.Millisecond, "idle": time.Minute} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				disk := crashfs.New()
+				opts := filestore.Options{FS: disk, Sync: filestore.SyncNever()}
+				opts.SegmentSize = filestore.DefaultSegmentSize
+				b := newBucket(t, opts)
+				var rotations atomic.Int32
+				b.put(10)
+				disk.Before(func(c crashfs.Call) {
+					if c.Kind == crashfs.Rename {
+						rotations.Add(1)
+					}
+				})
+				for range 30 { // less than the smallest segment
+					b.overwrite(1, 1, 100<<10)
+					time.Sleep(pause)
+				}
+				require.Zero(t, rotations.Load())
+			})
+		})
+	}
 }

@@ -17,8 +17,10 @@ const (
 	// An append is very large if it exceeds one of these.
 	maxReusedRecords = 1 << 14
 	maxReusedBytes   = 1 << 20
-	// minEarlyGarbage is the size of the dead records for which a segment is sealed early.
-	minEarlyGarbage = 1 << 20
+	// A segment is sealed early for at least this size of dead records, and usually only if its
+	// tombstones have this size too, which takes thousands of records.
+	minEarlyGarbage    = 1 << 20
+	minEarlyTombstones = 16 << 10
 )
 
 // shrunk returns s, or a copy if s uses less than a quarter of its capacity.
@@ -109,12 +111,19 @@ func (l *Log) releaseWhenIdle() {
 
 // activeIsGarbage reports whether the active segment is mostly dead, and keeps the log above
 // Env.GarbageRatio. Compaction cannot change that until the segment is sealed.
+//
+// Sealing costs several fsyncs. A few large records take little memory, so they count only if they
+// would have filled the segment of a small log.
 func (l *Log) activeIsGarbage() bool {
 	seg := l.active
 	if seg == nil || seg.poisoned.Load() || l.checkWritable() != nil {
 		return false
 	}
+	minGarbage := int64(minEarlyGarbage)
+	if l.index.TrimmedLen() < minEarlyTombstones {
+		minGarbage = max(minGarbage, l.env.SegmentSize/segmentSizeRange)
+	}
 	l.mu.RLock()
 	defer l.mu.RUnlock()
-	return seg.deadBytes() >= max(minEarlyGarbage, seg.liveBytes) && l.excessGarbage() > 0
+	return seg.deadBytes() >= max(minGarbage, seg.liveBytes) && l.excessGarbage() > 0
 }
