@@ -372,3 +372,16 @@ func TestSlowOverwritesFillTheirSegments(t *testing.T) {
 		})
 	}
 }
+
+// The index of the active segment is complete after it has moved to smaller buffers.
+func TestShrunkIndexIsComplete(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBucket(t, filestore.Options{Sync: filestore.SyncNever(), SegmentSize: 256 << 10})
+		b.burst(2000, 2000, 0) // fills a segment
+		for range 3 {
+			b.overwrite(10, 5, 10)
+			time.Sleep(time.Minute)
+		}
+		b.reopen()
+	})
+}

@@ -52,15 +52,6 @@ func (w *IndexWriter) Reset() {
 	*w = IndexWriter{entries: entries, trimmed: w.trimmed[:0]}
 }
 
-// Shrink releases the buffers of which the index uses less than a quarter.
-func (w *IndexWriter) Shrink() {
-	for _, buf := range []*[]byte{&w.entries, &w.trimmed} {
-		if len(*buf) < cap(*buf)/4 {
-			*buf = append([]byte(nil), *buf...)
-		}
-	}
-}
-
 // Grow allocates space for an index of n bytes.
 func (w *IndexWriter) Grow(n int64) { w.entries = slices.Grow(w.entries, int(n)) }
 

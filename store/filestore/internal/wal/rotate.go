@@ -154,6 +154,7 @@ func (l *Log) sealActive(next *segment) error {
 		return l.stopIfFatal(err)
 	}
 	l.manifest = &m
+	l.indexPeak = max(l.indexPeak, l.indexLen())
 	var dropped []*segment
 	if seg != nil && !keep {
 		seg.obsolete.Store(true)

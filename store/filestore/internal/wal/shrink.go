@@ -11,15 +11,15 @@ import (
 //	of a very large append            at once
 //	of other appends                  after each idleInterval
 //	spare capacity for the segment    after an idleInterval without a rotation
-//	everything about dead records     likewise, by sealing the active segment early
+//	locations of many dead records    likewise, by sealing the active segment early
 
 const (
 	// An append is very large if it exceeds one of these.
 	maxReusedRecords = 1 << 14
 	maxReusedBytes   = 1 << 20
-	// A segment is sealed early for at least this size of dead records, and usually only if its
-	// tombstones have this size too, which takes thousands of records.
-	minEarlyGarbage    = 1 << 20
+	// minEarlyGarbage is the least size of the dead records for which a segment is sealed early.
+	minEarlyGarbage = 1 << 20
+	// minEarlyTombstones is the size of the tombstones of many records: several thousand.
 	minEarlyTombstones = 16 << 10
 )
 
@@ -51,12 +51,45 @@ func (l *Log) releaseAppendBuffers() {
 func (l *Log) releaseIndex() {
 	l.index = format.IndexWriter{}
 	l.index.Reset()
+	l.indexPeak = 0
+}
+
+// indexLen estimates the size of the index of the active segment in bytes.
+func (l *Log) indexLen() int {
+	const typicalEntry = 32
+	if l.active == nil {
+		return 0
+	}
+	return typicalEntry*len(l.active.locations) + l.index.TrimmedLen()
+}
+
+// shrinkIndex copies the index of the active segment to new buffers if an earlier segment has left
+// much larger ones.
+func (l *Log) shrinkIndex() {
+	if l.indexLen() >= l.indexPeak/4 {
+		return
+	}
+	index, _ := l.index.Index(l.dir, format.MaxEnd)
+	var smaller format.IndexWriter
+	smaller.Reset()
+	trimmed, err := index.Each(func(e *format.Entry) error {
+		smaller.Add(e)
+		return nil
+	})
+	if err != nil {
+		return // the old buffers still work
+	}
+	for _, revision := range trimmed {
+		smaller.Trim(revision)
+	}
+	l.index = smaller
+	l.indexPeak = 0
 }
 
 // releaseBuffers releases the memory that the active segment does not use yet.
 func (l *Log) releaseBuffers() {
 	l.releaseAppendBuffers()
-	l.index.Shrink()
+	l.shrinkIndex()
 	if seg := l.active; seg != nil {
 		locations := shrunk(seg.locations) // needs no lock: only the writer changes them
 		l.mu.Lock()
