@@ -1,6 +1,7 @@
 package filestore_test
 
 import (
+	"fmt"
 	"maps"
 	"math/rand/v2"
 	"os"
@@ -371,6 +372,23 @@ func TestSlowOverwritesFillTheirSegments(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The backend forgets deleted buckets entirely.
+func TestDeletedBucketsFreeMemory(t *testing.T) {
+	bulky(t)
+	synctest.Test(t, func(t *testing.T) {
+		const buckets = 1000
+		b := newBucket(t, filestore.Options{FS: unsynced{}})
+		before := liveHeap()
+		for i := range buckets {
+			require.NoError(t, create(t, b.backend, fmt.Sprint(i)).Close())
+		}
+		for i := range buckets {
+			require.NoError(t, b.backend.Delete(fmt.Sprint(i)))
+		}
+		require.Less(t, liveHeap()-before, int64(buckets*25))
+	})
 }
 
 // The index of the active segment is complete after it has moved to smaller buffers.
