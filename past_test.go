@@ -3,6 +3,7 @@ package kv_test
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -314,4 +315,47 @@ func TestPastWithDeadlinesIsRightOrTrimmed(t *testing.T) {
 	}
 	require.Greater(t, found, 500)
 	require.Greater(t, trimmed, 500)
+}
+
+// Sessions whose values would all have expired by now do not keep settings from being restored.
+func TestPastWithRenewedSessions(t *testing.T) {
+	for name, ttls := range map[string][]time.Duration{
+		"fixed":   {time.Hour},
+		"sliding": {time.Hour, time.Hour, time.Hour, time.Hour},
+		"varying": {time.Minute, time.Hour, 5 * time.Minute, time.Minute},
+	} {
+		for _, restarts := range []bool{false, true} {
+			for _, history := range []uint8{1, 3, 10} {
+				t.Run(fmt.Sprint(name, " ", restarts, " ", history), func(t *testing.T) {
+					synctest.Test(t, func(t *testing.T) {
+						ctx, disk := t.Context(), crashfs.New()
+						db := openOn(t, disk)
+						b := newBucket(t, db, kv.Config{History: history})
+						put(t, b, "color", "size")
+						overwritten := revise(t, b, "size", "for a while", kv.KeyTTL(time.Minute))
+						var newest uint64
+						for _, ttl := range ttls {
+							for i := range 40 {
+								newest = revise(t, b, "session."+strconv.Itoa(i), "", kv.KeyTTL(ttl))
+							}
+							time.Sleep(time.Second)
+						}
+						if restarts {
+							require.NoError(t, db.Close())
+							b = bucketB(t, openOn(t, disk))
+						}
+						sleepAndSettle(30 * time.Minute)
+						if name == "varying" { // the second values were lost, and have not expired yet
+							require.ErrorIs(t, errOf(b.ChangesSince(ctx, "session.*", overwritten+80)), kv.ErrHistoryTrimmed)
+						}
+						sleepAndSettle(30 * time.Minute)
+						for revision := overwritten; revision <= newest; revision += 10 {
+							require.NoError(t, errOf(b.RevertAll(ctx, ">", revision)), revision)
+						}
+						require.ErrorIs(t, errOf(b.RevertAll(ctx, ">", overwritten-1)), kv.ErrHistoryTrimmed)
+					})
+				})
+			}
+		}
+	}
 }

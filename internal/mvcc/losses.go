@@ -1,6 +1,7 @@
 package mvcc
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"hash/crc32"
@@ -16,7 +17,8 @@ import (
 //	1 put a   2 put b   3 put a with a TTL, expired       a had a value from 1 until 3
 //
 // The kept versions do not show that, so the engine records it for reads of the past. Keys whose
-// values expire in the order of their revisions, such as sessions, lose nothing.
+// values expire in the order of their revisions lose nothing. A loss ends when the lost values would
+// have expired, because reads of the past ignore them from then on.
 
 // A Loss says that a key may have had a value at the revisions from From to To-1, which was lost
 // when a later version expired.
@@ -27,7 +29,8 @@ type Loss struct {
 	Prefix bool   `json:"prefix,omitempty"`
 	From   uint64 `json:"from"`
 	To     uint64 `json:"to"`
-	At     int64  `json:"at"` // revision To was created at this time or before
+	At     int64  `json:"at"`    // revision To was created at this time or before
+	Until  int64  `json:"until"` // when the lost values would have expired, or never
 }
 
 // Losses is the part of [Gaps] that lists the losses. It is immutable.
@@ -85,20 +88,43 @@ func (l *Loss) mayMatch(pattern string) bool {
 	return rest == ""
 }
 
-// addLoss adds l to a list, or extends an element that concerns its keys.
+// includesKeys reports whether l concerns all keys of another loss.
+func (l *Loss) includesKeys(other *Loss) bool {
+	if l.Prefix {
+		return strings.HasPrefix(other.Key, l.Key)
+	}
+	return l.Key == other.Key && !other.Prefix
+}
+
+// addLoss adds l to a list, or extends an element that concerns its keys. Permanent losses stay
+// apart from the others.
 func addLoss(list []Loss, l Loss) []Loss {
 	for i := range list {
 		other := &list[i]
-		if other.Key != l.Key && !(other.Prefix && strings.HasPrefix(l.Key, other.Key)) {
+		if !other.includesKeys(&l) || (other.Until == never) != (l.Until == never) {
 			continue
 		}
-		other.Prefix = other.Prefix || l.Prefix
 		other.From = min(other.From, l.From)
 		other.To = max(other.To, l.To)
 		other.At = max(other.At, l.At)
+		other.Until = max(other.Until, l.Until)
 		return list
 	}
 	return append(list, l)
+}
+
+// addBounded is addLoss for a list of at most maxLosses elements.
+func addBounded(list []Loss, l Loss) []Loss {
+	list = addLoss(list, l)
+	if len(list) > maxLosses {
+		return mergeLosses(list)
+	}
+	return list
+}
+
+// withoutEnded removes the losses that have ended by a time.
+func withoutEnded(list []Loss, now int64) []Loss {
+	return slices.DeleteFunc(list, func(l Loss) bool { return l.Until <= now })
 }
 
 // mergeLosses halves a list by merging the losses of keys with the longest common prefixes.
@@ -118,13 +144,16 @@ func mergeLosses(list []Loss) []Loss {
 }
 
 // lossOf returns the loss that the expiry of v causes, without its key. History has the versions of
-// the key, newest first, including those that have expired.
+// the key, newest first, including those that have expired. Engine.mu is held.
 func (e *Engine) lossOf(v *Version, history []*Version, gaps *Gaps, now int64) (l Loss, found bool) {
 	var successor *Version // of the newest lost value
 	oldest := history[len(history)-1]
 	hadOlder := oldest.since < oldest.Revision && !gaps.isComplete(history, e.config.Load().Depth)
 	olderHaveExpired := oldest.outlastsOlder && e.expiredAt(oldest, now)
 	if hadOlder && !olderHaveExpired {
+		l.Until = e.gaps.overwrites.olderUntil(oldest)
+	}
+	if l.Until > now {
 		l.From = oldest.since
 		successor = oldest
 	}
@@ -135,6 +164,7 @@ func (e *Engine) lossOf(v *Version, history []*Version, gaps *Gaps, now int64) (
 					l.From = x.Revision
 				}
 				successor = history[i-1]
+				l.Until = max(l.Until, cmp.Or(e.Expires(x), never))
 			}
 		}
 	}
@@ -158,11 +188,8 @@ type lossList struct {
 	saved   atomic.Pointer[Losses] // what is stored with the Gaps, or nil
 }
 
-func (s *lossList) add(l Loss) {
-	s.list = addLoss(s.list, l)
-	if len(s.list) > maxLosses {
-		s.list = mergeLosses(s.list)
-	}
+func (s *lossList) add(l Loss, now int64) {
+	s.list = addBounded(withoutEnded(s.list, now), l)
 	s.unsaved = true
 }
 
@@ -177,7 +204,7 @@ func (s *Losses) upTo(newest uint64, created int64) []Loss {
 	case s == nil:
 		return nil
 	case s.Open:
-		return []Loss{{Prefix: true, To: newest, At: created}}
+		return []Loss{{Prefix: true, To: newest, At: created, Until: never}}
 	}
 	return slices.Clone(s.List)
 }
@@ -196,10 +223,11 @@ func (t *GapTracker) noteExpiry(v, newest *Version) bool {
 			history = append(history, x)
 		}
 	}
-	l, found := e.lossOf(v, history, t.currentLocked(), e.clock.now())
+	now := e.clock.now()
+	l, found := e.lossOf(v, history, t.currentLocked(), now)
 	if found {
 		l.setKey(v.Key)
-		t.losses.add(l)
+		t.losses.add(l, now)
 	}
 	return found
 }
@@ -221,13 +249,13 @@ func (t *GapTracker) saveLosses() {
 	s.unsaved = false
 }
 
-// allLosses returns a copy of the losses.
+// allLosses returns a copy of the losses that have not ended.
 func (t *GapTracker) allLosses() []Loss {
 	e := t.engine
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if g := t.Recorded(); e.readOnly != nil && g != nil { // the writer has saved them
-		return g.Losses.upTo(e.index.published.Load(), e.clock.lastCreated)
+		return withoutEnded(g.Losses.upTo(e.index.published.Load(), e.clock.lastCreated), e.clock.now())
 	}
-	return slices.Clone(t.losses.list)
+	return withoutEnded(slices.Clone(t.losses.list), e.clock.now())
 }
