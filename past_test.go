@@ -177,13 +177,18 @@ func TestManyLosses(t *testing.T) {
 			revise(t, b, key, "done", kv.KeyTTL(time.Second))
 			sleepAndSettle(time.Second)
 		}
+		late := revise(t, b, "late.k", "")
+		revise(t, b, "late.k", "done", kv.KeyTTL(time.Second))
+		sleepAndSettle(time.Second)
 		require.Less(t, manifests.Load(), int32(20))
 		killed := bucketB(t, openOn(t, disk.Everything()))
+		require.ErrorIs(t, errOf(killed.ChangesSince(ctx, "late.*", late)), kv.ErrHistoryTrimmed)
 		require.NoError(t, db.Close())
 		restarted := bucketB(t, openOn(t, disk))
 		for _, revision := range []uint64{1, last} {
 			require.ErrorIs(t, errOf(killed.ChangesSince(ctx, "jobs.*", revision)), kv.ErrHistoryTrimmed)
 			require.ErrorIs(t, errOf(restarted.ChangesSince(ctx, "jobs.*", revision)), kv.ErrHistoryTrimmed)
+			require.NoError(t, errOf(killed.ChangesSince(ctx, "other.*", revision)))
 			require.NoError(t, errOf(restarted.ChangesSince(ctx, "other.*", revision)))
 		}
 	})

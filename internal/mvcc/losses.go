@@ -36,7 +36,8 @@ type Loss struct {
 // Losses is the part of [Gaps] that lists the losses. It is immutable.
 type Losses struct {
 	List []Loss `json:"list,omitempty"`
-	// Open means that the writer has stopped saving each loss, so any key may have had one.
+	// Open means that the writer has stopped saving each loss. List then has only prefixes, whose
+	// keys may have had a loss at any revision.
 	Open bool `json:"open,omitempty"`
 }
 
@@ -45,8 +46,8 @@ const (
 	maxLossTokens  = 8  // of Loss.Key
 	hashedTokenLen = 4
 
-	// maxLossSaves is how often an opening saves losses before an append. That takes fsyncs, so the
-	// last time it saves them as open, and closing saves the exact list.
+	// maxLossSaves is how often an opening saves the exact list before an append. That takes fsyncs,
+	// so from then on it saves only new first tokens, and closing saves the exact list.
 	maxLossSaves = 16
 )
 
@@ -190,7 +191,29 @@ type lossList struct {
 
 func (s *lossList) add(l Loss, now int64) {
 	s.list = addBounded(withoutEnded(s.list, now), l)
-	s.unsaved = true
+	s.unsaved = s.unsaved || !s.saved.Load().anticipates(&l)
+}
+
+// anticipates reports whether s, which can be nil, includes a loss that was added after saving it.
+func (s *Losses) anticipates(l *Loss) bool {
+	includes := func(prefix Loss) bool { return prefix.includesKeys(l) }
+	return s != nil && s.Open && slices.ContainsFunc(s.List, includes)
+}
+
+// forSaving returns the losses to save before an append.
+func (s *lossList) forSaving() *Losses {
+	if s.saves < maxLossSaves {
+		return &Losses{List: slices.Clone(s.list)}
+	}
+	var prefixes []Loss
+	if s.isOpen() {
+		prefixes = slices.Clone(s.saved.Load().List)
+	}
+	for _, l := range s.list {
+		firstToken := l.Key[:min(len(l.Key), hashedTokenLen)]
+		prefixes = addBounded(prefixes, Loss{Key: firstToken, Prefix: true})
+	}
+	return &Losses{List: prefixes, Open: true}
 }
 
 func (s *lossList) isOpen() bool {
@@ -200,13 +223,16 @@ func (s *lossList) isOpen() bool {
 
 // upTo returns a copy of the losses of a log whose newest revision was created by a time.
 func (s *Losses) upTo(newest uint64, created int64) []Loss {
-	switch {
-	case s == nil:
+	if s == nil {
 		return nil
-	case s.Open:
-		return []Loss{{Prefix: true, To: newest, At: created, Until: never}}
 	}
-	return slices.Clone(s.List)
+	list := slices.Clone(s.List)
+	if s.Open {
+		for i, l := range list {
+			list[i] = Loss{Key: l.Key, Prefix: true, To: newest, At: created, Until: never}
+		}
+	}
+	return list
 }
 
 // noteExpiry records the loss that the expiry of v is about to cause, and reports whether there is
@@ -237,11 +263,11 @@ func (t *GapTracker) noteExpiry(v, newest *Version) bool {
 // retries. Both locks are held, but Engine.mu not during I/O.
 func (t *GapTracker) saveLosses() {
 	s := &t.losses
-	if !s.unsaved || s.isOpen() {
+	if !s.unsaved {
 		return
 	}
 	s.saves++
-	old := s.saved.Swap(&Losses{List: slices.Clone(s.list), Open: s.saves >= maxLossSaves})
+	old := s.saved.Swap(s.forSaving())
 	if err := t.record(context.Background(), t.currentLocked()); err != nil {
 		s.saved.Store(old)
 		return
