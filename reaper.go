@@ -45,10 +45,10 @@ const (
 	// that are spread out share a load. The first visit waits minPause for the program to open the
 	// buckets that it uses.
 	minPause = time.Second
-	maxPause = time.Hour
+	maxPause = 24 * time.Hour
 
 	// reapBytesPerSecond lengthens the pause of a large bucket, which a visit may rewrite.
-	reapBytesPerSecond = 4 << 20
+	reapBytesPerSecond = 64 << 10
 
 	visitsDegree = 16
 )
@@ -216,7 +216,7 @@ func (r *reaper) reap(v *visit) {
 
 	pause := max(v.pause, time.Duration(b.engine.Journal().Size()/reapBytesPerSecond)*time.Second)
 	v.at = time.Now().Add(pause).UnixNano()
-	next := min(max(v.at, deadlines.First), deadlines.Last)
+	next := min(max(v.at, deadlines.First), deadlines.Many)
 	if next-int64(minPause) > deadlines.FirstMarker { // only a running engine writes the markers in time
 		_ = b.load(context.Background()) // the engine is filled
 		return

@@ -181,12 +181,13 @@ func TestReadOnlyDatabaseIsNotReaped(t *testing.T) {
 	})
 }
 
+// A visit can rewrite the whole bucket, so deadlines that are spread over a week share few visits.
 func TestSpreadDeadlinesShareLoads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const keys = 1000
+		const keys, apart = 1000, 10 * time.Minute
 		disk := diskWith(t, kv.Config{}, func(b *kv.Bucket) {
 			for i := range keys {
-				revise(t, b, strconv.Itoa(i), expiring, kv.KeyTTL(time.Duration(i+1)*10*time.Second))
+				revise(t, b, strconv.Itoa(i), expiring, kv.KeyTTL(time.Duration(i+1)*apart))
 			}
 		})
 		openOn(t, disk)
@@ -196,9 +197,25 @@ func TestSpreadDeadlinesShareLoads(t *testing.T) {
 				reopened.Add(1)
 			}
 		})
-		sleepAndSettle(keys * 10 * time.Second)
+		sleepAndSettle(keys * apart)
 		require.False(t, hasExpiring(disk))
-		require.InDelta(t, 12, reopened.Load(), 8)
+		require.InDelta(t, 25, reopened.Load(), 15)
+	})
+}
+
+// However long the pause has grown, expired values do not fill much more than a quarter of a bucket.
+func TestManyDeadlinesEndThePause(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const small, apart = 20, 48 * time.Hour
+		disk := diskWith(t, kv.Config{}, func(b *kv.Bucket) {
+			for i := range small + 1 {
+				revise(t, b, strconv.Itoa(i), "", kv.KeyTTL(time.Duration(i+1)*apart))
+			}
+			revise(t, b, "k", expiring, kv.KeyTTL(small*apart+time.Minute))
+		})
+		openOn(t, disk)
+		sleepAndSettle(small*apart + time.Minute)
+		require.False(t, hasExpiring(disk))
 	})
 }
 

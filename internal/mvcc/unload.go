@@ -1,6 +1,8 @@
 package mvcc
 
 import (
+	"cmp"
+	"slices"
 	"time"
 
 	"github.com/revkv/kv/store"
@@ -15,18 +17,21 @@ func (e *Engine) Log() store.Log { return e.journal.log }
 // Deadlines says when the kept versions of an engine expire. A time is [Never] if there is no such
 // version.
 type Deadlines struct {
-	First, Last int64
+	First       int64
+	Many        int64 // when a quarter of all bytes have expired, or else the last deadline
 	FirstMarker int64 // when the first limit marker is due
 }
 
 // Never is a time that is never reached.
 const Never = never
 
-// Deadlines returns when the kept versions expire. It takes time in proportion to their number.
+// Deadlines returns when the kept versions expire. It sorts all that have a deadline.
 func (e *Engine) Deadlines() Deadlines {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	d := Deadlines{First: never, FirstMarker: never}
+	d := Deadlines{First: never, Many: never, FirstMarker: never}
+	type expiring struct{ at, bytes int64 }
+	var list []expiring
 	leavesMarkers := e.config.Load().MarkerTTL > 0
 	for _, newest := range e.index.table.all() {
 		for v := newest; v != nil; v = v.older.Load() {
@@ -34,15 +39,21 @@ func (e *Engine) Deadlines() Deadlines {
 			if at == 0 || !v.isKept() {
 				continue
 			}
-			d.First = min(d.First, at)
-			d.Last = max(d.Last, at)
+			list = append(list, expiring{at, v.bytes()})
 			if leavesMarkers && v == newest && v.Op != store.Purge {
 				d.FirstMarker = min(d.FirstMarker, at)
 			}
 		}
 	}
-	if d.First == never {
-		d.Last = never
+	slices.SortFunc(list, func(a, b expiring) int { return cmp.Compare(a.at, b.at) })
+	missing := e.index.counts.Bytes / 4
+	for _, x := range list {
+		d.First = min(d.First, x.at)
+		d.Many = x.at
+		missing -= x.bytes
+		if missing <= 0 {
+			break
+		}
 	}
 	return d
 }
