@@ -1,15 +1,16 @@
 package typed
 
 import (
+	"bytes"
 	"encoding"
 	"encoding/json"
 	"fmt"
 	"reflect"
 )
 
-// JSON returns a codec that uses package encoding/json. It calls MarshalJSON and MarshalText also
-// if they have pointer receivers, as in [math/big.Int]. A value that is decoded correctly only
-// without them, because its type has no matching unmarshaler, gets the default encoding.
+// JSON returns a codec that uses package encoding/json. It encodes a value as json.Marshal(value)
+// does, which skips MarshalJSON and MarshalText methods with pointer receivers. If that would lose
+// data, as with a [math/big.Int] field, it calls those methods too.
 //
 // Package json cannot call such a method on the elements of a map inside T. Encode returns an error
 // if that would make the value unreadable; use pointers as the elements.
@@ -35,24 +36,32 @@ func decodeJSON[T any](data []byte) (value T, err error) {
 // such a type in the elements of a map, or nil.
 func encodeAddressable[T any](value T, inMap reflect.Type) ([]byte, error) {
 	data, err := json.Marshal(addressable(&value))
-	if err != nil {
-		return nil, err
+	if plain, ok := encodeDefault(value, data); ok {
+		return plain, nil
 	}
-	decoded, unreadable := decodeJSON[T](data)
-	if unreadable == nil && reflect.DeepEqual(decoded, value) {
-		return data, nil
+	if err != nil || inMap == nil {
+		return data, err
 	}
-	// A type with a marshaler and no unmarshaler is decoded from the default encoding.
-	if plain, err := json.Marshal(value); err == nil {
-		decoded, err := decodeJSON[T](plain)
-		if err == nil && (unreadable != nil || reflect.DeepEqual(decoded, value)) {
-			return plain, nil
-		}
-	}
-	if unreadable != nil && inMap != nil {
-		return nil, fmt.Errorf("a map needs pointers to encode elements with %v: %w", inMap, unreadable)
+	if _, err := decodeJSON[T](data); err != nil {
+		return nil, fmt.Errorf("a map needs pointers to encode elements with %v: %w", inMap, err)
 	}
 	return data, nil
+}
+
+// encodeDefault encodes a value without the marshalers that have pointer receivers. It is ok if
+// that loses nothing: the result decodes to a value for which they yield want, as they do for the
+// original. If they fail for the original, want is nil.
+func encodeDefault[T any](value T, want []byte) (data []byte, ok bool) {
+	data, err := json.Marshal(value)
+	if err != nil {
+		return nil, false
+	}
+	decoded, err := decodeJSON[T](data)
+	if err != nil {
+		return nil, false
+	}
+	got, _ := json.Marshal(addressable(&decoded)) // nil after an error, like want
+	return data, bytes.Equal(got, want)
 }
 
 // addressable returns p, or a map of pointers to the elements if p points to a map.

@@ -1,8 +1,11 @@
 package typed_test
 
 import (
+	"encoding/json"
+	"errors"
 	"math/big"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -58,4 +61,31 @@ func TestJSONRejectsAValueThatItWouldLose(t *testing.T) {
 	roundTrip(t, ledger{}, `{"Balances":null}`)
 	_, err := typed.JSON[ledger]().Encode(ledger{map[string]big.Int{"a": *big.NewInt(70)}})
 	require.ErrorContains(t, err, "a map needs pointers to encode elements with big.Int")
+}
+
+// A secret is hidden in logs, and has no unmarshaler.
+type secret string
+
+func (s *secret) MarshalText() ([]byte, error) { return []byte("***"), nil }
+
+// A private refuses to be marshaled through a pointer.
+type private struct{ Name string }
+
+func (p *private) MarshalJSON() ([]byte, error) { return nil, errors.ErrUnsupported }
+
+// The default encoding remains also if decoding yields a value that is equivalent but not identical.
+func TestJSONKeepsTheDefaultEncodingOfInexactValues(t *testing.T) {
+	type login struct {
+		Token secret
+		User  renamed
+		At    time.Time // loses its monotonic reading
+	}
+	value := login{"abc", renamed{"ann"}, time.Now()}
+	want, err := json.Marshal(value)
+	require.NoError(t, err)
+	data, err := typed.JSON[login]().Encode(value)
+	require.NoError(t, err)
+	require.Equal(t, string(want), string(data))
+
+	roundTrip(t, private{"ann"}, `{"Name":"ann"}`)
 }
