@@ -93,3 +93,27 @@ func TestPromotedRevisionsFromTheFutureExpire(t *testing.T) {
 		requireExpiresIn(t, b, "k", time.Hour)
 	})
 }
+
+// A backup has the original times, and omits their correction.
+func TestRestoredRevisionsFromTheFutureExpire(t *testing.T) {
+	for _, ttl := range []struct{ bucket, key time.Duration }{{bucket: time.Hour}, {key: time.Hour}} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, db := t.Context(), openOn(t, crashfs.New())
+			require.NoError(t, errOf(db.ImportAs(ctx, "B", strings.NewReader(exportFromTheFuture(ttl.bucket, ttl.key)))))
+			var backup bytes.Buffer
+			require.NoError(t, db.Backup(ctx, &backup))
+			dir := t.TempDir()
+			require.NoError(t, kv.Restore(ctx, &backup, dir))
+			time.Sleep(24 * time.Hour)
+
+			db, err := kv.Open(dir)
+			require.NoError(t, err)
+			time.Sleep(10 * time.Minute) // the bucket is not used
+			require.NoError(t, db.Close())
+			db, err = kv.Open(dir)
+			require.NoError(t, err)
+			defer db.Close()
+			requireExpiresIn(t, bucketB(t, db), "k", 50*time.Minute)
+		})
+	}
+}
