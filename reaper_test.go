@@ -372,9 +372,11 @@ func TestReaperWithFaults(t *testing.T) {
 				disk := diskWithDeadline(t, kv.Config{})
 				db := openOn(t, disk)
 				failing := disk.Calls() + n
+				var call crashfs.Call
 				var cut atomic.Pointer[crashfs.FS]
 				disk.Before(func(c crashfs.Call) {
 					if c.N == failing {
+						call = c
 						cut.Store(disk.Strict())
 						disk.Fail(c.N, fault)
 					}
@@ -385,12 +387,68 @@ func TestReaperWithFaults(t *testing.T) {
 				}
 				requireIdle(t, disk)
 				requireLasting(t, db)
+				if call.Kind != crashfs.Sync && call.Kind != crashfs.SyncDir { // a failed fsync is permanent
+					require.NoError(t, errOf(bucketB(t, db).Put(t.Context(), "new", nil)), "%v at %v", fault, call)
+				}
 				_ = db.Close() // it can report the fault
 				for _, image := range []*crashfs.FS{cut.Load(), disk} {
 					db := openOn(t, image)
 					sleepAndSettle(time.Minute)
 					require.False(t, hasExpiring(image), "%v at call %d", fault, n)
 					requireLasting(t, db)
+				}
+			})
+		}
+	}
+}
+
+// Each call that changes the state of a bucket meets the visit at each of its calls of the disk.
+func TestReaperRacesWithChangesOfTheBucket(t *testing.T) {
+	write := func(t *testing.T, b *kv.Bucket) { put(t, b, "new") }
+	for name, change := range map[string]func(t *testing.T, db *kv.DB){
+		"update": func(t *testing.T, db *kv.DB) {
+			b, err := db.UpdateBucket(t.Context(), kv.Config{Bucket: "B", History: 7})
+			require.NoError(t, err)
+			write(t, b)
+		},
+		"replace": func(t *testing.T, db *kv.DB) {
+			require.NoError(t, db.DeleteBucket(t.Context(), "B"))
+			write(t, newBucket(t, db, kv.Config{History: 7}))
+		},
+		"close": func(t *testing.T, db *kv.DB) { require.NoError(t, db.Close()) },
+	} {
+		for n, reached := 1, true; reached; n++ {
+			synctest.Test(t, func(t *testing.T) {
+				disk := diskWith(t, kv.Config{History: 5}, func(b *kv.Bucket) {
+					put(t, b, "k")
+					revise(t, b, "k", expiring, kv.KeyTTL(time.Minute))
+				})
+				db := openOn(t, disk)
+				begin, at := make(chan bool, 2), disk.Calls()+n
+				disk.Before(func(c crashfs.Call) {
+					if c.N == at {
+						begin <- true
+						runtime.Gosched()
+					}
+				})
+				time.AfterFunc(time.Hour, func() { begin <- false })
+				if reached = <-begin; !reached {
+					return
+				}
+				change(t, db)
+				sleepAndSettle(time.Hour)
+				requireIdle(t, disk)
+				require.NoError(t, db.Close())
+				require.Empty(t, disk.Unclosed())
+
+				b := bucketB(t, openOn(t, disk))
+				require.ErrorIs(t, errOf(b.Get(t.Context(), "k")), kv.ErrKeyNotFound, "%s at call %d", name, n)
+				if name != "close" {
+					require.NoError(t, errOf(b.Get(t.Context(), "new")), "%s at call %d", name, n)
+					require.EqualValues(t, 7, b.Config().History, "%s at call %d", name, n)
+				}
+				if name != "replace" {
+					require.ErrorIs(t, errOf(b.ChangesSince(t.Context(), "k", 2)), kv.ErrHistoryTrimmed, "%s at call %d", name, n)
 				}
 			})
 		}
