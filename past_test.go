@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/store/filestore"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 
@@ -363,4 +364,24 @@ func TestPastWithRenewedSessions(t *testing.T) {
 			}
 		}
 	}
+}
+
+// An earlier release expires a key without a new revision, and leaves the catalog unchanged.
+func TestEntriesAtAfterExpiryByAnEarlierRelease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := diskWith(t, kv.Config{History: 5}, func(b *kv.Bucket) {
+			put(t, b, "flags.checkout")
+			revise(t, b, "flags.checkout", "off", kv.KeyTTL(time.Minute))
+		})
+		time.Sleep(time.Hour)
+		backend, err := filestore.Open("db", filestore.Options{FS: disk})
+		require.NoError(t, err)
+		log, err := backend.Open("B")
+		require.NoError(t, err)
+		require.NoError(t, log.Append(nil, []uint64{2, 3}))
+		require.NoError(t, backend.Close())
+
+		b := bucketB(t, openOn(t, disk))
+		require.ErrorIs(t, errOf(listed(b.EntriesAt(t.Context(), "flags.*", 2))), kv.ErrHistoryTrimmed)
+	})
 }

@@ -91,11 +91,11 @@ func (e *Engine) Unload() (trimmed bool) {
 	e.journal.retryAt = never
 	e.writer.limitMarkers = nil
 
-	newest := e.index.published.Load()
-	e.index = index{}
+	newest, counts := e.index.published.Load(), e.index.counts // for GapTracker.Final
+	e.index = index{counts: counts}
 	e.index.init()
 	e.index.setDepth(e.config.Load().Depth)
-	e.index.published.Store(newest) // for GapTracker.Final
+	e.index.published.Store(newest)
 	return trimmed
 }
 
@@ -118,6 +118,7 @@ func (e *Engine) ReplaceLog(log store.Log) error {
 		j.attachments = attached
 	}
 	e.index.published.Store(0)
+	e.index.counts = Counts{}
 	e.positions = Positions{engine: e}
 	e.clock = wallClock{openedAt: time.Now()}
 	e.expiry.used = false
