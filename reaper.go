@@ -211,7 +211,7 @@ func (r *reaper) reap(v *visit) {
 		return // the next user gets the error
 	}
 	deadlines := b.engine.Deadlines() // first, so that compaction covers all earlier ones
-	err := b.engine.Journal().Compact(r.ctx)
+	err := b.engine.Compact(r.ctx)
 	compacted := err == nil || errors.Is(err, ErrCorrupt) // a retry cannot read the segment either
 
 	pause := max(v.pause, time.Duration(b.engine.Journal().Size()/reapBytesPerSecond)*time.Second)
