@@ -221,8 +221,8 @@ func TestEntriesAtIgnoresKeysOutsideThePattern(t *testing.T) {
 	})
 }
 
-// A value of an earlier time that has not reached its own deadline is found, or reported as trimmed:
-// by the writer, after restarts and crashes, and in other processes.
+// A value of an earlier time that has not reached its own deadline is found, or reported as
+// trimmed: by the writer, after restarts and crashes, and in other processes.
 func TestPastWithDeadlinesIsRightOrTrimmed(t *testing.T) {
 	type value struct {
 		text     string

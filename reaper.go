@@ -17,8 +17,8 @@ import (
 // bucket at a time, and has a timer only while a visit is planned.
 //
 // The first visit scans the indexes for the earliest deadline, unless the catalog shows that there
-// is none. A visit after a deadline fills the engine, which expires the revisions, compacts the log,
-// and empties the engine. A user who comes during the visit takes over the filled engine.
+// is none. A visit after a deadline fills the engine, which expires the revisions, compacts the
+// log, and empties the engine. A user who comes during the visit takes over the filled engine.
 type reaper struct {
 	db     *DB
 	ctx    context.Context // is cancelled by stop
@@ -87,7 +87,8 @@ func (b *Bucket) mayHaveDeadlines() bool {
 	return newest != b.noDeadlinesUpTo.Load() || newest > 0 && b.cfg.Load().TTL > 0
 }
 
-// stop ends the visits. The caller then closes the buckets, which interrupts a load, and calls wait.
+// stop ends the visits. The caller then closes the buckets, which interrupts a load, and calls
+// wait.
 func (r *reaper) stop() {
 	if r.cancel == nil {
 		return

@@ -203,7 +203,8 @@ func TestSpreadDeadlinesShareLoads(t *testing.T) {
 	})
 }
 
-// However long the pause has grown, expired values do not fill much more than a quarter of a bucket.
+// However long the pause has grown, expired values do not fill much more than a quarter of a
+// bucket.
 func TestManyDeadlinesEndThePause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const small, apart = 20, 48 * time.Hour

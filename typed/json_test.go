@@ -73,7 +73,8 @@ type private struct{ Name string }
 
 func (p *private) MarshalJSON() ([]byte, error) { return nil, errors.ErrUnsupported }
 
-// The default encoding remains also if decoding yields a value that is equivalent but not identical.
+// The default encoding remains also if decoding yields a value that is equivalent but not
+// identical.
 func TestJSONKeepsTheDefaultEncodingOfInexactValues(t *testing.T) {
 	type login struct {
 		Token secret

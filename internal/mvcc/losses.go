@@ -17,8 +17,8 @@ import (
 //	1 put a   2 put b   3 put a with a TTL, expired       a had a value from 1 until 3
 //
 // The kept versions do not show that, so the engine records it for reads of the past. Keys whose
-// values expire in the order of their revisions lose nothing. A loss ends when the lost values would
-// have expired, because reads of the past ignore them from then on.
+// values expire in the order of their revisions lose nothing. A loss ends when the lost values
+// would have expired, because reads of the past ignore them from then on.
 
 // A Loss says that a key may have had a value at the revisions from From to To-1, which was lost
 // when a later version expired.
@@ -46,8 +46,8 @@ const (
 	maxLossTokens  = 8  // of Loss.Key
 	hashedTokenLen = 4
 
-	// maxLossSaves is how often an opening saves the exact list before an append. That takes fsyncs,
-	// so from then on it saves only new first tokens, and closing saves the exact list.
+	// maxLossSaves is how often an opening saves the exact list before an append. That takes
+	// fsyncs, so from then on it saves only new first tokens, and closing saves the exact list.
 	maxLossSaves = 16
 )
 

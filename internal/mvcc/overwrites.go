@@ -15,8 +15,8 @@ type Overwrites struct {
 	UpTo uint64 `json:"up_to"`
 	// Unknown is a revision. Keys that existed by then may have had any overwrite.
 	Unknown uint64 `json:"unknown,omitempty"`
-	// Permanent lists the keys in which a version with a deadline has followed one without. Only Key
-	// and Prefix are set.
+	// Permanent lists the keys in which a version with a deadline has followed one without. Only
+	// Key and Prefix are set.
 	Permanent []Loss `json:"permanent,omitempty"`
 	// Until is the latest deadline of a version that was followed by an earlier deadline.
 	Until int64 `json:"until,omitempty"`
