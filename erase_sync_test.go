@@ -345,12 +345,17 @@ func TestTimeOfMarkersAfterCrash(t *testing.T) {
 		require.NoError(t, errOf(b.Delete(ctx, "a")))
 		require.NoError(t, b.PurgeDeletes(ctx, 0))
 
-		_, b = openErasing(t, disk.Everything(), kv.SyncNever())
-		revision, err := b.RevisionAt(ctx, hadValue)
-		if err == nil {
-			_, err = b.GetAt(ctx, "a", revision)
+		_, recovered := openErasing(t, disk.Everything(), kv.SyncNever())
+		reader, err := kv.OpenReadOnly("db", kv.FileSystem(disk), kv.Live())
+		require.NoError(t, err)
+		defer reader.Close()
+		for _, b := range []*kv.Bucket{recovered, bucket(t, reader, "B")} {
+			revision, err := b.RevisionAt(ctx, hadValue)
+			if err == nil {
+				_, err = b.GetAt(ctx, "a", revision)
+			}
+			require.ErrorIs(t, err, kv.ErrHistoryTrimmed)
 		}
-		require.ErrorIs(t, err, kv.ErrHistoryTrimmed)
 	})
 }
 
