@@ -57,6 +57,8 @@ func (tx *Tx) Write(w Write) {
 		tx.discard(survivor)
 		survivor = tx.own.entries[survivor].survivor
 	}
+	w.version = v
+	w.provisional = true
 	tx.writes = append(tx.writes, w)
 	tx.own.add(v, survivor)
 	tx.size += int64(len(w.Value))
@@ -106,7 +108,7 @@ func (w *Write) inherit(previous *Write) {
 func (tx *Tx) discard(i int) {
 	tx.size -= int64(len(tx.writes[i].Value))
 	tx.writes[i] = Write{Op: discarded}
-	if len(tx.loops) == 0 || i >= tx.loops[len(tx.loops)-1] {
+	if !tx.listings.mayReach(i) {
 		tx.own.entries[i].data = nil
 	}
 }
