@@ -60,6 +60,7 @@ type txRecord struct {
 	after    uint64    // a revision that was acknowledged before the transaction began
 	began    time.Time // when the function was called
 	returned time.Time // when Transact returned
+	retried  bool      // it is not the first attempt
 	steps    []txStep
 }
 
@@ -188,6 +189,7 @@ func (h *txHistory) transact(t *testing.T, b *kv.Bucket, rng *rand.Rand) {
 	revision, err := b.Transact(ctx, func(tx *kv.Tx) error {
 		require.False(t, time.Now().After(deadline), "the function is called after the deadline")
 		attempt++
+		r.retried = attempt > 1
 		defer func() {
 			lastReturn = time.Now()
 			if attempt > 1 && lastReturn.Sub(r.began) >= minLease {
