@@ -16,7 +16,7 @@ import (
 //	Get                              | waits    | finds the renewal
 //
 // A reader in between must not report the key as expired, because it is about to return. Nor may it
-// return the expired value. So it waits for the commit. No other read waits for a write.
+// return the expired value. So it waits for the commit, as does any view that opens in that time.
 type renewals struct {
 	// possible is true during a commit with conditions. It is set before the commit reads the clock,
 	// so a reader that finds it false after a deadline knows that no commit can still accept a

@@ -8,14 +8,14 @@ import (
 	"github.com/revkv/kv/internal/reservation"
 )
 
-// A late attempt of a transaction reads in a way that no concurrent write can invalidate. Before
-// each read of keys that it has not reserved yet, it
+// A late attempt of a transaction protects its reads from younger writers. Before each read of keys
+// that it has not reserved yet, it
 //
 //  1. reserves them, so that later writers wait,
 //  2. waits for their writes that are under way, and
 //  3. advances its snapshot to the present, provided that all earlier reads still hold.
 //
-// So the attempt commits whatever its function reads, and however long after its beginning. The
+// So the attempt commits whichever keys its function reads, as long as its lease lasts. The
 // exceptions are the changes that do not wait: expiry, erasure, a new configuration, and the writes
 // of older claims (see package reservation). If one of them has invalidated a read, the snapshot
 // stays as it is. The function still sees a consistent state, and the commit fails.

@@ -2,9 +2,10 @@
 // transaction that keeps conflicting can commit.
 //
 // One rule ensures progress: the older [Claim] wins. A write waits while an older claim has
-// reserved its key, and ignores younger ones. A transaction keeps its claim, and so its age, until
-// it ends. So no write disturbs the oldest transaction, and every transaction becomes the oldest.
-// Waits lead only from younger to older claims, so they cannot deadlock.
+// reserved its key, and ignores younger ones. A transaction keeps its claim, and so its age, across
+// attempts, unless its function outlasts the reservation. So no write disturbs the oldest
+// transaction, and every transaction becomes the oldest. A granted claim waits for no other claim,
+// so claims cannot deadlock.
 //
 // A claim reserves keys only while it is granted, which is during an attempt. To avoid wasted
 // attempts, each one first waits for the older claims with which it is expected to conflict, because
