@@ -21,6 +21,16 @@ func executable() (string, error) {
 // find and await daemons too. If the kernel does not support that, only the group is supervised.
 func adoptOrphans() { _ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) }
 
+// isIgnoredByKernel reports whether the calling process ignores a signal. Package signal does not
+// know that for the signals of job control.
+func isIgnoredByKernel(sig syscall.Signal) bool {
+	status, _ := os.ReadFile("/proc/self/status") // without it, no signal counts as ignored
+	_, rest, _ := bytes.Cut(status, []byte("\nSigIgn:"))
+	var mask uint64
+	_, _ = fmt.Sscanf(string(rest), "%x", &mask)
+	return mask&(1<<(sig-1)) != 0
+}
+
 // signalAll sends a signal once to each member of a process group and to each other descendant.
 func signalAll(group int, sig syscall.Signal) {
 	others := descendants() // listed first: a parent that dies during the listing hides its children

@@ -13,6 +13,8 @@ func executable() (string, error) { return os.Executable() }
 
 func adoptOrphans() {}
 
+func isIgnoredByKernel(syscall.Signal) bool { return false }
+
 func signalAll(group int, sig syscall.Signal) { signalGroup(group, sig) }
 
 func killWithCaller(int) (release func()) { return func() {} }

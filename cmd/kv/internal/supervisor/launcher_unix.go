@@ -21,72 +21,56 @@ import (
 // The end of the stream tells either side that the other has died.
 const finishedReport = " finished"
 
-// handoverVariable passes the socket's file descriptor and the caller's state to the supervisor.
+// handoverVariable passes the socket's file descriptor to the supervisor.
 const handoverVariable = "KV_LOCK_SUPERVISOR"
 
 // signalStatus is added to the number of a fatal signal to form an exit status.
 const signalStatus = 128
 
-var (
-	// terminating signals start the grace period.
-	terminating = []os.Signal{unix.SIGHUP, unix.SIGINT, unix.SIGQUIT, unix.SIGTERM}
-	// informing signals are only forwarded.
-	informing = []os.Signal{unix.SIGUSR1, unix.SIGUSR2, unix.SIGALRM, unix.SIGWINCH, unix.SIGTSTP, unix.SIGCONT}
-)
-
-// notify returns a channel for signals. Ignored signals stay ignored, so that nohup works.
-func notify(signals []os.Signal) chan os.Signal {
-	const backlog = 32
-	c := make(chan os.Signal, backlog)
-	for _, sig := range signals {
-		if !signal.Ignored(sig) {
-			signal.Notify(c, sig)
-		}
-	}
-	return c
-}
-
 // Spawn starts this program again with args, as the supervisor, and relays signals until it exits.
-// There, [State] returns state. A nonzero exit status is returned as an [*ExitError]. If SIGINT
-// terminated the command, it also terminates the calling process, which makes shells abort loops.
+// A nonzero exit status is returned as an [*ExitError]. If SIGINT terminated the command, it also
+// terminates the calling process, which makes shells abort scripts. So does a signal that has
+// interrupted [Supervisor.Await].
 //
 // Spawn calls interrupted once it handles signals, and starts nothing if that returns an error.
-func Spawn(args []string, state string, interrupted func() error) error {
+func Spawn(args []string, interrupted func() error) error {
 	signals := notify(slices.Concat(terminating, informing))
 	defer signal.Stop(signals)
 	if err := interrupted(); err != nil {
+		dieOf(unix.SIGINT)
 		return err
 	}
 	adoptOrphans()
-	pid, socket, err := startSupervisor(args, state)
+	pid, socket, err := startSupervisor(args)
 	if err != nil {
 		return fmt.Errorf("start the supervisor: %w", err)
 	}
 	defer socket.Close()
 
-	sawInterrupt := make(chan bool)
-	go func() { sawInterrupt <- relay(signals, socket) }()
+	relayed := make(chan map[syscall.Signal]bool)
+	go func() { relayed <- relay(signals, socket) }()
 	status, err := awaitSupervisor(pid)
 	signal.Stop(signals)
 	close(signals)
-	wasInterrupted := <-sawInterrupt
+	received := <-relayed
 	if err != nil {
 		return fmt.Errorf("wait for the supervisor: %w", err)
 	}
 
 	report, _ := io.ReadAll(socket) // unread signals reset the connection after the report
-	if status.Signaled() || len(report) > 0 && !strings.HasSuffix(string(report), finishedReport) {
+	started := len(report) > 0
+	if status.Signaled() || started && !strings.HasSuffix(string(report), finishedReport) {
 		killAbandoned(string(report))
 		return fmt.Errorf("the supervisor died with status %d, so the command was killed", shellStatus(status))
 	}
-	if wasInterrupted && status.ExitStatus() == signalStatus+int(unix.SIGINT) {
-		dieOfInterrupt()
+	if sig := syscall.Signal(status.ExitStatus() - signalStatus); received[sig] && (sig == unix.SIGINT || !started) {
+		dieOf(sig)
 	}
 	return exitError(status.ExitStatus())
 }
 
 // startSupervisor starts the supervisor in a process group of its own.
-func startSupervisor(args []string, state string) (pid int, socket *os.File, err error) {
+func startSupervisor(args []string) (pid int, socket *os.File, err error) {
 	path, err := executable()
 	if err != nil {
 		return 0, nil, err
@@ -103,7 +87,7 @@ func startSupervisor(args []string, state string) (pid int, socket *os.File, err
 
 	cmd := exec.Command(path, args...)
 	cmd.Args[0] = os.Args[0]
-	cmd.Env = append(os.Environ(), fmt.Sprintf("%s=%d %s", handoverVariable, ends[1], state))
+	cmd.Env = append(os.Environ(), fmt.Sprintf("%s=%d", handoverVariable, ends[1]))
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if err := cmd.Start(); err != nil {
@@ -113,13 +97,15 @@ func startSupervisor(args []string, state string) (pid int, socket *os.File, err
 	return cmd.Process.Pid, socket, nil
 }
 
-// relay sends signals to the supervisor, and reports whether SIGINT was among them.
-func relay(signals <-chan os.Signal, socket io.Writer) (sawInterrupt bool) {
+// relay sends signals to the supervisor, and returns the set of them.
+func relay(signals <-chan os.Signal, socket io.Writer) map[syscall.Signal]bool {
+	received := map[syscall.Signal]bool{}
 	for sig := range signals {
-		sawInterrupt = sawInterrupt || sig == unix.SIGINT
-		_, _ = socket.Write([]byte{byte(sig.(syscall.Signal))}) // fails only if the supervisor is gone
+		number := sig.(syscall.Signal)
+		received[number] = true
+		_, _ = socket.Write([]byte{byte(number)}) // fails only if the supervisor is gone
 	}
-	return sawInterrupt
+	return received
 }
 
 // awaitSupervisor waits for the supervisor to exit. A stopped supervisor cannot renew the lease, so
@@ -159,13 +145,6 @@ func killAbandoned(report string) {
 			return
 		}
 	}
-}
-
-// dieOfInterrupt terminates the process with SIGINT. It returns if the signal is ignored.
-func dieOfInterrupt() {
-	signal.Reset(unix.SIGINT)
-	_ = unix.Kill(os.Getpid(), unix.SIGINT)
-	time.Sleep(time.Second) // delivery is asynchronous
 }
 
 // shellStatus returns the exit status of a process as a shell reports it.

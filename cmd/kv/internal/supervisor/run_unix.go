@@ -5,13 +5,10 @@ package supervisor
 import (
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"os/exec"
 	"os/signal"
 	"slices"
-	"strconv"
-	"strings"
 	"syscall"
 	"time"
 
@@ -19,20 +16,13 @@ import (
 	"golang.org/x/term"
 )
 
-// State returns the state that was passed to [Spawn], and whether this process is a supervisor.
-func State() (state string, ok bool) {
-	_, state, ok = strings.Cut(os.Getenv(handoverVariable), " ")
-	return state, ok
-}
-
 // A job is a running command with its descendants. Only the goroutine of Run uses it.
 type job struct {
+	*Supervisor
 	Command
-	group         int // the command's process ID and process group ID
-	launcher      int
-	launcherGroup int
-	tty           terminal
-	kill          killTimer
+	group int // the command's process ID and process group ID
+	tty   terminal
+	kill  killTimer
 
 	wantsTerminal bool // the command gets the terminal whenever the launcher is in the foreground
 	hasTerminal   bool
@@ -41,21 +31,14 @@ type job struct {
 	revoked       bool
 }
 
-// Run runs a command in the supervisor, and returns when the command and its descendants are gone.
-// A nonzero exit status of the command is returned as an [*ExitError].
-func Run(c Command) error {
-	socket, err := launcherSocket()
-	if err != nil {
-		return err
+// Run runs a command, and returns when the command and its descendants are gone. A nonzero exit
+// status of the command is returned as an [*ExitError].
+func (s *Supervisor) Run(c Command) error {
+	if !isOpen(s.socket) {
+		return errLauncherDied
 	}
-	j := &job{Command: c, launcher: os.Getppid(), tty: openTerminal()}
+	j := &job{Supervisor: s, Command: c, tty: openTerminal()}
 	defer j.tty.close()
-	if j.launcherGroup, err = unix.Getpgid(j.launcher); err != nil || !isOpen(socket) {
-		return errors.New("the launcher died before the command started")
-	}
-	// These handlers stay installed, so that no signal keeps the caller from releasing the lease.
-	direct := notify(terminating)
-	notify([]os.Signal{unix.SIGPIPE})
 	adoptOrphans()
 
 	defer j.reclaimTerminal()
@@ -63,43 +46,9 @@ func Run(c Command) error {
 		return err
 	}
 	defer killWithCaller(j.group)()
-	fmt.Fprint(socket, j.group)
-	defer fmt.Fprint(socket, finishedReport)
-	return exitError(j.supervise(receive(socket), direct))
-}
-
-// launcherSocket returns the socket to the launcher, and hides it from the command.
-func launcherSocket() (*os.File, error) {
-	number, _, _ := strings.Cut(os.Getenv(handoverVariable), " ")
-	fd, err := strconv.Atoi(number)
-	if err != nil {
-		return nil, fmt.Errorf("invalid %s: %w", handoverVariable, err)
-	}
-	unix.CloseOnExec(fd)
-	return os.NewFile(uintptr(fd), "launcher"), os.Unsetenv(handoverVariable)
-}
-
-// isOpen reports whether the other end of a socket is open.
-func isOpen(socket *os.File) bool {
-	fds := []unix.PollFd{{Fd: int32(socket.Fd()), Events: unix.POLLIN}}
-	_, _ = unix.Poll(fds, 0) // after an error, the first read detects a closed socket
-	return fds[0].Revents&unix.POLLHUP == 0
-}
-
-// receive returns the signals that the launcher relays. The channel is closed when it dies.
-func receive(socket io.Reader) <-chan syscall.Signal {
-	signals := make(chan syscall.Signal)
-	go func() {
-		defer close(signals)
-		var number [1]byte
-		for {
-			if _, err := io.ReadFull(socket, number[:]); err != nil {
-				return
-			}
-			signals <- syscall.Signal(number[0])
-		}
-	}()
-	return signals
+	fmt.Fprint(s.socket, j.group)
+	defer fmt.Fprint(s.socket, finishedReport)
+	return exitError(j.supervise(s.relayed, s.direct))
 }
 
 // start starts the command in a process group of its own.
@@ -110,13 +59,27 @@ func (j *job) start() error {
 	j.wantsTerminal = j.launcher == j.launcherGroup && term.IsTerminal(unix.Stdin) && term.IsTerminal(unix.Stdout)
 	j.hasTerminal = j.wantsTerminal && j.tty.foreground() == j.launcherGroup
 
-	cmd := exec.Command(j.Args[0], j.Args[1:]...)
+	if !j.ignoresOutputStop {
+		signal.Notify(make(chan os.Signal, 1), unix.SIGTTOU) // the command inherits the default action
+		defer signal.Ignore(unix.SIGTTOU)
+	}
+	path, err := LookPath(j.Args[0])
+	if err != nil {
+		return err
+	}
+	err = j.exec(path, j.Args)
+	if errors.Is(err, unix.ENOEXEC) { // a script without "#!"
+		err = j.exec(shell, slices.Concat([]string{shell, path}, j.Args[1:]))
+	}
+	return err
+}
+
+// exec starts a program as the command.
+func (j *job) exec(path string, args []string) error {
+	cmd := &exec.Cmd{Path: path, Args: args, Env: append(os.Environ(), j.Env...)}
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Foreground: j.hasTerminal, Ctty: j.tty.fd}
-	err := cmd.Start()
-	// The supervisor writes to the terminal from the background. The command must not inherit this.
-	signal.Ignore(unix.SIGTTOU)
-	if err != nil {
+	if err := cmd.Start(); err != nil {
 		return err
 	}
 	j.group = cmd.Process.Pid
@@ -220,13 +183,6 @@ func (j *job) commandStopped(sig syscall.Signal) {
 			signalGroup(j.launcherGroup, unix.SIGTSTP)
 		}
 	}
-}
-
-// hasJobControl reports whether a shell can continue the launcher. None can if the launcher's group
-// leads the session, as with "ssh -t".
-func (j *job) hasJobControl() bool {
-	session, err := unix.Getsid(0)
-	return err == nil && session != j.launcherGroup
 }
 
 // resume continues the command, unless the lease is lost.

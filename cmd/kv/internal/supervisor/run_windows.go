@@ -1,6 +1,8 @@
 package supervisor
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -16,20 +18,41 @@ import (
 // killedStatus is the exit status of killed processes, the same as after SIGKILL on Unix.
 const killedStatus = 137
 
+// A Supervisor runs a command in the calling process.
+type Supervisor struct{ signals chan os.Signal }
+
+// Attach takes over the events of the console, which also sends them to the command. The handler
+// stays installed, so that no event keeps the caller from releasing the lease.
+func Attach() (*Supervisor, error) {
+	s := &Supervisor{signals: make(chan os.Signal, 1)}
+	signal.Notify(s.signals, os.Interrupt, syscall.SIGTERM)
+	return s, nil
+}
+
+// PID returns the ID of the process that the user has started.
+func (s *Supervisor) PID() int { return os.Getpid() }
+
+// Await calls acquire, and cancels its context after Ctrl-C. Await then returns an error even if
+// acquire has succeeded.
+func (s *Supervisor) Await(ctx context.Context, acquire func(context.Context) error) error {
+	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	err := acquire(ctx)
+	return cmp.Or(ctx.Err(), err)
+}
+
+// LookPath finds a program.
+func LookPath(name string) (string, error) { return exec.LookPath(name) }
+
 // Run runs a command in a job object, and returns when the command and its descendants are gone.
 // A nonzero exit status of the command is returned as an [*ExitError].
-func Run(c Command) error {
+func (s *Supervisor) Run(c Command) error {
 	job, err := newJobObject()
 	if err != nil {
 		return fmt.Errorf("create a job object: %w", err)
 	}
 	defer windows.CloseHandle(job)
-	// The console sends its events to the command too. The handler stays installed, so that no
-	// event keeps the caller from releasing the lease.
-	signals := make(chan os.Signal, 1)
-	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
-
-	cmd, err := start(job, c.Args)
+	cmd, err := start(job, c)
 	if err != nil {
 		return err
 	}
@@ -54,7 +77,7 @@ func Run(c Command) error {
 			lingering = time.After(lingerDelay)
 		case <-lingering:
 			c.Lingering()
-		case <-signals:
+		case <-s.signals:
 			kill.schedule(c.Grace)
 		case <-c.Revoked: // Windows has no signal that asks one job to terminate
 			kill.schedule(0)
@@ -82,8 +105,9 @@ func newJobObject() (windows.Handle, error) {
 }
 
 // start starts a command. It is suspended until it has joined the job, so no descendant escapes.
-func start(job windows.Handle, args []string) (*exec.Cmd, error) {
-	cmd := exec.Command(args[0], args[1:]...)
+func start(job windows.Handle, c Command) (*exec.Cmd, error) {
+	cmd := exec.Command(c.Args[0], c.Args[1:]...)
+	cmd.Env = append(os.Environ(), c.Env...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{CreationFlags: windows.CREATE_SUSPENDED}
 	if err := cmd.Start(); err != nil {

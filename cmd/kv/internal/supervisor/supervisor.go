@@ -3,7 +3,7 @@
 // On Unix three parties take part:
 //
 //	launcher     the process that the user started; it calls [Spawn]
-//	supervisor   a second instance of the same program; it renews the lease and calls [Run]
+//	supervisor   a second instance of the same program; it holds the lease and calls [Attach]
 //	command      a child of the supervisor, and the leader of its own process group
 //
 // The launcher stands in for the command towards the shell: it relays signals, stops when the
@@ -28,6 +28,8 @@ const lingerDelay = time.Second
 type Command struct {
 	// Args holds the name of the program and its arguments.
 	Args []string
+	// Env holds additional environment variables, in the form "name=value".
+	Env []string
 	// Grace is the time between a terminating signal and killing the remaining processes.
 	Grace time.Duration
 	// Revoked reports the loss of the lease. The processes are asked to terminate, and are killed
@@ -37,8 +39,8 @@ type Command struct {
 	Lingering func()
 }
 
-// An ExitError is the nonzero exit status of a command. As in a shell, the status of a command that
-// was killed by signal n is 128+n.
+// An ExitError is the nonzero exit status of a command. As in a shell, the status is 128+n if signal
+// n has killed the command, or has interrupted the wait for the lease.
 type ExitError struct{ Status int }
 
 func (e *ExitError) Error() string { return fmt.Sprintf("exit status %d", e.Status) }

@@ -1,0 +1,130 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/backend"
+	"github.com/revkv/kv/store"
+)
+
+// directoryLockSlice is how long a request waits for the lock of the directory before it checks its
+// context.
+const directoryLockSlice = 100 * time.Millisecond
+
+// holderName returns the name under which a process holds a lock.
+func holderName(pid int) string {
+	host, _ := os.Hostname() // only informs users
+	return fmt.Sprintf("%s %d", host, pid)
+}
+
+// openBucket sets l.bucket, and adapts l.ttl to it.
+func (l *locker) openBucket(ctx context.Context) error {
+	a := l.app
+	if !a.onServer() {
+		if err := a.withBucket(reading, l.chooseTTL); err != nil {
+			return err
+		}
+		l.bucket = backend.DirectoryLock(l.openDirectory, a.bucket, backend.Lock{Holder: l.holder, TTL: l.ttl})
+		return nil
+	}
+	server, err := l.connect()
+	if err != nil {
+		return err
+	}
+	a.atEnd(server.Close)
+	b, err := server.LockBucket(ctx, a.bucket)
+	if err != nil {
+		return a.missingBucket(server, err)
+	}
+	if err := l.chooseTTL(server, b); err != nil {
+		return err
+	}
+	l.bucket = b.Lock(backend.Lock{Holder: l.holder, TTL: l.ttl})
+	return nil
+}
+
+// connect returns a connection that is restored after any outage.
+func (l *locker) connect() (*backend.Server, error) {
+	options, err := l.app.connectOptions()
+	if err != nil {
+		return nil, err
+	}
+	options.Follow = true
+	server, err := backend.Connect(options)
+	if err == nil {
+		return server, nil
+	}
+	// The error of dial has advice, and no secrets.
+	other, dialErr := l.app.dial()
+	if dialErr != nil {
+		return nil, dialErr
+	}
+	_ = other.Close() // it has no replicas to remove
+	return backend.Connect(options)
+}
+
+// chooseTTL sets the TTL that the bucket will apply, and says so if it is not the requested one.
+func (l *locker) chooseTTL(p backend.Backend, b backend.Bucket) error {
+	requested := l.ttl
+	cfg := b.Config()
+	if limits := p.Limits(cfg); limits.TTL {
+		l.ttl = limits.EffectiveTTL(requested)
+	}
+	switch {
+	case cfg.TTL > 0 && cfg.TTL < time.Second:
+		return fmt.Errorf("bucket %s expires keys after %v, and a lock needs at least 1s", l.app.bucket, cfg.TTL)
+	case cfg.TTL > 0 && cfg.TTL < l.ttl:
+		l.ttl = min(cfg.TTL, p.Limits(cfg).EffectiveTTL(cfg.TTL))
+		l.notes.printf("the TTL of the lock is %v, which is the TTL of the bucket", l.ttl)
+	case l.ttl != requested:
+		l.notes.printf("%s", l.app.explainTTL(requested, l.ttl))
+	}
+	return nil
+}
+
+// openDirectory is a backend.Opener. Unlike a server, a directory has no outages, so its errors stop
+// the wait for the lock.
+func (l *locker) openDirectory(ctx context.Context, writable bool, f func(*kv.DB) error) error {
+	var err error
+	if writable {
+		err = l.writeDirectory(ctx, f)
+	} else {
+		err = l.app.withDB(reading, f)
+	}
+	if err != nil && err != ctx.Err() && !isAny(err, kv.ErrKeyNotFound, kv.ErrKeyExists, kv.ErrRevisionMismatch) {
+		l.abort(err)
+	}
+	return err
+}
+
+// writeDirectory opens the directory for writing and calls f. It returns when ctx is done, or when
+// one process has kept the directory for --wait, which can span several requests.
+func (l *locker) writeDirectory(ctx context.Context, f func(*kv.DB) error) error {
+	dir, err := l.app.files(writing)
+	if err != nil {
+		return err
+	}
+	for ctx.Err() == nil {
+		began := time.Now()
+		err := writeTo(dir, f, kv.LockTimeout(min(l.app.wait, directoryLockSlice)))
+		locked, ok := errors.AsType[*store.LockedError](err)
+		if !ok {
+			l.blockedSince = time.Time{}
+			return err
+		}
+		if l.blockedSince.IsZero() || locked.PID != l.blocker {
+			l.blockedSince = began
+			l.blocker = locked.PID
+		}
+		if time.Since(l.blockedSince) >= l.app.wait {
+			l.blockedSince = time.Time{}
+			return err
+		}
+	}
+	return ctx.Err()
+}

@@ -1,0 +1,129 @@
+package lease
+
+import (
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+)
+
+const (
+	// A watcher reports neither keys that expire without a marker nor a deleted bucket, and it
+	// takes seconds to recover from an outage. So the key is also read periodically.
+	watchedPollInterval   = 5 * time.Second
+	unwatchedPollInterval = 200 * time.Millisecond
+
+	maxWatchBackoff = time.Minute
+	// stopTimeout limits the wait for the server to delete the consumer of a watcher. The server
+	// also deletes an unused consumer by itself.
+	stopTimeout  = time.Second
+	entryBacklog = 64
+)
+
+// A follower watches a key in the background, and replaces a watcher that fails. A server does not
+// respond to a client that may not create consumers, so no caller depends on the watcher.
+type follower struct {
+	// entries receives the entries of the watcher. A nil entry means that the watcher has caught
+	// up or failed, and that earlier changes may have been missed.
+	entries  chan jetstream.KeyValueEntry
+	watching atomic.Bool
+	cancel   context.CancelFunc
+	done     chan struct{}
+}
+
+// follow starts a follower for the key of c.
+func follow(ctx context.Context, c *client, updatesOnly bool) *follower {
+	f := &follower{entries: make(chan jetstream.KeyValueEntry, entryBacklog), done: make(chan struct{})}
+	ctx, f.cancel = context.WithCancel(ctx)
+	go func() {
+		defer close(f.done)
+		for backoff := maxRetryInterval; ; backoff = min(2*backoff, maxWatchBackoff) {
+			err := f.watch(ctx, c, updatesOnly)
+			if ctx.Err() != nil || errors.Is(err, errors.ErrUnsupported) {
+				f.send(ctx, nil)
+				return
+			}
+			c.warn("lease: watch failed", err)
+			f.send(ctx, nil)
+			if !sleepUntil(ctx, time.Now().Add(backoff)) {
+				return
+			}
+		}
+	}()
+	return f
+}
+
+// watch forwards the entries of one watcher, and returns the reason why that has stopped.
+func (f *follower) watch(ctx context.Context, c *client, updatesOnly bool) error {
+	var opts []jetstream.WatchOpt
+	if updatesOnly {
+		opts = append(opts, jetstream.UpdatesOnly(), jetstream.MetaOnly())
+	}
+	// The context of Watch also stops the watcher, so it limits only the request.
+	lifetime, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	request, finish := context.WithTimeout(ctx, requestTimeout)
+	defer finish()
+	unlink := context.AfterFunc(request, cancel)
+	w, err := c.bucket.Watch(lifetime, c.key, opts...)
+	if err == nil {
+		defer func() { _ = w.Stop() }()
+	}
+	if !unlink() {
+		return request.Err()
+	}
+	if err != nil {
+		return err
+	}
+
+	f.watching.Store(true)
+	defer f.watching.Store(false)
+	if updatesOnly {
+		f.send(ctx, nil)
+	}
+	for {
+		select {
+		case e, ok := <-w.Updates():
+			if !ok {
+				return errors.New("the watcher has stopped")
+			}
+			f.send(ctx, e)
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+func (f *follower) send(ctx context.Context, e jetstream.KeyValueEntry) {
+	select {
+	case f.entries <- e:
+	case <-ctx.Done():
+	}
+}
+
+// discardEntries drops the entries that have already arrived.
+func (f *follower) discardEntries() {
+	for range len(f.entries) {
+		<-f.entries
+	}
+}
+
+// pollInterval returns how long a caller may rely on the follower without reading the key.
+func (f *follower) pollInterval() time.Duration {
+	if f.watching.Load() {
+		return watchedPollInterval
+	}
+	return unwatchedPollInterval
+}
+
+// stop stops the follower. It waits for that only briefly, because the connection may be dead.
+func (f *follower) stop(ctx context.Context) {
+	f.cancel()
+	select {
+	case <-f.done:
+	case <-time.After(stopTimeout):
+	case <-ctx.Done():
+	}
+}
