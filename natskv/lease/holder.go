@@ -58,6 +58,7 @@ type observer struct {
 	client *client
 	known  bool                    // holder is valid
 	holder record                  // zero if the lease is free
+	ended  string                  // the ID of the previous lease
 	newest jetstream.KeyValueEntry // nil before the first entry
 }
 
@@ -95,10 +96,10 @@ func (o *observer) next(ctx context.Context, changes *follower) (jetstream.KeyVa
 	}
 	select {
 	case e := <-changes.entries:
-		if e != nil {
+		if e != nil && !o.revives(e) {
 			return e, nil
 		}
-		if o.known && changes.watching.Load() {
+		if e == nil && o.known && changes.watching.Load() {
 			return o.next(ctx, changes) // a read could overtake entries, and skip a holder
 		}
 	case <-time.After(pause):
@@ -109,6 +110,13 @@ func (o *observer) next(ctx context.Context, changes *follower) (jetstream.KeyVa
 		return nil, nil
 	}
 	return e, o.client.diagnose(ctx, err)
+}
+
+// revives reports whether an entry belongs to the last lease that has ended. It is then probably a
+// renewal that a read has overtaken.
+func (o *observer) revives(e jetstream.KeyValueEntry) bool {
+	r, err := parse(e)
+	return err == nil && r.ID == o.ended
 }
 
 // isStale reports whether an entry precedes one that was applied. Revisions start again in a
@@ -130,6 +138,9 @@ func (o *observer) apply(e jetstream.KeyValueEntry) (changed bool, err error) {
 		}
 	}
 	changed = !o.known || holder.ID != o.holder.ID
+	if changed && o.holder.ID != "" {
+		o.ended = o.holder.ID
+	}
 	o.known = true
 	o.holder = holder
 	return changed, nil
