@@ -35,11 +35,12 @@ type lockTest struct {
 // aliveDescriptor is the number of lockTest.alive in processes. Scripts use lower ones.
 const aliveDescriptor = 9
 
-// renewedTTL is for tests that wait for a renewal, which starts after a quarter of the TTL and has
-// half of it to finish.
+// renewedTTL is for tests that wait for a renewal, which starts after a third of the TTL and has
+// five twelfths of it to finish.
 const renewedTTL = "20s"
 
 func newLockTest(t *testing.T) lockTest {
+	handleInterrupts()
 	t.Parallel()
 	l := lockTest{T: t, work: t.TempDir(), buckets: filepath.Join(t.TempDir(), "buckets")}
 	done(t, l.buckets, "", "add", "B")

@@ -21,6 +21,11 @@ var errSlow = errors.New("the response took longer than the TTL")
 
 // isConflict reports whether a write was rejected because the key has another revision.
 func isConflict(err error) bool {
+	// A cluster has a second code, which the client's Create does not always translate.
+	api, ok := errors.AsType[*jetstream.APIError](err)
+	if ok && api.ErrorCode == jetstream.JSErrCodeStreamWrongLastSequenceConstant {
+		return true
+	}
 	return isAny(err, jetstream.ErrKeyExists, jetstream.ErrKeyRevisionMismatch)
 }
 

@@ -129,6 +129,18 @@ func TestCandidateOutlastsAnOutage(t *testing.T) {
 	}
 }
 
+// A cluster rejects a write with this code while another write of the key is being replicated.
+func TestWriteInFlightIsAConflict(t *testing.T) {
+	bubble(t, func(t *testing.T, b jetstream.KeyValue) {
+		inFlight := &jetstream.APIError{Code: 400, ErrorCode: jetstream.JSErrCodeStreamWrongLastSequenceConstant}
+		b = faults.Wrap(b, faults.Nth(1, "Create", faults.Fail(inFlight)), faults.Nth(1, "Update", faults.Fail(inFlight)))
+		l, err := lease.Acquire(t.Context(), b, "k", lease.Options{})
+		require.NoError(t, err)
+		time.Sleep(time.Minute)
+		require.NoError(t, l.Release(t.Context()))
+	})
+}
+
 func TestTryAcquireGivesUpDuringAnOutage(t *testing.T) {
 	bubble(t, func(t *testing.T, b jetstream.KeyValue) {
 		began := time.Now()

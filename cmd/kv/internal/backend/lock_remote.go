@@ -156,9 +156,6 @@ func (r *remoteLock) publish(ctx context.Context, w Write) (uint64, error) {
 	server := r.remote.server
 	msg := &nats.Msg{Subject: server.apiPrefix + r.remote.subject(w.Key), Data: w.Value, Header: w.Headers}
 	ack, err := server.js.PublishMsg(ctx, msg, jetstream.WithMsgTTL(w.TTL), jetstream.WithExpectLastSequencePerSubject(w.Revision))
-	if api, ok := errors.AsType[*jetstream.APIError](err); ok && isConflict(api) {
-		return 0, jetstream.ErrKeyRevisionMismatch
-	}
 	if err != nil {
 		return 0, err
 	}
