@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"log"
+	"log/slog"
+	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -25,6 +27,22 @@ func ExampleAcquire() {
 	defer l.Release(ctx)
 	err = write(l.Context(), b, l.Token(), "done") // the context is cancelled if the lease is lost
 	fmt.Println(err)
+	// Output:
+	// <nil>
+}
+
+func ExampleOptions() {
+	ctx := context.Background()
+	b, err := natskv.New(kv.New()).CreateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: "leases", LimitMarkerTTL: time.Minute})
+	if err != nil {
+		log.Fatal(err)
+	}
+	options := lease.Options{Holder: "node-1", Logger: slog.Default()}
+	l, err := lease.Acquire(ctx, b, "job.17", options)
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println(l.Release(ctx))
 	// Output:
 	// <nil>
 }

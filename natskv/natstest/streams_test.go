@@ -5,12 +5,28 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv/natskv/explore"
 	"github.com/revkv/kv/natskv/natskvtest"
 )
+
+func embeddedServer(t testing.TB) jetstream.JetStream {
+	s, err := server.NewServer(&server.Options{JetStream: true, StoreDir: t.TempDir(), DontListen: true, NoSigs: true})
+	require.NoError(t, err)
+	s.Start()
+	t.Cleanup(s.WaitForShutdown)
+	t.Cleanup(s.Shutdown)
+	nc, err := nats.Connect("", nats.InProcessServer(s))
+	require.NoError(t, err)
+	t.Cleanup(nc.Close)
+	js, err := jetstream.New(nc)
+	require.NoError(t, err)
+	return js
+}
 
 func TestKitsTakeStreamsOfAServer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -51,7 +67,7 @@ func TestKitsTakeStreamsOfAServer(t *testing.T) {
 
 // The program publishes again if a response of its bucket is lost.
 func TestExploreWithStreams(t *testing.T) {
-	options := explore.Options{Streams: func(t *explore.T) jetstream.JetStream { return connect(t) }}
+	options := explore.Options{Streams: func(t *explore.T) jetstream.JetStream { return embeddedServer(t) }}
 	options.Limit = time.Hour
 	story := explore.Story(t, options, func(t *explore.T) {
 		js := t.JetStream("ann")
