@@ -30,7 +30,7 @@ func candidateTimeouts(ttl time.Duration) (shortest, longest time.Duration) {
 }
 
 // holderTimeouts returns the range of the timeouts of a holder. It leaves time for several attempts
-// between two thirds of the TTL and the expiry.
+// to renew the lease before it expires.
 func holderTimeouts(ttl time.Duration) (shortest, longest time.Duration) {
 	return min(ttl/6, maxRenewalTimeout), min(ttl/3, maxRequestTimeout)
 }

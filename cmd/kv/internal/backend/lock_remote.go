@@ -21,17 +21,23 @@ const (
 
 // LockBucket is [Server.Bucket], but outlasts a restart or an election.
 func (s *Server) LockBucket(ctx context.Context, name string) (*Remote, error) {
+	// The client applies the timeout of a request only to a context without a deadline.
+	unlimited, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	unlink := context.AfterFunc(ctx, cancel)
+	defer unlink()
 	deadline := time.Now().Add(electionPatience)
 	for {
 		var b *Remote
-		err := s.supervise(ctx, func(ctx context.Context) (err error) {
-			ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-			defer cancel()
+		err := s.supervise(unlimited, func(ctx context.Context) (err error) {
 			b, err = s.open(ctx, name)
 			return err
 		})
 		if err == nil {
 			return b, nil
+		}
+		if ctx.Err() != nil {
+			return nil, ctx.Err()
 		}
 		if !s.isUnavailable(err) || time.Now().After(deadline) {
 			return nil, s.bucketError("open bucket", name, err)

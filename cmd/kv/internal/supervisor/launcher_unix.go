@@ -37,7 +37,7 @@ func Spawn(args []string, interrupted func() error) error {
 	signals := notify(slices.Concat(terminating, informing))
 	defer signal.Stop(signals)
 	if err := interrupted(); err != nil {
-		dieOf(unix.SIGINT)
+		dieOf(unix.SIGINT) // so that a calling script stops
 		return err
 	}
 	adoptOrphans()
