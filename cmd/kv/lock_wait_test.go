@@ -6,10 +6,10 @@ import (
 	"os"
 	"os/signal"
 	"runtime"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -101,12 +101,14 @@ func TestLockFindsProgramsLikeExecvp(t *testing.T) {
 
 // Two containers can have the same host name and process ID.
 func TestLockDoesNotMistakeANamesakeForItself(t *testing.T) {
-	l := newLockTest(t)
-	script := `kv put B job "$0$$" --ttl 1h > /dev/null; exec kv lock B job --try -- true`
-	cmd := l.command("sh", "-c", script, strings.TrimSuffix(holderName(0), "0"))
-	require.NoError(t, cmd.Start())
-	require.Equal(t, statusConflict, waitStatus(t, cmd))
-	require.Contains(t, l.holder(), strconv.Itoa(cmd.Process.Pid))
+	s := newServerTest(t, time.Second)
+	for _, server := range []string{"", s.port.address} {
+		script := `export KV_SERVER=$1; kv put B job "$0$$" --ttl 1h 2> /dev/null && exec kv lock B job --try -- true`
+		cmd := s.command("sh", "-c", script, strings.TrimSuffix(holderName(0), "0"), server)
+		out, _ := cmd.CombinedOutput()
+		require.Equal(t, statusConflict, cmd.ProcessState.ExitCode())
+		require.Contains(t, string(out), "is held by "+holderName(cmd.Process.Pid))
+	}
 }
 
 func TestLockWaitsForTheDirectoryOnlyAsLongAsAsked(t *testing.T) {

@@ -1,10 +1,8 @@
 package backend
 
 import (
-	"crypto/rand"
 	"encoding/json"
 	"math"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -20,10 +18,6 @@ import (
 //     Scripts read that value, and earlier releases of kv wait for the key to expire.
 //   - A key with any other value than a lease is a lock that is held until the key is removed.
 
-// lockHeader identifies the process that has written a lock. The name of the holder is not unique,
-// because containers can share a host name and a process ID.
-const lockHeader = "Kv-Lock-Id"
-
 // A Lock describes the lock of a command.
 type Lock struct {
 	Holder string
@@ -33,23 +27,14 @@ type Lock struct {
 // A lockCodec translates between the values of package lease and the stored entries.
 type lockCodec struct {
 	Lock
-	id      string
 	written atomic.Pointer[[]byte] // the last value of package lease
 }
-
-func newLockCodec(l Lock) *lockCodec { return &lockCodec{Lock: l, id: rand.Text()} }
 
 // encode returns the write that stores a value of package lease.
 func (c *lockCodec) encode(method Method, key string, value []byte, last uint64) Write {
 	c.written.Store(&value)
-	return Write{
-		Method: method, Key: key, Value: []byte(c.Holder), Revision: last,
-		TTL: c.TTL, HasTTL: true, Headers: map[string][]string{lockHeader: {c.id}},
-	}
+	return Write{Method: method, Key: key, Value: []byte(c.Holder), Revision: last, TTL: c.TTL, HasTTL: true}
 }
-
-// isOwn reports whether an entry is the result of encode.
-func (c *lockCodec) isOwn(e kv.Entry) bool { return slices.Contains(e.Headers[lockHeader], c.id) }
 
 // A leaseRecord is a value of package lease.
 type leaseRecord struct {
@@ -58,11 +43,11 @@ type leaseRecord struct {
 	ID     string        `json:"id"`
 }
 
-// decode returns an entry as package lease expects it.
-func (c *lockCodec) decode(e kv.Entry) jetstream.KeyValueEntry {
+// decode returns an entry as package lease expects it. own means that it is the result of encode.
+func (c *lockCodec) decode(e kv.Entry, own bool) jetstream.KeyValueEntry {
 	var r leaseRecord
 	switch {
-	case c.isOwn(e):
+	case own:
 		e.Value = *c.written.Load()
 	case json.Unmarshal(e.Value, &r) != nil, r.ID == "", r.TTL <= 0:
 		r = leaseRecord{Holder: string(e.Value), TTL: math.MaxInt64, ID: "value " + string(e.Value)}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -22,14 +23,21 @@ type Opener func(ctx context.Context, writable bool, f func(*kv.DB) error) error
 // DirectoryLock returns a bucket in a directory for package lease. It opens the directory for each
 // request, so that the command and other processes can write to it.
 func DirectoryLock(open Opener, bucket string, l Lock) jetstream.KeyValue {
-	return &directoryLock{open: open, name: bucket, codec: newLockCodec(l)}
+	return &directoryLock{open: open, name: bucket, codec: lockCodec{Lock: l}}
 }
 
 type directoryLock struct {
 	jetstream.KeyValue // nil
 	open               Opener
 	name               string
-	codec              *lockCodec
+	codec              lockCodec
+	revision           atomic.Uint64 // of the last write
+}
+
+// isOwn reports whether this process has written an entry. A directory loses no response, so the
+// revision is known.
+func (d *directoryLock) isOwn(e kv.Entry) bool {
+	return e.Revision == d.revision.Load() && string(e.Value) == d.codec.Holder
 }
 
 // do calls f with the bucket, and converts its error. Once the directory is open the request no
@@ -79,7 +87,7 @@ func (d *directoryLock) Get(ctx context.Context, key string) (jetstream.KeyValue
 	if err != nil {
 		return nil, err
 	}
-	return d.codec.decode(e), nil
+	return d.codec.decode(e, d.isOwn(e)), nil
 }
 
 func (d *directoryLock) Create(ctx context.Context, key string, value []byte, _ ...jetstream.KVCreateOpt) (uint64, error) {
@@ -93,6 +101,9 @@ func (d *directoryLock) Update(ctx context.Context, key string, value []byte, la
 func (d *directoryLock) write(ctx context.Context, w Write) (revision uint64, err error) {
 	err = d.do(ctx, true, func(ctx context.Context, b Local) (err error) {
 		revision, err = b.Write(ctx, w)
+		if err == nil {
+			d.revision.Store(revision)
+		}
 		return err
 	})
 	return revision, err
@@ -103,7 +114,7 @@ func (d *directoryLock) write(ctx context.Context, w Write) (revision uint64, er
 func (d *directoryLock) Delete(ctx context.Context, key string, _ ...jetstream.KVDeleteOpt) error {
 	return d.do(ctx, true, func(ctx context.Context, b Local) error {
 		e, err := b.Get(ctx, key)
-		if errors.Is(err, kv.ErrKeyNotFound) || err == nil && !d.codec.isOwn(e) {
+		if errors.Is(err, kv.ErrKeyNotFound) || err == nil && !d.isOwn(e) {
 			return kv.ErrRevisionMismatch
 		}
 		if err != nil {

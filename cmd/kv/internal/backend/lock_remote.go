@@ -2,8 +2,10 @@ package backend
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -18,6 +20,10 @@ const (
 	// probeTimeout is how long a server may take to answer a ping after a request has timed out.
 	probeTimeout = time.Second
 )
+
+// lockHeader identifies the process that has written a lock. The name of the holder is not unique,
+// because containers can share a host name and a process ID.
+const lockHeader = "Kv-Lock-Id"
 
 // LockBucket is [Server.Bucket], but outlasts a restart or an election.
 func (s *Server) LockBucket(ctx context.Context, name string) (*Remote, error) {
@@ -96,14 +102,17 @@ func (s *Server) probe() {
 
 // Lock returns the bucket for package lease. Its errors are those of the client.
 func (b *Remote) Lock(l Lock) jetstream.KeyValue {
-	return &remoteLock{KeyValue: b.client, remote: b, codec: newLockCodec(l), keyTTL: b.server.Limits(b.Config()).TTL}
+	return &remoteLock{
+		KeyValue: b.client, remote: b, codec: lockCodec{Lock: l}, id: rand.Text(), keyTTL: b.server.Limits(b.Config()).TTL,
+	}
 }
 
 type remoteLock struct {
 	jetstream.KeyValue
 	remote *Remote
-	codec  *lockCodec
-	keyTTL bool // keys can have a TTL; otherwise the values of package lease are stored unchanged
+	codec  lockCodec
+	id     string // the value of lockHeader
+	keyTTL bool   // keys can have a TTL; otherwise the values of package lease are stored unchanged
 }
 
 // newest returns the newest revision of a key, which can be a marker.
@@ -129,7 +138,7 @@ func (r *remoteLock) Get(ctx context.Context, key string) (jetstream.KeyValueEnt
 	if e.Operation != kv.Put {
 		return nil, jetstream.ErrKeyNotFound
 	}
-	return r.codec.decode(e), nil
+	return r.codec.decode(e, slices.Contains(e.Headers[lockHeader], r.id)), nil
 }
 
 func (r *remoteLock) Create(ctx context.Context, key string, value []byte, _ ...jetstream.KVCreateOpt) (uint64, error) {
@@ -160,7 +169,7 @@ func (r *remoteLock) Update(ctx context.Context, key string, value []byte, last 
 // publish sends an update with a TTL and headers, which the client's Update cannot.
 func (r *remoteLock) publish(ctx context.Context, w Write) (uint64, error) {
 	server := r.remote.server
-	msg := &nats.Msg{Subject: server.apiPrefix + r.remote.subject(w.Key), Data: w.Value, Header: w.Headers}
+	msg := &nats.Msg{Subject: server.apiPrefix + r.remote.subject(w.Key), Data: w.Value, Header: nats.Header{lockHeader: {r.id}}}
 	ack, err := server.js.PublishMsg(ctx, msg, jetstream.WithMsgTTL(w.TTL), jetstream.WithExpectLastSequencePerSubject(w.Revision))
 	if err != nil {
 		return 0, err
