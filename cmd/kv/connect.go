@@ -7,11 +7,8 @@ import (
 	"fmt"
 	"io"
 	"net"
-	neturl "net/url"
 	"os"
 	"path/filepath"
-	"regexp"
-	"slices"
 	"strings"
 	"syscall"
 
@@ -20,6 +17,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/revkv/kv/cmd/kv/internal/backend"
+	"github.com/revkv/kv/cmd/kv/internal/secret"
 )
 
 // Environment variables that stand for flags. They keep secrets out of the list of processes. The
@@ -47,10 +45,16 @@ func (a *app) connectionFlags() []connectionFlag {
 		{"password", &c.Password, "the `password`, or " + envPassword},
 		{"token", &c.Token, "the `token`, or " + envToken},
 		{"nkey", &c.NKey, "a `file` with the seed of an nkey"},
+		{"jwt", &c.JWT, "the `JWT` of a user, or a file with it"},
+		{"seed", &c.Seed, "the `seed` for --jwt, or a file with it"},
 		{"tlsca", &c.TLSCA, "a `file` with trusted certificate authorities"},
 		{"tlscert", &c.TLSCert, "a `file` with the client certificate"},
 		{"tlskey", &c.TLSKey, "a `file` with the key of the client certificate"},
 		{"js-domain", &c.Domain, "the JetStream `domain`"},
+		{"js-api-prefix", &c.APIPrefix, "the subject `prefix` of an imported JetStream API"},
+		{"inbox-prefix", &c.InboxPrefix, "the subject `prefix` of responses"},
+		{"socks-proxy", &c.SocksProxy, "the `URL` of a SOCKS5 proxy"},
+		{"connection-name", &c.Name, "the `name` under which the server lists the connection"},
 	}
 }
 
@@ -66,12 +70,17 @@ func (a *app) addConnectionFlags(root *cobra.Command) {
 		flags.Func(f.name, f.usage, parsed(f.value, notEmpty))
 	}
 	flags.BoolVar(&a.connection.TLSFirst, "tlsfirst", false, "start with the TLS handshake")
+	flags.Func("timeout", "the `time` to wait for each response of a server (default 5s)",
+		parsed(&a.connection.Timeout, parseTTL))
+	flags.Bool("no-context", false, "")
+	_ = flags.MarkHidden("no-context") // it asks for the default
 	root.SetGlobalNormalizationFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 		return pflag.NormalizedName(cmp.Or(flagAliases[name], name))
 	})
 	root.MarkFlagsMutuallyExclusive("dir", "server")
 	root.MarkFlagsMutuallyExclusive("dir", "context")
-	root.MarkFlagsMutuallyExclusive("creds", "nkey")
+	root.MarkFlagsMutuallyExclusive("context", "no-context")
+	root.MarkFlagsMutuallyExclusive("creds", "nkey", "jwt")
 }
 
 // flagAliases are other spellings that the nats tool accepts.
@@ -95,13 +104,12 @@ func (a *app) givenConnectionFlags() [][]string {
 // rejectConnectionFlags fails if a command that uses a directory has flags for a server. Ignoring
 // them would apply the command to other buckets than the user means.
 func (a *app) rejectConnectionFlags() error {
+	if a.is("serve") { // it checks its own
+		return nil
+	}
 	for _, flag := range a.givenConnectionFlags() {
-		switch name := flag[0]; {
-		case name == "--creds": // scripts pass it whether or not KV_SERVER is set
-		case !a.is("serve"):
+		if name := flag[0]; name != "--creds" { // scripts pass it whether or not KV_SERVER is set
 			return usagef("%s needs a server: add --server or --context", name)
-		case !slices.Contains([]string{"--user", "--password", "--token"}, name):
-			return usagef("kv serve does not support %s", name)
 		}
 	}
 	return nil
@@ -126,11 +134,12 @@ func (a *app) dial() (*backend.Server, error) {
 		return nil, err
 	}
 	server, err := backend.Connect(options)
+	// The variables may be meant for another server, so a context that works takes precedence.
+	if fallback, ok := withEnvCredentials(options); ok && errors.Is(err, nats.ErrAuthorization) {
+		server, err = backend.Connect(fallback)
+	}
 	if err == nil {
 		return server, nil
-	}
-	if invalid, ok := errors.AsType[*neturl.Error](err); ok {
-		err = invalid.Err // without the address, which may contain a password
 	}
 	err = fmt.Errorf("cannot connect to %s: %w", a.where(), err)
 	if advice := connectAdvice(options, err); advice != "" {
@@ -143,6 +152,7 @@ func (a *app) dial() (*backend.Server, error) {
 func (a *app) connectOptions() (backend.ConnectOptions, error) {
 	o := a.connection
 	o.URL = a.serverAddress()
+	o.DefaultURL = os.Getenv(envServer)
 	o.Follow = a.is("ui") || a.is("watch")
 	if err := checkAddress(o.URL); err != nil {
 		return o, err
@@ -155,26 +165,50 @@ func (a *app) connectOptions() (backend.ConnectOptions, error) {
 		o.Context = path
 	}
 
-	inAddress := userInfo.MatchString(o.URL)
+	inAddress := hasUserInfo(o.URL)
 	if inAddress && o.User+o.Password+o.Token+o.NKey != "" { // the client would ignore the flags
 		return o, usagef("the address contains credentials, and so do the flags: remove one of them")
 	}
-	if !inAddress && o.Creds == "" && o.NKey == "" && (o.Context == "" || o.User != "") {
+	if !inAddress && o.Creds+o.NKey+o.JWT == "" && (o.Context == "" || o.User != "") {
 		if err := credentialsFromEnv(&o); err != nil {
 			return o, err
 		}
 	}
-	switch {
-	case o.User != "" && o.Password == "": // the nats tool also takes this for a token
-		o.Token = o.User
-		o.User = ""
-	case o.User == "" && o.Password != "" && o.Context == "":
-		return o, usagef("a password needs --user or %s", envUser)
+	userAsToken(&o)
+	if o.Context != "" { // which may have the other half of a pair
+		return o, nil
 	}
-	if (o.TLSCert == "") != (o.TLSKey == "") {
+	switch {
+	case o.User == "" && o.Password != "":
+		return o, usagef("a password needs --user or %s", envUser)
+	case o.JWT == "" && o.Seed != "":
+		return o, usagef("--seed needs --jwt; for a file with an nkey seed, use --nkey")
+	case (o.TLSCert == "") != (o.TLSKey == ""):
 		return o, usagef("--tlscert and --tlskey must be used together")
 	}
 	return o, nil
+}
+
+// userAsToken takes a user without a password for a token, as the nats tool does.
+func userAsToken(o *backend.ConnectOptions) {
+	if o.User != "" && o.Password == "" {
+		o.Token = o.User
+		o.User = ""
+	}
+}
+
+// withEnvCredentials replaces the credentials of a context with those of the environment. It
+// reports false if there are none, or if flags take precedence.
+func withEnvCredentials(o backend.ConnectOptions) (backend.ConnectOptions, bool) {
+	if o.Context == "" || o.HasIdentity() || hasUserInfo(o.URL) {
+		return o, false
+	}
+	changed := o
+	if err := credentialsFromEnv(&changed); err != nil {
+		return o, false
+	}
+	userAsToken(&changed)
+	return changed, changed != o
 }
 
 // credentialsFromEnv completes the user, password and token of o. Flags take precedence.
@@ -196,9 +230,9 @@ func credentialsFromEnv(o *backend.ConnectOptions) error {
 func checkAddress(url string) error {
 	switch {
 	case strings.HasPrefix(url, "http://"), strings.HasPrefix(url, "https://"):
-		return usagef("%s is the address of a web page: that of a server looks like 127.0.0.1:4222", address(url))
+		return usagef("%s is the address of a web page: that of a server looks like 127.0.0.1:4222", secret.Address(url))
 	case strings.HasSuffix(url, ":"): // the client would use its default port
-		return usagef("%s has no port", address(url))
+		return usagef("%s has no port", secret.Address(url))
 	}
 	return nil
 }
@@ -217,7 +251,7 @@ func connectAdvice(o backend.ConnectOptions, err error) string {
 		return "The server rejected the credentials."
 	case errors.Is(err, nats.ErrAuthorization):
 		return fmt.Sprintf("The server requires credentials: --token or %s, --user with --password or %s,\n"+
-			"--nkey, --creds, or --context.", envToken, envPassword)
+			"--nkey, --creds, or --context. The NATS_* variables are not read.", envToken, envPassword)
 	case errors.Is(err, nats.ErrSecureConnWanted):
 		return "The server does not offer TLS."
 	case untrusted:
@@ -238,54 +272,8 @@ func connectAdvice(o backend.ConnectOptions, err error) string {
 }
 
 func hasCredentials(o backend.ConnectOptions) bool {
-	return o.User+o.Token+o.Creds+o.NKey+o.Context != "" || userInfo.MatchString(o.URL)
+	return o.HasIdentity() || o.Context != "" || hasUserInfo(o.URL)
 }
 
-// userInfo matches the credentials in the address of a server: a user with a password, or a token.
-var userInfo = regexp.MustCompile(`((?:^|,)\s*(?:\w+://)?)([^:@/,]*)(:[^,]*)?@`)
-
-// address returns one or several server addresses without their passwords and tokens. The
-// addresses need not be valid.
-func address(server string) string {
-	return userInfo.ReplaceAllStringFunc(server, func(match string) string {
-		parts := userInfo.FindStringSubmatch(match)
-		scheme, user, password := parts[1], parts[2], parts[3]
-		if password == "" {
-			return scheme + "<token>@"
-		}
-		return scheme + user + ":<password>@"
-	})
-}
-
-// redacted returns a command line with placeholders for its secrets, for use in messages.
-func redacted(args []string) []string {
-	hasPassword := os.Getenv(envPassword) != "" || slices.ContainsFunc(args, func(arg string) bool {
-		return strings.HasPrefix(arg, "--pass")
-	})
-	redact := func(flag, value string) string {
-		switch {
-		case flag == "--password", flag == "--pass":
-			return "<password>"
-		case flag == "--token", flag == "--auth", flag == "--user" && !hasPassword:
-			return "<token>"
-		case flag == "--server", flag == "-s":
-			return address(value)
-		}
-		return value
-	}
-	safe := slices.Clone(args)
-	for i, arg := range args {
-		flag, value, joined := strings.Cut(arg, "=")
-		switch {
-		case arg == "--":
-			return safe
-		case i > 0 && redact(args[i-1], arg) != arg:
-			safe[i] = redact(args[i-1], arg)
-		case joined && redact(flag, value) != value:
-			safe[i] = flag + "=" + redact(flag, value)
-		case strings.HasPrefix(arg, "-s"):
-			safe[i] = "-s" + address(arg[len("-s"):])
-		}
-	}
-	return safe
-}
+// hasUserInfo reports whether the address of a server contains a password or a token.
+func hasUserInfo(url string) bool { return strings.Contains(url, "@") }

@@ -14,6 +14,7 @@
 //	advice.go     error messages with advice
 //	backend.go    opening a bucket, in a directory or on a server
 //	connect.go    the flags and errors of a connection to a server
+//	redact.go     command lines without secrets
 //	directory.go  locating and opening the directory
 //	files.go      input and output files
 package main

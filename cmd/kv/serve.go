@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -16,6 +17,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/secret"
 	"github.com/revkv/kv/natskv"
 	"github.com/revkv/kv/store"
 )
@@ -50,6 +52,9 @@ the background, and a power cut can lose the last writes.`
 		cmd.Root().HelpFunc()(cmd, args)
 	})
 	c.run = func([]string) error {
+		if err := rejectUnenforcedFlags(c); err != nil {
+			return err
+		}
 		credentials, err := a.requiredCredentials()
 		if err != nil {
 			return err
@@ -61,6 +66,19 @@ the background, and a power cut can lose the last writes.`
 		defer l.Close()
 		return a.withDB(creating, func(db *kv.DB) error { return a.serveDB(db, l, credentials) }, policy)
 	}
+}
+
+// rejectUnenforcedFlags fails if kv serve has a flag of clients that it does not enforce, even an
+// empty one. Flags are rejected unless they are listed here.
+func rejectUnenforcedFlags(c *command) (err error) {
+	enforced := []string{"dir", "wait", "password", "token"}
+	explainedLater := []string{"server", "context"} // by app.files
+	c.InheritedFlags().VisitAll(func(f *pflag.Flag) {
+		if f.Changed && !slices.Contains(enforced, f.Name) && !slices.Contains(explainedLater, f.Name) {
+			err = usagef("kv serve does not support --%s", f.Name)
+		}
+	})
+	return err
 }
 
 // requiredCredentials returns what clients must present, or zero for an open server. Every
@@ -81,6 +99,9 @@ func (a *app) requiredCredentials() (natskv.Credentials, error) {
 	}
 	if bcryptHash.MatchString(c.Token + c.Password) {
 		return c, usagef("bcrypt hashes are not supported: the secret must be plain text")
+	}
+	if secret.IsReference(c.Token + c.Password) { // the reference itself would become the secret
+		return c, usagef("references such as env://NAME are not supported: the secret must be plain text")
 	}
 	// Check them on a scratch server, before the directory is created.
 	scratch := natskv.NewServer(kv.New())

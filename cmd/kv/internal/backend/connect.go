@@ -1,18 +1,22 @@
 package backend
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"net/url"
 	"strings"
 	"time"
 
+	"github.com/nats-io/jsm.go/natscontext"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
-	"github.com/synadia-io/orbit.go/natscontext"
+
+	"github.com/revkv/kv/cmd/kv/internal/secret"
 )
 
 const (
-	requestTimeout = 5 * time.Second        // for connecting, and for each request
+	requestTimeout = 5 * time.Second        // the default of ConnectOptions.Timeout
 	retryInterval  = 250 * time.Millisecond // between attempts of a follower to reconnect
 	pingInterval   = 5 * time.Second        // of a follower; two missed pings end a connection
 	maxReconnects  = 3                      // of a command that is not a follower
@@ -21,18 +25,26 @@ const (
 // ConnectOptions say how to reach a NATS server. URL or Context is required. Every other field
 // that is set overrides the corresponding setting of the context.
 type ConnectOptions struct {
-	URL     string // one address, or several separated by commas
-	Context string // the name of a context of the nats tool, or the absolute path of its file
+	URL        string // one address, or several separated by commas
+	Context    string // the name of a context of the nats tool, or the absolute path of its file
+	DefaultURL string // for a context without an address
 
+	// Each credential can also be a reference, such as env://NAME.
 	User, Password string
 	Token          string
 	Creds          string // a file with a JWT and its seed
 	NKey           string // a file with a seed
+	JWT, Seed      string
 
 	TLSCA, TLSCert, TLSKey string // PEM files
 	TLSFirst               bool   // shake hands before the server sends its INFO
 
-	Domain string // of JetStream
+	Domain      string // of JetStream
+	APIPrefix   string // of a JetStream API that another account exports
+	InboxPrefix string
+	SocksProxy  string
+	Name        string        // of the connection
+	Timeout     time.Duration // for connecting, and for each request
 
 	// Follow is for commands that run until they are interrupted. The client reconnects
 	// indefinitely, and replicas stay current. Without it a replica is a snapshot, and
@@ -40,51 +52,80 @@ type ConnectOptions struct {
 	Follow bool
 }
 
+// HasIdentity reports whether the options say who connects. A password or a seed alone does not.
+func (o ConnectOptions) HasIdentity() bool { return o.User+o.Token+o.Creds+o.NKey+o.JWT != "" }
+
 // Connect connects to a server.
 func Connect(o ConnectOptions) (*Server, error) {
-	opts, err := o.clientOptions()
+	context, err := o.resolve()
 	if err != nil {
 		return nil, err
 	}
-	var conn *nats.Conn
-	var settings natscontext.Settings
-	if o.Context != "" {
-		conn, settings, err = natscontext.Connect(o.Context, opts...)
-	} else {
-		conn, err = nats.Connect(o.URL, opts...)
+	if err := checkServers(context.ServerURL()); err != nil {
+		return nil, err
+	}
+	opts, err := o.allOptions(context)
+	if err != nil {
+		return nil, err
+	}
+	conn, err := nats.Connect(context.ServerURL(), opts...)
+	if _, invalid := errors.AsType[*url.Error](err); invalid {
+		return nil, errInvalidAddress
 	}
 	if err != nil {
 		return nil, err
 	}
-	s, err := newServer(conn, o.apiPrefix(settings), o.Follow)
+	s, err := newServer(conn, apiPrefix(context), o.Follow)
 	if err != nil {
 		conn.Close()
 	}
 	return s, err
 }
 
+// allOptions reads the credentials, and returns all options of the NATS client.
+func (o ConnectOptions) allOptions(context *natscontext.Context) ([]nats.Option, error) {
+	opts, err := context.NATSOptions(o.clientOptions()...)
+	if err != nil {
+		return nil, fmt.Errorf("reading the %s: %w", credentialName(context), err)
+	}
+	if o.User == "" || o.Creds+o.NKey+o.JWT == "" {
+		return opts, nil
+	}
+	// A context with a user ignores its keys, but an authorization callout can need both.
+	keys := ConnectOptions{URL: context.ServerURL(), Creds: o.Creds, NKey: o.NKey, JWT: o.JWT, Seed: o.Seed}
+	keyContext, err := keys.resolve()
+	if err != nil {
+		return nil, err
+	}
+	return keyContext.NATSOptions(opts...)
+}
+
+// credentialName describes the credentials of a context for a message.
+func credentialName(context *natscontext.Context) string {
+	if nkey := context.NKey(); context.User()+context.Creds() == "" && secret.IsLocation(nkey) {
+		return "nkey in " + strings.TrimPrefix(nkey, "file://")
+	}
+	return "credentials"
+}
+
 // apiPrefix returns the prefix of the subjects of the JetStream API, or "" for the default.
-func (o ConnectOptions) apiPrefix(context natscontext.Settings) string {
+func apiPrefix(context *natscontext.Context) string {
 	switch {
-	case o.Domain != "":
-		return "$JS." + o.Domain + ".API."
-	case context.JSDomain != "":
-		return "$JS." + context.JSDomain + ".API."
-	case context.JSAPIPrefix != "":
-		return strings.TrimSuffix(context.JSAPIPrefix, ".") + "."
+	case context.JSDomain() != "":
+		return "$JS." + context.JSDomain() + ".API."
+	case context.JSAPIPrefix() != "":
+		return strings.TrimSuffix(context.JSAPIPrefix(), ".") + "."
 	}
 	return ""
 }
 
-// clientOptions returns the options of the NATS client. They apply after those of a context.
-func (o ConnectOptions) clientOptions() ([]nats.Option, error) {
+// clientOptions returns the options of the NATS client that a context lacks.
+func (o ConnectOptions) clientOptions() []nats.Option {
 	opts := []nats.Option{
-		nats.Name("kv"),
-		nats.Timeout(requestTimeout),
+		nats.Name(cmp.Or(o.Name, "kv")),
+		nats.Timeout(cmp.Or(o.Timeout, requestTimeout)),
 		nats.MaxReconnects(maxReconnects),
 		nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}), // see Server.explain
-		o.setServers,
-		o.setCredentials,
 	}
 	if o.Follow {
 		opts = append(opts,
@@ -94,66 +135,44 @@ func (o ConnectOptions) clientOptions() ([]nats.Option, error) {
 			nats.PingInterval(pingInterval),
 		)
 	}
-	if o.Creds != "" {
-		opts = append(opts, nats.UserCredentials(o.Creds))
-	}
-	if o.NKey != "" {
-		nkey, err := nats.NkeyOptionFromSeed(o.NKey)
-		if err != nil {
-			return nil, fmt.Errorf("reading the nkey in %s: %w", o.NKey, err)
-		}
-		opts = append(opts, nkey)
-	}
-	if o.TLSCA != "" {
-		opts = append(opts, nats.RootCAs(o.TLSCA))
-	}
-	if o.TLSCert != "" {
-		opts = append(opts, nats.ClientCert(o.TLSCert, o.TLSKey))
-	}
-	if o.TLSFirst {
-		opts = append(opts, nats.TLSHandshakeFirst())
-	}
-	return opts, nil
+	return opts
 }
 
-// setServers replaces the addresses of a context with o.URL. It rejects a missing address or
-// port, for which the client would substitute its default and so reach an unintended server.
-func (o ConnectOptions) setServers(client *nats.Options) error {
-	if o.URL != "" {
-		client.Servers = strings.Fields(strings.ReplaceAll(o.URL, ",", " "))
-	}
-	if len(client.Servers) == 0 {
+// errInvalidAddress replaces the errors of package url, which quote parts of a password.
+var errInvalidAddress = errors.New("an address is invalid; in a password or a token, " +
+	"write special characters in percent-encoding, such as %2F for /")
+
+// checkServers rejects addresses with which the client would reach an unintended server: its
+// default in place of a missing address or port, or a host that is a part of the credentials.
+func checkServers(list string) error {
+	servers := splitServers(list)
+	if len(servers) == 0 {
 		return errors.New("no server address is configured")
 	}
-	for _, server := range client.Servers {
-		if strings.HasSuffix(server, ":") {
+	for _, server := range servers {
+		if _, rest, hasScheme := strings.Cut(server, "://"); hasScheme {
+			server = rest
+		}
+		credentials := server[:max(strings.LastIndex(server, "@"), 0)]
+		switch {
+		case strings.HasSuffix(server, ":"):
 			return errors.New("a server address has no port after its colon")
+		case strings.ContainsAny(credentials, "/?#"):
+			return errInvalidAddress
 		}
 	}
 	return nil
 }
 
-// setCredentials replaces the credentials of a context, so that two identities are never mixed.
-// A password alone replaces only the password.
-func (o ConnectOptions) setCredentials(client *nats.Options) error {
-	if o.User != "" || o.Token != "" || o.Creds != "" || o.NKey != "" {
-		client.User = o.User
-		client.Password = ""
-		client.Token = o.Token
-		client.Nkey = ""
-		client.UserJWT = nil
-		client.SignatureCB = nil
-	}
-	if o.Password != "" {
-		client.Password = o.Password
-	}
-	return nil
-}
+func splitServers(list string) []string { return strings.Fields(strings.ReplaceAll(list, ",", " ")) }
 
-// newServer returns the backend for a connection.
+// newServer returns the backend for a connection. Requests get the timeout of the connection.
 func newServer(conn *nats.Conn, apiPrefix string, follow bool) (*Server, error) {
-	s := &Server{conn: conn, apiPrefix: apiPrefix, follow: follow, replicas: map[string]*replica{}}
-	timeout := jetstream.WithDefaultTimeout(requestTimeout)
+	s := &Server{
+		conn: conn, apiPrefix: apiPrefix, timeout: conn.Opts.Timeout, follow: follow,
+		replicas: map[string]*replica{},
+	}
+	timeout := jetstream.WithDefaultTimeout(s.timeout)
 	var err error
 	if apiPrefix == "" {
 		s.js, err = jetstream.New(conn, timeout)
@@ -163,6 +182,6 @@ func newServer(conn *nats.Conn, apiPrefix string, follow bool) (*Server, error) 
 	if err != nil {
 		return nil, err
 	}
-	s.push, err = conn.JetStream(nats.APIPrefix(apiPrefix))
+	s.push, err = conn.JetStream(nats.APIPrefix(apiPrefix), nats.MaxWait(s.timeout))
 	return s, err
 }

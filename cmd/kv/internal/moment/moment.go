@@ -75,13 +75,31 @@ var (
 	clock   = regexp.MustCompile(`^[0-9]{1,2}:[0-9]{2}(:[0-9]{2})?$`)
 )
 
-// Duration is time.ParseDuration with the days and weeks of "nats kv", and with units as words,
-// as in "1 day".
+// Duration is time.ParseDuration with the days, weeks, months and years of "nats kv", and with
+// units as words, as in "1 day".
 func Duration(text string) (time.Duration, error) {
-	return str2duration.ParseDuration(units.Replace(text))
+	return str2duration.ParseDuration(term.ReplaceAllStringFunc(units.Replace(text), inDays))
+}
+
+// term matches a number with its unit.
+var term = regexp.MustCompile(`([\d.]+)([a-zA-Z]+)`)
+
+// daysPerUnit holds the units of the nats tool that package str2duration lacks.
+var daysPerUnit = map[string]float64{"D": 1, "W": 7, "M": 30, "y": 365, "Y": 365}
+
+// inDays converts a term with a unit of daysPerUnit to days, and returns others unchanged.
+func inDays(text string) string {
+	parts := term.FindStringSubmatch(text)
+	number, err := strconv.ParseFloat(parts[1], 64)
+	days, known := daysPerUnit[parts[2]]
+	if err != nil || !known {
+		return text
+	}
+	return strconv.FormatFloat(number*days, 'f', -1, 64) + "d"
 }
 
 var units = strings.NewReplacer(
-	" ", "", "weeks", "w", "week", "w", "days", "d", "day", "d", "hours", "h", "hour", "h",
+	" ", "", "years", "y", "year", "y", "months", "M", "month", "M",
+	"weeks", "w", "week", "w", "days", "d", "day", "d", "hours", "h", "hour", "h",
 	"minutes", "m", "minute", "m", "min", "m", "seconds", "s", "second", "s", "sec", "s",
 )
