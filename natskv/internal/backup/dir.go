@@ -31,6 +31,12 @@ const (
 	lockName          = "backup.lock"
 )
 
+// A backup holds the same secrets as a database, and has the same modes.
+const (
+	dirMode  = 0o700
+	fileMode = 0o600
+)
+
 // ImportDir creates a bucket from the backup in a directory.
 func ImportDir(ctx context.Context, db *kv.DB, name, dir string) (*kv.Bucket, error) {
 	configPath := filepath.Join(dir, configName)
@@ -69,7 +75,7 @@ func WriteDir(ctx context.Context, b *kv.Bucket, dir string) error {
 		return err
 	}
 	defer s.Close()
-	if err := os.MkdirAll(dir, 0o777); err != nil {
+	if err := createDir(dir); err != nil {
 		return err
 	}
 	unlock, err := lockDir(dir)
@@ -84,6 +90,14 @@ func WriteDir(ctx context.Context, b *kv.Bucket, dir string) error {
 		return errors.Join(err, removeFiles(dir))
 	}
 	return nil
+}
+
+// createDir creates a private directory unless it exists. Missing parents get the default mode.
+func createDir(dir string) error {
+	if err := os.MkdirAll(filepath.Dir(filepath.Clean(dir)), 0o777); err != nil {
+		return err
+	}
+	return os.MkdirAll(dir, dirMode)
 }
 
 func checkNoBackup(dir string) error {
@@ -146,11 +160,13 @@ func writeFiles(s *Snapshot, dir string) error {
 	if err != nil {
 		return err
 	}
+	description := s.Describe(&usage, 0)
+	description.Config.Replicas = streamcfg.ServerConfig(&s.config).Replicas
 	pending := filepath.Join(dir, pendingConfigName)
 	err = createFile(pending, func(w io.Writer) error {
 		e := json.NewEncoder(w)
 		e.SetIndent("", "  ")
-		return e.Encode(s.Describe(&usage, 0))
+		return e.Encode(description)
 	})
 	if err != nil {
 		return err
@@ -180,7 +196,7 @@ func removeFiles(dir string) error {
 
 // createFile creates a new file with the output of write, and syncs it.
 func createFile(path string, write func(io.Writer) error) error {
-	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o666)
+	file, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, fileMode)
 	if err != nil {
 		return err
 	}

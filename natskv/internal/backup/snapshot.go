@@ -93,7 +93,7 @@ func (s *Snapshot) Describe(usage *Usage, extraBytes uint64) *StreamBackup {
 	cfg := streamcfg.StreamConfig(&client, streamcfg.SettingsOf(&s.config))
 	if usage.hasTTL {
 		cfg.AllowMsgTTL = true
-		cfg.Metadata[streamcfg.NeededMetadata] = "1"
+		cfg.Metadata[streamcfg.NeededMetadata] = max(cfg.Metadata[streamcfg.NeededMetadata], "1")
 	}
 	if cfg.MaxMsgSize > 0 {
 		cfg.MaxMsgSize = max(cfg.MaxMsgSize, int32(usage.maxMessageSize))
