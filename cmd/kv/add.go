@@ -8,10 +8,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/nats-io/nats.go/jetstream"
 	"github.com/spf13/pflag"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
+	"github.com/revkv/kv/natskv"
 )
 
 func (a *app) add(c *command) {
@@ -24,17 +26,19 @@ If the bucket exists with the same configuration, nothing happens. If its
 configuration differs, that is an error.`
 	c.Example = "  kv add Bucket1 --history 3 --description \"user settings\""
 	configured := c.addConfig()
-	options := c.addServerConfig()
+	server := c.addServerConfig()
+	server.addCreationFlags()
 	c.addFlags("json")
 	c.run = func([]string) error {
 		return a.withBackend(creating, func(p backend.Backend) error {
-			b, err := p.CreateBucket(a.ctx, configured(kv.Config{Bucket: a.bucket}), *options...)
+			b, err := p.CreateBucket(a.ctx, configured(kv.Config{Bucket: a.bucket}), server.options...)
 			if errors.Is(err, kv.ErrBucketExists) {
 				return hint(err, "To change its configuration, use the same flags with: %s", a.command("edit", a.bucket))
 			}
 			if err != nil {
 				return err
 			}
+			server.noteEffects(b)
 			return a.showInfo(b)
 		})
 	}
@@ -48,17 +52,18 @@ func (a *app) edit(c *command) {
 If a shorter history or TTL removes revisions, the command asks first.`
 	c.Example = "  kv edit Bucket1 --history 10 --ttl 24h"
 	configured := c.addConfig()
-	options := c.addServerConfig()
+	server := c.addServerConfig()
 	c.addFlags("force", "json")
 	c.run = func([]string) error {
 		if err := a.read(func(b backend.Bucket) error { return a.confirmLimits(b, configured(b.Config())) }); err != nil {
 			return err
 		}
 		return a.withBucket(writing, func(p backend.Backend, b backend.Bucket) error {
-			b, err := p.UpdateBucket(a.ctx, configured(b.Config()), *options...)
+			b, err := p.UpdateBucket(a.ctx, configured(b.Config()), server.options...)
 			if err != nil {
 				return err
 			}
+			server.noteEffects(b)
 			return a.showInfo(b)
 		})
 	}
@@ -96,9 +101,9 @@ func (c *command) addConfig() func(kv.Config) kv.Config {
 	ttl := option(c, "ttl", "expire revisions after this `duration`, such as 90s or 7d; 0 is never", parseDuration)
 	markerTTL := option(c, "marker-ttl", "leave a marker for this `duration` when a key expires; 0 leaves none", parseDuration)
 	deletedTTL := option(c, "delete-marker-ttl", "remove the markers of deleted keys after this `duration`; 0 keeps them", parseDuration)
-	valueSize := option(c, "max-value-size", "limit the `size` of a value, such as 64KiB; -1 is no limit", parseValueSize)
-	bucketSize := option(c, "max-bucket-size", "limit the `size` of the bucket, such as 10MB; -1 is no limit", parseBucketSize)
-	description := option(c, "description", "describe the bucket with this `text`", func(text string) (string, error) { return text, nil })
+	valueSize := sizeOption(c, "max-value-size", "limit the `size` of a value, such as 64KiB; -1 is no limit", parseValueSize)
+	bucketSize := sizeOption(c, "max-bucket-size", "limit the `size` of the bucket, such as 10MiB; -1 is no limit", parseBucketSize)
+	description := option(c, "description", "describe the bucket with this `text`", anyText)
 	metadata := c.Flags().StringToString("metadata", nil, "set all `metadata`, such as team=blue,tier=2, or none")
 	flag := c.Flag("metadata")
 	flag.Value, flag.DefValue = canBeEmpty{flag.Value}, ""
@@ -117,7 +122,8 @@ func (c *command) addConfig() func(kv.Config) kv.Config {
 	}
 }
 
-// configFlags returns the flags of "kv add" that reproduce a configuration, except for marker TTLs.
+// configFlags returns the flags of "kv add" that reproduce a configuration, except for marker TTLs
+// and the rarer settings of streams.
 func configFlags(cfg kv.Config) (flags []string) {
 	add := func(isSet bool, flag string, value any) {
 		if isSet {
@@ -129,7 +135,13 @@ func configFlags(cfg kv.Config) (flags []string) {
 	add(cfg.MaxValueSize > 0, "--max-value-size", cfg.MaxValueSize)
 	add(cfg.MaxBytes > 0, "--max-bucket-size", cfg.MaxBytes)
 	add(cfg.Description != "", "--description", cfg.Description)
-	for _, name := range slices.Sorted(maps.Keys(cfg.Metadata)) {
+	stream := natskv.StreamOfConfig(cfg)
+	add(stream.Storage == jetstream.MemoryStorage, "--storage", "memory")
+	add(stream.Replicas > 1, "--replicas", stream.Replicas)
+	if stream.Compression != jetstream.NoCompression {
+		flags = append(flags, "--compress")
+	}
+	for _, name := range slices.Sorted(maps.Keys(backend.UserMetadata(cfg.Metadata))) {
 		pair := name + "=" + cfg.Metadata[name]
 		if strings.Count(pair, "=") > 1 { // the flag then parses its value as CSV
 			pair = `"` + strings.ReplaceAll(pair, `"`, `""`) + `"`

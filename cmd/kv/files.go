@@ -49,7 +49,7 @@ func (a *app) writeFile(label, name string, size int64, write func(io.Writer) er
 		}
 		return errors.Join(write(file), file.Close())
 	}
-	file, err := os.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o666)
+	file, err := os.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, privateMode)
 	if errors.Is(err, fs.ErrExist) {
 		return fmt.Errorf("%s exists, and is not replaced: name a new file", name)
 	}
@@ -65,7 +65,7 @@ func (a *app) writeFile(label, name string, size int64, write func(io.Writer) er
 		return errors.Join(err, os.Remove(name))
 	}
 	a.ui.Remarkf("Wrote %s to %s", sizeText(written), name)
-	return nil
+	return a.shareLikeDatabase(name)
 }
 
 const gzipMagic = "\x1f\x8b"

@@ -21,11 +21,16 @@ func (a *app) explainTTL(requested, effective time.Duration) string {
 		requested, effective, a.command("edit", a.bucket, "--marker-ttl", suggestedMarkerTTL))
 }
 
-// noteChangedTTL tells the user if a server has changed the TTL of a write to b.
-func (a *app) noteChangedTTL(b backend.Bucket) {
-	if remote, ok := b.(*backend.Remote); ok {
-		if change := remote.ChangedTTL(); change != nil {
-			a.ui.Remarkf("Note: %s", a.explainTTL(change.Requested, change.Effective))
-		}
+// noteChangedWrites tells the user if a server has not stored the TTL or a header of a write to b.
+func (a *app) noteChangedWrites(b backend.Bucket) {
+	remote, ok := b.(*backend.Remote)
+	if !ok {
+		return
+	}
+	if change := remote.ChangedTTL(); change != nil {
+		a.ui.Remarkf("Note: %s", a.explainTTL(change.Requested, change.Effective))
+	}
+	for _, name := range remote.OmittedHeaders() {
+		a.ui.Remarkf("Note: the header %s is left out, because the server would act on it again", name)
 	}
 }

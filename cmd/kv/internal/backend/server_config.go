@@ -1,0 +1,212 @@
+package backend
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/natskv"
+)
+
+// CreateBucket implements [Backend].
+func (s *Server) CreateBucket(ctx context.Context, cfg kv.Config, opts ...BucketOption) (Bucket, error) {
+	if err := checkForServer(cfg); err != nil {
+		return nil, err
+	}
+	stream := WithOptions(jetstream.StreamConfig{}, opts)
+	c := jetstream.KeyValueConfig{
+		Storage: stream.Storage, Replicas: stream.Replicas, Placement: stream.Placement,
+		RePublish: stream.RePublish, Mirror: stream.Mirror, Sources: stream.Sources,
+		Compression: stream.Compression != jetstream.NoCompression,
+	}
+	natskv.SetClientConfig(&c, cfg)
+	if _, err := s.js.CreateKeyValue(ctx, c); err != nil {
+		return nil, s.bucketError("create bucket", cfg.Bucket, err)
+	}
+	return s.Bucket(ctx, cfg.Bucket)
+}
+
+// checkForServer rejects the settings that no server has.
+func checkForServer(cfg kv.Config) error {
+	if cfg.DeleteMarkerTTL > 0 {
+		return fmt.Errorf("%w: a server keeps the markers of deleted keys until they are purged", errors.ErrUnsupported)
+	}
+	return nil
+}
+
+// UpdateBucket implements [Backend]. It edits the stream, because the client's UpdateKeyValue
+// resets every setting that it has no field for. See [Remote.SideEffects].
+func (s *Server) UpdateBucket(ctx context.Context, cfg kv.Config, opts ...BucketOption) (Bucket, error) {
+	const op = "update bucket"
+	if err := checkForServer(cfg); err != nil {
+		return nil, err
+	}
+	b, err := s.open(ctx, cfg.Bucket)
+	if err != nil {
+		return nil, s.bucketError("open bucket", cfg.Bucket, err)
+	}
+	old := b.Config()
+	if cfg.History != old.History && cfg.History > kv.MaxHistory {
+		return nil, s.bucketError(op, cfg.Bucket, jetstream.ErrHistoryTooLarge)
+	}
+	requested := WithOptions(withConfig(b.StreamConfig(), old, cfg), opts)
+	if err := b.reconfigure(ctx, withPrerequisites(requested, old.TTL)); err != nil {
+		return nil, s.bucketError(op, cfg.Bucket, err)
+	}
+	b, err = s.open(ctx, cfg.Bucket)
+	if err != nil {
+		return nil, s.bucketError("open bucket", cfg.Bucket, err)
+	}
+	b.sideEffects = SettingsOf(requested).Differences(SettingsOf(b.StreamConfig()))
+	return b, nil
+}
+
+// withConfig returns a stream whose bucket has the configuration cfg instead of old.
+func withConfig(s jetstream.StreamConfig, old, cfg kv.Config) jetstream.StreamConfig {
+	const unlimited = -1
+	if cfg.History != old.History { // a stream can keep more revisions than the field can hold
+		s.MaxMsgsPerSubject = int64(max(cfg.History, 1))
+	}
+	s.Description = cfg.Description
+	s.MaxMsgSize = cmp.Or(cfg.MaxValueSize, unlimited)
+	s.MaxBytes = cmp.Or(cfg.MaxBytes, unlimited)
+	s.MaxAge = cfg.TTL
+	s.SubjectDeleteMarkerTTL = cfg.LimitMarkerTTL
+	s.AllowMsgTTL = s.AllowMsgTTL || cfg.LimitMarkerTTL > 0
+	s.Metadata = inherit(cfg.Metadata, s.Metadata, serverMetadata)
+	return s
+}
+
+// withPrerequisites changes the settings that depend on the TTLs of a stream.
+func withPrerequisites(s jetstream.StreamConfig, oldTTL time.Duration) jetstream.StreamConfig {
+	defaultWindow := func(ttl time.Duration) time.Duration {
+		return natskv.StreamOfConfig(kv.Config{TTL: ttl}).Duplicates
+	}
+	switch {
+	case s.Duplicates == defaultWindow(oldTTL): // or else CreateKeyValue finds another configuration
+		s.Duplicates = defaultWindow(s.MaxAge)
+	case s.MaxAge > 0:
+		s.Duplicates = min(s.Duplicates, s.MaxAge)
+	}
+	if s.SubjectDeleteMarkerTTL > 0 { // a limit marker is a purge
+		s.AllowRollup = true
+	}
+	return s
+}
+
+// StreamConfig returns the configuration of the stream from when the bucket was opened.
+func (b *Remote) StreamConfig() jetstream.StreamConfig { return b.stream.CachedInfo().Config }
+
+// SideEffects lists the settings that differ from the request, in a bucket that UpdateBucket has
+// returned.
+func (b *Remote) SideEffects() []Difference { return b.sideEffects }
+
+// Settings returns the current settings of the stream.
+func (b *Remote) Settings(ctx context.Context) (Settings, error) {
+	settings, err := b.request(ctx, "STREAM.INFO", nil)
+	return settings, b.server.bucketError("status", b.Name(), err)
+}
+
+// reconfigure changes the settings in which wanted differs from StreamConfig. It sends all others
+// back as the server reports them, even those that the client does not know.
+func (b *Remote) reconfigure(ctx context.Context, wanted jetstream.StreamConfig) error {
+	current, err := b.request(ctx, "STREAM.INFO", nil)
+	if err != nil {
+		return err
+	}
+	body, err := json.Marshal(applyDifference(current, SettingsOf(b.StreamConfig()), SettingsOf(wanted)))
+	if err != nil {
+		return err
+	}
+	_, err = b.request(ctx, "STREAM.UPDATE", body)
+	return err
+}
+
+// request calls the JetStream API for the bucket's stream, and returns the settings in the response.
+func (b *Remote) request(ctx context.Context, api string, body []byte) (Settings, error) {
+	s := b.server
+	ctx, cancel := context.WithTimeout(ctx, s.timeout)
+	defer cancel()
+	subject := cmp.Or(s.apiPrefix, jetstream.DefaultAPIPrefix) + api + "." + streamName(b.Name())
+	msg, err := s.conn.RequestWithContext(ctx, subject, body)
+	if err != nil {
+		return nil, err
+	}
+	var response struct {
+		Config Settings
+		Error  *jetstream.APIError
+	}
+	if err := json.Unmarshal(msg.Data, &response); err != nil {
+		return nil, err
+	}
+	if response.Error != nil {
+		return nil, response.Error
+	}
+	return response.Config, nil
+}
+
+// Import creates a bucket with the configuration of a local one, including the settings in its
+// metadata, and calls fill to write its revisions. It omits the settings that the server rejects:
+// compare [Remote.Settings] to find them.
+func (s *Server) Import(ctx context.Context, cfg kv.Config, fill func(*Remote) error) error {
+	if err := checkForServer(cfg); err != nil {
+		return err
+	}
+	wanted := natskv.StreamOfConfig(cfg)
+	cfg.Metadata = UserMetadata(cfg.Metadata)
+	b, err := s.createPlaced(ctx, natskv.StreamOfConfig(cfg), wanted)
+	if err != nil {
+		return s.bucketError("create bucket", cfg.Bucket, err)
+	}
+	if err := fill(b); err != nil {
+		return err
+	}
+
+	// The other settings come last, because they could reject old revisions or republish them.
+	created := b.StreamConfig()
+	wanted.Storage, wanted.Replicas, wanted.Placement = created.Storage, created.Replicas, created.Placement
+	wanted.Metadata = created.Metadata
+	if len(SettingsOf(created).Differences(SettingsOf(wanted))) == 0 {
+		return nil
+	}
+	err = b.reconfigure(ctx, wanted)
+	if isRejection(err) {
+		return nil
+	}
+	return s.bucketError("update bucket", cfg.Bucket, err)
+}
+
+// createPlaced creates a plain stream that is stored like wanted, as far as the server can.
+func (s *Server) createPlaced(ctx context.Context, plain, wanted jetstream.StreamConfig) (*Remote, error) {
+	plain.AllowMsgTTL = wanted.AllowMsgTTL
+	plain.Compression = wanted.Compression
+	stored := plain
+	stored.Storage = wanted.Storage
+	replicated := stored
+	replicated.Replicas = wanted.Replicas
+	placed := replicated
+	placed.Placement = wanted.Placement
+	var err error
+	for _, attempt := range []jetstream.StreamConfig{placed, replicated, stored, plain} {
+		_, err = s.js.CreateStream(ctx, attempt)
+		if !isRejection(err) {
+			break
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	return s.open(ctx, plain.Name[len(streamPrefix):])
+}
+
+// isRejection reports whether the server has responded to a request with an error.
+func isRejection(err error) bool {
+	_, ok := errors.AsType[*jetstream.APIError](err)
+	return ok
+}

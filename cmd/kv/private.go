@@ -1,0 +1,47 @@
+package main
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+)
+
+// privateMode is the mode of a new backup or export, which holds the same secrets as the database.
+const privateMode = 0o600
+
+// shareLikeDatabase lets the group of the database read new files and directories, if that group
+// can read the database.
+func (a *app) shareLikeDatabase(paths ...string) error {
+	const groupRead, groupSearch = 0o040, 0o010
+	if a.onServer() {
+		return nil
+	}
+	database, err := os.Stat(filepath.Join(a.where(), "REVKV")) // its mode records kv.GroupAccess
+	if err != nil || database.Mode()&groupRead == 0 {
+		return nil
+	}
+	group, ok := groupOf(database)
+	if !ok {
+		return nil
+	}
+	for _, path := range paths {
+		info, err := os.Lstat(path)
+		if err != nil {
+			return err
+		}
+		mode := info.Mode().Perm() | groupRead
+		if info.IsDir() {
+			mode |= groupSearch
+		}
+		err = os.Lchown(path, -1, group)
+		if err == nil {
+			err = os.Chmod(path, mode)
+		}
+		// The file stays private if the user is not in the group, or the file system has no owners.
+		if err != nil && !errors.Is(err, fs.ErrPermission) && !errors.Is(err, errors.ErrUnsupported) {
+			return err
+		}
+	}
+	return nil
+}

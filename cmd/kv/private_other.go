@@ -1,0 +1,8 @@
+//go:build !unix
+
+package main
+
+import "io/fs"
+
+// groupOf reports false, because files have no group on this system.
+func groupOf(fs.FileInfo) (int, bool) { return 0, false }

@@ -1,0 +1,150 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/nats-io/nats.go/jetstream"
+	"github.com/spf13/cobra"
+
+	"github.com/revkv/kv/cmd/kv/internal/backend"
+)
+
+// serverFlags are the flags for the settings of a bucket that only servers have. They are named as
+// in "nats kv".
+type serverFlags struct {
+	*command
+	options []backend.BucketOption
+}
+
+// addServerConfig adds the flags that "kv add" and "kv edit" share.
+func (c *command) addServerConfig() *serverFlags {
+	f := &serverFlags{command: c}
+	setting(f, "replicas", "store the bucket on this `number` of servers of a NATS cluster", parseReplicas,
+		func(s *jetstream.StreamConfig, n int) { s.Replicas = n })
+	f.toggle("compress", "let a server compress the bucket", setCompression)
+	f.toggle("no-compress", "stop compressing the bucket", func(s *jetstream.StreamConfig, on bool) { setCompression(s, !on) })
+	setting(f, "cluster", "place the bucket in the cluster of this `name`", anyText,
+		func(s *jetstream.StreamConfig, name string) { editCopy(&s.Placement).Cluster = name })
+	var tags []string
+	setting(f, "tags", "place the bucket on servers with this `tag`; can be repeated", func(tag string) (string, error) {
+		if tag != "" {
+			tags = append(tags, tag)
+		}
+		return tag, nil
+	}, func(s *jetstream.StreamConfig, _ string) { editCopy(&s.Placement).Tags = tags })
+	setting(f, "republish-source", "republish the writes to this `subject`", notEmpty,
+		func(s *jetstream.StreamConfig, subject string) { editCopy(&s.RePublish).Source = subject })
+	setting(f, "republish-destination", "republish writes under this `subject`", notEmpty,
+		func(s *jetstream.StreamConfig, subject string) { editCopy(&s.RePublish).Destination = subject })
+	f.toggle("republish-headers", "republish only headers, without values",
+		func(s *jetstream.StreamConfig, on bool) { editCopy(&s.RePublish).HeadersOnly = on })
+	c.PreRunE = func(*cobra.Command, []string) error { // before a directory is created
+		if c.app.onServer() {
+			return nil
+		}
+		return backend.CheckDirectoryOptions(f.options)
+	}
+	return f
+}
+
+// addCreationFlags adds the flags for settings that only a new bucket can get.
+func (f *serverFlags) addCreationFlags() {
+	setting(f, "storage", "the `type` of storage on a server: file or memory", parseStorage,
+		func(s *jetstream.StreamConfig, storage jetstream.StorageType) { s.Storage = storage })
+	setting(f, "mirror", "on a NATS server, mirror this `bucket`", notEmpty,
+		func(s *jetstream.StreamConfig, name string) { editCopy(&s.Mirror).Name = name })
+	setting(f, "mirror-domain", "the JetStream `domain` of the mirrored bucket", notEmpty,
+		func(s *jetstream.StreamConfig, domain string) { editCopy(&s.Mirror).Domain = domain })
+	setting(f, "source", "on a NATS server, copy the writes of this `bucket`; can be repeated", notEmpty,
+		func(s *jetstream.StreamConfig, name string) {
+			s.Sources = append(s.Sources, &jetstream.StreamSource{Name: name})
+		})
+	f.MarkFlagsMutuallyExclusive("mirror", "source")
+}
+
+// setting adds a flag whose parsed value is applied to the stream of the bucket.
+func setting[T any](f *serverFlags, name, usage string, parse func(string) (T, error), set func(*jetstream.StreamConfig, T)) {
+	f.Flags().Func(name, usage, func(text string) error {
+		value, err := parse(text)
+		f.options = append(f.options, func(s *jetstream.StreamConfig) { set(s, value) })
+		return err
+	})
+}
+
+// toggle adds a setting that needs no value.
+func (f *serverFlags) toggle(name, usage string, set func(*jetstream.StreamConfig, bool)) {
+	f.Flags().BoolFunc(name, usage, func(text string) error {
+		on, err := strconv.ParseBool(text)
+		f.options = append(f.options, func(s *jetstream.StreamConfig) { set(s, on) })
+		return err
+	})
+}
+
+// editCopy replaces a pointer, which may be nil or shared, with one to a copy, and returns that.
+func editCopy[T any](p **T) *T {
+	edited := new(T)
+	if *p != nil {
+		*edited = **p
+	}
+	*p = edited
+	return edited
+}
+
+func setCompression(s *jetstream.StreamConfig, on bool) {
+	s.Compression = jetstream.NoCompression
+	if on {
+		s.Compression = jetstream.S2Compression
+	}
+}
+
+func parseReplicas(text string) (int, error) {
+	const maxReplicas = 5
+	n, err := strconv.Atoi(text)
+	if err != nil || n < 1 || n > maxReplicas {
+		return 0, fmt.Errorf("it is a number from 1 to %d", maxReplicas)
+	}
+	return n, nil
+}
+
+func parseStorage(text string) (jetstream.StorageType, error) {
+	switch text {
+	case "file", "f":
+		return jetstream.FileStorage, nil
+	case "memory", "m":
+		return jetstream.MemoryStorage, nil
+	}
+	return 0, errors.New("it is file or memory")
+}
+
+// noteEffects tells the user if the flags have had another effect on a bucket than they ask for.
+func (f *serverFlags) noteEffects(b backend.Bucket) {
+	if remote, ok := b.(*backend.Remote); ok {
+		f.app.noteDifferences("the server also changes", remote.SideEffects())
+		return
+	}
+	stream := backend.WithOptions(jetstream.StreamConfig{}, f.options)
+	if stream.Storage != jetstream.FileStorage || stream.Compression != jetstream.NoCompression {
+		f.app.ui.Remarkf("Note: a directory stores uncompressed files; --storage and --compress apply once the bucket moves to a server")
+	}
+}
+
+// noteDifferences reports settings that a command has changed without being asked to. The subject
+// says who changes them.
+func (a *app) noteDifferences(subject string, list []backend.Difference) {
+	for _, d := range list {
+		a.ui.Remarkf("Note: %s the setting %s from %s to %s", subject, d.Name, settingText(d.Name, d.From), settingText(d.Name, d.To))
+	}
+}
+
+// settingText returns the JSON of a setting for a message.
+func settingText(name, value string) string {
+	isDuration := name == "max_age" || name == "duplicate_window" || strings.HasSuffix(name, "ttl")
+	if d, err := parseDuration(value + "ns"); isDuration && err == nil {
+		return d.String()
+	}
+	return cmp.Or(value, "none")
+}
