@@ -47,6 +47,8 @@ type Options struct {
 	Number bool   // the keys are the row numbers
 	Encode bool   // encode characters that keys cannot contain
 	Prefix string // of all keys
+
+	Revisions bool // read all fields of Pair.Revision, and not only its number
 }
 
 // wantsRecords reports whether an option asks for one key per row or object.

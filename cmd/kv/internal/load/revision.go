@@ -1,0 +1,59 @@
+package load
+
+import (
+	"bytes"
+	"encoding/json"
+	"time"
+)
+
+// A Revision holds the fields that a file of kv has for a pair, apart from its key and value.
+type Revision struct {
+	Number   uint64              `json:"revision"` // 0 in a line that was added by hand
+	Created  exportTime          `json:"created"`
+	Deadline exportTime          `json:"deadline"` // in an export: of the key's own TTL
+	Expires  exportTime          `json:"expires"`  // in the output of --json: of any TTL
+	Headers  map[string][]string `json:"headers"`
+}
+
+// revisionFields are the fields that are omitted without Options.Revisions.
+var revisionFields = []string{"deadline", "expires", "headers"}
+
+// An exportTime is a time in one of the forms that "kv import" reads. Without a zone it is UTC.
+type exportTime struct{ time.Time }
+
+func (t *exportTime) UnmarshalJSON(data []byte) error {
+	for _, layout := range []string{"2006-01-02 15:04:05Z07:00", "2006-01-02T15:04:05", time.DateTime, "2006-01-02 15:04", time.DateOnly} {
+		if parsed, err := time.Parse(layout, string(bytes.Trim(data, `"`))); err == nil {
+			t.Time = parsed
+			return nil
+		}
+	}
+	return t.Time.UnmarshalJSON(data)
+}
+
+// readRevision returns the revision in a record of kv, or nil if the record has none of its fields.
+// Without Options.Revisions only the number is read, so that other fields cannot cause an error.
+func (f *File) readRevision(line int, fields map[string]any) (*Revision, error) {
+	names := []string{"revision"}
+	if f.Revisions {
+		names = append(append(names, "created"), revisionFields...)
+	}
+	present := map[string]any{}
+	for _, name := range names {
+		if value := fields[name]; value != nil {
+			present[name] = value
+		}
+	}
+	if f.Format != KV || len(present) == 0 {
+		return nil, nil
+	}
+	var r Revision
+	encoded, err := json.Marshal(present)
+	if err == nil {
+		err = json.Unmarshal(encoded, &r)
+	}
+	if err != nil && f.Revisions {
+		return nil, lineErrorf(line, "the revision, a time or the headers are invalid: %v", err)
+	}
+	return &r, nil
+}
