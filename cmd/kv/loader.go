@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/maphash"
+	"strings"
 	"sync"
 	"time"
 
@@ -25,9 +26,11 @@ const (
 type loader struct {
 	load.Options
 	ttl          time.Duration
+	ttlGiven     bool
 	keep         bool
 	deleteOthers bool
 	dryRun       bool
+	originalName string // --original; see editLoader
 
 	app        *app
 	parseFlags func([]string) error // applies additional flags to Options
@@ -39,6 +42,32 @@ type loader struct {
 	checkResult
 	result      loadDocument
 	differences *ui.Table // the first differences, in a dry run
+
+	// Effects that the user may not expect.
+	lostTTL, lostHeaders, overwritten keyList
+	notDeleted                        int // keys that only the original has
+}
+
+// A keyList counts keys, and remembers the first ones.
+type keyList struct {
+	n     int
+	first []string
+}
+
+func (k *keyList) add(key string) {
+	const maxShown = 5
+	k.n++
+	if k.n <= maxShown {
+		k.first = append(k.first, quoted(key))
+	}
+}
+
+func (k *keyList) String() string {
+	names := strings.Join(k.first, ", ")
+	if k.n > len(k.first) {
+		names += ", ..."
+	}
+	return fmt.Sprintf("%s (%s)", count(k.n, "key"), names)
 }
 
 // A checkResult is what the first pass over a file has found.
@@ -68,20 +97,35 @@ func (l *loader) run() error {
 	if l.ttl > 0 && !l.limits.TTL {
 		return backend.ErrNoTTL
 	}
-	if l.input, err = a.openTwice("load", l.name); err != nil {
+	open := a.openTwice
+	if l.Revisions {
+		open = a.openExport
+	}
+	if l.input, err = open("load", l.name); err != nil {
 		return err
 	}
 	if err := l.check(l.checkPair); err != nil {
 		return inFile(l.name, fmt.Errorf("%w\nNothing was written.%s", err, l.advice(err)))
 	}
+	apply := l.apply
+	if l.Revisions {
+		edits, err := l.newEditLoader()
+		if err != nil {
+			return hint(err, "Nothing was written.")
+		}
+		apply = edits.apply
+	}
 	how := writing
 	if l.dryRun {
 		how = reading
 	}
-	if err := a.withBucket(how, l.apply); err != nil {
+	if err := a.withBucket(how, apply); err != nil {
 		return fmt.Errorf("%w%s%s", err, writtenBefore, count(l.result.Written, "key"))
 	}
-	return l.show()
+	if err := l.show(); err != nil {
+		return err
+	}
+	return l.conflictError()
 }
 
 // check is the first pass. The function each is checkPair, or calls it.
@@ -126,6 +170,9 @@ func (l *loader) checkPair(p load.Pair) error {
 	if err := l.limits.Check(l.writeOf(p)); err != nil {
 		return &load.LineError{Line: p.Line, Reason: err.Error()}
 	}
+	if r := p.Revision; r != nil && p.Value != nil && !r.Deadline.IsZero() && !l.limits.TTL {
+		return fmt.Errorf("line %d has a deadline: %w", p.Line, backend.ErrNoTTL)
+	}
 	hash := hashKey(p.Key)
 	if earlier, seen := l.last[hash]; seen && l.file.Format != load.KV { // whose files contain histories
 		if err := l.file.CheckDuplicate(p, earlier.line); err != nil {
@@ -169,24 +216,26 @@ func (l *loader) writeOf(p load.Pair) backend.Write {
 }
 
 // apply is the second pass. It writes the differences, or collects them in a dry run.
-func (l *loader) apply(p backend.Backend, b backend.Bucket) error {
-	current := b
-	if l.limits.TTL && l.ttl == 0 { // a server does not report which keys expire, but a copy does
-		copied, err := p.Engine(l.app.ctx, b.Name())
-		if err != nil {
-			return err
-		}
-		current = backend.Local{Bucket: copied}
-	}
-	l.differences = l.app.ui.NewTable("Differences in bucket "+b.Name(), "", "Key", "Value", "Before")
-	out := &batch{write: func(writes []backend.Write) error { return l.writeChanges(current, b, writes) }}
+func (l *loader) apply(_ backend.Backend, b backend.Bucket) error {
+	l.startDifferences(b)
+	revisions := map[string]uint64{} // of the pairs in the batch, if the file has any
+	out := &batch{write: func(writes []backend.Write) error {
+		defer clear(revisions)
+		return l.writeChanges(b, writes, revisions)
+	}}
 	index := 0
 	err := l.file.Each(func() { index = 0 }, func(p load.Pair) error {
 		index++
 		if l.last[hashKey(p.Key)].index != index { // a later pair supersedes this one
 			return nil
 		}
-		return out.add(l.writeOf(p))
+		if err := out.add(l.writeOf(p)); err != nil {
+			return err
+		}
+		if p.Revision != nil {
+			revisions[p.Key] = p.Revision.Number
+		}
+		return nil
 	})
 	if err != nil {
 		return err
@@ -194,12 +243,12 @@ func (l *loader) apply(p backend.Backend, b backend.Bucket) error {
 	if err := out.flush(); err != nil || !l.deleteOthers {
 		return err
 	}
-	return l.deleteMissing(current, out)
+	return l.deleteMissing(b, out)
 }
 
 // deleteMissing deletes the keys that are not in the file.
-func (l *loader) deleteMissing(current backend.Bucket, out *batch) error {
-	for e, err := range withPrefix(current.Entries(l.app.ctx, ">", kv.MetaOnly()), l.Prefix) {
+func (l *loader) deleteMissing(b backend.Bucket, out *batch) error {
+	for e, err := range withPrefix(b.Entries(l.app.ctx, ">", kv.MetaOnly()), l.Prefix) {
 		if err != nil {
 			return err
 		}
@@ -213,33 +262,37 @@ func (l *loader) deleteMissing(current backend.Bucket, out *batch) error {
 	return out.flush()
 }
 
-// writeChanges performs the writes to b that change a value or a deadline in current. Either all
-// of them are deletions, or none is.
-func (l *loader) writeChanges(current, b backend.Bucket, writes []backend.Write) error {
+// writeChanges performs the writes that change a value or a deadline. Either all of them are
+// deletions, or none is. The revisions are those that the file has for the keys.
+func (l *loader) writeChanges(b backend.Bucket, writes []backend.Write, revisions map[string]uint64) error {
 	entries, errs := make([]kv.Entry, len(writes)), make([]error, len(writes))
 	var reads sync.WaitGroup // concurrent, so that they share the round trip to a server
 	for i, w := range writes {
-		reads.Go(func() { entries[i], errs[i] = current.Get(l.app.ctx, w.Key) })
+		reads.Go(func() { entries[i], errs[i] = b.Get(l.app.ctx, w.Key) })
 	}
 	reads.Wait()
 
-	renews := l.ttl > 0 || b.Config().TTL > 0
+	cfg := b.Config()
+	renews := l.ttl > 0 || cfg.TTL > 0
+	// In a bucket on a server without limit markers, unchanged keys keep their TTLs.
+	keepsTTLs := l.app.onServer() && cfg.LimitMarkerTTL == 0
 	var changes []backend.Write
 	for i, w := range writes {
-		old, change := entries[i], "changed"
+		old := entries[i]
+		sameValue := bytes.Equal(old.Value, w.Value)
 		switch {
 		case isAny(errs[i], kv.ErrKeyNotFound, kv.ErrInvalidKey): // a missing foreign key is invalid
-			change = "new"
 		case errs[i] != nil:
 			return errs[i]
 		case w.Method == backend.Delete:
-			change = "deleted"
-		case l.keep, bytes.Equal(old.Value, w.Value) && !renews && old.Expires.IsZero():
+		case l.keep, sameValue && !renews && (old.Expires.IsZero() || keepsTTLs):
 			l.result.Unchanged++
 			continue
+		default:
+			l.recordLosses(cfg, old, revisions[w.Key], sameValue)
 		}
 		if l.dryRun {
-			l.addDifference(change, w, old)
+			l.addDifference(changeKind(w, old), w, old)
 		} else {
 			changes = append(changes, w)
 		}
@@ -251,6 +304,35 @@ func (l *loader) writeChanges(current, b backend.Bucket, writes []backend.Write)
 		l.result.Written += done
 	}
 	return err
+}
+
+// recordLosses records what a write removes apart from the old value. The revision is that of the
+// key in the file, or 0.
+func (l *loader) recordLosses(cfg kv.Config, old kv.Entry, revision uint64, sameValue bool) {
+	if !l.ttlGiven && !old.Expires.IsZero() && old.Expires.Sub(old.Created) != cfg.TTL {
+		l.lostTTL.add(old.Key)
+	}
+	if len(old.Headers) > 0 {
+		l.lostHeaders.add(old.Key)
+	}
+	if revision > 0 && old.Revision > revision && !sameValue {
+		l.overwritten.add(old.Key)
+	}
+}
+
+// changeKind says what a write does to the newest revision of its key.
+func changeKind(w backend.Write, old kv.Entry) string {
+	switch {
+	case w.Method == backend.Delete:
+		return "deleted"
+	case old.Operation != kv.Put:
+		return "new"
+	}
+	return "changed"
+}
+
+func (l *loader) startDifferences(b backend.Bucket) {
+	l.differences = l.app.ui.NewTable("Differences in bucket "+b.Name(), "", "Key", "Value", "Before")
 }
 
 func (l *loader) addDifference(change string, w backend.Write, old kv.Entry) {
@@ -270,6 +352,8 @@ type loadDocument struct {
 	Unchanged   int         `json:"unchanged"`
 	Differences int         `json:"differences,omitempty"` // to the bucket, in a dry run
 	Notes       []string    `json:"notes,omitempty"`
+
+	Conflicts []keyConflict `json:"conflicts,omitempty"` // with --edited and --original
 }
 
 // notes returns what was omitted or assumed.
@@ -287,6 +371,26 @@ func (l *loader) notes() []string {
 	}
 	if l.dryRun && l.ttl > 0 && l.limits.ChangesTTL(l.ttl) { // withBucket reports it after writes
 		notes = append(notes, l.app.explainTTL(l.ttl, l.limits.EffectiveTTL(l.ttl)))
+	}
+	return append(notes, l.lossNotes()...)
+}
+
+// lossNotes describes the effects on the bucket that the user may not expect.
+func (l *loader) lossNotes() (notes []string) {
+	if l.lostTTL.n > 0 {
+		notes = append(notes, "loading without --ttl removes the TTL of "+l.lostTTL.String())
+	}
+	if l.lostHeaders.n > 0 {
+		notes = append(notes, "loading removes the headers of "+l.lostHeaders.String())
+	}
+	if l.overwritten.n > 0 {
+		notes = append(notes, "loading overwrites newer revisions than the file has, of "+l.overwritten.String())
+	}
+	if len(notes) > 0 {
+		notes = append(notes, "to write only the edited keys of an export, use --edited or --original")
+	}
+	if l.notDeleted > 0 {
+		notes = append(notes, fmt.Sprintf("only the original has %s; --delete deletes such keys", count(l.notDeleted, "key")))
 	}
 	return notes
 }
@@ -314,6 +418,8 @@ func (l *loader) show() error {
 		text = "Nothing was written"
 	case r.Unchanged > 0 && l.keep:
 		text += fmt.Sprintf(", and kept %d that existed", r.Unchanged)
+	case r.Unchanged > 0 && l.Revisions:
+		text += fmt.Sprintf(", and left %d unchanged", r.Unchanged)
 	case r.Unchanged > 0:
 		text += fmt.Sprintf(", and %d had their value already", r.Unchanged)
 	}

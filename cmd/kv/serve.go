@@ -74,7 +74,7 @@ func rejectUnenforcedFlags(c *command) (err error) {
 	enforced := []string{"dir", "wait", "password", "token"}
 	explainedLater := []string{"server", "context"} // by app.files
 	c.InheritedFlags().VisitAll(func(f *pflag.Flag) {
-		if f.Changed && !slices.Contains(enforced, f.Name) && !slices.Contains(explainedLater, f.Name) {
+		if err == nil && f.Changed && !slices.Contains(enforced, f.Name) && !slices.Contains(explainedLater, f.Name) {
 			err = usagef("kv serve does not support --%s", f.Name)
 		}
 	})

@@ -219,5 +219,7 @@ func TestServerLoadsOnlyChanges(t *testing.T) {
 	require.Zero(t, runOn(t, url, "", "add", "B", "--marker-ttl", "1m").status)
 	require.Contains(t, runOn(t, url, "a=1\nb=2\nc=3\n", "load", "B").err, "Loaded 3 keys")
 	require.Zero(t, runOn(t, url, "", "put", "B", "b", "2", "--ttl", "1h").status)
-	require.Equal(t, "Loaded 1 key into bucket B, deleted 1, and 1 had their value already\n", runOn(t, url, "a=1\nb=2\n", "load", "B", "--delete").err)
+	said := runOn(t, url, "a=1\nb=2\n", "load", "B", "--delete").err
+	require.Contains(t, said, "Loaded 1 key into bucket B, deleted 1, and 1 had their value already\n")
+	require.Contains(t, said, "removes the TTL of 1 key (b)")
 }
