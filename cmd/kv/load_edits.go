@@ -167,7 +167,7 @@ func (e *editLoader) flush() error {
 func (e *editLoader) handle(ed *edit) error {
 	ctx := e.app.ctx
 	var err error
-	ed.current, err = e.bucket.Newest(ctx, ed.Key)
+	ed.current, err = e.bucket.GetOrMarker(ctx, ed.Key)
 	if err != nil && !isAny(err, kv.ErrKeyNotFound, kv.ErrInvalidKey) { // a missing foreign key is invalid
 		return err
 	}

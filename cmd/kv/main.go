@@ -16,7 +16,8 @@
 //	connect.go    the flags and errors of a connection to a server
 //	redact.go     command lines without secrets
 //	directory.go  locating and opening the directory
-//	files.go      input and output files
+//	files.go      input and output files; private.go sets their modes
+//	settings.go   the settings of servers, and notes about those that change
 package main
 
 import (

@@ -185,6 +185,7 @@ func (s *Server) Import(ctx context.Context, cfg kv.Config, fill func(*Remote) e
 // createPlaced creates a plain stream that is stored like wanted, as far as the server can.
 func (s *Server) createPlaced(ctx context.Context, plain, wanted jetstream.StreamConfig) (*Remote, error) {
 	plain.AllowMsgTTL = wanted.AllowMsgTTL
+	plain.DenyDelete = wanted.DenyDelete // an update cannot allow it
 	plain.Compression = wanted.Compression
 	stored := plain
 	stored.Storage = wanted.Storage
