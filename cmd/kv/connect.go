@@ -157,6 +157,9 @@ func (a *app) connectOptions() (backend.ConnectOptions, error) {
 	if err := checkAddress(o.URL); err != nil {
 		return o, err
 	}
+	if strings.HasPrefix(strings.TrimSpace(o.Context), "{") { // other errors would quote its credentials
+		return o, usagef("--context takes the name of a context or of its file, and not its content")
+	}
 	if strings.HasSuffix(o.Context, ".json") && exists(o.Context) {
 		path, err := filepath.Abs(o.Context)
 		if err != nil {

@@ -147,7 +147,7 @@ func TestFlagsOfNATS(t *testing.T) {
 	const day = 24 * time.Hour
 	for text, want := range map[string]time.Duration{
 		"1y": 365 * day, "1Y1M": 395 * day, "2W1D": 15 * day, "1.5y": 547*day + 12*time.Hour, "1m": time.Minute,
-		"1ms": time.Millisecond, "2 years": 730 * day,
+		"1ms": time.Millisecond,
 	} {
 		got, err := parseDuration(text)
 		require.NoError(t, err, text)
@@ -165,6 +165,8 @@ func TestFlagsOfNATS(t *testing.T) {
 
 	server := newServer(t)
 	server.kv(strings.Fields("add B --storage m --compress --tags a --tags b --source C --republish-destination x.>")...)
+	require.Contains(t, server.try("add", "D", "--mirror-domain", "hub").err, "needs the bucket to mirror")
+	require.Contains(t, server.try("add", "D", "--republish-headers").err, "needs a destination")
 	settings := server.settings("B")
 	assert.Equal(t, "memory", settings["storage"])
 	assert.Equal(t, "s2", settings["compression"])

@@ -158,6 +158,16 @@ func TestLoadPreservesOrReportsEntries(t *testing.T) {
 	}
 }
 
+// In a bucket with TTLs but without limit markers, unchanged keys are not written.
+func TestLoadKeepsTTLsWithoutMarkers(t *testing.T) {
+	server := newServer(t)
+	server.kv("add", "B", "--marker-ttl", "1s")
+	server.kv("edit", "B", "--marker-ttl", "0")
+	server.kv("put", "B", "token", "abc", "--ttl", "1h")
+	require.Contains(t, server.kv("load", "B", tempFile(t, "b.env", "token=abc")).err, "Loaded 0 keys")
+	require.Contains(t, server.kv("load", "B", tempFile(t, "b.env", "token=def")).err, "removes the TTL of 1 key")
+}
+
 // A server acts on some of the headers that it has stored, if they are written again.
 func TestImportDoesNotRepeatInstructions(t *testing.T) {
 	server := newServer(t)

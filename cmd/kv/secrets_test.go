@@ -53,6 +53,9 @@ func TestNoMessageContainsSecret(t *testing.T) {
 		requireHidden(t, runIn(t, filepath.Join(t.TempDir(), "missing"), "", "ls", "--creds", secret), secret)
 	}
 	requireHidden(t, runWith(t, nil, "ls -s "+url+" --tlsca "+seed), seed)
+	for _, flag := range []string{"-token=Zm9vYmFy", `--context={"token":"Zm9vYmFy"}`} {
+		requireHidden(t, runWith(t, []string{flag}, "ls -s "+url), "Zm9vYmFy")
+	}
 }
 
 func TestNoMessageContainsPasswordOfAddress(t *testing.T) {

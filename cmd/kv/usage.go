@@ -38,7 +38,8 @@ func explainUsage(cmd *cobra.Command, args []string, err error) error {
 	case strings.HasPrefix(text, "unknown command"):
 		return unknownCommand(cmd.Root(), args, err)
 	case strings.HasPrefix(text, "unknown shorthand flag"), strings.HasPrefix(text, "bad flag syntax"):
-		return unknownFlag(cmd, "", fmt.Errorf("%w; put -- before an argument that begins with -", err))
+		text, _, _ = strings.Cut(text, "=") // as in -password=secret
+		return unknownFlag(cmd, "", fmt.Errorf("%s; put -- before an argument that begins with -", text))
 	case strings.HasPrefix(text, "unknown flag"):
 		return unknownFlag(cmd, strings.TrimPrefix(text, "unknown flag: --"), err)
 	case exclusiveFlags.MatchString(text):

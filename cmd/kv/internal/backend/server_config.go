@@ -20,6 +20,9 @@ func (s *Server) CreateBucket(ctx context.Context, cfg kv.Config, opts ...Bucket
 		return nil, err
 	}
 	stream := WithOptions(jetstream.StreamConfig{}, opts)
+	if err := checkComplete(stream); err != nil {
+		return nil, err
+	}
 	c := jetstream.KeyValueConfig{
 		Storage: stream.Storage, Replicas: stream.Replicas, Placement: stream.Placement,
 		RePublish: stream.RePublish, Mirror: stream.Mirror, Sources: stream.Sources,
@@ -40,6 +43,17 @@ func checkForServer(cfg kv.Config) error {
 	return nil
 }
 
+// checkComplete rejects options that lack their counterpart.
+func checkComplete(s jetstream.StreamConfig) error {
+	switch {
+	case s.Mirror != nil && s.Mirror.Name == "":
+		return errors.New("the domain of a mirror needs the bucket to mirror")
+	case s.RePublish != nil && s.RePublish.Destination == "":
+		return errors.New("republishing needs a destination")
+	}
+	return nil
+}
+
 // UpdateBucket implements [Backend]. It edits the stream, because the client's UpdateKeyValue
 // resets every setting that it has no field for. See [Remote.SideEffects].
 func (s *Server) UpdateBucket(ctx context.Context, cfg kv.Config, opts ...BucketOption) (Bucket, error) {
@@ -56,6 +70,9 @@ func (s *Server) UpdateBucket(ctx context.Context, cfg kv.Config, opts ...Bucket
 		return nil, s.bucketError(op, cfg.Bucket, jetstream.ErrHistoryTooLarge)
 	}
 	requested := WithOptions(withConfig(b.StreamConfig(), old, cfg), opts)
+	if err := checkComplete(requested); err != nil && len(opts) > 0 {
+		return nil, err
+	}
 	if err := b.reconfigure(ctx, withPrerequisites(requested, old.TTL)); err != nil {
 		return nil, s.bucketError(op, cfg.Bucket, err)
 	}

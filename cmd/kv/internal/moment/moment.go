@@ -99,7 +99,6 @@ func inDays(text string) string {
 }
 
 var units = strings.NewReplacer(
-	" ", "", "years", "y", "year", "y", "months", "M", "month", "M",
-	"weeks", "w", "week", "w", "days", "d", "day", "d", "hours", "h", "hour", "h",
+	" ", "", "weeks", "w", "week", "w", "days", "d", "day", "d", "hours", "h", "hour", "h",
 	"minutes", "m", "minute", "m", "min", "m", "seconds", "s", "second", "s", "sec", "s",
 )
