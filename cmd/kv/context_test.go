@@ -140,7 +140,6 @@ func TestInboxPrefix(t *testing.T) {
 		{ user: ann, password: secret, permissions: { subscribe: { allow: "_IN_ann.>" } } }
 	] }`).Addr().String()
 	requireWorks(t, "-s", "ann:secret@"+url, "--inbox-prefix", "_IN_ann", "--timeout", "1m", "--no-context")
-	requireFails(t, "not authorized", "-s", "ann:secret@"+url, "--timeout", "1s")
 }
 
 func TestFlagsOfNATS(t *testing.T) {

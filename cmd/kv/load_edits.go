@@ -315,9 +315,13 @@ func changeText(current kv.Entry) string {
 	return fmt.Sprintf("it now has revision %d", current.Revision)
 }
 
-// deadlineTolerance absorbs the difference between a deadline and the TTL that was written for it:
-// the time that the write takes, and the whole seconds of a server.
-const deadlineTolerance = 5 * time.Second
+// Two deadlines that differ by no more than these count as equal.
+const (
+	// roundedDeadline allows for the whole seconds of a server.
+	roundedDeadline = time.Second
+	// rewrittenDeadline allows for the duration of a write, whose TTL counts from its commit.
+	rewrittenDeadline = time.Minute
+)
 
 // matches reports whether an entry has the content of a line.
 func matches(p load.Pair, e kv.Entry, cfg kv.Config) bool {
@@ -330,8 +334,12 @@ func matches(p load.Pair, e kv.Entry, cfg kv.Config) bool {
 	if p.Revision == nil {
 		return true
 	}
+	tolerance := rewrittenDeadline // an earlier load may have written the line
+	if p.Revision.Number == e.Revision {
+		tolerance = roundedDeadline
+	}
 	return headerText(p.Revision.Headers) == headerText(e.Headers) &&
-		expiryOf(p.Revision, e.Created, cfg).Sub(e.Expires).Abs() < deadlineTolerance
+		expiryOf(p.Revision, e.Created, cfg).Sub(e.Expires).Abs() <= tolerance
 }
 
 // headerText encodes headers for a comparison. It omits those of the NATS protocol, which depend on

@@ -183,3 +183,13 @@ func TestPlainLoadReportsOverwrittenKeys(t *testing.T) {
 		require.Contains(t, p.kv("load", "B", file).err, "overwrites newer revisions than the file has, of 1 key (b)")
 	})
 }
+
+func TestLoadEditedAttributes(t *testing.T) {
+	inBothPlaces(t, func(t *testing.T, p *place) {
+		edited := regexp.MustCompile(`"deadline":"[^"]*",`).ReplaceAllString(p.kv("export", "B").out, "")
+		edited = strings.Replace(edited, `"bob"]},"value"`, `"eve"]},"value"`, 1)
+		require.Contains(t, p.kv("load", "B", tempFile(t, "edited", edited), "--edited").err, "Loaded 2 keys")
+		require.NotContains(t, p.kv("get", "B", "deadline", "--json").out, "expires")
+		require.Contains(t, p.kv("get", "B", "headers", "--json").out, "eve")
+	})
+}

@@ -102,8 +102,7 @@ func (x *exportIndex) differs(p load.Pair) bool {
 	case s.onlyValue || old.onlyValue:
 		return false
 	}
-	// A backup for a server rounds deadlines up to whole seconds.
-	return s.headers != old.headers || time.Duration(s.deadline-old.deadline).Abs() > time.Second
+	return s.headers != old.headers || time.Duration(s.deadline-old.deadline).Abs() > roundedDeadline
 }
 
 // hasExpired reports whether the last line of a key has expired by now, given the bucket's TTL.
