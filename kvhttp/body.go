@@ -79,5 +79,5 @@ func bodyError(err error, limit int64) error {
 	if errors.Is(err, os.ErrDeadlineExceeded) {
 		return errBodyTimeout
 	}
-	return &requestError{http.StatusBadRequest, "malformed body: " + err.Error()}
+	return badRequestf("malformed body: %v", err)
 }

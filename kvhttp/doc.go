@@ -1,6 +1,9 @@
 // Package kvhttp serves a bucket over HTTP, with conditional requests and server-sent events.
 //
-//	mux.Handle("/settings/", http.StripPrefix("/settings/", &kvhttp.Handler{Bucket: b}))
+//	settings := http.StripPrefix("/settings", &kvhttp.Handler{Bucket: b})
+//
+// An [http.ServeMux] in front of the handler redirects the key a//b to a/b, unless the client
+// escapes the slashes. The example passes requests to the handler before the mux sees them.
 //
 // The routes, relative to the handler:
 //
@@ -14,7 +17,10 @@
 //	DELETE /color          delete the key
 //	POST /color?undo       undo the change that If-Match names
 //
+// A route rejects the parameters of the other routes with status 400.
+//
 // The handler does not authenticate clients. Wrap it in the authentication of your program.
+// [Handler.ReadOnly] and [Handler.BeforeWrite] restrict writes.
 //
 // # Conditional requests
 //

@@ -54,6 +54,16 @@ func Status(err error) int {
 	return http.StatusInternalServerError
 }
 
+// Reject returns an error with which [Handler.BeforeWrite] chooses the status of its response, and
+// which [Status] maps to that status. A status outside of 400 to 599 becomes 500.
+func Reject(status int, message string) error {
+	const lastErrorStatus = 599
+	if status < http.StatusBadRequest || status > lastErrorStatus {
+		status = http.StatusInternalServerError
+	}
+	return &requestError{status, message}
+}
+
 // A requestError is an error of the HTTP layer, as opposed to one of the bucket.
 type requestError struct {
 	status  int
@@ -66,11 +76,15 @@ var (
 	errNotModified   = &requestError{http.StatusNotModified, "not modified"}
 	errPartialPut    = &requestError{http.StatusBadRequest, "Content-Range is not supported, since a PUT replaces the whole value"}
 	errMethod        = &requestError{http.StatusMethodNotAllowed, "method not allowed"}
+	errReadOnly      = &requestError{http.StatusMethodNotAllowed, "method not allowed: the handler is read-only"}
 	errBodyTimeout   = &requestError{http.StatusRequestTimeout, "timed out reading the body"}
 	errModified      = &requestError{http.StatusPreconditionFailed, "the value was modified after the date of If-Unmodified-Since"}
 	errNoValue       = &requestError{http.StatusPreconditionFailed, "If-Match: * requires a value, but the key has none"}
 	errForeignTag    = &requestError{http.StatusPreconditionFailed, "If-Match is not an ETag of this bucket"}
 	errStaleTag      = &requestError{http.StatusPreconditionFailed, "If-Match is not the current ETag of this resource"}
+	errWeakTag       = &requestError{http.StatusPreconditionFailed, "If-Match has a weak ETag, as a proxy that compresses makes it: send the tag without W/"}
+	errCodedTag      = &requestError{http.StatusPreconditionFailed, "If-Match has an ETag to which a proxy has appended its compression, such as -gzip: send the tag without that suffix"}
 	errContentCoding = &requestError{http.StatusUnsupportedMediaType, "unsupported Content-Encoding: use gzip or none"}
 	errNoCondition   = &requestError{http.StatusPreconditionRequired, "If-Match is required, or for a new key If-None-Match: *"}
+	errNoFlush       = &requestError{http.StatusInternalServerError, "cannot stream events: the ResponseWriter cannot flush; a middleware that wraps it needs the method Unwrap or Flush"}
 )

@@ -1,0 +1,84 @@
+package kvhttp
+
+import (
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/revkv/kv"
+)
+
+// parameters are the query parameters of the handler. All others belong to the program around it,
+// such as an access token, and are ignored.
+var parameters = []string{"prefix", "after", "limit", "revision", "history", "undo"}
+
+// switches are the parameters that need no value, and switchValues the values that they may have.
+var (
+	switches     = []string{"history", "undo"}
+	switchValues = []string{"", "1", "true", "yes", "on"}
+)
+
+// parseQuery returns the query of r. A malformed pair is an error, because the result would be
+// wrong without it. Only a write tolerates one, if it names none of the handler's parameters.
+func parseQuery(r *http.Request) (url.Values, error) {
+	query := url.Values{}
+	for pair := range strings.SplitSeq(r.URL.RawQuery, "&") {
+		parsed, err := url.ParseQuery(pair)
+		if err != nil && (isRead(r) || namesParameter(pair)) {
+			return nil, badRequestf("malformed query: %v", err)
+		}
+		for name, values := range parsed {
+			query[name] = append(query[name], values...)
+		}
+	}
+	return query, nil
+}
+
+// namesParameter reports whether a malformed pair names a parameter, also after a semicolon.
+func namesParameter(pair string) bool {
+	for part := range strings.SplitSeq(pair, ";") {
+		name, _, _ := strings.Cut(part, "=")
+		if slices.Contains(parameters, name) {
+			return true
+		}
+	}
+	return false
+}
+
+// checkQuery rejects each parameter and each value that the route would ignore.
+func (rt route) checkQuery(query url.Values) error {
+	for _, name := range parameters {
+		value := query.Get(name)
+		differs := func(other string) bool { return other != value }
+		switch {
+		case !query.Has(name):
+		case !slices.Contains(rt.parameters, name):
+			return badRequestf("the parameter %q does not apply to %s", name, rt.name)
+		case slices.ContainsFunc(query[name], differs):
+			return badRequestf("the parameter %q has several values", name)
+		case slices.Contains(switches, name) && !slices.Contains(switchValues, strings.ToLower(value)):
+			return badRequestf("the parameter %q takes no value", name)
+		}
+	}
+	return nil
+}
+
+func badRequestf(format string, args ...any) error {
+	return &requestError{http.StatusBadRequest, fmt.Sprintf(format, args...)}
+}
+
+// uintParameter returns a numeric query parameter, and whether it is present.
+func uintParameter(query url.Values, name string) (n uint64, ok bool, err error) {
+	value := query.Get(name)
+	if value == "" {
+		return 0, false, nil
+	}
+	n, err = strconv.ParseUint(value, 10, 64)
+	if err != nil {
+		return 0, false, &kv.OptionError{Op: "serve", Option: name, Reason: "must be a non-negative integer"}
+	}
+	return n, true, nil
+}
