@@ -80,7 +80,7 @@ func (n *node) child(name string) *node {
 	if i, err := strconv.Atoi(name); err == nil && i >= 0 && i < len(n.items) {
 		return n.items[i]
 	}
-	return n.byName[name]
+	return n.get(name)
 }
 
 // textAt returns the text of the scalar at a path, or "" if it is missing or null.

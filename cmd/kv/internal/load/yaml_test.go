@@ -1,0 +1,79 @@
+package load
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestYAML12(t *testing.T) {
+	checkCases(t, "app.yaml", map[string]configCase{
+		"version":            {text: "# c\n%YAML 1.2 # c\n---\na: 1\n", want: "a=1\n"},
+		"each document":      {text: "%YAML 1.2\n---\na: 1\n...\n%YAML 1.10\n---\nb: 2\n", options: Options{Document: 2}, want: "b=2\n"},
+		"unknown directive":  {text: "%EDITOR x\n---\na: 1\n", want: "a=1\n"},
+		"not a directive":    {text: "a: \"x\n%YAML 1.2\"\n", want: "a=x %YAML 1.2\n"},
+		"version 2":          {text: "%YAML 2.0\n---\na: 1\n", err: "must name version 1.x"},
+		"escaped slash":      {text: `a: "x\/y"`, want: "a=x/y\n"},
+		"question mark":      {text: "a: [x?y, ?z]\n", want: `a=["x?y","?z"]` + "\n"},
+		"colon in an anchor": {text: "a: &x:y 1\nb: *x:y\n", want: "a=1\nb=1\n"},
+		"anchor reused":      {text: "a: &x [&x 1]\nb: *x\n", want: "a=[1]\nb=1\n"},
+		"tab in a literal":   {text: "a: |\n \tx\n", want: "a=\tx\n\n"},
+		"name of an anchor":  {text: "a: &größe 1\n", err: "the name of an anchor must be ASCII"},
+	})
+}
+
+func TestToleratedYAML(t *testing.T) {
+	got, notes, err := read("app.yaml", "a: &a {x: '7', y: 7}\nb: \"x\"# c\nc:\n  <<: *a\n", Options{})
+	require.NoError(t, err)
+	require.Equal(t, `a={"x":"7","y":7}`+"\nb=x\n"+`c={"x":"7","y":7}`+"\n", got)
+	require.Len(t, notes, 1)
+	require.Contains(t, notes[0], "line 2: invalid YAML")
+}
+
+// The mistake is in line 103, far from the start and the end of its mapping and of the file.
+func TestLineOfYAMLError(t *testing.T) {
+	filler := strings.Repeat("  - port: 80\n", 100)
+	for name, mistake := range map[string]string{
+		"indentation":         " weight: 2\n",
+		"missing colon":       "    weight\n" + strings.Repeat("# c\n", 100),
+		"second colon":        "    weight: a: b\n",
+		"tab":                 "\tweight: 2\n",
+		"open quote":          "    weight: \"2\n",
+		"quote closed later":  "    weight: '2\n" + filler + "    name: 'a'\n",
+		"escape":              "    path: \"C:\\data\"\n",
+		"unknown alias":       "    weight: *w\n",
+		"control character":   "    weight: \x01\n",
+		"reserved character":  "    weight: @2\n",
+		"text after a quote":  "    weight: \"2\" kg\n",
+		"unbalanced brackets": "    weight: [2}\n",
+	} {
+		_, _, err := read("app.yaml", "name: shop\nservers:\n"+filler+mistake+filler, Options{})
+		e, ok := errors.AsType[*LineError](err)
+		require.True(t, ok, "%s: %v", name, err)
+		require.Equal(t, 103, e.Line, "%s: %v", name, err)
+	}
+	_, _, err := read("app.yaml", "a: [1,\n"+strings.Repeat("  2,\n", 100)+"b: 1\nc: 2\n", Options{})
+	require.ErrorContains(t, err, "the bracket in line 1 is still open")
+}
+
+// A file of tiny values is rejected before it takes several times the memory of the limit.
+func TestTooManyNodes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("allocates 1 GB")
+	}
+	before := totalAllocated()
+	_, _, err := read("a.yaml", "a: ["+strings.Repeat("1,", maxTreeFile/2-10)+"1]", Options{})
+	require.ErrorIs(t, err, errTooManyNodes)
+	require.Less(t, totalAllocated()-before, uint64(maxYAMLAllocation*3/2))
+
+	_, _, err = read("a.toml", strings.Repeat("[[a.b.c.d]]\n", maxNodes/4), Options{})
+	require.ErrorIs(t, err, errTooManyNodes)
+
+	text := strings.Repeat("1,", maxNodes+1)
+	for name, file := range map[string]string{"a.yaml": "a: '" + text + "'", "a.toml": "a = '" + text + "'"} {
+		_, _, err = read(name, file, Options{})
+		require.NoError(t, err, "punctuation in a string is not counted")
+	}
+}
