@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/spf13/pflag"
@@ -71,25 +70,12 @@ If a shorter history or TTL removes revisions, the command asks first.`
 
 // confirmLimits asks for confirmation if a new configuration would remove revisions.
 func (a *app) confirmLimits(b backend.Bucket, cfg kv.Config) error {
-	old := b.Config()
-	shorterTTL := cfg.TTL > 0 && (old.TTL == 0 || cfg.TTL < old.TTL)
-	if a.force || !shorterTTL && cfg.History >= old.History {
+	if a.force {
 		return nil
 	}
-	surplus := 0
-	kept := map[string]int{} // revisions per key
-	for e, err := range b.Watch(a.ctx, backend.Watch{Pattern: ">", From: 1, MetaOnly: true}) {
-		switch {
-		case err != nil:
-			return err
-		case cfg.TTL > 0 && time.Since(e.Created) >= cfg.TTL, kept[e.Key] == max(1, int(cfg.History)):
-			surplus++ // this one, or an older one of the key
-		default:
-			kept[e.Key]++
-		}
-	}
-	if surplus == 0 {
-		return nil
+	surplus, err := backend.Surplus(a.ctx, b, cfg)
+	if err != nil || surplus == 0 {
+		return err
 	}
 	return a.confirm("Remove %s beyond the new limits from bucket %s?", count(surplus, "revision"), a.bucket)
 }
