@@ -15,6 +15,13 @@ const maxNodes = 3_000_000
 var errTooManyNodes = fmt.Errorf("the file has more than %d million names and values, the limit for parsing it whole: "+
 	"use JSON Lines or CSV for larger data", maxNodes/1_000_000)
 
+// maxJSONValues limits a JSON file that is parsed whole. Its values take less memory, because no
+// library builds a tree first.
+const maxJSONValues = 5_000_000
+
+var errTooManyValues = fmt.Errorf("the file has more than %d million values, the limit for --select: "+
+	"extract the subtree first, for example with jq", maxJSONValues/1_000_000)
+
 // A nodeCount is the number of names and values that a parser has read.
 type nodeCount int
 

@@ -71,6 +71,9 @@ func TestTooManyNodes(t *testing.T) {
 	_, _, err = read("a.toml", strings.Repeat("[[a.b.c.d]]\n", maxNodes/4), Options{})
 	require.ErrorIs(t, err, errTooManyNodes)
 
+	_, _, err = read("a.json", `{"a":[`+strings.Repeat("1,", maxJSONValues)+"1]}", Options{Select: "a"})
+	require.ErrorIs(t, err, errTooManyValues)
+
 	text := strings.Repeat("1,", maxNodes+1)
 	for name, file := range map[string]string{"a.yaml": "a: '" + text + "'", "a.toml": "a = '" + text + "'"} {
 		_, _, err = read(name, file, Options{})
