@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -37,7 +38,12 @@ func (u *user) redraw() {
 	u.t.Helper()
 	u.ticks++
 	value := fmt.Sprintf("t%d.", u.ticks)
-	u.site.change(func(db *kv.DB) { bucket(u.t, db, "shop", 5, "tick", value) })
+	u.site.change(func(db *kv.DB) {
+		b, err := db.Bucket(u.t.Context(), "shop")
+		require.NoError(u.t, err)
+		_, err = b.PutString(u.t.Context(), "tick", value)
+		require.NoError(u.t, err)
+	})
 	u.until(`value => !document.querySelector('.busy') && document.querySelector('.tree')?.textContent.includes(value)`, value)
 }
 
@@ -66,6 +72,14 @@ func (u *user) types(text string) {
 	u.do(chromedp.KeyEvent(text[:len(text)/2]))
 	u.redraw()
 	u.do(chromedp.KeyEvent(text[len(text)/2:]))
+}
+
+// replaces clicks a field, and types over its text.
+func (u *user) replaces(selector, text string) {
+	u.t.Helper()
+	u.click("css:" + selector)
+	u.until(`_ => { document.activeElement.select(); return true }`, "")
+	u.types(text)
 }
 
 func (w window) hasFocus(selector string) {
@@ -120,6 +134,8 @@ func TestForms(t *testing.T) {
 		u.do(chromedp.KeyEvent(kb.Escape)) // must not discard typed input
 		u.click("css:textarea")
 		u.types("red")
+		u.click("css:input[name=ttl]")
+		u.types("2h")
 		u.click("Headers")
 		u.click("css:details textarea")
 		u.types("By: ann")
@@ -128,6 +144,103 @@ func TestForms(t *testing.T) {
 		e := u.newest("color")
 		require.Equal(t, "red", string(e.Value))
 		require.Equal(t, map[string][]string{"By": {"ann"}}, e.Headers)
+		require.Equal(t, 2*time.Hour, e.Expires.Sub(e.Created))
+	})
+
+	t.Run("the TTL of a key", func(t *testing.T) {
+		u := newUser(t, browser, "&key=image", "image", "\x00old")
+		u.click("TTL…")
+		u.hasFocus("input[name=ttl]")
+		u.shows("The key does not expire.")
+		u.types("soon")
+		u.click("Set TTL")
+		u.shows(`"soon" is not a duration`)
+		u.replaces("input[name=ttl]", "7d")
+		u.click("Set TTL")
+		u.shows("expires in 7 d")
+		e := u.newest("image")
+		require.Equal(t, "\x00old", string(e.Value))
+		require.Equal(t, 7*24*time.Hour, e.Expires.Sub(e.Created))
+
+		u.click("TTL…")
+		u.click("Remove TTL")
+		u.shows("Removed the TTL of image.")
+		require.Zero(t, u.newest("image").Expires)
+	})
+
+	t.Run("the settings of a bucket", func(t *testing.T) {
+		u := newUser(t, browser, "")
+		u.click("Settings")
+		u.hasFocus("textarea[name=description]")
+		u.types("mine")
+		u.replaces("input[name=ttl]", "soon")
+		u.click("Save")
+		u.shows(`TTL: "soon" is not a duration`)
+		u.replaces("input[name=ttl]", "30d")
+
+		u.site.reconfigure(func(cfg *kv.Config) {
+			cfg.Description = "theirs"
+			cfg.MaxValueSize = 2048
+		})
+		u.click("Save")
+		u.shows("Description is now theirs.")
+		u.until(`want => document.querySelector('input[name=max-value-size]').value === want`, "2KiB")
+		require.Zero(t, u.site.config().TTL)
+
+		u.replaces("input[name=history]", "02")
+		u.click("Save")
+		u.shows("Remove 3 revisions beyond the new limits from bucket shop?")
+		u.click("css:dialog button")
+		require.EqualValues(t, 5, u.site.config().History)
+		u.click("Save")
+		u.click("Remove and save")
+		u.shows("Saved the settings of shop.")
+		want := kv.Config{Bucket: "shop", Description: "mine", History: 2, TTL: 30 * 24 * time.Hour, MaxValueSize: 2048, MaxBytes: -1}
+		require.Equal(t, want, u.site.config())
+	})
+
+	t.Run("Undo all names its bucket, and stays with it", func(t *testing.T) {
+		s := newSite(t, func(db *kv.DB) {
+			bucket(t, db, "shop", 5, "cart.1", "apple", "cart.2", "pear")
+			bucket(t, db, "other", 1, "color", "red")
+		})
+		w := open(t, browser, s.URL()+"#bucket=shop")
+		w.press("Delete all keys that begin with cart.")
+		w.press("Delete 2 keys")
+		w.shows("Deleted 2 keys.")
+		w.do(chromedp.Click(chromedp.CSS("li[data-id=other] a")))
+		w.shows("color red")
+		w.shows("Undo all in shop")
+		w.until(`selector => !document.querySelector(selector)`, ".busy")
+		w.do(chromedp.Click(chromedp.CSS(".notice button")))
+		w.until(`want => document.querySelector('li[data-id=shop]').textContent.includes(want)`, "2 keys")
+	})
+
+	// Chromium takes quadratic time to fill a text area with dir=auto, and linear time otherwise.
+	t.Run("a long value is put into its editor once, with a fixed direction", func(t *testing.T) {
+		long := "[" + strings.Repeat(`{"name":"שלום"},`, 5000) + "1]"
+		u := newUser(t, browser, "&key=long", "long", long, "hebrew", "1. שלום")
+		u.click("Edit")
+		u.hasFocus("textarea[dir=ltr]")
+		u.until(`_ => {
+			const create = document.createElement.bind(document)
+			window.created = []
+			document.createElement = name => {
+				window.created.push(create(name))
+				return window.created.at(-1)
+			}
+			return true
+		}`, "")
+		u.types("  ")
+		u.until(`name => created.some(e => e.matches(name)) && created.every(e => !e.matches(name) || e.value === '')`, "textarea")
+		u.click("Save")
+		u.shows("Saved long.")
+		require.Equal(t, long, string(u.newest("long").Value))
+
+		u.click("css:li[data-id=hebrew] a")
+		u.until(`selector => Boolean(document.querySelector(selector))`, "pre[dir=rtl]")
+		u.click("Edit")
+		u.hasFocus("textarea[dir=rtl]")
 	})
 
 	t.Run("edit, while the key is changed, deleted and removed", func(t *testing.T) {
@@ -207,8 +320,8 @@ func TestForms(t *testing.T) {
 		w.shows("read-only replica of a bucket on a server. Last synced 3 h ago.")
 		w.shows("Save as file")
 		w.until(`want => {
-			const writing = [...document.querySelectorAll('button')].filter(b => /^(New key|Edit|Delete|Undo|Restore)/.test(b.textContent))
+			const writing = [...document.querySelectorAll('button')].filter(b => /^(New key|Edit|TTL|Delete|Undo|Restore)/.test(b.textContent))
 			return writing.every(b => b.disabled) && writing.map(b => b.textContent).join() === want
-		}`, "New key,Undo,Edit,Delete,Restore")
+		}`, "New key,Undo,Edit,TTL…,Delete,Restore")
 	})
 }

@@ -105,10 +105,11 @@ func send(w http.ResponseWriter, result any, err error) {
 // httpStatus returns the status code of an error. The page reacts to conflicts and locks.
 func httpStatus(err error) int {
 	_, invalid := errors.AsType[requestError](err)
+	_, stale := errors.AsType[staleSettingError](err)
 	switch {
 	case invalid:
 		return http.StatusBadRequest
-	case errors.Is(err, kv.ErrRevisionMismatch):
+	case stale, errors.Is(err, kv.ErrRevisionMismatch):
 		return http.StatusConflict
 	case errors.Is(err, kv.ErrLocked):
 		return http.StatusLocked

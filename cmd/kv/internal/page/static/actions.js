@@ -2,7 +2,7 @@
 // replaces, so it never overwrites a change that the page has not shown.
 
 import * as api from './api.js'
-import { bucket as selectedBucket, defaultRows, link, load, set, state } from './state.js'
+import { defaultRows, link, load, set, state } from './state.js'
 import { count } from './text.js'
 
 /** toggle expands or collapses a folder. @param {string} prefix */
@@ -52,7 +52,7 @@ export function checkLock(error) {
  */
 export async function announce(bucket, key, verb, { revision, note = '' }) {
   const own = (await api.readHistory(bucket, key)).find(r => r.revision === revision)
-  const action = own && own.before !== null ? { label: 'Undo', run: () => undo(bucket, own) } : undefined
+  const action = own && own.before !== null ? { label: 'Undo', bucket, run: () => undo(bucket, own) } : undefined
   const notice = { text: `${verb} ${key}. ${note}`, action }
   set({ notice })
   setTimeout(() => {
@@ -88,8 +88,8 @@ export const upload = (file, newest) => attempt(async () => {
   await announce(bucket, key, 'Replaced', await api.write({ bucket, key, last: newest.revision }, file))
 })
 
-/** keepsHistory reports whether the selected bucket keeps previous values. */
-export const keepsHistory = () => (selectedBucket()?.history ?? 1) > 1
+/** keepsHistory reports whether a bucket keeps previous values. @param {string} bucket */
+export const keepsHistory = bucket => (state.server?.buckets.find(b => b.name === bucket)?.history ?? 1) > 1
 
 /** rollback applies the rollback whose preview is shown. */
 export const rollback = () => attempt(async () => {
@@ -104,7 +104,7 @@ export const rollback = () => attempt(async () => {
 /**
  * announceAll reports a write of several keys, and offers to undo it if the history allows that.
  * @param {string} text
- * @param {api.Parameters} inverse the rollback that undoes it
+ * @param {api.Parameters & {bucket: string}} inverse the rollback that undoes it
  */
 function announceAll(text, inverse) {
   const run = () => attempt(async () => {
@@ -112,7 +112,9 @@ function announceAll(text, inverse) {
     const skipped = `Skipped ${count(unknown.length, 'key')} whose earlier state the bucket has not kept.`
     set({ notice: unknown.length > 0 ? { text: skipped } : null })
   })
-  set({ notice: { text, action: keepsHistory() ? { label: 'Undo all', run } : undefined, takesFocus: true } })
+  const { bucket } = inverse
+  const action = keepsHistory(bucket) ? { label: 'Undo all', bucket, run } : undefined
+  set({ notice: { text, action, takesFocus: true } })
 }
 
 /** askToDelete asks for confirmation, and then deletes all keys of a folder. @param {string} prefix */
@@ -124,7 +126,7 @@ export const askToDelete = prefix => attempt(async () => {
     announceAll(`Deleted ${count(result.count, 'key')}.`, { bucket, at: preview.newest, newest: result.newest, prefix })
   })
   const keys = count(preview.count, 'key')
-  const warning = keepsHistory() ? '' : ' The bucket keeps no older values, so this cannot be undone.'
+  const warning = keepsHistory(bucket) ? '' : ' The bucket keeps no older values, so this cannot be undone.'
   set({ question: { text: `Delete ${keys} that begin with ${prefix}?${warning}`, action: { label: `Delete ${keys}`, run } } })
 })
 

@@ -15,6 +15,8 @@
 /** @typedef {{views: string[], view: string, text: string, size: number, cut: boolean, compact: boolean, editable: boolean,
  *   headers?: Record<string, string[]>}} Value */
 /** @typedef {{lines: {sign: string, text: string}[], cut: boolean, reason?: string}} Comparison */
+/** @typedef {{name: string, label: string, hint: string, multiline: boolean, value: string}} Setting */
+/** @typedef {Record<string, {shown: string, typed: string}>} Edits */
 /** @typedef {Record<string, string | number | string[] | undefined>} Parameters */
 
 export const statusConflict = 409
@@ -84,3 +86,10 @@ export const previewRollback = (bucket, at, prefix) => request('back', { bucket,
 export const rollback = parameters => request('back', parameters, { method: 'POST' })
 /** @type {(bucket: string, history: number) => Promise<unknown>} */
 export const createBucket = (bucket, history) => request('bucket', { bucket, history }, { method: 'POST' })
+/** @type {(parameters: Parameters) => Promise<Written>} writes revision "last" again with "ttl" */
+export const setTTL = parameters => request('ttl', parameters, { method: 'POST' })
+/** @type {(bucket: string) => Promise<Setting[]>} */
+export const readSettings = bucket => request('settings', { bucket })
+/** @type {(bucket: string, edits: Edits, confirmed: boolean) => Promise<{question?: string}>} a question saves nothing */
+export const configure = (bucket, edits, confirmed) =>
+  request('settings', { bucket, confirmed: confirmed ? '' : undefined }, { method: 'POST', body: JSON.stringify(edits) })

@@ -1,6 +1,6 @@
 // The entry point. It connects the page to its URL, the keyboard and the events of the server.
 
-import { focus, morph } from './dom.js'
+import { fillTextAreas, focus, morph } from './dom.js'
 import { page } from './frame.js'
 import { bucket, defaultRows, isDirty, link, listener, load, readRoute, set, state } from './state.js'
 
@@ -12,6 +12,7 @@ function render() {
   const focused = document.activeElement
   const before = new Set(document.querySelectorAll('[data-autofocus]'))
   morph(document.body, page())
+  fillTextAreas()
 
   const dialog = document.querySelector('dialog')
   const appeared = [...document.querySelectorAll('[data-autofocus]')].find(element => !before.has(element))
@@ -30,6 +31,9 @@ function followRoute() {
   }
   if (next.bucket !== route.bucket || next.key !== route.key || next.at !== route.at) {
     Object.assign(state, { value: null, view: '', full: false, compared: null, comparison: null })
+  }
+  if (next.bucket !== route.bucket || next.key !== route.key || next.pane !== route.pane) {
+    Object.assign(state, { settings: null, formProblem: '' })
   }
   if (next.key !== route.key) {
     state.revisions = null

@@ -5,24 +5,26 @@ import { address } from './api.js'
 import { h, onSubmit } from './dom.js'
 import { draftName, edit, editor } from './drafts.js'
 import { button, contrast, differences, freshClass, keyLink, undoButton, verb, when, writeAttributes } from './parts.js'
+import { settingsForm, ttlForm } from './settings.js'
 import { bucket, link, load, set, shown, sourceReadOnly, state } from './state.js'
-import { count, fullTime, headerText, remaining, size, visible } from './text.js'
+import { count, direction, fullTime, headerText, remaining, size, visible } from './text.js'
 
 /** @typedef {import('./api.js').Revision} Revision */
 
 export function detail() {
-  const { route, drafts, revisions, problem, preview } = state
+  const { route, drafts, revisions, problem, preview, settings } = state
   if (route.pane === 'bucket') return bucketForm()
   if (!route.bucket) return welcome()
 
   // An open editor stays, whatever happens to its key or bucket.
   const newKey = route.pane === 'new' && drafts.get(draftName(route.bucket, ''))
   if (newKey) return editor(newKey)
+  if (settings) return settingsForm(settings)
   if (route.key && drafts.has(draftName(route.bucket, route.key))) return keyPane(revisions ?? [])
 
   if (!bucket() && state.server) return h('p', { class: 'empty' }, 'There is no bucket of this name.')
   if (problem) return problemText(problem)
-  if (!revisions) return h('p', { class: 'empty' }, 'Loading…')
+  if (!revisions || route.pane === 'settings') return h('p', { class: 'empty' }, 'Loading…')
   if (route.pane === 'back' && route.at) return preview ? rollbackPane(preview) : h('p', { class: 'empty' }, 'Comparing…')
   return route.key ? keyPane(revisions) : changesPane(revisions)
 }
@@ -34,7 +36,7 @@ const problemText = problem => h('p', { class: 'problem', role: 'alert' }, visib
 function rollbackPane({ changes, count: total, unknown, gone }) {
   const maxNamed = 20
   const nothing = unknown.length > 0 || gone ? 'Nothing can be reverted.' : 'Nothing has changed since.'
-  const consequence = actions.keepsHistory()
+  const consequence = actions.keepsHistory(state.route.bucket)
     ? 'Each key gets a new revision, so you can undo this.'
     : 'The bucket keeps no older values, so the current ones are lost.'
   return h('section', { 'data-id': 'rollback', 'aria-label': 'Revert', 'data-autofocus': true, tabindex: -1 },
@@ -109,6 +111,7 @@ function keyPane(revisions) {
     h('a', { href: link({ key: '', pane: 'changes' }), class: 'back' }, '‹ Recent changes'),
     h('h2', { class: 'key' }, visible(route.key)),
     now ? headline(now) : h('p', { class: 'empty' }, missing),
+    route.pane === 'ttl' && !route.at && !draft && now?.operation === 'PUT' && ttlForm(now),
     draft ? editor(draft) : comparisonPane() || (now?.operation === 'PUT' && valuePane(now, revisions[0])),
     problem && problemText(problem),
     revisions.length > 0 && historyPane(revisions))
@@ -156,13 +159,14 @@ function valuePane(now, newest) {
       h('span', { class: 'quiet' }, size(value.size)),
       route.at > 0 && now !== newest && button('Restore this value', () => actions.restore(now, newest), write),
       !route.at && (isText ? button('Edit', edit, { ...write, accesskey: 'e' }) : uploadButton(newest)),
+      !route.at && button('TTL…', () => { location.hash = link({ pane: 'ttl' }) }, { ...write, 'data-id': 'ttl' }),
       !route.at && button('Delete', () => actions.remove(newest), { ...write, 'data-id': 'delete' }),
       h('a', { href: raw, download: route.key, class: 'button' }, 'Save as file')),
     value.headers && h('ul', { class: 'quiet', 'aria-label': 'Headers' },
       Object.entries(value.headers).map(([name, all]) => h('li', {}, visible(`${name}: ${all.join(', ')}`)))),
     value.view === 'image'
       ? h('img', { src: raw, alt: `The value of ${route.key}` })
-      : h('pre', { tabindex: 0, dir: value.view === 'bytes' ? 'ltr' : 'auto', 'aria-label': 'Value' },
+      : h('pre', { tabindex: 0, dir: value.view === 'bytes' ? 'ltr' : direction(value.text), class: value.view, 'aria-label': 'Value' },
         value.size === 0 ? h('i', {}, 'empty') : visible(value.text)),
     value.cut && h('p', { class: 'quiet' }, 'The value is truncated. ',
       value.view !== 'bytes' && !state.full && button('Show more', () => reloadWith({ full: true }))))

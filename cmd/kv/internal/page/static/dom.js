@@ -32,6 +32,30 @@ export function h(name, properties = {}, ...children) {
   return element
 }
 
+/** The text of each text area that is not filled yet. @type {WeakMap<Element, string>} */
+const pendingText = new WeakMap()
+
+/**
+ * textArea returns a text area that fillTextAreas fills. Filling takes seconds for a long text, and
+ * morph discards the new element in every redraw but the first.
+ * @param {Record<string, unknown>} properties
+ * @param {string} text
+ */
+export function textArea(properties, text) {
+  const element = h('textarea', properties)
+  pendingText.set(element, text)
+  return element
+}
+
+/** fillTextAreas fills the text areas that morph has inserted. */
+export function fillTextAreas() {
+  for (const element of document.querySelectorAll('textarea')) {
+    const text = pendingText.get(element)
+    pendingText.delete(element)
+    if (text) element.defaultValue = text
+  }
+}
+
 /**
  * morph patches element to match next. Nodes that are in both keep their focus, scroll position and
  * typed input. Children are matched by their data-id, or else by their tag and order.

@@ -2,10 +2,10 @@
 
 import { announce, attempt, checkLock } from './actions.js'
 import * as api from './api.js'
-import { focus, h, onSubmit, valueOf } from './dom.js'
+import { focus, h, onSubmit, textArea, valueOf } from './dom.js'
 import { button, when, writeAttributes } from './parts.js'
 import { isDirty, link, load, readOnly, set, state } from './state.js'
-import { headerText, visible } from './text.js'
+import { direction, headerText, visible } from './text.js'
 
 /** @typedef {import('./state.js').Draft} Draft */
 
@@ -14,7 +14,7 @@ export const draftName = (bucket, key) => `${bucket}/${key}`
 
 /** @param {string} bucket @returns {Draft} */
 const emptyDraft = bucket => ({
-  bucket, key: '', isNew: true, last: 0, text: '', headers: '', savedText: '', savedHeaders: '',
+  bucket, key: '', isNew: true, last: 0, text: '', headers: '', ttl: '', savedText: '', savedHeaders: '',
   json: false, compact: false, crlf: false, problem: '',
 })
 
@@ -87,8 +87,10 @@ async function save(draft) {
 }
 
 /** @param {Draft} draft @param {number} last */
-function send({ bucket, key, text, headers, json, compact, crlf }, last) {
-  const parameters = { bucket, key, last, headers, json: json ? '' : undefined, compact: json && compact ? '' : undefined }
+function send({ bucket, key, text, headers, ttl, json, compact, crlf }, last) {
+  const parameters = {
+    bucket, key, last, headers, ttl: ttl || undefined, json: json ? '' : undefined, compact: json && compact ? '' : undefined,
+  }
   return api.write(parameters, new Blob([crlf ? text.replaceAll('\n', '\r\n') : text]))
 }
 
@@ -150,10 +152,11 @@ export function editor(draft) {
       autocomplete: 'off', spellcheck: 'false', autocapitalize: 'off',
       oninput: /** @param {Event} event */ event => { draft.key = valueOf(event).trim() },
     })),
-    h('label', {}, isNew ? 'Value' : 'New value', h('textarea', {
-      spellcheck: 'false', dir: 'auto', rows: Math.min(24, Math.max(4, draft.savedText.split('\n').length + 1)),
-      oninput: /** @param {Event} event */ event => { draft.text = valueOf(event) },
-    }, draft.text)),
+    h('label', {}, isNew ? 'Value' : 'New value', valueField(draft)),
+    isNew && h('label', {}, 'TTL, if the key is to expire', h('input', {
+      name: 'ttl', value: draft.ttl, placeholder: '90s, 24h, 7d', autocomplete: 'off', spellcheck: 'false',
+      oninput: /** @param {Event} event */ event => { draft.ttl = valueOf(event).trim() },
+    })),
     h('details', {},
       h('summary', {}, draft.headers ? `Headers: ${visible(draft.headers.replaceAll('\n', ', '))}` : 'Headers'),
       h('textarea', {
@@ -168,6 +171,23 @@ export function editor(draft) {
       readOnly() && h('span', { class: 'quiet' }, `${readOnly()} Your text stays here.`)))
 }
 
+/** valueField returns the text area for the value of a draft. @param {Draft} draft */
+function valueField(draft) {
+  const minRows = 4
+  const maxRows = 24
+  const lines = draft.savedText.split('\n', maxRows).length
+  const dir = () => draft.json ? 'ltr' : direction(draft.text)
+  /** @param {Event} event */
+  const oninput = event => {
+    const field = /** @type {HTMLTextAreaElement} */ (event.target)
+    draft.text = field.value
+    if (field.dir !== dir()) field.dir = dir()
+  }
+  return textArea({
+    spellcheck: 'false', dir: dir(), rows: Math.min(maxRows, Math.max(minRows, lines + 1)), oninput,
+  }, draft.text)
+}
+
 /** @param {Draft} draft @param {api.Revision} theirs */
 const conflict = (draft, theirs) => h('div', {
   class: 'conflict', role: 'alert', 'data-id': 'conflict', 'data-autofocus': true, tabindex: -1,
@@ -177,7 +197,7 @@ const conflict = (draft, theirs) => h('div', {
     'Nothing was written. Their value, ', when(theirs.created), ':'),
   draft.theirText === undefined
     ? h('p', {}, 'They have deleted the key.')
-    : h('pre', { dir: 'auto' }, visible(draft.theirText)),
+    : h('pre', { dir: direction(draft.theirText) }, visible(draft.theirText)),
   h('div', { class: 'line' },
     button('Write mine over theirs', () => overwrite(draft), writeAttributes()),
     button('Keep theirs', () => discard(draft))))

@@ -84,7 +84,7 @@ function pastBanner() {
 /** @param {import('./state.js').Notice} notice */
 const toast = ({ text, action, takesFocus }) => h('p', { 'data-id': text, 'data-autofocus': takesFocus, tabindex: -1 },
   visible(text), ' ',
-  action && button(action.label, action.run),
+  action && button(`${action.label} in ${action.bucket}`, action.run), // another bucket may be selected by now
   button('×', () => set({ notice: null }), { 'aria-label': 'Close', class: 'close' }))
 
 /** dialog asks for confirmation. The focus starts on Cancel. @param {import('./state.js').Question} question */
@@ -128,6 +128,9 @@ function keys() {
   const hasPast = b !== undefined && b.newest > 1
   const noKeys = route.at ? 'It had no keys then.' : 'No key has a value.'
   return [
+    h('div', { class: 'line title' },
+      h('strong', { class: 'name' }, route.bucket),
+      h('a', { href: link({ key: '', at: 0, pane: 'settings' }) }, 'Settings')),
     h('div', { class: 'line tools' }, searchField(b), button('New key', create, writeAttributes())),
     hasPast && slider(b),
     hasPast && momentForm(),
@@ -148,7 +151,7 @@ function searchField(b) {
     const search = valueOf(event).trim()
     clearTimeout(searchDebounce)
     // A form in the right pane stays open.
-    const pane = () => ['new', 'bucket'].includes(state.route.pane) ? state.route.pane : ''
+    const pane = () => ['new', 'bucket', 'settings', 'ttl'].includes(state.route.pane) ? state.route.pane : ''
     searchDebounce = setTimeout(() => location.replace(link({ search, pane: pane() })), 150)
   }
   return h('input', {

@@ -55,3 +55,14 @@ export const visible = text => text.replace(
 export const headerText = headers => Object.entries(headers ?? {})
   .flatMap(([name, values]) => values.map(value => `${name}: ${value}`))
   .join('\n')
+
+/**
+ * direction returns the writing direction of a text from its first letter. It replaces dir=auto,
+ * with which Chromium takes quadratic time to fill a text area.
+ * @param {string} text
+ */
+export function direction(text) {
+  const examined = 1000
+  const letter = text.slice(0, examined).match(/\p{L}/u)?.[0] ?? ''
+  return /[\u0590-\u08ff\ufb1d-\ufdff\ufe70-\ufefc]/.test(letter) ? 'rtl' : 'ltr' // Hebrew, Arabic and their neighbours
+}

@@ -1,0 +1,131 @@
+// The forms for the settings of a bucket and for the TTL of a key.
+
+import { announce, checkLock } from './actions.js'
+import * as api from './api.js'
+import { h, onSubmit, valueOf } from './dom.js'
+import { button, writeAttributes } from './parts.js'
+import { link, load, set, state } from './state.js'
+import { fullTime, remaining, visible } from './text.js'
+
+/** @typedef {import('./state.js').Settings} Settings */
+
+/**
+ * submit runs the write of a form, unless another one is running, and shows its failure in the form.
+ * @param {() => Promise<void>} write
+ */
+async function submit(write) {
+  if (state.writing) return
+  set({ writing: true, formProblem: '' })
+  try {
+    await write()
+  } catch (error) {
+    if (!(error instanceof api.Failure)) throw error
+    state.formProblem = error.message
+    checkLock(error)
+  } finally {
+    state.writing = false
+  }
+  await load()
+}
+
+/** isConflict reports whether a write has failed because of a concurrent one. @param {unknown} error */
+const isConflict = error => error instanceof api.Failure && error.status === api.statusConflict
+
+const problem = () => state.formProblem && h('p', { class: 'problem', role: 'alert' }, visible(state.formProblem))
+
+const cancel = () => h('a', { href: link({ pane: '' }), class: 'button' }, 'Cancel')
+
+/** settingsForm edits the settings of the selected bucket. @param {Settings} settings */
+export const settingsForm = settings => h('form', {
+  class: 'editor settings', 'data-id': 'settings', onsubmit: onSubmit(() => saveSettings(settings, false)),
+},
+  h('h2', {}, `Settings of ${settings.bucket}`),
+  settings.fields.map((field, i) => settingField(settings, field, i === 0)),
+  problem(),
+  h('div', { class: 'line' }, h('button', { type: 'submit', class: 'primary', ...writeAttributes() }, 'Save'), cancel()))
+
+/** @param {Settings} settings @param {api.Setting} field @param {boolean} isFirst */
+function settingField({ typed }, { name, label, hint, multiline, value }, isFirst) {
+  const text = typed.get(name) ?? value
+  const attributes = {
+    name, autocomplete: 'off', spellcheck: 'false', 'data-autofocus': isFirst,
+    'data-id': value, // a field is rebuilt if its saved value changes
+    oninput: /** @param {Event} event */ event => { typed.set(name, valueOf(event)) },
+  }
+  return h('label', { class: multiline && 'wide' }, label,
+    multiline ? h('textarea', { ...attributes, rows: 2 }, text) : h('input', { ...attributes, value: text }),
+    hint && h('span', { class: 'quiet' }, hint))
+}
+
+/**
+ * saveSettings sends only the edited settings, so that concurrent changes of the others remain.
+ * @param {Settings} settings
+ * @param {boolean} confirmed the user has agreed to lose revisions
+ * @returns {Promise<void>}
+ */
+const saveSettings = (settings, confirmed) => submit(async () => {
+  const { bucket, fields, typed } = settings
+  /** @type {api.Edits} */
+  const edits = {}
+  for (const { name, value } of fields) {
+    const text = typed.get(name) ?? value
+    if (text !== value) edits[name] = { shown: value, typed: text }
+  }
+  try {
+    const { question } = await api.configure(bucket, edits, confirmed)
+    if (question) {
+      set({ question: { text: question, action: { label: 'Remove and save', run: () => saveSettings(settings, true) } } })
+      return
+    }
+  } catch (error) {
+    throw isConflict(error) ? await explainConflict(settings, edits) : error
+  }
+  location.hash = link({ pane: '' })
+  set({ notice: { text: `Saved the settings of ${bucket}.` } })
+})
+
+/**
+ * explainConflict loads the current settings, and returns an error that shows the conflicting ones.
+ * @param {Settings} settings
+ * @param {api.Edits} edits
+ */
+async function explainConflict(settings, edits) {
+  settings.fields = await api.readSettings(settings.bucket)
+  for (const name of settings.typed.keys()) if (!edits[name]) settings.typed.delete(name)
+  const changes = settings.fields
+    .filter(({ name, value }) => edits[name] && edits[name].shown !== value)
+    .map(({ label, value }) => `${label} is now ${value || 'empty'}. `)
+  const text = `Nothing was saved, because the settings have changed. ${changes.join('')}Save again to replace that.`
+  return new api.Failure(text, api.statusConflict)
+}
+
+/** ttlForm sets or removes the TTL of the selected key. @param {api.Revision} newest */
+export function ttlForm(newest) {
+  const { expires } = newest
+  return h('form', { class: 'editor', 'data-id': 'ttl', onsubmit: onSubmit(fields => saveTTL(newest, String(fields.get('ttl')))) },
+    h('p', {}, expires ? `The key expires in ${remaining(expires)}, on ${fullTime(expires)}.` : 'The key does not expire.'),
+    h('label', {}, 'Expire after',
+      h('input', {
+        name: 'ttl', required: true, pattern: '.*\\S.*', placeholder: '90s, 24h, 7d',
+        autocomplete: 'off', spellcheck: 'false', 'data-autofocus': true,
+      }),
+      h('span', { class: 'quiet' },
+        'Counted from now. The value and its headers become a new revision. An expired key is removed with its history.')),
+    problem(),
+    h('div', { class: 'line' },
+      h('button', { type: 'submit', class: 'primary', ...writeAttributes() }, 'Set TTL'),
+      expires && button('Remove TTL', () => saveTTL(newest, '0'), writeAttributes()),
+      cancel()))
+}
+
+/** @param {api.Revision} newest @param {string} ttl "0" removes it */
+const saveTTL = ({ key, revision: last }, ttl) => submit(async () => {
+  const { bucket } = state.route
+  try {
+    const written = await api.setTTL({ bucket, key, last, ttl })
+    location.hash = link({ pane: '' })
+    await announce(bucket, key, ttl === '0' ? 'Removed the TTL of' : 'Set the TTL of', written)
+  } catch (error) {
+    throw isConflict(error) ? new api.Failure('Nothing was written, because the key has changed in the meantime.', 0) : error
+  }
+})
