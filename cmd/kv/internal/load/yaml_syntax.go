@@ -6,6 +6,7 @@ import (
 	"io"
 	"regexp"
 	"strings"
+	"unicode/utf8"
 
 	lenient "go.yaml.in/yaml/v3"
 	"go.yaml.in/yaml/v4"
@@ -94,6 +95,9 @@ var (
 	beforeValue = regexp.MustCompile(`(?:^|[:-][ \t]|[\[{,])[ \t]*$`)
 )
 
+// oldLineBreaks are line breaks in YAML 1.1 and in the library, but not in YAML 1.2 or in editors.
+const oldLineBreaks = "\u0085\u2028\u2029"
+
 // yamlError converts a syntax error of the library.
 func yamlError(e *yaml.LoadError, content []byte) *LineError {
 	line := max(e.Mark.Line, 1)
@@ -102,6 +106,10 @@ func yamlError(e *yaml.LoadError, content []byte) *LineError {
 	}
 	before, text := cutAtLine(content, line)
 	line = lineAt(content, len(before))
+	if at := bytes.IndexAny(content[:len(before)+len(text)], oldLineBreaks); at >= 0 {
+		r, _ := utf8.DecodeRune(content[at:])
+		return lineErrorf(lineAt(content, at), `the invisible character %U is read as a line break: remove it, or write \u%04X in double quotes`, r, r)
+	}
 	reason := "invalid YAML: " + e.Message
 	start, quoteStart := e.ContextMark.Line, openQuoteLine(before, text)
 	switch {
@@ -119,6 +127,8 @@ func yamlError(e *yaml.LoadError, content []byte) *LineError {
 		reason += `; %YAML must name version 1.x, and follow "..." if a document precedes it`
 	case bytes.HasPrefix(bytes.TrimLeft(text, " "), []byte("\t")):
 		reason += "; YAML is indented with spaces, and the file has tabs"
+	case strings.Contains(e.Message, "Unicode character escape"):
+		reason += `; write a surrogate pair such as \ud83d\ude00 as \U0001F600, or use --format json`
 	case unusualAnchor.Match(text):
 		reason += "; the name of an anchor must be ASCII, and cannot end with a colon"
 	case templateAction.Match(content):

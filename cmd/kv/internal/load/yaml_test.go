@@ -20,6 +20,8 @@ func TestYAML12(t *testing.T) {
 		"colon in an anchor": {text: "a: &x:y 1\nb: *x:y\n", want: "a=1\nb=1\n"},
 		"anchor reused":      {text: "a: &x [&x 1]\nb: *x\n", want: "a=[1]\nb=1\n"},
 		"tab in a literal":   {text: "a: |\n \tx\n", want: "a=\tx\n\n"},
+		"line separator":     {text: "a: x\u2028y\nb: 1\n", err: "line 1: the invisible character U+2028"},
+		"surrogate pair":     {text: `a: "\ud83d\ude00"`, err: "write a surrogate pair"},
 		"name of an anchor":  {text: "a: &größe 1\n", err: "the name of an anchor must be ASCII"},
 	})
 }
