@@ -53,8 +53,8 @@ func (b *Bucket) fillEngine() error {
 	}
 	b.unknownDeadlines = b.noDeadlinesUpTo.Load() != b.engine.Published()
 	b.empty.Store(false)
-	if b.engine.Gaps().Recorded() == nil && b.db.readOnly() == nil { // written by an earlier release
-		_ = b.engine.Gaps().Upgrade() // after an error the next Open retries
+	if b.engine.RecordedGaps() == nil && b.db.readOnly() == nil { // written by an earlier release
+		_ = b.engine.UpgradeGaps() // after an error the next Open retries
 	}
 	b.engine.Start()
 	return nil
@@ -106,7 +106,7 @@ func (b *Bucket) openLog() (store.Log, error) {
 // sync is the part of DB.Sync for one bucket.
 func (b *Bucket) sync(ctx context.Context) error {
 	if !b.unused.Load() {
-		return b.engine.Journal().Sync(ctx)
+		return b.engine.Sync(ctx)
 	}
 	// The bucket has no writes to wait for, so a load or the reaper need not delay the caller.
 	if !b.loading.TryLock() {
@@ -116,7 +116,7 @@ func (b *Bucket) sync(ctx context.Context) error {
 	if b.logClosed || !b.empty.Load() && b.unused.Load() {
 		return nil
 	}
-	return b.engine.Journal().Sync(ctx)
+	return b.engine.Sync(ctx)
 }
 
 // saveFinal stores what the engine knows after its last append, for the next Open. Without it, that
@@ -126,7 +126,7 @@ func (b *Bucket) saveFinal() {
 	if cfg == nil || b.empty.Load() || b.db.readOnly() != nil {
 		return
 	}
-	gaps, needed := b.engine.Gaps().Final()
+	gaps, needed := b.engine.FinalGaps()
 	if gaps == nil {
 		return
 	}

@@ -191,7 +191,7 @@ func (r *reaper) scan(v *visit) {
 		return
 	}
 	v.at = max(first, now)
-	if first == mvcc.Never && sealed && cfg.TTL == 0 && v.b.engine.Gaps().Recorded() != nil {
+	if first == mvcc.Never && sealed && cfg.TTL == 0 && v.b.engine.RecordedGaps() != nil {
 		save := func() error { return v.b.saveNoDeadlines(r.ctx, newest) }
 		_ = r.whileUnused(v.b, save) // after an error the next Open scans again
 	}
@@ -200,7 +200,7 @@ func (r *reaper) scan(v *visit) {
 // saveNoDeadlines records that the files of a bucket with an empty engine have no deadlines.
 func (b *Bucket) saveNoDeadlines(ctx context.Context, newest uint64) error {
 	b.noDeadlinesUpTo.Store(newest)
-	return b.saveEntry(ctx, b.catalogEntry(*b.cfg.Load(), b.engine.Gaps().Recorded()))
+	return b.saveEntry(ctx, b.catalogEntry(*b.cfg.Load(), b.engine.RecordedGaps()))
 }
 
 // reap removes the expired revisions of a bucket, and sets v.at for the next visit.
@@ -215,7 +215,7 @@ func (r *reaper) reap(v *visit) {
 	err := b.engine.Compact(r.ctx)
 	compacted := err == nil || errors.Is(err, ErrCorrupt) // a retry cannot read the segment either
 
-	pause := max(v.pause, time.Duration(b.engine.Journal().Size()/reapBytesPerSecond)*time.Second)
+	pause := max(v.pause, time.Duration(b.engine.DiskSize()/reapBytesPerSecond)*time.Second)
 	v.at = time.Now().Add(pause).UnixNano()
 	next := min(max(v.at, deadlines.First), deadlines.Many)
 	if next-int64(minPause) > deadlines.FirstMarker { // only a running engine writes the markers in time

@@ -9,7 +9,7 @@ import (
 )
 
 // An erasure leaves no record in the log, so what it invalidates is saved first, with an fsync:
-// positions (positions.go) and earlier states (gaps_saver.go). If appends make no fsync, a burst of
+// positions (package position) and earlier states (package gap). If appends make no fsync, a burst of
 // erasures shares one save. It stores a provisional state, which claims that everything is invalid
 // and so covers all further erasures. The exact state stays in memory until the engine settles,
 // which means that it saves that state:
@@ -57,9 +57,8 @@ func (b *burst) left() time.Duration { return time.Until(b.last.Add(burstPause))
 
 // beginBatch reports whether the next batch of an erasure may save a provisional state. Both locks
 // are held.
-func (x *erasure) beginBatch() (provisional bool) {
-	e := x.engine
-	if e.journal.volatile || e.writer.syncs {
+func (e *Engine) beginBatch(x *erasure) (provisional bool) {
+	if e.journal.volatile || e.journal.syncs {
 		return false
 	}
 	if x.batches == 0 {
@@ -75,17 +74,17 @@ func (x *erasure) beginBatch() (provisional bool) {
 }
 
 // endBatch follows beginBatch, so that the time of the saves does not count as a pause.
-func (x *erasure) endBatch() {
+func (e *Engine) endBatch(x *erasure) {
 	if x.batches > 0 {
-		x.engine.burst.last = time.Now()
+		e.burst.last = time.Now()
 	}
 }
 
 // settleIfEarly settles after a long call, unless that is part of a burst. If ctx is done, the
 // timer settles.
-func (x *erasure) settleIfEarly(ctx context.Context) {
+func (e *Engine) settleIfEarly(ctx context.Context, x *erasure) {
 	if x.early && x.batches > maxExactBatches {
-		_ = x.engine.Settle(ctx)
+		_ = e.Settle(ctx)
 	}
 }
 
@@ -138,10 +137,18 @@ func (e *Engine) settle() {
 	}
 	e.burst.calls = 0
 	_ = e.unlocked(func() error {
-		e.positions.settle()
+		e.positions.Settle()
 		return nil
 	})
-	if err := e.gapsSaver.settle(); err == nil {
+	if err := e.gaps.Settle(e.saveGaps); err == nil {
 		e.burst.unsettled.Store(false)
+	}
+}
+
+// recoverFromBurst settles the provisional Gaps that a crash has left. Both locks are held.
+func (e *Engine) recoverFromBurst() {
+	if e.gaps.Recover(e.index.published.Load(), e.clock.openedAt.UnixNano()) {
+		e.burst.unsettled.Store(true)
+		e.settle()
 	}
 }

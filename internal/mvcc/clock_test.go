@@ -18,7 +18,7 @@ func TestClockIsSet(t *testing.T) {
 		time.Sleep(year)
 		require.Nil(t, s.Newest("a"), "the engine does not know that this was no year")
 		s.mu.Lock()
-		s.expiry.shiftTimes(0, int64(year))
+		s.shiftTimes(0, int64(year))
 		s.mu.Unlock()
 		s.Start()
 		v := s.Newest("a")

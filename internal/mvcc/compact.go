@@ -45,7 +45,7 @@ func (e *Engine) trimAndSeal(ctx context.Context) error {
 		if err := e.writable(); err != nil {
 			return err
 		}
-		if err := e.expiry.expireAll(); err != nil {
+		if err := e.expireAll(); err != nil {
 			return err
 		}
 		if log, ok := e.journal.log.(sweeper); ok {
@@ -59,5 +59,5 @@ func (e *Engine) sweep(ctx context.Context) error {
 	if log, ok := e.journal.log.(sweeper); ok {
 		return log.Sweep(ctx)
 	}
-	return e.journal.Compact(ctx)
+	return e.journal.log.(store.Compacter).Compact(ctx)
 }

@@ -28,8 +28,8 @@ func deleteKey(t *testing.T, e *Engine, key string) {
 
 // visitedKeys returns the keys that the walk of an erasure passes. Between is called before each
 // batch.
-func visitedKeys(t *testing.T, x *erasure, between func()) (keys []string) {
-	walk, err := x.chooseWalk(t.Context())
+func visitedKeys(t *testing.T, e *Engine, x *erasure, between func()) (keys []string) {
+	walk, err := e.chooseWalk(t.Context(), x)
 	require.NoError(t, err)
 	for !walk.done() {
 		between()
@@ -71,8 +71,7 @@ func TestErasurePassesFewKeys(t *testing.T) {
 		3:  {pattern: subject.All, last: 3},
 		4:  {pattern: patternOf(t, "user.>"), last: 4},
 	} {
-		x.engine = e
-		require.Len(t, visitedKeys(t, x, func() {}), want)
+		require.Len(t, visitedKeys(t, e, x, func() {}), want)
 	}
 }
 
@@ -80,8 +79,8 @@ func TestErasureFindsKeysThatAreWrittenBeforeItsLock(t *testing.T) {
 	e := withTrees(inMemory(Config{Depth: 1}))
 	put(t, e, "a.1", 0)
 	put(t, e, "a.2", 0)
-	x := &erasure{engine: e, pattern: patternOf(t, "a.*"), last: math.MaxUint64}
-	keys := visitedKeys(t, x, func() {
+	x := &erasure{pattern: patternOf(t, "a.*"), last: math.MaxUint64}
+	keys := visitedKeys(t, e, x, func() {
 		put(t, e, "a.0", 0)
 		put(t, e, "b.0", 0)
 		deleteKey(t, e, "a.2")
@@ -275,6 +274,6 @@ func TestErasureEndsWhileKeysAreAdded(t *testing.T) {
 		}
 	}
 	addKeys()
-	x := &erasure{engine: e, pattern: patternOf(t, "log.*"), last: math.MaxUint64}
-	require.GreaterOrEqual(t, len(visitedKeys(t, x, addKeys)), 2*maxBatch)
+	x := &erasure{pattern: patternOf(t, "log.*"), last: math.MaxUint64}
+	require.GreaterOrEqual(t, len(visitedKeys(t, e, x, addKeys)), 2*maxBatch)
 }

@@ -26,26 +26,25 @@ const sparseMarkers = 16
 const maxErasureScans = 2
 
 // chooseWalk returns the walk that passes the fewest other keys (BenchmarkCost).
-func (x *erasure) chooseWalk(ctx context.Context) (keyWalk, error) {
-	e := x.engine
+func (e *Engine) chooseWalk(ctx context.Context, x *erasure) (keyWalk, error) {
 	if x.pattern.Exact {
 		return &listWalk{index: &e.index, keys: []string{x.pattern.Prefix}}, nil
 	}
 	if err := e.mu.LockContext(ctx); err != nil {
 		return nil, err
 	}
-	walk, trees := x.chooseSource()
+	walk, trees := e.chooseSource(x)
 	e.mu.Unlock()
 	if walk != nil {
 		return walk, nil
 	}
-	return x.newTreeWalk(ctx, trees)
+	return e.newTreeWalk(ctx, x.pattern, trees)
 }
 
 // chooseSource returns either a walk, or the trees that one is to read. Engine.mu is held.
-func (x *erasure) chooseSource() (keyWalk, []treeKind) {
-	index := &x.engine.index
-	if x.engine.readOnly != nil { // the first batch fails
+func (e *Engine) chooseSource(x *erasure) (keyWalk, []treeKind) {
+	index := &e.index
+	if e.readOnly != nil { // the first batch fails
 		return &tableWalk{index: index}, nil
 	}
 	if x.deleted && index.counts.Markers*sparseMarkers < index.counts.Keys {
@@ -131,8 +130,7 @@ type treeWalk struct {
 }
 
 // newTreeWalk reads the keys from a view, which it closes so that no erased version is retained.
-func (x *erasure) newTreeWalk(ctx context.Context, trees []treeKind) (keyWalk, error) {
-	e := x.engine
+func (e *Engine) newTreeWalk(ctx context.Context, p subject.Pattern, trees []treeKind) (keyWalk, error) {
 	if err := e.AwaitLargeCommit(ctx); err != nil {
 		return nil, err
 	}
@@ -144,7 +142,7 @@ func (x *erasure) newTreeWalk(ctx context.Context, trees []treeKind) (keyWalk, e
 		return nil, err
 	}
 	defer view.Close()
-	w := &treeWalk{listWalk: listWalk{index: &e.index}, pattern: x.pattern, trees: trees, revision: view.revision}
+	w := &treeWalk{listWalk: listWalk{index: &e.index}, pattern: p, trees: trees, revision: view.revision}
 	for _, kind := range trees { // in one view, because a key can move between the trees
 		if !w.readTree(ctx, view, kind) {
 			return nil, e.Err()

@@ -3,6 +3,7 @@ package mvcc
 import (
 	"sync/atomic"
 
+	"github.com/revkv/kv/internal/rule"
 	"github.com/revkv/kv/store"
 )
 
@@ -48,7 +49,7 @@ func (x *index) clear() {
 // setDepth sets the depth. No key has more kept versions.
 func (x *index) setDepth(depth int) {
 	x.depth = depth
-	x.hasHistory = depth > 1
+	x.hasHistory = rule.KeepsHistory(depth)
 }
 
 // newest returns the newest linked version of a key, or nil. It may be dropped or unpublished.

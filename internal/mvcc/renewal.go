@@ -2,10 +2,9 @@ package mvcc
 
 import (
 	"context"
-	"slices"
 	"sync/atomic"
 
-	"github.com/revkv/kv/store"
+	"github.com/revkv/kv/internal/rule"
 )
 
 // A write that requires the present version of its key is accepted before that version expires, but
@@ -30,7 +29,7 @@ type renewals struct {
 // hasConditions reports whether writes may require the present versions of their keys.
 func hasConditions(writes []Write, from origin) bool {
 	for i := range writes {
-		if writes[i].If != Always {
+		if writes[i].If != rule.Always {
 			return true
 		}
 	}
@@ -41,10 +40,11 @@ func hasConditions(writes []Write, from origin) bool {
 func (e *Engine) noteRenewals(writes []Write, from origin) {
 	for i := range writes {
 		w := &writes[i]
-		if w.If == Always && from.tx == nil || w.repeats.back > 0 || !w.newest.isKept() {
+		required := w.version.older.Load()
+		if w.If == rule.Always && from.tx == nil || !required.isKept() || required.Revision >= writes[0].version.Revision {
 			continue
 		}
-		if at := e.Expires(w.newest); at != 0 && !e.renewals.isDue(at) {
+		if at := e.Expires(required); at != 0 && !e.renewals.isDue(at) {
 			e.renewals.deadline = at
 		}
 	}
@@ -85,11 +85,10 @@ func (e *Engine) awaitRenewal(ctx context.Context, v *Version) error {
 	if err := e.mu.LockContext(ctx); err != nil {
 		return err
 	}
-	renewing := e.renewals.isDue(e.Expires(v)) &&
-		slices.ContainsFunc(e.journal.records, func(r store.Record) bool { return r.Key == v.Key })
+	renewing := e.renewals.isDue(e.Expires(v)) && e.next.last(v.Key) != nil
 	e.mu.Unlock()
 	if !renewing {
 		return nil
 	}
-	return e.writer.awaitCommit(ctx)
+	return e.awaitCommit(ctx)
 }

@@ -108,7 +108,7 @@ func (tx *Tx) reserve(contains func(key string) bool) {
 	l.claim.Announce(contains)
 	resume := l.pause() // these waits depend on the disk, not on the function
 	defer resume()
-	if tx.engine.writer.awaitWrites(l.ctx, contains) != nil {
+	if tx.engine.awaitWrites(l.ctx, contains) != nil {
 		return
 	}
 	view, _ := tx.engine.viewIf(l.ctx, func() bool {

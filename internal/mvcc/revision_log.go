@@ -1,6 +1,7 @@
 package mvcc
 
 import (
+	"iter"
 	"sync/atomic"
 
 	"github.com/google/btree"
@@ -10,8 +11,7 @@ import (
 // depth. The revision logs of a bucket are the items of a B-tree that is ordered by key.
 //
 // A write pushes a version to the front of the log. A delete or purge pushes a marker, which is a
-// version like any other. Then the log is trimmed (see trim.go): it keeps at most Config.Depth
-// versions, and none that is older than a purge marker. With depth 3:
+// version like any other. Then the log is trimmed by [rule.Trimmed]. With depth 3:
 //
 //	write           log of "foo"             trimmed
 //	1 put foo       1
@@ -59,9 +59,9 @@ func (l *revisionLog) push(v *Version) {
 		v.ring = previous.ring
 		v.kept += previous.kept
 		previous.ring = v
+	}
+	if v.older.Load() != previous { // what v was planned after may be unlinked, or never linked
 		v.older.Store(previous)
-	} else if v.older.Load() != nil { // set while v was planned, and unlinked since
-		v.older.Store(nil)
 	}
 	l.newest.Store(v)
 }
@@ -105,13 +105,28 @@ func (v *Version) oldestKept() *Version {
 	if oldest.isKept() {
 		return oldest
 	}
-	for x, left := v, v.kept; left > 0; x = x.older.Load() {
-		if x.isKept() {
-			oldest = x
+	for x := range v.keptVersions() {
+		oldest = x
+	}
+	return oldest
+}
+
+// keptVersions yields the kept versions of a key, newest first, given its newest one or nil.
+func (v *Version) keptVersions() iter.Seq[*Version] {
+	return func(yield func(*Version) bool) {
+		if !v.isKept() {
+			return
+		}
+		for x, left := v, v.kept; left > 0; x = x.older.Load() {
+			if !x.isKept() {
+				continue
+			}
+			if !yield(x) {
+				return
+			}
 			left--
 		}
 	}
-	return oldest
 }
 
 // A tree is a B-tree of revision logs, ordered by key. Snapshots are copy-on-write clones: see

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 
+	"github.com/revkv/kv/internal/rule"
 	"github.com/revkv/kv/store"
 )
 
@@ -26,13 +27,14 @@ func (tx *Tx) Check(w *Write) *Rejection {
 	if r := tx.view.config.checkSize(w); r != nil {
 		return r
 	}
+	var found *Version
 	switch w.If {
-	case Always:
-		return nil
-	case IfAbsent:
-		return checkCondition(w, tx.Get(w.Key))
+	case rule.IfAbsent: // a marker and no version are the same, so that is no conflict
+		found = tx.Get(w.Key)
+	case rule.IfNewest:
+		found = tx.Newest(w.Key)
 	}
-	return checkCondition(w, tx.Newest(w.Key))
+	return checkCondition(w, found, found)
 }
 
 // SizeWith returns the size of the values that the commit would write after one more write.
@@ -46,7 +48,7 @@ func (tx *Tx) SizeWith(w *Write) int64 {
 
 // Write adds a write that has passed Check, and copies its value.
 func (tx *Tx) Write(w Write) {
-	w.If = Always // validation covers it
+	w.If = rule.Always // validation covers it
 	w.Value = bytes.Clone(w.Value)
 	v := tx.provisional(&w)
 	survivor := tx.own.indexOf(w.Key)
@@ -75,10 +77,7 @@ func (tx *Tx) provisional(w *Write) *Version {
 	if len(w.Value) > 0 {
 		v.data = &w.Value[0]
 	}
-	v.Deadline = tx.view.config.deadlineOf(w, v.Created)
-	if replaced != nil {
-		v.Deadline = tx.engine.Expires(replaced)
-	}
+	v.Deadline = tx.engine.deadlineOf(w, replaced, tx.view.config, v.Created)
 	return v
 }
 

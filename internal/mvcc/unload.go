@@ -83,15 +83,15 @@ func (c *Config) Due(r *store.Record, now int64) int64 {
 func (e *Engine) Unload() (trimmed bool) {
 	e.lock()
 	defer e.unlock()
-	trimmed = len(e.journal.untrimmed) == 0
+	trimmed = e.journal.owes() == 0
 	e.expiry.started = false
+	e.pruneOverwrites()
 	e.expiry.close()
 	e.expiry.due.Store(never)
-	e.journal.untrimmed = nil
-	e.journal.retryAt = never
-	e.writer.limitMarkers = nil
+	e.journal.forgetDeferred()
+	e.limitMarkers = nil
 
-	newest, counts := e.index.published.Load(), e.index.counts // for GapTracker.Final
+	newest, counts := e.index.published.Load(), e.index.counts // for FinalGaps
 	e.index = index{counts: counts}
 	e.index.init()
 	e.index.setDepth(e.config.Load().Depth)
@@ -102,8 +102,8 @@ func (e *Engine) Unload() (trimmed bool) {
 // ReplaceLog gives an unloaded engine its reopened log, for the next Read. If the engine is closed,
 // the caller closes the log.
 func (e *Engine) ReplaceLog(log store.Log) error {
-	e.writer.queue.Lock()
-	defer e.writer.queue.Unlock()
+	e.queue.Lock()
+	defer e.queue.Unlock()
 	j := &e.journal
 	j.attaching.Lock() // attachments can be read without loading the bucket
 	defer j.attaching.Unlock()
@@ -112,14 +112,10 @@ func (e *Engine) ReplaceLog(log store.Log) error {
 	if err := e.Err(); err != nil {
 		return err
 	}
-	j.log = log
-	j.values, _ = log.(store.ValueReader)
-	if attached, ok := log.(attachments); ok {
-		j.attachments = attached
-	}
+	j.setLog(log)
 	e.index.published.Store(0)
 	e.index.counts = Counts{}
-	e.positions = Positions{engine: e}
+	e.positions.Init(j.attachments, !j.volatile)
 	e.clock = wallClock{openedAt: time.Now()}
 	e.expiry.used = false
 	return nil

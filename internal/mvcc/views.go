@@ -16,24 +16,18 @@ import (
 // The views form a treap: a search tree by number in which a parent has a higher priority than its
 // children. So the first view that a search finds has the highest priority.
 type openViews struct {
-	engine     *Engine
 	root       *View
 	nextNumber uint64 // of the next view; the first has 1
 
 	// Transactions use these to detect changes that have no revision.
 	lastVanished      uint64 // the greatest revision that was dropped as the last one of its key
-	firstAfterRemoval uint64 // the number of the first view after the last Erase or PurgeDeletes
+	firstAfterRemoval uint64 // the number of the first view after the last erasure or eviction
 }
 
 // viewLinks place a view in the treap of [openViews].
 type viewLinks struct {
 	earlier, later *View
 	priority       uint32
-}
-
-func (vs *openViews) init(e *Engine) {
-	vs.engine = e
-	vs.nextNumber = 1
 }
 
 // add numbers a view and registers it.

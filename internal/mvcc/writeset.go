@@ -65,13 +65,10 @@ func (s *writeSet) lastAmong(key string, n int) *Version {
 	return nil
 }
 
-// visit calls f with the versions of a key that are published, newest first, until it returns false.
-// It reports whether f always returned true.
-func (s *writeSet) visit(key string, f func(*Version) bool) bool {
+// appendVersions appends the versions of a key that are published, newest first.
+func (s *writeSet) appendVersions(list []*Version, key string) []*Version {
 	for i := s.indexOf(key); i >= 0; i = s.entries[i].survivor {
-		if !f(s.entries[i].Version) {
-			return false
-		}
+		list = append(list, s.entries[i].Version)
 	}
-	return true
+	return list
 }

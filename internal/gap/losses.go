@@ -1,15 +1,11 @@
-package mvcc
+package gap
 
 import (
-	"cmp"
-	"context"
 	"encoding/hex"
 	"hash/crc32"
+	"math"
 	"slices"
 	"strings"
-	"sync/atomic"
-
-	"github.com/revkv/kv/store"
 )
 
 // When the newest version of a key expires, the key loses older values that had not expired:
@@ -42,6 +38,8 @@ type Losses struct {
 }
 
 const (
+	never = math.MaxInt64
+
 	maxLosses      = 32 // more are merged
 	maxLossTokens  = 8  // of Loss.Key
 	hashedTokenLen = 4
@@ -69,11 +67,11 @@ func (l *Loss) setKey(key string) {
 	l.Key = hashes.String()
 }
 
-// covers reports whether the value may have been current at a revision.
-func (l *Loss) covers(revision uint64) bool { return l.From <= revision && revision < l.To }
+// Covers reports whether the value may have been current at a revision.
+func (l *Loss) Covers(revision uint64) bool { return l.From <= revision && revision < l.To }
 
-// mayMatch reports whether the key may match the text of a pattern.
-func (l *Loss) mayMatch(pattern string) bool {
+// MayMatch reports whether the key may match the text of a pattern.
+func (l *Loss) MayMatch(pattern string) bool {
 	rest := l.Key
 	for token := range strings.SplitSeq(pattern, ".") {
 		switch {
@@ -144,81 +142,26 @@ func mergeLosses(list []Loss) []Loss {
 	return list
 }
 
-// lossOf returns the loss that the expiry of v causes, without its key. History has the versions of
-// the key, newest first, including those that have expired. Engine.mu is held.
-func (e *Engine) lossOf(v *Version, history []*Version, gaps *Gaps, now int64) (l Loss, found bool) {
-	var successor *Version // of the newest lost value
-	oldest := history[len(history)-1]
-	hadOlder := oldest.since < oldest.Revision && !gaps.isComplete(history, e.config.Load().Depth)
-	olderHaveExpired := oldest.outlastsOlder && e.expiredAt(oldest, now)
-	if hadOlder && !olderHaveExpired {
-		l.Until = e.gaps.overwrites.olderUntil(oldest)
-	}
-	if l.Until > now {
-		l.From = oldest.since
-		successor = oldest
-	}
-	if v == history[0] { // it takes the older versions with it
-		for i := len(history) - 1; i > 0; i-- {
-			if x := history[i]; x.Op == store.Put && !e.expiredAt(x, now) {
-				if successor == nil {
-					l.From = x.Revision
-				}
-				successor = history[i-1]
-				l.Until = max(l.Until, cmp.Or(e.Expires(x), never))
-			}
-		}
-	}
-	if successor == nil {
-		return Loss{}, false
-	}
-	l.To = successor.Revision
-	l.At = min(e.Created(successor), now)
-	return l, true
-}
-
-// mayCauseLoss reports whether v may expire before an older value of its key.
-func (v *Version) mayCauseLoss() bool { return v.Deadline != 0 && !v.outlastsOlder }
-
-// A lossList holds the losses of an engine that does not follow a log. Engine.mu guards the fields
-// that are not atomic.
-type lossList struct {
-	list    []Loss
-	unsaved bool                   // the list must be saved before the next append
-	saves   int                    // during this opening
-	saved   atomic.Pointer[Losses] // what is stored with the Gaps, or nil
-}
-
-func (s *lossList) add(l Loss, now int64) {
-	s.list = addBounded(withoutEnded(s.list, now), l)
-	s.unsaved = s.unsaved || !s.saved.Load().anticipates(&l)
-}
-
 // anticipates reports whether s, which can be nil, includes a loss that was added after saving it.
 func (s *Losses) anticipates(l *Loss) bool {
 	includes := func(prefix Loss) bool { return prefix.includesKeys(l) }
-	return s != nil && s.Open && slices.ContainsFunc(s.List, includes)
+	return s.isOpen() && slices.ContainsFunc(s.List, includes)
 }
 
-// forSaving returns the losses to save before an append.
-func (s *lossList) forSaving() *Losses {
-	if s.saves < maxLossSaves {
-		return &Losses{List: slices.Clone(s.list)}
-	}
+// isOpen reports whether s is not nil, and open.
+func (s *Losses) isOpen() bool { return s != nil && s.Open }
+
+// opened returns s, which can be nil, as open Losses that anticipate the keys of a list.
+func (s *Losses) opened(list []Loss) *Losses {
 	var prefixes []Loss
 	if s.isOpen() {
-		prefixes = slices.Clone(s.saved.Load().List)
+		prefixes = slices.Clone(s.List)
 	}
-	for _, l := range s.list {
+	for _, l := range list {
 		firstToken := l.Key[:min(len(l.Key), hashedTokenLen)]
 		prefixes = addBounded(prefixes, Loss{Key: firstToken, Prefix: true})
 	}
 	return &Losses{List: prefixes, Open: true}
-}
-
-func (s *lossList) isOpen() bool {
-	saved := s.saved.Load()
-	return saved != nil && saved.Open
 }
 
 // upTo returns a copy of the losses of a log whose newest revision was created by a time.
@@ -235,53 +178,8 @@ func (s *Losses) upTo(newest uint64, created int64) []Loss {
 	return list
 }
 
-// noteExpiry records the loss that the expiry of v is about to cause, and reports whether there is
-// one. Engine.mu is held.
-func (t *GapTracker) noteExpiry(v, newest *Version) bool {
-	if !v.mayCauseLoss() {
-		return false
-	}
-	e := t.engine
-	var buffer [4]*Version
-	history := buffer[:0]
-	for x := newest; x != nil && len(history) < int(newest.kept); x = x.older.Load() {
-		if x.isKept() {
-			history = append(history, x)
-		}
-	}
-	now := e.clock.now()
-	l, found := e.lossOf(v, history, t.currentLocked(), now)
-	if found {
-		l.setKey(v.Key)
-		t.losses.add(l, now)
-	}
-	return found
-}
-
-// saveLosses is called before each append: no tombstone may be durable before the loss that it
-// causes is. After a failure the append proceeds, because it may free space, and the next one
-// retries. Both locks are held, but Engine.mu not during I/O.
-func (t *GapTracker) saveLosses() {
-	s := &t.losses
-	if !s.unsaved {
-		return
-	}
-	s.saves++
-	old := s.saved.Swap(s.forSaving())
-	if err := t.record(context.Background(), t.currentLocked()); err != nil {
-		s.saved.Store(old)
-		return
-	}
-	s.unsaved = false
-}
-
-// allLosses returns a copy of the losses that have not ended.
-func (t *GapTracker) allLosses() []Loss {
-	e := t.engine
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	if g := t.Recorded(); e.readOnly != nil && g != nil { // the writer has saved them
-		return withoutEnded(g.Losses.upTo(e.index.published.Load(), e.clock.lastCreated), e.clock.now())
-	}
-	return withoutEnded(slices.Clone(t.losses.list), e.clock.now())
+// Active returns the losses of a log as its writer has saved them in s, which can be nil, without
+// those that have ended by now.
+func (s *Losses) Active(newest uint64, created, now int64) []Loss {
+	return withoutEnded(s.upTo(newest, created), now)
 }
