@@ -102,7 +102,12 @@ func (e *Engine) publish(c *change) {
 
 // link makes v the newest version of its key. It is not visible yet.
 func (e *Engine) link(hash uint32, v *Version) {
-	e.index.link(hash, v, e.index.table.load(hash, v.Key))
+	previous := v.older.Load()
+	if previous != nil && !previous.isKept() { // it may be unlinked by now, or was never linked
+		previous = e.index.table.load(hash, v.Key)
+		v.older.Store(previous)
+	}
+	e.index.link(hash, v, previous)
 	e.expiry.add(v)
 	e.reservations.NoteChange(v.Key)
 }
@@ -189,6 +194,10 @@ func reuse[T any](list []T) []T {
 	if uintptr(cap(list))*unsafe.Sizeof(element) > maxReusedBytes {
 		return nil
 	}
-	clear(list)
+	if len(list) == 1 { // faster than clear (BenchmarkPut)
+		list[0] = element
+	} else if len(list) > 1 {
+		clear(list)
+	}
 	return list[:0]
 }

@@ -19,22 +19,25 @@ import (
 type change struct {
 	added   []addition // in ascending order of revision
 	dropped []*Version // linked or planned; oldest first within each key
-	growth  int64      // of Counts.Bytes
+	lost    []*Version // see separateLost
+	effects
+
+	byKey   map[string]*Version // the last version of each key among the first indexed additions
+	indexed int
+}
+
+// effects are the fields of a change besides its versions.
+type effects struct {
+	growth      int64  // of Counts.Bytes
+	newest      uint64 // the published revision afterwards, if that is more than the last added one
+	removedAt   uint64 // followers up to here may not know of the removals; at least the published one
+	floor       uint64 // positions below this become invalid, besides those that miss a removal
+	evictedUpTo uint64 // all versions up to this revision are dropped: see evict.go
 
 	removes   bool // a version is dropped other than by trimming, so a key may lose its newest
 	announced bool // followers learn of the removals in another way: see removal.go
 	deferred  bool // the next opening would make the same change, so it needs no append of its own
 	burst     bool // the positions that it invalidates are saved provisionally: see burst.go
-
-	newest      uint64 // the published revision afterwards, if that is more than the last added one
-	removedAt   uint64 // the revision up to which followers may not know of the removals, if known
-	floor       uint64 // positions below this become invalid, besides those that miss a removal
-	evictedUpTo uint64 // all versions up to this revision are dropped: see evict.go
-
-	lost []*Version // see separateLost
-
-	byKey   map[string]*Version // the last version of each key among the first indexed additions
-	indexed int
 }
 
 // An addition is a planned version with what the log and the watchers need besides.
@@ -50,13 +53,16 @@ const maxReusedKeys = 256
 
 // reset empties the change, and keeps its memory if that is small.
 func (c *change) reset() {
-	byKey := c.byKey
-	if len(byKey) > maxReusedKeys {
-		byKey = nil
+	c.added = reuse(c.added)
+	c.dropped = reuse(c.dropped)
+	c.lost = reuse(c.lost)
+	c.effects = effects{}
+	if c.indexed > maxReusedKeys {
+		c.byKey = nil
 	} else if c.indexed > 0 {
-		clear(byKey)
+		clear(c.byKey)
 	}
-	*c = change{added: reuse(c.added), dropped: reuse(c.dropped), lost: reuse(c.lost), byKey: byKey}
+	c.indexed = 0
 }
 
 // isPlanned reports whether v is not linked yet.
@@ -200,7 +206,6 @@ const neverLinked = 1
 // finish ends the planning, given the published revision.
 func (c *change) finish(published uint64) {
 	c.newest = max(c.newest, published)
-	c.removedAt = max(c.removedAt, published)
 	if len(c.added) > 0 {
 		c.newest = max(c.newest, c.added[len(c.added)-1].Revision)
 	}
@@ -210,6 +215,7 @@ func (c *change) finish(published uint64) {
 		}
 	}
 	if c.removes {
+		c.removedAt = max(c.removedAt, published)
 		c.separateLost()
 	}
 }

@@ -24,7 +24,8 @@ func plan(depth int, keys ...string) *planning {
 	p.index.setDepth(depth)
 	for _, key := range keys {
 		v := p.version(key, store.Put)
-		p.index.link(hashOf(key), v, p.index.newest(key))
+		v.older.Store(p.index.newest(key))
+		p.index.link(hashOf(key), v, v.older.Load())
 		p.index.published.Store(v.Revision)
 	}
 	return p

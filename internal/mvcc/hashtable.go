@@ -64,17 +64,24 @@ func (p *shard) slot(i uint32) *slot { return &p.slots[i&uint32(len(p.slots)-1)]
 // clear removes all keys.
 func (t *hashTable) clear() {
 	for i := range t.shards {
-		t.shards[i].Store(nil)
+		if t.shards[i].Load() != nil { // BenchmarkStart
+			t.shards[i].Store(nil)
+		}
 	}
 }
 
 // load returns the newest version of key, or nil.
 func (t *hashTable) load(hash uint32, key string) *Version {
-	if p := t.shardOf(hash).Load(); p != nil {
-		_, v := p.find(hash, key)
-		return v
+	p := t.shardOf(hash).Load()
+	if p == nil {
+		return nil
 	}
-	return nil
+	for i := hash; ; i++ {
+		s := p.slot(i)
+		if v := s.newest.Load(); v == nil || s.hash == hash && v != tombstone && v.Key == key {
+			return v
+		}
+	}
 }
 
 // at returns the linked version of a revision, or nil, given the hash of its key.
@@ -120,39 +127,36 @@ func (t *hashTable) first(hash uint32) *Version {
 	}
 }
 
-// find returns the slot of key and its version, or a free slot and nil.
-func (p *shard) find(hash uint32, key string) (*slot, *Version) {
+// slotOf returns the slot that holds a version, or the first free one for nil.
+func (p *shard) slotOf(hash uint32, v *Version) *slot {
 	for i := hash; ; i++ {
-		s := p.slot(i)
-		v := s.newest.Load()
-		if v == nil || s.hash == hash && v != tombstone && v.Key == key {
-			return s, v
+		if s := p.slot(i); s.newest.Load() == v {
+			return s
 		}
 	}
 }
 
-// store makes v the newest version of its key.
-func (t *hashTable) store(hash uint32, v *Version) {
+// insert adds a key that is not in the table.
+func (t *hashTable) insert(hash uint32, v *Version) {
 	p := t.shardOf(hash).Load()
 	if p == nil || p.used >= len(p.slots)*7/8 {
 		p = t.rebuild(hash)
 	}
-	s, old := p.find(hash, v.Key)
-	if old != nil {
-		s.newest.Store(v)
-		return
-	}
-	s.fill(hash, v)
+	p.slotOf(hash, nil).fill(hash, v)
 	p.used++
 	p.live++
 	t.count++
 }
 
-// remove removes a key, which must be in the table.
-func (t *hashTable) remove(hash uint32, key string) {
+// replace makes v the newest version of its key in place of old.
+func (t *hashTable) replace(hash uint32, old, v *Version) {
+	t.shardOf(hash).Load().slotOf(hash, old).newest.Store(v)
+}
+
+// remove removes a key, given its newest version.
+func (t *hashTable) remove(hash uint32, newest *Version) {
+	t.replace(hash, newest, tombstone)
 	p := t.shardOf(hash).Load()
-	s, _ := p.find(hash, key)
-	s.newest.Store(tombstone)
 	t.count--
 	p.live--
 	if p.live < len(p.slots)/8 {
@@ -174,8 +178,7 @@ func (t *hashTable) rebuild(hash uint32) *shard {
 	for i := range old.slots {
 		from := &old.slots[i]
 		if v := from.newest.Load(); v != nil && v != tombstone {
-			s, _ := p.find(from.hash, "") // no key is empty, so this slot is free
-			s.fill(from.hash, v)
+			p.slotOf(from.hash, nil).fill(from.hash, v)
 		}
 	}
 	t.shardOf(hash).Store(p)

@@ -78,7 +78,11 @@ func (x *index) oldest() *Version {
 	x.keptAfter = x.revisions.skipDropped(x.keptAfter)
 	for {
 		v := x.revisions.next(x.keptAfter, x.published.Load())
-		if v == nil || v.isKept() {
+		if v == nil {
+			return nil
+		}
+		if v.isKept() {
+			x.keptAfter = v.Revision - 1
 			return v
 		}
 		x.keptAfter = v.Revision
@@ -170,13 +174,17 @@ func (x *index) revert(lost *Version) {
 // new key, and newest is nil if the key has no version left.
 func (x *index) setNewest(hash uint32, old, newest *Version) {
 	if newest == nil {
-		x.table.remove(hash, old.Key) // old was dropped, so the key has left its tree
+		x.table.remove(hash, old) // old was dropped, so the key has left its tree
 		for kind := range x.ordered {
 			x.ordered[kind].limitChanges(x.maxChanges())
 		}
 		return
 	}
-	x.table.store(hash, newest)
+	if old == nil {
+		x.table.insert(hash, newest)
+	} else {
+		x.table.replace(hash, old, newest)
+	}
 	from, to := noTree, noTree
 	if old.isKept() {
 		from = treeOf(old)

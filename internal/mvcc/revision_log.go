@@ -49,7 +49,7 @@ type revisionLog struct {
 	newest atomic.Pointer[Version] // nil after the last version was unlinked
 }
 
-// push links v in front of the other versions.
+// push links v in front of the other versions. Its link to the older ones is set.
 func (l *revisionLog) push(v *Version) {
 	previous := l.newest.Load()
 	v.log = l
@@ -59,9 +59,6 @@ func (l *revisionLog) push(v *Version) {
 		v.ring = previous.ring
 		v.kept += previous.kept
 		previous.ring = v
-	}
-	if v.older.Load() != previous { // what v was planned after may be unlinked, or never linked
-		v.older.Store(previous)
 	}
 	l.newest.Store(v)
 }
