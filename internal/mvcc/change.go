@@ -222,6 +222,10 @@ func (c *change) finish(published uint64) {
 
 // separateLost moves the linked versions that no new one supersedes from c.dropped to c.lost.
 func (c *change) separateLost() {
+	if len(c.added) == 0 {
+		c.lost, c.dropped = c.dropped, c.lost
+		return
+	}
 	superseded := c.dropped[:0]
 	for _, v := range c.dropped {
 		if v.isPlanned() || c.links(v.Key) {
