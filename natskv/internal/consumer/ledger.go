@@ -47,18 +47,22 @@ var freeNodes = btree.NewFreeListG[*delivery](btree.DefaultFreeListSize)
 
 func newLedger() ledger {
 	const degree = 16
-	orderedBy := func(compare func(a, b *delivery) int) *btree.BTreeG[*delivery] {
-		less := func(a, b *delivery) bool { return cmp.Or(compare(a, b), compareRevisions(a, b)) < 0 }
+	orderedBy := func(less btree.LessFunc[*delivery]) *btree.BTreeG[*delivery] {
 		return btree.NewWithFreeListG(degree, less, freeNodes)
 	}
 	return ledger{
-		unacked:  orderedBy(compareRevisions),
-		timers:   orderedBy(func(a, b *delivery) int { return a.Due.Compare(b.Due) }),
-		queue:    orderedBy(func(a, b *delivery) int { return cmp.Compare(a.ticket, b.ticket) }),
-		expiring: orderedBy(func(a, b *delivery) int { return a.expires.Compare(b.expires) }),
+		unacked:  orderedBy(func(a, b *delivery) bool { return a.Revision < b.Revision }),
+		timers:   orderedBy(func(a, b *delivery) bool { return isBefore(a.Due.Compare(b.Due), a, b) }),
+		queue:    orderedBy(func(a, b *delivery) bool { return a.ticket < b.ticket }),
+		expiring: orderedBy(func(a, b *delivery) bool { return isBefore(a.expires.Compare(b.expires), a, b) }),
 		exceeded: map[uint64]*delivery{},
 		byKey:    map[string][]*delivery{},
 	}
+}
+
+// isBefore reports whether a precedes b, given the order of their times. Revisions break a tie.
+func isBefore(order int, a, b *delivery) bool {
+	return order < 0 || order == 0 && a.Revision < b.Revision
 }
 
 func compareRevisions(a, b *delivery) int { return cmp.Compare(a.Revision, b.Revision) }
@@ -68,11 +72,21 @@ func items(tree *btree.BTreeG[*delivery]) []*delivery {
 	return slices.Collect(func(yield func(*delivery) bool) { tree.Ascend(yield) })
 }
 
+// find returns the unacknowledged delivery of a revision. Most acknowledgements are for the oldest,
+// which needs no search (BenchmarkConsumer).
+func (l *ledger) find(revision uint64) (d *delivery, ok bool) {
+	if oldest, ok := l.unacked.Min(); ok && oldest.Revision == revision {
+		return oldest, true
+	}
+	return l.unacked.Get(&delivery{Revision: revision})
+}
+
 // add records an unacknowledged delivery. The caller then schedules it.
 func (l *ledger) add(d *delivery) {
 	l.unacked.ReplaceOrInsert(d)
-	i, _ := slices.BinarySearchFunc(l.byKey[d.Key], d, compareRevisions)
-	l.byKey[d.Key] = slices.Insert(l.byKey[d.Key], i, d)
+	ofKey := l.byKey[d.Key]
+	i, _ := slices.BinarySearchFunc(ofKey, d, compareRevisions)
+	l.byKey[d.Key] = slices.Insert(ofKey, i, d)
 	l.setExpiry(d, d.expires)
 }
 
@@ -123,9 +137,11 @@ func (l *ledger) remove(d *delivery) {
 	l.unacked.Delete(d)
 	l.expiring.Delete(d)
 	delete(l.exceeded, d.Revision)
-	l.byKey[d.Key] = slices.DeleteFunc(l.byKey[d.Key], func(other *delivery) bool { return other == d })
-	if len(l.byKey[d.Key]) == 0 {
+	others := slices.DeleteFunc(l.byKey[d.Key], func(other *delivery) bool { return other == d })
+	if len(others) == 0 {
 		delete(l.byKey, d.Key)
+	} else {
+		l.byKey[d.Key] = others
 	}
 }
 
