@@ -16,19 +16,23 @@ type dataset struct {
 }
 
 const (
-	valueSize = 128
-	poolSize  = 1 << 20 // a power of two, larger than the window of compressors
+	valueSize   = 128
+	prefixCount = 1000
+	poolSize    = 1 << 20 // a power of two, larger than the window of compressors
 )
 
 // newDataset returns n keys below a thousand prefixes.
 func newDataset(n int) *dataset {
 	keys := make([]string, n)
 	for i := range keys {
-		keys[i] = fmt.Sprintf("tenant.%03d.order.%010d", i%1000, i)
+		keys[i] = fmt.Sprintf("%sorder.%010d", prefixOf(i), i)
 	}
 	rand.New(rand.NewPCG(1, 2)).Shuffle(n, func(i, j int) { keys[i], keys[j] = keys[j], keys[i] })
 	return datasetOf(keys)
 }
+
+// prefixOf returns the prefix of the i-th key before shuffling.
+func prefixOf(i int) string { return fmt.Sprintf("tenant.%03d.", i%prefixCount) }
 
 func datasetOf(keys []string) *dataset {
 	d := &dataset{keys: keys, pool: make([]byte, poolSize+valueSize)}

@@ -94,6 +94,9 @@ type options struct {
 	sync    syncPolicy
 	writers int // how many goroutines write concurrently
 	depth   int // revisions per key; 0 is 1
+
+	compress bool  // for engines whose compression is off by default
+	cache    int64 // bytes of an engine's own block cache; 0 is enough for all data
 }
 
 func (o options) inMemory() bool { return o.dir == "" }
@@ -110,19 +113,21 @@ const (
 
 // engines has all engines by name.
 var engines = map[string]func(options) (engine, error){
-	"kv":          openKV,
-	"kv-lazy":     openLazyKV,
-	"natskv":      openNATSKV,
-	"connect":     openConnect,
-	"client":      openClientAlone,
-	"nats-server": openNATS,
-	"map":         openMap,
-	"append":      openAppend,
-	"pebble":      openPebble,
-	"bbolt":       openBbolt,
-	"buntdb":      openBuntDB,
-	"badger":      openBadger,
-	"go-memdb":    openMemDB,
+	"kv":           openKV,
+	"kv-lazy":      openLazyKV,
+	"natskv":       openNATSKV,
+	"connect":      openConnect,
+	"client":       openClientAlone,
+	"nats-server":  openNATS,
+	"map":          openMap,
+	"append":       openAppend,
+	"pebble":       openPebble,
+	"pebble-write": openWritingPebble,
+	"pebble-zstd":  openZstdPebble,
+	"bbolt":        openBbolt,
+	"buntdb":       openBuntDB,
+	"badger":       openBadger,
+	"go-memdb":     openMemDB,
 }
 
 // bucketName is the only bucket of engines that have buckets.

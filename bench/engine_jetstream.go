@@ -16,7 +16,7 @@ type jsEngine struct {
 
 // openBucket creates or opens the bucket. end closes the connection or the database.
 func openBucket(o options, js jetstream.KeyValueManager, end func() error) (*jsEngine, error) {
-	config := jetstream.KeyValueConfig{Bucket: bucketName, History: o.revisions(), Storage: jetstream.FileStorage}
+	config := jetstream.KeyValueConfig{Bucket: bucketName, History: o.revisions(), Storage: jetstream.FileStorage, Compression: o.compress}
 	if o.inMemory() {
 		config.Storage = jetstream.MemoryStorage
 	}

@@ -26,7 +26,7 @@ func openKVWith(o options, extra ...kv.OpenOption) (engine, error) {
 	if err != nil {
 		return nil, err
 	}
-	b, err := db.CreateBucket(context.Background(), kv.Config{Bucket: bucketName, History: o.revisions()})
+	b, err := db.CreateBucket(context.Background(), kv.Config{Bucket: bucketName, History: o.revisions(), Compression: o.compress})
 	if err != nil {
 		return nil, errors.Join(err, db.Close())
 	}

@@ -104,6 +104,41 @@ func requireOwnValue(t *testing.T, e *trial) {
 	require.NoError(t, e.check())
 }
 
+// Every worker reads and writes all keys, and concurrent writers of a key leave a known value.
+func TestWorkersShareAllKeys(t *testing.T) {
+	const keys, workers = 10, 8
+	e, err := newTrial(openKV, options{}, newDataset(keys))
+	require.NoError(t, err)
+	require.NoError(t, e.fill())
+	require.NoError(t, e.share(workers, workers, func(_ *trial, w *worker) error {
+		picked := map[int]bool{}
+		for range 100 * keys {
+			picked[w.pick()] = true
+		}
+		assert.Len(t, picked, keys)
+		return nil
+	}))
+	require.NoError(t, e.share(workers, 5000, (*trial).updates))
+	require.NoError(t, e.share(workers, 5000, (*trial).puts))
+	require.NoError(t, e.finish())
+}
+
+// An unsynced write of pebble-write is in its log file when put returns.
+func TestWritingPebbleBuffersNothing(t *testing.T) {
+	e, err := newTrial(openWritingPebble, options{dir: t.TempDir(), sync: syncNever}, newDataset(20))
+	require.NoError(t, err)
+	for i := range e.data.keys {
+		require.NoError(t, e.putNext(i))
+		logs, err := filepath.Glob(filepath.Join(e.options.dir, "*.log"))
+		require.NoError(t, err)
+		require.Len(t, logs, 1)
+		log, err := os.ReadFile(logs[0])
+		require.NoError(t, err)
+		require.True(t, bytes.Contains(log, e.data.value(i, 1)), "write %d", i)
+	}
+	require.NoError(t, e.finish())
+}
+
 // A faulty engine is kv with a defect in one method. It ignores a key or the oldest revision.
 type faulty struct {
 	*kvEngine

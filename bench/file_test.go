@@ -32,7 +32,26 @@ func BenchmarkFileGet(b *testing.B) {
 	})
 }
 
-// BenchmarkFilePut overwrites random keys.
+// BenchmarkFileHeap opens a directory and reports the whole heap per key, including the keys and
+// values that the engine keeps in memory.
+func BenchmarkFileHeap(b *testing.B) {
+	data := newDataset(size(200_000))
+	each(b, []string{"kv", "buntdb"}, func(b *testing.B, engine string) {
+		t := openFiles(b, engine, data)
+		for b.Loop() {
+			t.engine = nil // a closed engine may retain its data
+			before := heap()
+			require.NoError(b, t.reopen(t.options))
+			require.NoError(b, t.check()) // may load the bucket
+			b.ReportMetric(float64(heap()-before)/float64(len(data.keys)), "B/key")
+			require.NoError(b, t.finish())
+		}
+		b.ReportMetric(0, "ns/op")
+	})
+}
+
+// BenchmarkFilePut overwrites random keys. Without syncs it measures a burst, which fits into
+// pebble's memtable: BenchmarkSpace measures the sustained rate.
 func BenchmarkFilePut(b *testing.B) {
 	data := newDataset(size(200_000))
 	each(b, append([]string{"append"}, fileEngines...), func(b *testing.B, engine string) {
@@ -74,7 +93,7 @@ func BenchmarkSpace(b *testing.B) {
 	ops := 4 * len(data.keys)
 	for _, writers := range []int{1, 64} {
 		b.Run(fmt.Sprintf("goroutines=%d", writers), func(b *testing.B) {
-			each(b, []string{"kv", "kv-lazy", "pebble", "buntdb"}, func(b *testing.B, engine string) {
+			each(b, []string{"kv", "kv-lazy", "pebble", "pebble-write"}, func(b *testing.B, engine string) {
 				t := openFiles(b, engine, data)
 				require.NoError(b, t.reopen(t.options))
 				for b.Loop() {
@@ -85,6 +104,9 @@ func BenchmarkSpace(b *testing.B) {
 					b.ReportMetric(float64(most)/float64(data.bytes()), "disk/live")
 				}
 				b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*ops), "ns/op")
+				if p, ok := t.engine.(*pebbleEngine); ok && !testing.Short() {
+					require.NotZero(b, p.compactions(), "the run is too short for pebble to compact")
+				}
 				require.NoError(b, t.finish())
 			})
 		})

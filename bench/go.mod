@@ -18,6 +18,7 @@ require (
 require (
 	github.com/stretchr/testify v1.12.1 // assertions
 	golang.org/x/perf v0.0.0-20260929162123-406019bb8b68 // reads results and compares them
+	golang.org/x/sys v0.50.0 // evicts files from the page cache
 	gonum.org/v1/plot v0.17.0 // charts
 )
 
@@ -86,7 +87,6 @@ require (
 	golang.org/x/exp v0.0.0-20260824195058-e88cd73687aa // indirect
 	golang.org/x/image v0.46.0 // indirect
 	golang.org/x/sync v0.25.0 // indirect
-	golang.org/x/sys v0.50.0 // indirect
 	golang.org/x/text v0.43.0 // indirect
 	golang.org/x/time v0.16.0 // indirect
 	google.golang.org/protobuf v1.36.7 // indirect

@@ -20,7 +20,7 @@ func BenchmarkUpdate(b *testing.B) {
 }
 
 func benchmarkMemory(b *testing.B, peers []string, work func(*trial, *worker) error) {
-	bySize(b, peers, func(b *testing.B, engine string, data *dataset) {
+	bySize(b, peers, func(b *testing.B, engine string, data *dataset, goroutines []int) {
 		t := open(b, engine, options{}, data)
 		for _, n := range goroutines {
 			run(b, fmt.Sprintf("goroutines=%d", n), n, t, work)
@@ -28,24 +28,24 @@ func benchmarkMemory(b *testing.B, peers []string, work func(*trial, *worker) er
 	})
 }
 
-var goroutines = []int{1, 8, 64}
-
 // bySize measures kv and its peers with 200,000 keys, and kv and the map with a million.
-func bySize(b *testing.B, peers []string, f func(b *testing.B, engine string, data *dataset)) {
+func bySize(b *testing.B, peers []string, f func(b *testing.B, engine string, data *dataset, goroutines []int)) {
+	goroutines := []int{1, 2, 8}
 	for _, keys := range []int{200_000, 1_000_000} {
 		keys = size(keys)
 		b.Run(fmt.Sprintf("keys=%d", keys), func(b *testing.B) {
 			data := newDataset(keys)
-			each(b, append([]string{"kv"}, peers...), func(b *testing.B, engine string) { f(b, engine, data) })
+			each(b, append([]string{"kv"}, peers...), func(b *testing.B, engine string) { f(b, engine, data, goroutines) })
 		})
 		peers = []string{"map"}
+		goroutines = []int{1, 64}
 	}
 }
 
 // BenchmarkCreate creates all keys in an empty engine. An operation is one key.
 func BenchmarkCreate(b *testing.B) {
 	peers := []string{"map", "natskv", "buntdb"} // the others take seconds
-	bySize(b, peers, func(b *testing.B, engine string, data *dataset) {
+	bySize(b, peers, func(b *testing.B, engine string, data *dataset, goroutines []int) {
 		for _, n := range goroutines {
 			b.Run(fmt.Sprintf("goroutines=%d", n), func(b *testing.B) {
 				for b.Loop() {

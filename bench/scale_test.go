@@ -18,7 +18,7 @@ var huge = flag.Bool("huge", false, "also run BenchmarkFirstList with ten millio
 // BenchmarkInsertScan inserts a key at a random position and reads the ten entries that begin there.
 func BenchmarkInsertScan(b *testing.B) {
 	const scanLength = 10
-	for _, keys := range []int{size(20_000), size(2_000_000)} {
+	for _, keys := range []int{size(20_000), size(1_000_000)} {
 		b.Run(fmt.Sprintf("keys=%d", keys), func(b *testing.B) {
 			each(b, []string{"kv", "buntdb"}, func(b *testing.B, engine string) {
 				d := openDriver(b, engine, options{}, keys)

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"strings"
 	"sync"
+	"sync/atomic"
 )
 
 // A trial is an open engine and the data that it must hold.
@@ -46,14 +47,19 @@ func (t *trial) fill() error {
 		}
 		return nil
 	}
-	if f, ok := t.engine.(filler); ok {
+	return load(t.engine, t.options, write)
+}
+
+// load passes an engine's fastest way to put to write, and completes background work.
+func load(e engine, o options, write func(put func(string, []byte) error) error) error {
+	if f, ok := e.(filler); ok {
 		if err := f.fill(write); err != nil {
 			return err
 		}
-	} else if err := write(t.put); err != nil {
+	} else if err := write(e.put); err != nil {
 		return err
 	}
-	if s, ok := t.engine.(settler); ok && !t.options.inMemory() {
+	if s, ok := e.(settler); ok && !o.inMemory() {
 		return s.settle()
 	}
 	return nil
@@ -85,24 +91,41 @@ func (t *trial) check() error {
 	return nil
 }
 
-// A worker is one of the goroutines of a benchmark. It has its own keys, so their final values do not depend on
-// scheduling.
+// A worker is one of the goroutines of a benchmark. It picks from all keys: a share of them would
+// fit into the CPU cache.
 type worker struct {
-	from, keys int // indexes of its keys
-	ops        int
+	first, ops int // its share of the operations
+	keys       int
 	rng        *rand.Rand
 }
 
-// pick returns the index of a random key of the worker.
-func (w *worker) pick() int { return w.from + w.rng.IntN(w.keys) }
+// pick returns the index of a random key.
+func (w *worker) pick() int { return w.rng.IntN(w.keys) }
 
-// share splits keys and operations among n workers and waits for them.
+// claimed is set in the version of a key while a worker writes it.
+const claimed = 1 << 31
+
+// claim picks a key that no other worker is writing, so that its final value is known. It returns
+// the version to write, which the caller then passes to release.
+func (t *trial) claim(w *worker) (i int, version uint32) {
+	for {
+		i = w.pick()
+		current := atomic.LoadUint32(&t.version[i]) &^ claimed
+		if atomic.CompareAndSwapUint32(&t.version[i], current, current|claimed) {
+			return i, current + 1
+		}
+	}
+}
+
+func (t *trial) release(i int, version uint32) { atomic.StoreUint32(&t.version[i], version) }
+
+// share splits operations among n workers and waits for them.
 func (t *trial) share(n, ops int, work func(*trial, *worker) error) error {
 	keys, errs := len(t.data.keys), make([]error, n)
 	var all sync.WaitGroup
 	for i := range n {
-		w := &worker{from: i * keys / n, ops: (i+1)*ops/n - i*ops/n, rng: rand.New(rand.NewPCG(uint64(ops), uint64(i)))}
-		w.keys = (i+1)*keys/n - w.from
+		w := &worker{first: i * ops / n, keys: keys, rng: rand.New(rand.NewPCG(uint64(ops), uint64(i)))}
+		w.ops = (i+1)*ops/n - w.first
 		all.Go(func() { errs[i] = work(t, w) })
 	}
 	all.Wait()

@@ -10,18 +10,30 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// BenchmarkList lists all keys in order, or those with a prefix, which are one of a thousand.
+// BenchmarkList lists all keys in order, or those with one of a thousand prefixes. The keys of a
+// single prefix stay in the CPU cache, so the prefixes are also listed in turn.
 func BenchmarkList(b *testing.B) {
 	data := newDataset(size(100_000))
 	sorted := slices.Sorted(slices.Values(data.keys))
+	const stride = 377 // coprime to the number of prefixes, so that each has its turn
+	rotating := make([]string, prefixCount)
+	for i := range rotating {
+		rotating[i] = prefixOf(i * stride)
+	}
+	listings := []struct {
+		name     string
+		prefixes []string
+	}{{"keys=all", []string{""}}, {"keys=prefix", []string{prefixOf(77)}}, {"keys=prefixes", rotating}}
 	peers := []string{"kv", "buntdb", "go-memdb", "badger", "pebble", "natskv", "nats-server"}
 	each(b, peers, func(b *testing.B, engine string) {
 		t := open(b, engine, options{}, data)
-		for _, of := range [][2]string{{"keys=all", ""}, {"keys=prefix", "tenant.077."}} {
-			b.Run(of[0], func(b *testing.B) {
-				require.NoError(b, t.list(sorted, of[1])) // may build an index
-				for b.Loop() {
-					require.NoError(b, t.list(sorted, of[1]))
+		for _, l := range listings {
+			b.Run(l.name, func(b *testing.B) {
+				require.NoError(b, t.list(sorted, l.prefixes[0])) // may build an index
+				for i := 0; b.Loop(); i++ {
+					if err := t.list(sorted, l.prefixes[i%len(l.prefixes)]); err != nil {
+						b.Fatal(err)
+					}
 				}
 			})
 		}

@@ -28,14 +28,17 @@ func (t *trial) gets(w *worker) error {
 
 func (t *trial) puts(w *worker) error {
 	for range w.ops {
-		if err := t.putNext(w.pick()); err != nil {
+		i, version := t.claim(w)
+		err := t.put(t.data.key(i, version), t.data.value(i, version))
+		t.release(i, version)
+		if err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// putNext writes the next version of the i-th key.
+// putNext writes the next version of the i-th key. It is for a single writer.
 func (t *trial) putNext(i int) error {
 	t.version[i]++
 	return t.put(t.data.key(i, t.version[i]), t.data.value(i, t.version[i]))
@@ -48,20 +51,20 @@ func (t *trial) updates(w *worker) error {
 		return t.puts(w)
 	}
 	for range w.ops {
-		i := w.pick()
-		t.version[i]++
-		revision, err := u.update(t.data.key(i, t.version[i]), t.data.value(i, t.version[i]), t.revision[i])
+		i, version := t.claim(w)
+		revision, err := u.update(t.data.key(i, version), t.data.value(i, version), t.revision[i])
+		t.revision[i] = revision
+		t.release(i, version)
 		if err != nil {
 			return err
 		}
-		t.revision[i] = revision
 	}
 	return nil
 }
 
-// creates creates all keys of the worker.
+// creates creates one key per operation, in the order of the dataset.
 func (t *trial) creates(w *worker) error {
-	for i := w.from; i < w.from+w.keys; i++ {
+	for i := w.first; i < w.first+w.ops; i++ {
 		if err := t.engine.(creator).create(t.data.keys[i], t.data.value(i, 0)); err != nil {
 			return err
 		}
@@ -105,34 +108,44 @@ func (t *trial) list(sorted []string, prefix string) error {
 	return err
 }
 
+// An entryReader calls visit with entries until visit fails.
+type entryReader func(visit func(key string, value []byte) error) error
+
 // scan reads all entries in order.
-func (t *trial) scan() error { return t.readAll(t.engine.(scanner).scan) }
+func (t *trial) scan() error { return t.readAll(t.scanAll) }
 
 // catchUp reads all entries from a new watcher, or scans an engine without watchers.
-func (t *trial) catchUp() error {
-	engine, ok := t.engine.(watchable)
-	if !ok {
-		return t.scan()
-	}
-	return t.readAll(func(visit func(string, []byte) error) error {
-		w, err := engine.watch(">", false)
-		if err != nil {
-			return err
-		}
-		for {
-			e, err := w.next()
-			if err == nil && !e.caughtUp {
-				err = visit(e.key, e.value)
-			}
-			if err != nil || e.caughtUp {
-				return errors.Join(err, w.stop())
-			}
-		}
-	})
+func (t *trial) catchUp() error { return t.readAll(t.initialEntries) }
+
+func (t *trial) scanAll(visit func(string, []byte) error) error {
+	return t.engine.(scanner).scan(visit)
 }
 
-// readAll checks how many entries read visits, and the sizes of their values.
-func (t *trial) readAll(read func(visit func(string, []byte) error) error) error {
+func (t *trial) initialEntries(visit func(string, []byte) error) error {
+	engine, ok := t.engine.(watchable)
+	if !ok {
+		return t.scanAll(visit)
+	}
+	w, err := engine.watch(">", false)
+	if err != nil {
+		return err
+	}
+	for {
+		e, err := w.next()
+		if err == nil && !e.caughtUp {
+			err = visit(e.key, e.value)
+		}
+		if err != nil || e.caughtUp {
+			return errors.Join(err, w.stop())
+		}
+	}
+}
+
+// readAll checks that read visits all entries.
+func (t *trial) readAll(read entryReader) error { return expectEntries(len(t.data.keys), read) }
+
+// expectEntries checks how many entries read visits, and the sizes of their values.
+func expectEntries(expected int, read entryReader) error {
 	entries := 0
 	err := read(func(key string, value []byte) error {
 		entries++
@@ -141,8 +154,8 @@ func (t *trial) readAll(read func(visit func(string, []byte) error) error) error
 		}
 		return nil
 	})
-	if err == nil && entries != len(t.data.keys) {
-		err = fmt.Errorf("%d entries, expected %d", entries, len(t.data.keys))
+	if err == nil && entries != expected {
+		err = fmt.Errorf("%d entries, expected %d", entries, expected)
 	}
 	return err
 }

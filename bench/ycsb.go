@@ -47,6 +47,8 @@ const (
 	valueVersions = 4   // a record has one of this many values, so that the result of concurrent updates can be checked
 )
 
+func (w *workload) scans() bool { return w.mix[scanRequest] > 0 }
+
 // pick returns a random kind of request.
 func (w *workload) pick(rng *rand.Rand) requestKind {
 	kind := readRequest
@@ -73,7 +75,8 @@ func scatter(i int) uint64 {
 // recordKey returns the 27-byte key of the i-th record. Consecutive records have unrelated keys, as in YCSB.
 func recordKey(i int) string { return fmt.Sprintf("user.%022d", scatter(i)) }
 
-// A driver runs workloads on an engine. Unlike in the other benchmarks, all goroutines share all keys.
+// A driver runs workloads on an engine. Unlike in the other benchmarks, several goroutines can
+// write a key at the same time.
 type driver struct {
 	*trial
 	popularity *zipfian
@@ -218,6 +221,9 @@ func (d *driver) scan(start string, limit int) error {
 	return nil
 }
 
+// finish verifies the records and closes the engine.
+func (d *driver) finish() error { return errors.Join(d.verify(), d.close()) }
+
 // verify checks that about a thousand records, initial and inserted ones, have one of their values.
 func (d *driver) verify() error {
 	for i := 0; i < len(d.keys); i += max(len(d.keys)/1000, 1) {
@@ -241,8 +247,9 @@ func (d *driver) isValueOf(record int, value []byte) bool {
 	return false
 }
 
-// tailLatency returns the 99.9th percentile. It sorts the slice.
-func tailLatency(latencies []time.Duration) time.Duration {
+// tailLatencies returns the 99.9th and 99.99th percentiles, by nearest rank. It sorts the slice.
+func tailLatencies(latencies []time.Duration) (p999, p9999 time.Duration) {
 	slices.Sort(latencies)
-	return latencies[int(int64(len(latencies)-1)*999/1000)]
+	last := len(latencies) - 1
+	return latencies[last-len(latencies)/1000], latencies[last-len(latencies)/10_000]
 }

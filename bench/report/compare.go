@@ -16,13 +16,16 @@ var summarized = []selection{
 	{"Put in memory, 8 goroutines", "Put/engine=kv/goroutines=8"},
 	{"Create in memory, 8 goroutines", "Create/engine=kv/goroutines=8"},
 	{"List all keys in order", "List/engine=kv/keys=all"},
-	{"List the 100 keys of a prefix", "List/engine=kv/keys=prefix"},
+	{"List the 100 keys of a prefix, always the same", "List/engine=kv/keys=prefix"},
+	{"List the 100 keys of a prefix, a thousand in turn", "List/engine=kv/keys=prefixes"},
 	{"Read all entries in order", "Scan/engine=kv"},
 	{"Read the initial entries of a watcher", "WatchStart/engine=kv"},
 	{"Put with 100 watchers", "Watch/engine=kv/watchers=100"},
 	{"Get from a directory, 1 goroutine", "FileGet/engine=kv/goroutines=1"},
-	{"Unsynced Put, 1 writer", "FilePut/engine=kv/sync=never/goroutines=1"},
-	{"Unsynced Put, 64 writers", "FilePut/engine=kv/sync=never/goroutines=64"},
+	{"Burst of unsynced Puts, 1 writer", "FilePut/engine=kv/sync=never/goroutines=1"},
+	{"Burst of unsynced Puts, 64 writers", "FilePut/engine=kv/sync=never/goroutines=64"},
+	{"Sustained unsynced Put, 1 writer", "Space/engine=kv/goroutines=1"},
+	{"Sustained unsynced Put, 64 writers", "Space/engine=kv/goroutines=64"},
 	{"Sustained unsynced Put at pebble's disk space, 1 writer", "Space/engine=kv-lazy/goroutines=1"},
 	{"Sustained unsynced Put at pebble's disk space, 64 writers", "Space/engine=kv-lazy/goroutines=64"},
 	{"Synced Put, 1 writer", "FilePut/engine=kv/sync=always/goroutines=1"},
@@ -32,11 +35,14 @@ var summarized = []selection{
 }
 
 // peerEngines are the engines that a user would choose instead of revkv. Baselines such as the map are not among them.
-var peerEngines = []string{"buntdb", "go-memdb", "bbolt", "pebble", "badger", "nats-server"}
+var peerEngines = []string{"buntdb", "go-memdb", "bbolt", "pebble", "pebble-write", "badger", "nats-server"}
 
 // find returns the key of the first timed benchmark that has all parts of a name.
-func (r *results) find(name string) (key, bool) {
-	at := slices.IndexFunc(r.keys, func(k key) bool { return k.unit == seconds && has(k.name, name) })
+func (r *results) find(name string) (key, bool) { return r.findUnit(name, seconds) }
+
+// findUnit is find for the figures of any unit.
+func (r *results) findUnit(name, unit string) (key, bool) {
+	at := slices.IndexFunc(r.keys, func(k key) bool { return k.unit == unit && has(k.name, name) })
 	if at < 0 {
 		return key{}, false
 	}
@@ -81,11 +87,16 @@ func (r *results) compare(k key) ([]comparison, error) {
 	return all, nil
 }
 
-// checkComplete fails if the summary or the chart names a benchmark that a complete run does not have.
+// checkComplete fails if a table or the chart names a benchmark that a complete run does not have.
 func (r *results) checkComplete() error {
 	for _, s := range slices.Concat(summarized, charted) {
 		if _, ok := r.find(s.name); !ok {
 			return fmt.Errorf("there is no benchmark %s", s.name)
+		}
+	}
+	for _, f := range keyFigures {
+		if _, ok := r.findUnit(f.name, f.unit); !ok && !has(f.name, coldFiles) {
+			return fmt.Errorf("there is no benchmark %s with the unit %s", f.name, f.unit)
 		}
 	}
 	return nil

@@ -1,0 +1,85 @@
+package main
+
+import "slices"
+
+// A keyFigure is a figure of revkv, and the engine with which it is compared.
+type keyFigure struct {
+	label, name, unit string
+	against           string // an engine, bestPeer or noPeer
+}
+
+const (
+	bestPeer = "best peer"
+	noPeer   = ""
+)
+
+const (
+	inMemory    = "YCSB/engine=kv/storage=memory"
+	inDirectory = "YCSB/engine=kv/storage=directory"
+	coldFiles   = "Cold" // only systems that can evict pages have this benchmark
+)
+
+// keyFigures are the rows of the second table: the cases that are hardest for revkv's design.
+var keyFigures = []keyFigure{
+	{"p99.9 of YCSB B in a directory, 8 goroutines", inDirectory + "/workload=B/goroutines=8", tailSeconds, "pebble"},
+	{"p99.9 of YCSB D in a directory, 8 goroutines", inDirectory + "/workload=D/goroutines=8", tailSeconds, "pebble"},
+	{"p99.9 of YCSB A in a directory, 1 goroutine", inDirectory + "/workload=A/goroutines=1", tailSeconds, "pebble"},
+	{"p99.9 of YCSB F in a directory, 1 goroutine", inDirectory + "/workload=F/goroutines=1", tailSeconds, "pebble"},
+	{"Bytes read from disk by a cold Get", coldFiles + "/engine=kv/read=get", bytesRead, "pebble"},
+	{"Cold scan of keys written in order, per entry", coldFiles + "/engine=kv/read=scan", seconds, "pebble"},
+	{"Cold range of keys written randomly, per entry", coldFiles + "/engine=kv/read=range", seconds, "pebble"},
+	{"YCSB E in memory, 1 goroutine", inMemory + "/workload=E/goroutines=1", seconds, bestPeer},
+	{"YCSB E in a directory, 1 goroutine", inDirectory + "/workload=E/goroutines=1", seconds, bestPeer},
+	{"Sustained unsynced Put at equal safety, 1 writer", "Space/engine=kv/goroutines=1", seconds, "pebble-write"},
+	{"Sustained unsynced Put at equal safety, 64 writers", "Space/engine=kv/goroutines=64", seconds, "pebble-write"},
+	{"Get in memory, 1 goroutine", "Get/engine=kv/goroutines=1", seconds, "map"},
+	{"Put in memory, 1 goroutine", "Put/engine=kv/goroutines=1", seconds, "map"},
+	{"Disk space of 2 kB JSON, times its size", "JSON/engine=kv/value=2kB/compression=off", diskPerByte, noPeer},
+	{"Disk space of 2 kB JSON, compressed", "JSON/engine=kv/value=2kB/compression=on", diskPerByte, "pebble"},
+	{"Disk space of 20 kB JSON, times its size", "JSON/engine=kv/value=20kB/compression=off", diskPerByte, noPeer},
+	{"Disk space of 20 kB JSON, compressed", "JSON/engine=kv/value=20kB/compression=on", diskPerByte, "pebble"},
+	{"Delivery and acknowledgement of a consumer", "Consumer/engine=connect", seconds, "nats-server"},
+}
+
+// writeKeyFigures writes the key figures that have been measured.
+func (r *results) writeKeyFigures(p printer) error {
+	var rows [][]string
+	for _, f := range keyFigures {
+		k, ok := r.findUnit(f.name, f.unit)
+		if !ok {
+			continue
+		}
+		cells, err := r.against(k, f.against)
+		if err != nil {
+			return err
+		}
+		rows = append(rows, slices.Concat([]string{f.label, r.median(k)}, cells))
+	}
+	if len(rows) == 0 {
+		return nil
+	}
+	p("## Key figures\n")
+	p("Tail latency, cold reads, scans and disk space, with the range of the rounds. Above 1, revkv is better.\n")
+	p.head("", "revkv", "ratio", "against")
+	for _, row := range rows {
+		p.row(row...)
+	}
+	p("")
+	return nil
+}
+
+// against returns two cells: the ratio to another engine, and its name. They are empty if that
+// engine has not been measured.
+func (r *results) against(k key, engine string) ([]string, error) {
+	if engine == bestPeer {
+		return r.againstBestPeer(k)
+	}
+	if r.figures[k.of(engine)] == nil {
+		return []string{"", ""}, nil
+	}
+	s, err := r.speed(k, k.of(engine))
+	if err != nil {
+		return nil, err
+	}
+	return []string{s.String(), engine}, nil
+}
