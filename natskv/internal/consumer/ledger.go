@@ -17,8 +17,9 @@ type delivery struct {
 	Count    uint64    `json:"count"`  // how often it has been delivered
 	Due      time.Time `json:"due"`    // when it joins the redelivery queue; wall clock only, as after a restart
 
-	ticket  uint64    // its order in the redelivery queue; 0 while its timer runs
-	expires time.Time // when a TTL removes the entry from the bucket; zero if none does
+	hasTimer bool      // it is in ledger.timers
+	ticket   uint64    // its order in the redelivery queue; 0 while its timer runs
+	expires  time.Time // when a TTL removes the entry from the bucket; zero if none does
 }
 
 func (d *delivery) isQueued() bool { return d.ticket != 0 }
@@ -72,8 +73,17 @@ func items(tree *btree.BTreeG[*delivery]) []*delivery {
 	return slices.Collect(func(yield func(*delivery) bool) { tree.Ascend(yield) })
 }
 
-// find returns the unacknowledged delivery of a revision. Most acknowledgements are for the oldest,
+// deleteFrom deletes a delivery from a tree. Most acknowledgements are for the oldest delivery,
 // which needs no search (BenchmarkConsumer).
+func deleteFrom(tree *btree.BTreeG[*delivery], d *delivery) {
+	if first, _ := tree.Min(); first == d {
+		tree.DeleteMin()
+		return
+	}
+	tree.Delete(d)
+}
+
+// find returns the unacknowledged delivery of a revision. It tries the oldest first.
 func (l *ledger) find(revision uint64) (d *delivery, ok bool) {
 	if oldest, ok := l.unacked.Min(); ok && oldest.Revision == revision {
 		return oldest, true
@@ -94,6 +104,7 @@ func (l *ledger) add(d *delivery) {
 func (l *ledger) schedule(d *delivery, due time.Time) {
 	l.unschedule(d)
 	d.Due = due.UTC()
+	d.hasTimer = true
 	l.timers.ReplaceOrInsert(d)
 }
 
@@ -110,10 +121,12 @@ func (l *ledger) enqueue(d *delivery) {
 
 func (l *ledger) unschedule(d *delivery) {
 	if d.isQueued() {
-		l.queue.Delete(d)
-	} else {
-		l.timers.Delete(d)
+		deleteFrom(l.queue, d)
 	}
+	if d.hasTimer {
+		deleteFrom(l.timers, d)
+	}
+	d.hasTimer = false
 	d.ticket = 0
 }
 
@@ -134,7 +147,7 @@ func (l *ledger) markExceeded(d *delivery) {
 // remove forgets a delivery, unacknowledged or exceeded.
 func (l *ledger) remove(d *delivery) {
 	l.unschedule(d)
-	l.unacked.Delete(d)
+	deleteFrom(l.unacked, d)
 	l.expiring.Delete(d)
 	delete(l.exceeded, d.Revision)
 	others := slices.DeleteFunc(l.byKey[d.Key], func(other *delivery) bool { return other == d })
