@@ -16,6 +16,7 @@ const (
 const (
 	inMemory    = "YCSB/engine=kv/storage=memory"
 	inDirectory = "YCSB/engine=kv/storage=directory"
+	evicting    = "Evict/engine=kv-evict/goroutines=1"
 	coldFiles   = "Cold" // only systems that can evict pages have this benchmark
 )
 
@@ -39,6 +40,10 @@ var keyFigures = []keyFigure{
 	{"Disk space of 20 kB JSON, times its size", "JSON/engine=kv/value=20kB/compression=off", diskPerByte, noPeer},
 	{"Disk space of 20 kB JSON, compressed", "JSON/engine=kv/value=20kB/compression=on", diskPerByte, "pebble"},
 	{"Delivery and acknowledgement of a consumer", "Consumer/engine=connect", seconds, "nats-server"},
+	{"Evicting Put in memory, against overwriting", evicting + "/storage=memory", seconds, "kv"},
+	{"Evicting Put with SyncNever", evicting + "/sync=never", seconds, "kv"},
+	{"Evicting Put with SyncEvery", evicting + "/sync=every", seconds, "kv"},
+	{"Evicting Put with SyncAlways", evicting + "/sync=always", seconds, "kv"},
 }
 
 // writeKeyFigures writes the key figures that have been measured.
