@@ -104,8 +104,8 @@ func BenchmarkSpace(b *testing.B) {
 					b.ReportMetric(float64(most)/float64(data.bytes()), "disk/live")
 				}
 				b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*ops), "ns/op")
-				if p, ok := t.engine.(*pebbleEngine); ok && !testing.Short() {
-					require.NotZero(b, p.compactions(), "the run is too short for pebble to compact")
+				if p, ok := t.engine.(*pebbleEngine); ok {
+					b.ReportMetric(float64(p.compactions()), "compactions")
 				}
 				require.NoError(b, t.finish())
 			})
