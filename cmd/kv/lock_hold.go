@@ -231,11 +231,16 @@ func (l *locker) bucketDeleted() error {
 	return causef(kv.ErrBucketNotFound, "bucket %s has been deleted", l.app.bucket)
 }
 
-// release releases the lease. Once the key has expired, retrying is of no use.
+// release releases the lease, and returns lease.ErrLost if the key no longer belongs to it. Once the
+// key has expired, retrying is of no use.
 func (l *locker) release() error {
 	ctx, cancel := context.WithTimeout(l.app.ctx, min(l.ttl, releaseTimeout)+l.app.wait)
 	defer cancel()
-	return l.lease.Release(ctx)
+	err := l.lease.Release(ctx)
+	if err == nil && l.notes.lastError() == lease.ErrLost { // Release only logs a changed key
+		return lease.ErrLost
+	}
+	return err
 }
 
 // A causedError has its own message, and a cause that determines the exit status.

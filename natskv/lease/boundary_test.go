@@ -4,7 +4,9 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"log/slog"
 	"math"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -126,7 +128,7 @@ func TestHolderHoldersAndKeyAgree(t *testing.T) {
 		"released": func(t *testing.T, h holder) { require.NoError(t, h.Release(t.Context())) },
 		"deleted": func(t *testing.T, h holder) {
 			require.NoError(t, h.bucket.Delete(t.Context(), "k"))
-			require.Equal(t, lease.ErrLost, h.Release(t.Context()))
+			require.NoError(t, h.Release(t.Context()))
 		},
 		"lost, then released": func(t *testing.T, h holder) {
 			h.cut.Store(true)
@@ -171,10 +173,49 @@ func TestHolderHoldersAndKeyAgree(t *testing.T) {
 	}
 }
 
+func TestReleaseKeepsTheHistory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := natskvtest.Bucket(t, jetstream.KeyValueConfig{LimitMarkerTTL: time.Minute, History: 10})
+		l, err := lease.Acquire(t.Context(), b, "k", lease.Options{Holder: "ann"})
+		require.NoError(t, err)
+		require.NoError(t, l.Release(t.Context()))
+		time.Sleep(time.Hour)
+		history, err := b.History(t.Context(), "k")
+		require.NoError(t, err)
+		require.Len(t, history, 2)
+		require.Equal(t, jetstream.KeyValueDelete, history[1].Operation())
+	})
+}
+
+func TestReleaseOfAChangedKeyIsLogged(t *testing.T) {
+	bubble(t, func(t *testing.T, b jetstream.KeyValue) {
+		var log strings.Builder
+		l, err := lease.Acquire(t.Context(), b, "k", lease.Options{Logger: slog.New(slog.NewTextHandler(&log, nil))})
+		require.NoError(t, err)
+		_, err = b.PutString(t.Context(), "k", firstLeaseValue)
+		require.NoError(t, err)
+		require.NoError(t, l.Release(t.Context()))
+		require.Contains(t, log.String(), lease.ErrLost.Error())
+		requireHolder(t, b, "old")
+	})
+}
+
+func TestReleaseDoesNotWaitForADistantDeadline(t *testing.T) {
+	bubble(t, func(t *testing.T, b jetstream.KeyValue) {
+		cut := new(atomic.Bool)
+		l, err := lease.Acquire(t.Context(), faults.Wrap(b, when(cut, faults.LoseRequest)), "k", lease.Options{TTL: time.Minute})
+		require.NoError(t, err)
+		cut.Store(true)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		require.ErrorIs(t, l.Release(ctx), context.DeadlineExceeded)
+		require.Equal(t, l.Expires(), time.Now())
+	})
+}
+
 func TestReleasedLeasesLeaveNothing(t *testing.T) {
 	for name, config := range map[string]jetstream.KeyValueConfig{
 		"marker TTL": {LimitMarkerTTL: time.Minute},
-		"history":    {LimitMarkerTTL: time.Minute, History: 10},
 		"bucket TTL": {TTL: time.Minute},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -3,6 +3,7 @@ package lease
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"strings"
 	"time"
@@ -156,11 +157,11 @@ func (c *client) isBucketDeleted(ctx context.Context) bool {
 	return isNotFound(err)
 }
 
-// diagnose replaces a transient error if its cause is that the bucket has been deleted. Requests
-// to such a bucket fail as they do during an outage.
+// diagnose adds the cause to a transient error if the bucket has been deleted. Requests to such a
+// bucket fail as they do during an outage.
 func (c *client) diagnose(ctx context.Context, err error) error {
 	if isTransient(err) && c.isBucketDeleted(ctx) {
-		return errBucketDeleted
+		return fmt.Errorf("%w (%w)", errBucketDeleted, err)
 	}
 	return err
 }

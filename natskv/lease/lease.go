@@ -46,7 +46,7 @@ type Options struct {
 type Lease struct {
 	value     []byte // unique to this lease
 	ttl       time.Duration
-	markerTTL time.Duration // 0 if the bucket does not support markers that expire
+	markerTTL time.Duration // of the purge marker of a release; 0 for a delete marker
 	token     uint64
 
 	ctx     context.Context // cancelled when the lease is released or lost
@@ -124,7 +124,7 @@ func (l *Lease) renewOnce() time.Time {
 	switch l.inspect(l.ctx, err) {
 	case advanced:
 		return l.renewAt()
-	case taken:
+	case taken, bucketDeleted:
 		l.revision = 0
 		l.cancel(ErrLost)
 	}
@@ -151,13 +151,14 @@ const (
 	advanced                // a renewal has succeeded without a response, and is now recorded
 	missing                 // the key has no value, unless the read was stale
 	taken                   // the key no longer belongs to the lease
+	bucketDeleted
 )
 
 // inspect reads the key after a write has failed with writeErr. A server of a cluster can respond
 // with an old state, so only a newer revision or a rejected write proves that the lease is lost.
 func (l *Lease) inspect(ctx context.Context, writeErr error) finding {
 	if hasNoStream(writeErr) && l.client.isBucketDeleted(ctx) {
-		return taken
+		return bucketDeleted
 	}
 	e, err := l.client.get(ctx)
 	own := err == nil && bytes.Equal(e.Value(), l.value)

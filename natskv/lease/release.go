@@ -12,12 +12,15 @@ import (
 // if the lease was already lost, and still deletes the key if no other write has changed it. After
 // any other error the lease expires by itself. A second Release of a released lease returns nil.
 //
-// Release retries transient errors until ctx is done, or for 15 seconds if ctx has no deadline. If
-// ctx is already done, as it often is during a shutdown, Release still tries for a third of the
-// TTL, up to 15 seconds.
+// If another client has changed the key since the last renewal, there is nothing to release. Release
+// then returns nil, and [Options.Logger] receives ErrLost.
 //
-// If the bucket has a LimitMarkerTTL, Release purges the key with a marker that expires after that
-// time. Otherwise it leaves a delete marker.
+// Release retries transient errors for 15 seconds, or if ctx has a later deadline, until the lease
+// expires. If ctx is already done, as it often is during a shutdown, Release still tries for a
+// third of the TTL, up to 15 seconds.
+//
+// Release leaves a delete marker. In a bucket with a LimitMarkerTTL that has neither a TTL nor a
+// history, it leaves a purge marker instead, which expires after that time.
 func (l *Lease) Release(ctx context.Context) error {
 	l.cancel(ErrReleased)
 	ctx, cancel := l.releaseContext(ctx)
@@ -44,13 +47,13 @@ func (l *Lease) releaseContext(ctx context.Context) (context.Context, context.Ca
 		return context.WithTimeout(ctx, l.releaseGrace())
 	}
 	if _, ok := ctx.Deadline(); ok {
-		return ctx, func() {}
+		return context.WithTimeout(ctx, max(patience, time.Until(l.Expires())))
 	}
 	return context.WithTimeout(ctx, patience)
 }
 
-// remove deletes the key if it still belongs to the lease. It returns ErrLost if it finds that
-// another client has changed the key.
+// remove deletes the key if it still belongs to the lease. It returns ErrLost if the bucket has been
+// deleted.
 func (l *Lease) remove(ctx context.Context) error {
 	select {
 	case l.writing <- struct{}{}:
@@ -76,8 +79,12 @@ func (l *Lease) remove(ctx context.Context) error {
 		switch {
 		case found == advanced:
 			continue
+		case found == bucketDeleted:
+			l.revision = 0
+			return ErrLost
 		case found == taken, found == missing && isConflict(err):
-			return l.disown()
+			l.disown()
+			return nil
 		case !isConflict(err) && !isTransient(err):
 			return err
 		}
@@ -90,14 +97,13 @@ func (l *Lease) remove(ctx context.Context) error {
 	return nil
 }
 
-// disown records that the key no longer belongs to the lease, and returns ErrLost unless a release
-// of this lease can be the cause.
-func (l *Lease) disown() error {
+// disown records that the key no longer belongs to the lease, and logs that unless a release of
+// this lease can be the cause.
+func (l *Lease) disown() {
 	l.revision = 0
-	if l.mayBeDeleted {
-		return nil
+	if !l.mayBeDeleted {
+		l.client.warn("lease: the key was changed before the release", ErrLost)
 	}
-	return ErrLost
 }
 
 // writeMarker deletes the key, on condition that its revision is that of the lease.
