@@ -153,7 +153,7 @@ func (a *app) connectOptions() (backend.ConnectOptions, error) {
 	o := a.connection
 	o.URL = a.serverAddress()
 	o.DefaultURL = os.Getenv(envServer)
-	o.Follow = a.is("ui") || a.is("watch")
+	o.Follow = a.is("ui") || a.is("watch") || a.is("lock")
 	if err := checkAddress(o.URL); err != nil {
 		return o, err
 	}

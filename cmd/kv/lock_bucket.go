@@ -32,7 +32,7 @@ func (l *locker) openBucket(ctx context.Context) error {
 		l.bucket = backend.DirectoryLock(l.openDirectory, a.bucket, backend.Lock{Holder: l.holder, TTL: l.ttl})
 		return nil
 	}
-	server, err := l.connect()
+	server, err := a.dial()
 	if err != nil {
 		return err
 	}
@@ -46,26 +46,6 @@ func (l *locker) openBucket(ctx context.Context) error {
 	}
 	l.bucket = b.Lock(backend.Lock{Holder: l.holder, TTL: l.ttl})
 	return nil
-}
-
-// connect returns a connection that is restored after any outage.
-func (l *locker) connect() (*backend.Server, error) {
-	options, err := l.app.connectOptions()
-	if err != nil {
-		return nil, err
-	}
-	options.Follow = true
-	server, err := backend.Connect(options)
-	if err == nil {
-		return server, nil
-	}
-	// The error of dial has advice, and no secrets.
-	other, dialErr := l.app.dial()
-	if dialErr != nil {
-		return nil, dialErr
-	}
-	_ = other.Close() // it has no replicas to remove
-	return backend.Connect(options)
 }
 
 // chooseTTL sets the TTL that the bucket will apply, and says so if it is not the requested one.
