@@ -15,10 +15,11 @@ import (
 // such as an access token, and are ignored.
 var parameters = []string{"prefix", "after", "limit", "revision", "history", "undo"}
 
-// switches are the parameters that need no value, and switchValues the values that they may have.
+// switches are the parameters that apply whatever their value, and negations the values that ask for
+// the opposite.
 var (
-	switches     = []string{"history", "undo"}
-	switchValues = []string{"", "1", "true", "yes", "on"}
+	switches  = []string{"history", "undo"}
+	negations = []string{"0", "false", "no", "off"}
 )
 
 // parseQuery returns the query of r. A malformed pair is an error, because the result would be
@@ -48,19 +49,21 @@ func namesParameter(pair string) bool {
 	return false
 }
 
-// checkQuery rejects each parameter and each value that the route would ignore.
+// checkQuery rejects each parameter and each value that the route would ignore. An empty value counts
+// as absent, except in a switch.
 func (rt route) checkQuery(query url.Values) error {
 	for _, name := range parameters {
 		value := query.Get(name)
 		differs := func(other string) bool { return other != value }
+		isSwitch := slices.Contains(switches, name)
 		switch {
-		case !query.Has(name):
-		case !slices.Contains(rt.parameters, name):
-			return badRequestf("the parameter %q does not apply to %s", name, rt.name)
 		case slices.ContainsFunc(query[name], differs):
 			return badRequestf("the parameter %q has several values", name)
-		case slices.Contains(switches, name) && !slices.Contains(switchValues, strings.ToLower(value)):
-			return badRequestf("the parameter %q takes no value", name)
+		case !query.Has(name), value == "" && !isSwitch:
+		case !slices.Contains(rt.parameters, name):
+			return badRequestf("the parameter %q does not apply to %s", name, rt.name)
+		case isSwitch && slices.Contains(negations, strings.ToLower(value)):
+			return badRequestf("the parameter %q cannot be turned off: omit it", name)
 		}
 	}
 	return nil
