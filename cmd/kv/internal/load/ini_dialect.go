@@ -25,7 +25,8 @@ var iniDialects = []iniDialect{
 		sections: regexp.MustCompile(`(?i)^(?:advice|alias|apply|blame|branch|color|column|commit|core|credential|delta|diff|difftool|` +
 			`extensions|fetch|filter|format|gc|github|gpg|grep|gui|help|https?|include|includeIf|init|interactive|lfs|log|maintenance|merge|` +
 			`mergetool|pack|pager|pretty|protocol|pull|push|rebase|receive|remote|rerere|safe|sendemail|stash|status|submodule|tag|url|user)(?: |$)`),
-		evidence: regexp.MustCompile(`(?m)^\t[\w-]+ = |^\[\w+ ".*"\]`), // as git writes them
+		evidence: regexp.MustCompile(`(?mi)^\[(?:branch|credential|diff|difftool|filter|includeIf|merge|mergetool|remote|submodule|url) ".*"\]|` +
+			`^\[(?:alias|core|init|pull|push|rebase|rerere)\]\n\t|^\t(?:email|signingkey|gpgsign|helper|sslVerify|conflictstyle|ui) = `),
 	},
 	{
 		name: "systemd", value: (*iniParser).systemdValue,

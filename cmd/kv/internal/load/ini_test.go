@@ -19,8 +19,6 @@ func TestGitConfig(t *testing.T) {
 		"comments":     {text: "[core]\n\ta = 1;c\n\tb = x#c\n\tc = \" # \" ; c\n", want: "core.a=1\ncore.b=x\ncore.c= # \n"},
 		"continuation": {text: "[alias]\n\ta = \"!f() { \\\n  x; }\"\n\tb = y\\\nz\n", want: "alias.a=!f() {   x; }\nalias.b=yz\n"},
 		"indentation":  {text: "[user]\nname = a\n\temail = b\n\t\tbare\n  [core]\n", want: "user.name=a\nuser.email=b\nuser.bare=true\ncore={}\n"},
-		"open quote":   {text: "[core]\n\ta = \"x\n\tb = 1\n", err: "line 2: the quote is not closed"},
-		"Windows path": {text: "[core]\n\ta = C:\\data\n", err: "line 2: the value has an escape that git rejects"},
 	}
 	checkFlattened(t, cases, "home/.gitconfig", "repo/.git/config", "saved.ini", "")
 }
@@ -42,9 +40,21 @@ func TestPHPConfig(t *testing.T) {
 		"escapes":       {text: "[PHP]\na = \"\\\"\\\\\\n\"\nb = \"C:\\php\\\"\nc = '\\\\;'\nd = On\n", want: "PHP.a=\"\\\\n\nPHP.b=C:\\php\\\nPHP.c=\\\\;\nPHP.d=On\n"},
 		"concatenation": {text: "[PHP]\na = \"x \" y \"z\"\n", want: "PHP.a=x yz\n"},
 		"several lines": {text: "[PHP]\na = \"x\n; y\n  b = z\"\n  c = 1\n", want: "PHP.a=x\n; y\n  b = z\nPHP.c=1\n"},
-		"open quote":    {text: "[PHP]\na = \"x\nb = 1\n", err: "line 2: the quote is not closed"},
 	}
 	checkFlattened(t, cases, "php.ini", "php.ini-production", "saved.ini", "")
+}
+
+func TestInvalidInItsDialect(t *testing.T) {
+	for _, c := range []struct{ name, text, want, note string }{
+		{".gitconfig", "[core]\n\ta = \"x\n\tb = 1\n", "core.a=\"x\ncore.b=1\n", "line 2: the quote is not closed"},
+		{"app.ini", "[core]\n\ta = x#y\n\tb = C:\\data\n", "core.a=x#y\ncore.b=C:\\data\n", "line 3: the value has an escape"},
+		{"php.ini", "[PHP]\na = O'Brien\n", "PHP.a=O'Brien\n", "line 2: the quote is not closed"},
+	} {
+		got, notes, err := read(c.name, c.text, flatten)
+		require.NoError(t, err)
+		require.Equal(t, c.want, got)
+		require.Contains(t, strings.Join(notes, "\n"), c.note)
+	}
 }
 
 // checkFlattened runs cases with Flatten under several file names.
@@ -96,6 +106,7 @@ func TestUnknownINIDialect(t *testing.T) {
 func TestCommonSectionNames(t *testing.T) {
 	checkCases(t, "app.ini", map[string]configCase{
 		"user":    {text: "[user]\ncolor = #fff\nhome = C:\\ann\n", options: flatten, want: "user.color=#fff\nuser.home=C:\\ann\n"},
+		"tabs":    {text: "[http]\n\tsecret = a#b\n[log]\n\tdir = C:\\tmp\n", options: flatten, want: "http.secret=a#b\nlog.dir=C:\\tmp\n"},
 		"Service": {text: "[Service]\nPort=80 ; c\n", options: flatten, want: "Service.Port=80\n"},
 	})
 }
@@ -116,7 +127,7 @@ func TestSettingsAreNotTables(t *testing.T) {
 	require.ErrorContains(t, err, "looks like INI")
 }
 
-// Random values are accepted exactly if git accepts them, and are the same.
+// Random values are read as git reads them, and reported if git rejects them.
 func TestINIAgreesWithGit(t *testing.T) {
 	if _, err := exec.LookPath("git"); err != nil {
 		t.Skip("needs git")
@@ -133,9 +144,10 @@ func TestINIAgreesWithGit(t *testing.T) {
 		text := fmt.Sprintf("[a]\nb = %s\n\n", value)
 		require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
 		want, invalid := exec.Command("git", "config", "--file", file, "a.b").Output()
-		got, _, err := read(file, text, flatten)
-		require.Equal(t, invalid == nil, err == nil, "%q: %v", value, err)
-		if err == nil {
+		got, notes, err := read(file, text, flatten)
+		accepted := err == nil && !strings.Contains(strings.Join(notes, "\n"), "would reject")
+		require.Equal(t, invalid == nil, accepted, "%q: %v", value, err)
+		if accepted {
 			require.True(t, strings.HasPrefix(got, "a.b="+string(want)), "%q: %q, not %q", value, got, want)
 		}
 	}

@@ -2,33 +2,42 @@ package load
 
 import (
 	"bytes"
-	"fmt"
+	"errors"
 	"regexp"
 	"runtime/debug"
 	"runtime/metrics"
 )
 
-// maxNodes limits the names and values of a YAML, TOML or INI file. Each takes about 300 bytes of
-// memory, and as few as two in the file.
-const maxNodes = 3_000_000
+// A file that is parsed whole can need 200 times its size in memory, and the Go runtime crashes if
+// that is not available. So parsers charge each node to a budget.
 
-var errTooManyNodes = fmt.Errorf("the file has more than %d million names and values, the limit for parsing it whole: "+
-	"use JSON Lines or CSV for larger data", maxNodes/1_000_000)
+// The memory that a name or a value takes at the peak of parsing, in bytes.
+const (
+	nodeCost = 350 // in YAML, TOML and INI
+	// jsonValueCost is less, because no library builds a tree first.
+	jsonValueCost = 250
+)
 
-// maxJSONValues limits a JSON file that is parsed whole. Its values take less memory, because no
-// library builds a tree first.
-const maxJSONValues = 5_000_000
+var errOutOfMemory = errors.New("the file has too many names and values to parse it whole in the available memory: " +
+	"use JSON Lines or CSV for larger data")
 
-var errTooManyValues = fmt.Errorf("the file has more than %d million values, the limit for --select: "+
-	"extract the subtree first, for example with jq", maxJSONValues/1_000_000)
+// A budget is the number of bytes that a parser may still use.
+type budget int64
 
-// A nodeCount is the number of names and values that a parser has read.
-type nodeCount int
+// newBudget returns the budget for parsing a file. Small files are always parsed.
+func (f *File) newBudget() budget {
+	const minimum = 64 << 20
+	if f.memory > 0 {
+		return f.memory
+	}
+	return budget(max(availableMemory(), minimum))
+}
 
-func (c *nodeCount) add(n nodeCount) error {
-	*c += n
-	if *c > maxNodes {
-		return errTooManyNodes
+// spend returns errOutOfMemory if the budget is exceeded.
+func (b *budget) spend(cost budget) error {
+	*b -= cost
+	if *b < 0 {
+		return errOutOfMemory
 	}
 	return nil
 }
@@ -49,28 +58,26 @@ func collectEagerly(content []byte) (restore func()) {
 // decimal fractions.
 var tomlOpaque = regexp.MustCompile(`"""(?s:\\.|.)*?"{3,5}|'''(?s:.)*?'{3,5}|"(?:[^"\\\n]|\\.)*"|'[^'\n]*'|#.*|[0-9]+\.[0-9]+`)
 
-// checkTOMLNodes rejects a file with too many nodes. It estimates them from the punctuation,
+// checkTOMLNodes rejects a file that exceeds a budget. It estimates the nodes from the punctuation,
 // because the library parses an array of any size in one call.
-func checkTOMLNodes(content []byte) error {
-	estimate := func(text []byte) (nodes int) {
+func checkTOMLNodes(content []byte, available budget) error {
+	estimate := func(text []byte) (cost budget) {
 		for _, mark := range []string{",", ".", "[", "{", "=", "="} { // = joins a name and a value
-			nodes += bytes.Count(text, []byte(mark))
+			cost += nodeCost * budget(bytes.Count(text, []byte(mark)))
 		}
-		return nodes
+		return cost
 	}
-	if estimate(content) > maxNodes && estimate(tomlOpaque.ReplaceAll(content, nil)) > maxNodes {
-		return errTooManyNodes
+	if estimate(content) > available && estimate(tomlOpaque.ReplaceAll(content, nil)) > available {
+		return errOutOfMemory
 	}
 	return nil
 }
 
-// maxYAMLAllocation is more than the library allocates for maxNodes nodes.
-const maxYAMLAllocation = 300 * maxNodes
-
-// A meteredReader fails once the program has allocated maxYAMLAllocation bytes. The library builds
-// a whole document before its nodes can be counted, and only its input can interrupt it.
+// A meteredReader fails once the program has allocated a budget for one document. The YAML library
+// builds a whole document before its nodes can be counted, and only its input can interrupt it.
 type meteredReader struct {
 	input     *bytes.Reader
+	limit     budget
 	start     uint64 // the allocations of the program when the current document began
 	exhausted bool
 }
@@ -85,9 +92,9 @@ func totalAllocated() uint64 {
 func (r *meteredReader) startDocument() { r.start = totalAllocated() }
 
 func (r *meteredReader) Read(p []byte) (int, error) {
-	if totalAllocated()-r.start > maxYAMLAllocation {
+	if budget(totalAllocated()-r.start) > r.limit {
 		r.exhausted = true
-		return 0, errTooManyNodes
+		return 0, errOutOfMemory
 	}
 	return r.input.Read(p)
 }

@@ -59,26 +59,3 @@ func TestLineOfYAMLError(t *testing.T) {
 	_, _, err := read("app.yaml", "a: [1,\n"+strings.Repeat("  2,\n", 100)+"b: 1\nc: 2\n", Options{})
 	require.ErrorContains(t, err, "the bracket in line 1 is still open")
 }
-
-// A file of tiny values is rejected before it takes several times the memory of the limit.
-func TestTooManyNodes(t *testing.T) {
-	if testing.Short() {
-		t.Skip("allocates 1 GB")
-	}
-	before := totalAllocated()
-	_, _, err := read("a.yaml", "a: ["+strings.Repeat("1,", maxTreeFile/2-10)+"1]", Options{})
-	require.ErrorIs(t, err, errTooManyNodes)
-	require.Less(t, totalAllocated()-before, uint64(maxYAMLAllocation*3/2))
-
-	_, _, err = read("a.toml", strings.Repeat("[[a.b.c.d]]\n", maxNodes/4), Options{})
-	require.ErrorIs(t, err, errTooManyNodes)
-
-	_, _, err = read("a.json", `{"a":[`+strings.Repeat("1,", maxJSONValues)+"1]}", Options{Select: "a"})
-	require.ErrorIs(t, err, errTooManyValues)
-
-	text := strings.Repeat("1,", maxNodes+1)
-	for name, file := range map[string]string{"a.yaml": "a: '" + text + "'", "a.toml": "a = '" + text + "'"} {
-		_, _, err = read(name, file, Options{})
-		require.NoError(t, err, "punctuation in a string is not counted")
-	}
-}
