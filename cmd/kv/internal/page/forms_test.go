@@ -243,6 +243,23 @@ func TestForms(t *testing.T) {
 		u.hasFocus("textarea[dir=rtl]")
 	})
 
+	t.Run("a very long value is replaced with a file, or edited on request", func(t *testing.T) {
+		u := newUser(t, browser, "&key=long", "long", strings.Repeat("a line of text\n", 34_000))
+		u.click("Edit")
+		u.shows("the editor can freeze the page")
+		u.until(`selector => !document.querySelector(selector)`, "textarea")
+		u.click("Edit here")
+		u.until(`selector => document.querySelector(selector)?.value.length > 500000`, "textarea")
+		u.click("Cancel")
+
+		file := filepath.Join(t.TempDir(), "long")
+		require.NoError(t, os.WriteFile(file, []byte("short"), 0o600))
+		u.shows("Replace with a file")
+		u.do(chromedp.SetUploadFiles(chromedp.CSS("input[type=file]"), []string{file}))
+		u.shows("Replaced long.")
+		require.Equal(t, "short", string(u.newest("long").Value))
+	})
+
 	t.Run("edit, while the key is changed, deleted and removed", func(t *testing.T) {
 		u := newUser(t, browser, "&key=color", "color", "red")
 		u.click("Edit")

@@ -151,6 +151,7 @@ function valuePane(now, newest) {
   if (!value) return h('p', { class: 'quiet' }, 'Loading…')
   const raw = address('raw', { bucket: route.bucket, key: route.key, revision: now.revision })
   const isText = value.views.includes('text')
+  const isLong = value.cut || state.full
   const write = writeAttributes()
   return h('section', { 'data-id': 'value', 'aria-label': 'Value' },
     h('div', { class: 'line tools' },
@@ -158,7 +159,8 @@ function valuePane(now, newest) {
         button(viewNames[view], () => reloadWith({ view }), { 'aria-pressed': String(view === value.view) }))),
       h('span', { class: 'quiet' }, size(value.size)),
       route.at > 0 && now !== newest && button('Restore this value', () => actions.restore(now, newest), write),
-      !route.at && (isText ? button('Edit', edit, { ...write, accesskey: 'e' }) : uploadButton(newest)),
+      !route.at && isText && button('Edit', edit, { ...write, accesskey: 'e' }),
+      !route.at && (!isText || isLong || !value.editable) && uploadButton(newest),
       !route.at && button('TTL…', () => { location.hash = link({ pane: 'ttl' }) }, { ...write, 'data-id': 'ttl' }),
       !route.at && button('Delete', () => actions.remove(newest), { ...write, 'data-id': 'delete' }),
       h('a', { href: raw, download: route.key, class: 'button' }, 'Save as file')),
@@ -172,7 +174,7 @@ function valuePane(now, newest) {
       value.view !== 'bytes' && !state.full && button('Show more', () => reloadWith({ full: true }))))
 }
 
-/** uploadButton replaces a binary value. @param {Revision} newest */
+/** uploadButton replaces a value that the editor cannot take, or only slowly. @param {Revision} newest */
 function uploadButton(newest) {
   /** @param {Event} event */
   const onchange = event => {

@@ -26,6 +26,11 @@ export function create() {
   location.hash = link({ key: '', at: 0, pane: 'new' })
 }
 
+/** The length of text from which a browser stalls for a second or more to fill a text area. */
+const slowLength = 500_000
+const slowQuestion = 'This value is so long that the editor can freeze the page for many seconds. ' +
+  'To use another editor, choose Save as file, and then Replace with a file.'
+
 /** edit starts editing the value that the page shows. */
 export function edit() {
   const { route: { bucket, key }, value } = state
@@ -37,14 +42,16 @@ export function edit() {
   }
   void attempt(async () => {
     const full = await api.readValue({ bucket, key, revision, view: view === 'json' ? 'json' : 'text', full: '' })
-    startDraft(bucket, key, revision, full)
+    const run = () => startDraft(bucket, key, revision, full)
+    if (full.cut || full.text.length <= slowLength) run()
+    else set({ question: { text: slowQuestion, action: { label: 'Edit here', run } } })
   })
 }
 
 /** @param {string} bucket @param {string} key @param {number} last @param {api.Value} value */
 function startDraft(bucket, key, last, value) {
   if (value.cut || !value.editable) {
-    set({ notice: { text: 'This value is too long to edit here, or has mixed line endings. Use kv put.' } })
+    set({ notice: { text: 'This value is too long to edit here, or has mixed line endings. Save it as a file, edit that, and replace the value with it.' } })
     return
   }
   const text = value.text.replaceAll('\r\n', '\n')
