@@ -139,6 +139,7 @@ func (a *app) dial() (*backend.Server, error) {
 		server, err = backend.Connect(fallback)
 	}
 	if err == nil {
+		a.noteIgnoredAddress(options, server)
 		return server, nil
 	}
 	err = fmt.Errorf("cannot connect to %s: %w", a.where(), err)
@@ -146,6 +147,15 @@ func (a *app) dial() (*backend.Server, error) {
 		return nil, hint(err, "%s", advice)
 	}
 	return nil, err
+}
+
+// noteIgnoredAddress says once that a context has overridden KV_SERVER, unlike in the nats tool.
+func (a *app) noteIgnoredAddress(o backend.ConnectOptions, server *backend.Server) {
+	if a.notedAddress || o.URL != "" || o.DefaultURL == "" || server.HasAddress(o.DefaultURL) {
+		return
+	}
+	a.notedAddress = true
+	a.ui.Remarkf("Note: the address of the context overrides %s; --server overrides both", envServer)
 }
 
 // connectOptions combines the flags and the environment, and checks the result.

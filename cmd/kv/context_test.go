@@ -124,6 +124,7 @@ func TestVariablesWithContext(t *testing.T) {
 	t.Setenv(envServer, notAServer(t))
 	t.Setenv(envPassword, "secret2")
 	requireConnects(t, map[string]any{"url": url, "user": "ann", "password": "secret"})
+	require.Contains(t, runWith(t, nil, "ls --context c").err, "the address of the context overrides KV_SERVER")
 
 	t.Setenv(envPassword, "secret")
 	requireConnects(t, map[string]any{"url": url, "user": "ann"})
@@ -133,6 +134,7 @@ func TestVariablesWithContext(t *testing.T) {
 	requireConnects(t, map[string]any{"url": url})
 	t.Setenv(envServer, url)
 	requireConnects(t, map[string]any{"description": "no address"})
+	require.NotContains(t, runWith(t, nil, "ls --context c").err, "overrides")
 }
 
 func TestInboxPrefix(t *testing.T) {

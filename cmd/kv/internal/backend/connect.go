@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -165,6 +166,13 @@ func checkServers(list string) error {
 }
 
 func splitServers(list string) []string { return strings.Fields(strings.ReplaceAll(list, ",", " ")) }
+
+// HasAddress reports whether the connection was made with the given addresses.
+func (s *Server) HasAddress(list string) bool {
+	return slices.EqualFunc(s.conn.Opts.Servers, splitServers(list), func(a, b string) bool {
+		return strings.TrimPrefix(a, "nats://") == strings.TrimPrefix(b, "nats://")
+	})
+}
 
 // newServer returns the backend for a connection. Requests get the timeout of the connection.
 func newServer(conn *nats.Conn, apiPrefix string, follow bool) (*Server, error) {
