@@ -20,7 +20,6 @@ import (
 func TestBackupKeepsSettingsOfStream(t *testing.T) {
 	ctx := t.Context()
 	stream := natskv.StreamOfConfig(kv.Config{Bucket: "B", History: 1, MaxBytes: -1, MaxValueSize: -1})
-	stream.Replicas = 3
 	stream.AllowAtomicPublish = true
 	stream.AllowMsgTTL = true
 	stream.Metadata["_nats.req.level"] = "2"
@@ -41,13 +40,15 @@ func TestBackupKeepsSettingsOfStream(t *testing.T) {
 	require.NoError(t, json.Unmarshal(data, &backup))
 	require.Equal(t, stream, backup.Config)
 	require.Equal(t, stream, natskv.StreamOfConfig(imported(t, dir).Config()))
+}
 
-	// Clients see one replica, so they can send the configuration back.
-	client, err := natskv.New(db).KeyValue(ctx, "B")
+// A program creates its bucket at each start, also in a directory that holds a copy from a cluster.
+func TestReplicasLeaveNoMetadata(t *testing.T) {
+	stream := natskv.StreamOfConfig(kv.Config{Bucket: "B"})
+	stream.Replicas = 3
+	cfg, err := natskv.ConfigOfStream(stream)
 	require.NoError(t, err)
-	status, err := client.Status(ctx)
-	require.NoError(t, err)
-	require.Equal(t, 1, status.Config().Replicas)
+	require.Empty(t, cfg.Metadata)
 }
 
 func TestConfigOfOtherStream(t *testing.T) {

@@ -85,7 +85,7 @@ var streamRows = map[string]struct {
 // streamSettingsWithoutRow says why a setting of a stream has no row.
 var streamSettingsWithoutRow = map[string]string{
 	"name":              "it is the name of the bucket",
-	"num_replicas":      "it needs a cluster: see TestReplicasArePreserved",
+	"num_replicas":      "it needs a cluster: see TestReplicasArePreservedOrReported",
 	"mirror":            "it excludes subjects: see TestMirrorIsPreservedOrReported",
 	"mirror_direct":     "it needs a mirror",
 	"sealed":            "a stream cannot be created with it, or changed afterwards",
@@ -421,7 +421,7 @@ func updateBucket(p *place, bucket string) {
 	})
 }
 
-func TestReplicasArePreserved(t *testing.T) {
+func TestReplicasArePreservedOrReported(t *testing.T) {
 	origin := newDirectory(t)
 	origin.kv("add", "B")
 	backup, _ := origin.backUp("B")
@@ -430,26 +430,19 @@ func TestReplicasArePreserved(t *testing.T) {
 	require.NoError(t, err)
 	edited := strings.NewReplacer(`"num_replicas": 1`, `"num_replicas": 3, "setting_of_newer_server": 5`).Replace(string(text))
 	require.NoError(t, os.WriteFile(description, []byte(edited), 0o600))
-	replicas := func(p *place) any {
-		dir, _ := p.backUp("B")
-		backup, err := readBackupDescription(dir)
-		require.NoError(t, err)
-		return backup.Config["num_replicas"]
-	}
 
-	work, copied := newDirectory(t), newDirectory(t)
-	require.Contains(t, work.restore("B", backup), "the setting setting_of_newer_server from 5 to none")
-	work.kv("edit", "B", "--metadata", "a=1", "--compress")
-	routes["export and import"](work, copied, "B")
-	url, stop := serve(t, copied.dir)
-	succeeded(t, runOn(t, url, "", "edit", "B", "--description", "served alone"))
-	stop()
-	require.Equal(t, json.Number("3"), replicas(copied))
+	work := newDirectory(t)
+	said := work.restore("B", backup)
+	require.Contains(t, said, "the setting setting_of_newer_server from 5 to none")
+	require.Contains(t, said, "the backup has 3 replicas")
+	work.kv("add", "B") // the configuration is the same
+	again, _ := work.backUp("B")
+	written, err := readBackupDescription(again)
+	require.NoError(t, err)
+	require.Equal(t, 1, written.replicas(), "a single server can restore it")
 
-	said := routes["export and import"](work, newServer(t), "B")
-	require.Contains(t, said, "the setting num_replicas from 3 to 1")
-	work.kv("edit", "B", "--replicas", "1")
-	require.Equal(t, json.Number("1"), replicas(work))
+	said = newServer(t).kv("import", backup).err
+	require.Contains(t, said, "the import changes the setting num_replicas from 3 to 1")
 }
 
 func TestMirrorIsPreservedOrReported(t *testing.T) {

@@ -160,13 +160,11 @@ func writeFiles(s *Snapshot, dir string) error {
 	if err != nil {
 		return err
 	}
-	description := s.Describe(&usage, 0)
-	description.Config.Replicas = streamcfg.ServerConfig(&s.config).Replicas
 	pending := filepath.Join(dir, pendingConfigName)
 	err = createFile(pending, func(w io.Writer) error {
 		e := json.NewEncoder(w)
 		e.SetIndent("", "  ")
-		return e.Encode(description)
+		return e.Encode(s.Describe(&usage, 0))
 	})
 	if err != nil {
 		return err

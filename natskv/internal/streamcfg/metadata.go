@@ -22,10 +22,6 @@ const (
 	settingsKey    = privatePrefix + "stream"           // Settings in JSON
 	limitTTLKey    = privatePrefix + "limit-marker-ttl" // as requested, if not in whole seconds
 
-	// originReplicasKey is the number of replicas, if above 1, of the stream that the bucket was
-	// copied from. It applies when the bucket returns to a server; clients of natskv never see it.
-	originReplicasKey = privatePrefix + "origin-replicas"
-
 	memoryStorage = "memory"
 	s2Compression = "s2"
 )

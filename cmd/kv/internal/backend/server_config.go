@@ -171,11 +171,11 @@ func (b *Remote) request(ctx context.Context, api string, body []byte) (Settings
 // Import creates a bucket with the configuration of a local one, including the settings in its
 // metadata, and calls fill to write its revisions. It omits the settings that the server rejects:
 // compare [Remote.Settings] to find them.
-func (s *Server) Import(ctx context.Context, cfg kv.Config, fill func(*Remote) error) error {
+func (s *Server) Import(ctx context.Context, cfg kv.Config, opts []BucketOption, fill func(*Remote) error) error {
 	if err := checkForServer(cfg); err != nil {
 		return err
 	}
-	wanted := natskv.StreamOfConfig(cfg)
+	wanted := WithOptions(natskv.StreamOfConfig(cfg), opts)
 	cfg.Metadata = UserMetadata(cfg.Metadata)
 	b, err := s.createPlaced(ctx, natskv.StreamOfConfig(cfg), wanted)
 	if err != nil {
