@@ -80,6 +80,8 @@ func TestUnknownINIDialect(t *testing.T) {
 		{"a = x \\\n  y \\\n  z\nb = 1", "a=x   y   z\nb=1", `line 1: the \ at its end joins`},
 		{"a = x,\\\nb = 1", "a=x,\\\nb=1", `line 1: the \ at the end of a line stays`},
 		{"a =\n  x \\\n  y", "a=\nx \\\ny", `line 1: the \ at the end of a line stays`},
+		{"a = C:\\x\\\n  D:\\", "a=C:\\x\\\nD:\\", `line 1: the \ at the end of a line stays`},
+		{"a = \"5\nb = 7\"", "a=\"5\nb=7\"", "line 1: the quotes stay"},
 		{"a = 1\n\tb = 2", "a=1\nb = 2", "line 2 continues the value in line 1"},
 		{"a =\n  [b]", "a=\n[b]", "line 2 continues the value in line 1"},
 		{"a = \"x\ny\"\nb = 1", "a=x\ny\nb=1", "line 1: the quoted value continues until line 2"},
@@ -121,6 +123,9 @@ func TestSettingsAreNotTables(t *testing.T) {
 		"other comments":  {text: "// Owner, group\nuser = web\n// Address, port\nlisten = 9000\n", err: "the format is not recognised"},
 		"table, index":    {text: ";name;url\n0;a;x?y=1\n1;b;z\n", options: Options{Value: "url"}, want: "a=x?y=1\nb=z\n"},
 		"table, column B": {text: ";key;value\n;a;x=1\n", want: "a=x=1\n"},
+		"table, sep=":     {text: "sep=;\n;key;value\n;a;1\n", want: "a=1\n"},
+		"table, titles":   {text: "Name: x;;\nDate: y;;\n;;\nkey;value;c\na;1;\n", want: "a=1\n"},
+		"table, note":     {text: "Name: x;\nDate: y;\n;\nkey;value\na;1\n", want: "a=1\n"},
 		"quoted in .env":  {text: "A='\n; x\n'\n", want: "A=\n; x\n\n"},
 	})
 	_, _, err := read("pool.csv", "; Owner\nuser = web\n; Address\nlisten = 9000\n", Options{})

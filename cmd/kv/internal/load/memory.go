@@ -15,7 +15,7 @@ import (
 const (
 	nodeCost = 350 // in YAML, TOML and INI
 	// jsonValueCost is less, because no library builds a tree first.
-	jsonValueCost = 250
+	jsonValueCost = 200
 )
 
 var errOutOfMemory = errors.New("the file has too many names and values to parse it whole in the available memory: " +
