@@ -112,6 +112,8 @@ func (c *command) checkSeparator() error {
 		case isFlagWord(line[i]):
 		case position < commandPosition:
 			position++
+		case isSeparatedProgram(line[i:]):
+			return nil
 		case slices.ContainsFunc(line[i:], isFlagWord):
 			return errors.New("a command with flags needs -- before it, and the flags of kv come first: kv " +
 				quoted(slices.Concat(line[:i], []string{"--"}, line[i:])...))
@@ -120,6 +122,12 @@ func (c *command) checkSeparator() error {
 		}
 	}
 	return nil
+}
+
+// isSeparatedProgram reports whether "--" stands between a program and its flags, as in "ls -- -l".
+// Anywhere else it is probably an argument of the command, as in "git log -- file".
+func isSeparatedProgram(command []string) bool {
+	return len(command) > 2 && command[1] == "--" && isFlagWord(command[2])
 }
 
 func isFlagWord(word string) bool { return len(word) > 1 && word[0] == '-' }

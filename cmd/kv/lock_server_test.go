@@ -111,6 +111,18 @@ func TestLockWritesTheValueOfTheFirstRelease(t *testing.T) {
 	})
 }
 
+// A server counts headers as a part of the value.
+func TestLockFitsASmallValueLimit(t *testing.T) {
+	s := newServerTest(t, time.Second)
+	const conditionAndTTL = 90 // the size of these headers
+	limit := int32(len(holderName(os.Getpid())) + conditionAndTTL)
+	_, err := s.js.UpdateKeyValue(t.Context(), jetstream.KeyValueConfig{Bucket: "B", LimitMarkerTTL: time.Second, MaxValueSize: limit})
+	require.NoError(t, err)
+	require.Zero(t, waitStatus(t, s.start("true", "--server", s.port.address)), s.file("stderr"))
+	_, err = s.bucket.Get(t.Context(), "job")
+	require.ErrorIs(t, err, jetstream.ErrKeyNotFound)
+}
+
 // The server receives nothing more on the old connection, which stays open.
 func TestLockSurvivesASilentConnection(t *testing.T) {
 	s := newServerTest(t, time.Second)

@@ -157,7 +157,7 @@ func (r *remoteLock) Create(ctx context.Context, key string, value []byte, _ ...
 func (r *remoteLock) Update(ctx context.Context, key string, value []byte, last uint64) (revision uint64, err error) {
 	err = r.remote.server.supervise(ctx, func(ctx context.Context) (err error) {
 		if r.keyTTL {
-			revision, err = r.publish(ctx, r.codec.encode(Update, key, value, last))
+			revision, err = r.publishWithID(ctx, r.codec.encode(Update, key, value, last))
 		} else {
 			revision, err = r.KeyValue.Update(ctx, key, value, last)
 		}
@@ -166,10 +166,21 @@ func (r *remoteLock) Update(ctx context.Context, key string, value []byte, last 
 	return revision, err
 }
 
+// publishWithID omits lockHeader if it exceeds the size limit of the bucket. The lock is still
+// exclusive then, but the holder cannot recognize its write after a lost response.
+func (r *remoteLock) publishWithID(ctx context.Context, w Write) (uint64, error) {
+	const codeTooLarge = 10054
+	revision, err := r.publish(ctx, w, nats.Header{lockHeader: {r.id}})
+	if api, ok := errors.AsType[*jetstream.APIError](err); ok && api.ErrorCode == codeTooLarge {
+		return r.publish(ctx, w, nil)
+	}
+	return revision, err
+}
+
 // publish sends an update with a TTL and headers, which the client's Update cannot.
-func (r *remoteLock) publish(ctx context.Context, w Write) (uint64, error) {
+func (r *remoteLock) publish(ctx context.Context, w Write, header nats.Header) (uint64, error) {
 	server := r.remote.server
-	msg := &nats.Msg{Subject: server.apiPrefix + r.remote.subject(w.Key), Data: w.Value, Header: nats.Header{lockHeader: {r.id}}}
+	msg := &nats.Msg{Subject: server.apiPrefix + r.remote.subject(w.Key), Data: w.Value, Header: header}
 	ack, err := server.js.PublishMsg(ctx, msg, jetstream.WithMsgTTL(w.TTL), jetstream.WithExpectLastSequencePerSubject(w.Revision))
 	if err != nil {
 		return 0, err
