@@ -103,7 +103,7 @@ func TestLeaseInDeletedBucket(t *testing.T) {
 
 func TestReleasedLeaseLeavesNothingOnAServer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		config := jetstream.KeyValueConfig{Bucket: "leases", History: 5, LimitMarkerTTL: time.Second}
+		config := jetstream.KeyValueConfig{Bucket: "leases", LimitMarkerTTL: time.Second}
 		b, err := inMemory{connect(t)}.CreateOrUpdateKeyValue(t.Context(), config)
 		require.NoError(t, err)
 		l, err := lease.Acquire(t.Context(), b, "k", lease.Options{})
