@@ -44,7 +44,7 @@ func TestBackupKeepsSettingsOfStream(t *testing.T) {
 
 // A program creates its bucket at each start, also in a directory that holds a copy from a cluster.
 func TestReplicasLeaveNoMetadata(t *testing.T) {
-	stream := natskv.StreamOfConfig(kv.Config{Bucket: "B"})
+	stream := natskv.StreamOfConfig(kv.Config{Bucket: "B", History: 1})
 	stream.Replicas = 3
 	cfg, err := natskv.ConfigOfStream(stream)
 	require.NoError(t, err)
