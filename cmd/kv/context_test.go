@@ -50,6 +50,7 @@ func TestContextReferences(t *testing.T) {
 		succeeded(t, runWith(t, []string{"--password", password}, "ls --user ann -s "+url))
 	}
 	requireConnects(t, map[string]any{"url": url, "user": "bob", "password": "op:secret"})
+	requireConnects(t, map[string]any{"url": url, "user": "ann", "password": "secret", "nkey": "unused"})
 	succeeded(t, runWith(t, nil, "ls --user bob --password op:secret -s "+url))
 
 	t.Setenv("KEYS", filepath.Dir(seedFile))

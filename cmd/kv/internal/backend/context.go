@@ -129,11 +129,17 @@ func (s contextSettings) protectLiterals() {
 }
 
 // checkSecretFiles rejects a secret in place of its file, which the error of opening it would quote.
+// It skips the files that the context does not use.
 func checkSecretFiles(c *natscontext.Context) error {
-	for _, file := range []struct{ content, value string }{
-		{"user credentials", c.Creds()}, {"nkey", c.NKey()}, {"TLS key", c.Key()},
+	for _, file := range []struct {
+		content, value string
+		used           bool
+	}{
+		{"user credentials", c.Creds(), c.User() == ""},
+		{"nkey", c.NKey(), c.User()+c.Creds() == ""},
+		{"TLS key", c.Key(), c.Certificate() != ""},
 	} {
-		if file.value != "" && !secret.IsReference(file.value) && !secret.IsLocation(file.value) {
+		if file.used && file.value != "" && !secret.IsReference(file.value) && !secret.IsLocation(file.value) {
 			return fmt.Errorf("the file with the %s does not exist; its name is not shown, "+
 				"because it may be the secret itself", file.content)
 		}

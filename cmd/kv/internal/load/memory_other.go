@@ -4,5 +4,5 @@ package load
 
 import "math"
 
-// availableMemory sets no limit, because these systems extend their swap space on demand.
+// availableMemory sets no limit: only Linux is asked for its limits.
 func availableMemory() int64 { return math.MaxInt64 }
