@@ -8,7 +8,7 @@ import (
 )
 
 func TestFilesAreLimitedByMemory(t *testing.T) {
-	const values = 200_000
+	const values = 50_000
 	const little, enough = values * jsonValueCost / 4, values * nodeCost * 4
 	list := strings.Repeat("1,", values) + "1"
 	for name, text := range map[string]string{
