@@ -13,10 +13,10 @@ import (
 const maxAttachment = 1 << 30
 
 // Attachment implements store.Attacher.
-func (l *Log) Attachment(name string) ([]byte, error) {
-	l.manifestMu.Lock()
-	defer l.manifestMu.Unlock()
-	data, err := fsutil.ReadFile(l.env.FS, bucketdir.AttachmentPath(l.dir, name), maxAttachment)
+func (d *directory) Attachment(name string) ([]byte, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	data, err := fsutil.ReadFile(d.env.FS, bucketdir.AttachmentPath(d.path, name), maxAttachment)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
@@ -25,22 +25,22 @@ func (l *Log) Attachment(name string) ([]byte, error) {
 
 // Attach implements store.Attacher. An attachment is a file of its own, so an error does not stop
 // the log.
-func (l *Log) Attach(name string, data []byte) error {
-	l.manifestMu.Lock()
-	defer l.manifestMu.Unlock()
-	if err := l.checkWritable(); err != nil {
+func (d *directory) Attach(name string, data []byte) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if err := d.checkWritable(); err != nil {
 		return err
 	}
-	if err := l.checkOwned(); err != nil {
+	if err := d.checkOwned(); err != nil {
 		return err
 	}
-	path := bucketdir.AttachmentPath(l.dir, name)
-	before := l.sizeOfOther(path)
+	path := bucketdir.AttachmentPath(d.path, name)
+	before := d.sizeOfOther(path)
 	var err error
 	if len(data) > 0 {
-		err = fsutil.ReplaceFile(l.env.FS, path, path+fsutil.TempSuffix, data, nil)
+		err = fsutil.ReplaceFile(d.env.FS, path, path+fsutil.TempSuffix, data, nil)
 	} else {
-		err = l.env.FS.Remove(path)
+		err = d.env.FS.Remove(path)
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
@@ -48,10 +48,10 @@ func (l *Log) Attach(name string, data []byte) error {
 	if err != nil {
 		return err
 	}
-	if l.usage.measured {
-		l.usage.others.Add(int64(len(data)) - before)
+	if d.usage.measured {
+		d.usage.others.Add(int64(len(data)) - before)
 	} else {
-		l.measureOthers()
+		d.measureOthers(nil)
 	}
-	return vfs.SyncDir(l.env.FS, l.dir)
+	return vfs.SyncDir(d.env.FS, d.path)
 }

@@ -5,47 +5,34 @@ import "encoding/binary"
 // minMerge is the minimum number of small segments that are worth merging.
 const minMerge = 8
 
-// chooseSegments returns the adjacent segments that the next step rewrites, or nil. l.mu is held.
-func (l *Log) chooseSegments() []*segment {
-	if l.frozen != nil {
-		// It goes first, because it may hold the successors of dead records in other segments.
-		return []*segment{l.frozen}
-	}
-	if l.compaction.urgentRatio > 0 {
-		return l.chooseForSpace(l.compaction.urgentRatio)
-	}
-	// A sweep alternates with other steps, so that it ends and new garbage stays bounded.
-	forSweep := l.chooseForSweep()
-	if forSweep != nil && l.compaction.steps%2 == 0 {
-		return forSweep
-	}
-	if forGarbage := l.chooseForGarbage(); forGarbage != nil {
-		return forGarbage
-	}
-	return forSweep
+// A planner chooses the segments that compaction rewrites. It changes nothing.
+type planner struct {
+	sealed       []*segment
+	active       *segment // or nil
+	segmentSize  int64
+	garbageRatio float64 // Env.GarbageRatio
+	queued       int     // the number of trimmed records that are not marked as dead yet
+	queuedBytes  int64   // an upper bound for their size
 }
 
 // chooseForGarbage returns the segments that background compaction rewrites next, or nil.
-func (l *Log) chooseForGarbage() []*segment {
-	if l.env.Reserve.IsDepleted() {
-		return l.chooseForSpace(fullDiskRatio)
+func (p *planner) chooseForGarbage() []*segment {
+	worst := p.worstSegment(0, p.isWorthRewriting)
+	if worst >= 0 && p.excessGarbage() > 0 {
+		return p.withNeighbors(worst)
 	}
-	worst := l.worstSegment(0, l.isWorthRewriting)
-	if worst >= 0 && l.excessGarbage() > 0 {
-		return l.withNeighbors(worst)
-	}
-	if seg := l.chooseForTombstones(); seg != nil {
+	if seg := p.chooseForTombstones(); seg != nil {
 		return []*segment{seg}
 	}
-	return l.chooseSmallSegments()
+	return p.chooseSmallSegments()
 }
 
 // worstSegment returns the index of the eligible segment with the largest share of garbage, or -1
 // if no share exceeds minRatio.
-func (l *Log) worstSegment(minRatio float64, eligible func(*segment) bool) int {
+func (p *planner) worstSegment(minRatio float64, eligible func(*segment) bool) int {
 	worst := -1
 	worstRatio := minRatio
-	for i, seg := range l.segments {
+	for i, seg := range p.sealed {
 		ratio := float64(seg.garbage-seg.keptGarbage) / float64(seg.size)
 		if ratio > worstRatio && eligible(seg) {
 			worst = i
@@ -57,15 +44,14 @@ func (l *Log) worstSegment(minRatio float64, eligible func(*segment) bool) int {
 
 // chooseForSpace chooses for a full disk: one segment at a time, and no merges, which free little.
 // While compaction is stalled, only segments without live records qualify, which need no copy.
-func (l *Log) chooseForSpace(minRatio float64) []*segment {
-	stalled := l.isStalled()
-	worst := l.worstSegment(minRatio, func(seg *segment) bool {
+func (p *planner) chooseForSpace(minRatio float64, stalled bool) []*segment {
+	worst := p.worstSegment(minRatio, func(seg *segment) bool {
 		return seg.corrupt == nil && (!stalled || seg.liveRecords == 0)
 	})
 	if worst < 0 {
 		return nil
 	}
-	return []*segment{l.segments[worst]}
+	return []*segment{p.sealed[worst]}
 }
 
 // chooseForTombstones returns a segment to rewrite for its tombstones, or nil.
@@ -73,13 +59,13 @@ func (l *Log) chooseForSpace(minRatio float64) []*segment {
 // A tombstone is obsolete once its record has left the files. Only a rewrite finds out which ones
 // are, so they do not count as the garbage of a segment. But the log needs just one tombstone per
 // dead record. If it has far more, the segments with many tombstones take turns, oldest file first.
-func (l *Log) chooseForTombstones() *segment {
+func (p *planner) chooseForTombstones() *segment {
 	const copies = 2 // in a frame, and in the index
-	minShare := l.env.GarbageRatio / 2
+	minShare := p.garbageRatio / 2
 	var oldest *segment
 	var total, tombstoneBytes int64
-	deadRecords := int64(len(l.compaction.queued))
-	for _, seg := range l.segments {
+	deadRecords := int64(p.queued)
+	for _, seg := range p.sealed {
 		total += seg.size
 		tombstoneBytes += seg.tombstoneBytes
 		deadRecords += int64(len(seg.locations) - seg.liveRecords)
@@ -92,7 +78,7 @@ func (l *Log) chooseForTombstones() *segment {
 		}
 	}
 	obsolete := copies * (tombstoneBytes - deadRecords*binary.MaxVarintLen64)
-	if obsolete <= max(int64(minShare*float64(total)), l.segmentSize()/checksPerSegment) {
+	if obsolete <= max(int64(minShare*float64(total)), p.segmentSize/checksPerSegment) {
 		return nil
 	}
 	return oldest
@@ -100,30 +86,30 @@ func (l *Log) chooseForTombstones() *segment {
 
 // withNeighbors returns the segment at index i and its neighbors that are worth rewriting. A step
 // needs space for its copy until it commits, so the neighbors fill at most half a segment.
-func (l *Log) withNeighbors(i int) []*segment {
-	budget := l.segmentSize()/2 - l.segments[i].compactedSize()
-	fits := func(seg *segment) bool { return l.isWorthRewriting(seg) && seg.compactedSize() <= budget }
+func (p *planner) withNeighbors(i int) []*segment {
+	budget := p.segmentSize/2 - p.sealed[i].compactedSize()
+	fits := func(seg *segment) bool { return p.isWorthRewriting(seg) && seg.compactedSize() <= budget }
 	from, to := i, i+1
-	for to < len(l.segments) && fits(l.segments[to]) {
-		budget -= l.segments[to].compactedSize()
+	for to < len(p.sealed) && fits(p.sealed[to]) {
+		budget -= p.sealed[to].compactedSize()
 		to++
 	}
-	for from > 0 && fits(l.segments[from-1]) {
-		budget -= l.segments[from-1].compactedSize()
+	for from > 0 && fits(p.sealed[from-1]) {
+		budget -= p.sealed[from-1].compactedSize()
 		from--
 	}
-	return l.segments[from:to:to]
+	return p.sealed[from:to:to]
 }
 
 // chooseSmallSegments returns adjacent segments to merge into one of normal size. None of them has
 // more than half of their total size, so a record is copied only as often as the bucket doubles.
-func (l *Log) chooseSmallSegments() []*segment {
-	limit := l.segmentSize()
-	for from := 0; from+minMerge <= len(l.segments); from++ {
+func (p *planner) chooseSmallSegments() []*segment {
+	limit := p.segmentSize
+	for from := 0; from+minMerge <= len(p.sealed); from++ {
 		var total, largest int64
 		to := from
-		for ; to < len(l.segments); to++ {
-			seg := l.segments[to]
+		for ; to < len(p.sealed); to++ {
+			seg := p.sealed[to]
 			if seg.corrupt != nil || total+seg.compactedSize() > limit {
 				break
 			}
@@ -131,7 +117,7 @@ func (l *Log) chooseSmallSegments() []*segment {
 			largest = max(largest, seg.compactedSize())
 		}
 		if to-from >= minMerge && largest <= total/2 {
-			return l.segments[from:to:to]
+			return p.sealed[from:to:to]
 		}
 	}
 	return nil
@@ -139,23 +125,23 @@ func (l *Log) chooseSmallSegments() []*segment {
 
 // isWorthRewriting reports whether a segment has at least half the share of garbage that starts
 // compaction.
-func (l *Log) isWorthRewriting(seg *segment) bool {
-	return seg.corrupt == nil && float64(seg.garbage) > float64(seg.size)*l.env.GarbageRatio/2
+func (p *planner) isWorthRewriting(seg *segment) bool {
+	return seg.corrupt == nil && float64(seg.garbage) > float64(seg.size)*p.garbageRatio/2
 }
 
 // excessGarbage returns by how many bytes the garbage of the log exceeds Env.GarbageRatio, counting
-// the garbage that can accumulate until the next check. l.mu is held.
-func (l *Log) excessGarbage() int64 {
-	untilNextCheck := l.segmentSize() / checksPerSegment
-	garbage := untilNextCheck + l.compaction.queuedBytes
+// the garbage that can accumulate until the next check.
+func (p *planner) excessGarbage() int64 {
+	untilNextCheck := p.segmentSize / checksPerSegment
+	garbage := untilNextCheck + p.queuedBytes
 	total := untilNextCheck
-	if l.active != nil {
-		total += l.active.end
-		garbage += l.active.deadBytes()
+	if p.active != nil {
+		total += p.active.end
+		garbage += p.active.deadBytes()
 	}
-	for _, seg := range l.segments {
+	for _, seg := range p.sealed {
 		total += seg.size
 		garbage += seg.garbage
 	}
-	return garbage - int64(l.env.GarbageRatio*float64(total))
+	return garbage - int64(p.garbageRatio*float64(total))
 }

@@ -18,6 +18,9 @@ const (
 // An idleCheck is a timer that runs while a log has recent writes. It stops the log if the active
 // segment was moved, and releases the descriptors and buffers of the log once it is idle.
 type idleCheck struct {
+	set     *segmentSet
+	release func() // is called when the log has become idle
+
 	mu              sync.Mutex  // guards changes of the other fields
 	timer           *time.Timer // nil while the log is idle
 	holdsDescriptor atomic.Bool // the log counts in Env.descriptorHolders
@@ -25,47 +28,44 @@ type idleCheck struct {
 	releaseDue      atomic.Bool // the next append calls releaseWhileBusy
 }
 
-// scheduleIdleCheck is called after each write or sync, which may have opened a descriptor.
-func (l *Log) scheduleIdleCheck() {
-	c := &l.idle
-	if l.env.Lock == nil || c.written.Load() && c.holdsDescriptor.Load() {
+// schedule is called after each write or sync, which may have opened a descriptor.
+func (c *idleCheck) schedule() {
+	env, work := c.set.env, c.set.dir.work
+	if env.Lock == nil || c.written.Load() && c.holdsDescriptor.Load() || !work.enter() {
 		return
 	}
-	if !l.beginWork() {
-		return
-	}
-	defer l.work.Done()
+	defer work.leave()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.written.Store(true)
 	if c.timer == nil {
-		c.timer = time.AfterFunc(idleInterval, l.checkIdle)
+		c.timer = time.AfterFunc(idleInterval, c.check)
 	}
 	if c.holdsDescriptor.Load() {
 		return
 	}
 	c.holdsDescriptor.Store(true)
-	if holders := l.env.descriptorHolders.Add(1); holders > maxDescriptorHolders {
-		l.closeDescriptors()
+	if holders := env.descriptorHolders.Add(1); holders > maxDescriptorHolders {
+		c.closeDescriptors()
 	}
 }
 
-func (l *Log) checkIdle() {
-	if !l.beginWork() {
+func (c *idleCheck) check() {
+	dir := c.set.dir
+	if !dir.work.enter() {
 		return
 	}
-	defer l.work.Done()
-	err := l.withActive(func(seg *segment, _ int64) error { return seg.checkInPlace() })
-	_ = l.stopIfFatal(err) // the next append returns it
-	if idle := l.endInterval(); idle {
-		l.releaseWhenIdle()
+	defer dir.work.leave()
+	err := c.set.withActive(func(seg *segment, _ int64) error { return seg.checkInPlace() })
+	_ = dir.stopIfFatal(err) // the next append returns it
+	if idle := c.endInterval(); idle {
+		c.release()
 	}
 }
 
 // endInterval reports whether the log has become idle, and closes its descriptors then. Otherwise
 // it schedules the next check.
-func (l *Log) endInterval() (idle bool) {
-	c := &l.idle
+func (c *idleCheck) endInterval() (idle bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if written := c.written.Swap(false); written {
@@ -74,34 +74,24 @@ func (l *Log) endInterval() (idle bool) {
 		return false
 	}
 	c.timer = nil
-	l.closeDescriptors()
+	c.closeDescriptors()
 	return true
 }
 
-// stopIdleCheck is for Close, after all work has finished.
-func (l *Log) stopIdleCheck() {
-	if l.idle.timer != nil {
-		l.idle.timer.Stop()
+// stop is for Close, after all work has finished.
+func (c *idleCheck) stop() {
+	if c.timer != nil {
+		c.timer.Stop()
 	}
-	if l.idle.holdsDescriptor.Load() {
-		l.env.descriptorHolders.Add(-1)
+	if c.holdsDescriptor.Load() {
+		c.set.env.descriptorHolders.Add(-1)
 	}
 }
 
-// closeDescriptors closes the descriptors of the log until they are needed. l.idle.mu is held.
-func (l *Log) closeDescriptors() {
-	if held := l.idle.holdsDescriptor.Swap(false); held {
-		l.env.descriptorHolders.Add(-1)
+// closeDescriptors closes the descriptors of the log until they are needed. c.mu is held.
+func (c *idleCheck) closeDescriptors() {
+	if held := c.holdsDescriptor.Swap(false); held {
+		c.set.env.descriptorHolders.Add(-1)
 	}
-	_ = l.withActive(func(seg *segment, _ int64) error {
-		seg.closeDescriptor()
-		return nil
-	})
-	if !l.manifestMu.TryLock() {
-		return
-	}
-	defer l.manifestMu.Unlock()
-	if l.next != nil {
-		l.next.closeDescriptor()
-	}
+	c.set.closeDescriptors()
 }

@@ -1,154 +1,202 @@
 package wal
 
-import "slices"
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+)
 
-// pins keep segments readable after they have left the log. Log.mu guards them.
+// readers serves reads and pins without a lock. It receives each list of segments, and owns the
+// log's references to them.
 //
 // The segments at the time of a pin contain every value that is readable then, so a pin holds
-// exactly these. All pins between two changes of the log's segments share one pinSet. A pin
-// therefore takes constant time, and each set costs as much as writing one manifest.
-type pins struct {
-	open    int        // the number of pins that are not released
-	current *pinSet    // the set for new pins, or nil
-	retired []*segment // the segments that have left the log and are held, in any order
+// exactly one generation. A pin therefore takes constant time, and each generation costs as much as
+// writing one manifest.
+type readers struct {
+	work    *gate
+	current atomic.Pointer[generation]
+	pins    atomic.Int64 // the number of pins that are not released
+
+	mu       sync.Mutex    // guards the fields below and segment.holds; no lock is taken under it
+	retired  []*segment    // the segments that have left the log and are held, in any order
+	released chan struct{} // is closed when all calls of releaseInBackground so far have finished
+}
+
+// A generation is the segments of a log between two changes of the manifest.
+type generation struct {
+	segmentList
+	users refCount // pins, and one while it is current
 
 	// unapplied are the retired segments of a Tail whose records the caller of Next may still show
 	// to its readers. New pins hold them too.
 	unapplied []*segment
 }
 
-// A pinSet is the segments that some pins hold.
-type pinSet struct {
-	pins     int
-	segments []*segment
+func newReaders(work *gate) *readers {
+	r := &readers{work: work, released: make(chan struct{})}
+	close(r.released)
+	r.current.Store(newGeneration(new(segmentList), nil))
+	return r
 }
+
+func newGeneration(list *segmentList, unapplied []*segment) *generation {
+	g := &generation{segmentList: segmentList{sealed: list.sealed, active: list.active}, unapplied: unapplied}
+	g.users.Store(1)
+	return g
+}
+
+func (g *generation) held() []*segment { return slices.Concat(g.all(), g.unapplied) }
 
 // Pin implements store.ValueReader.
-func (l *Log) Pin() (release func()) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	p := &l.pins
-	if p.current == nil {
-		p.current = &pinSet{segments: slices.Concat(l.allSegments(), p.unapplied)}
-		hold(p.current.segments)
-	}
-	set := p.current
-	set.pins++
-	p.open++
-	released := false
+func (r *readers) Pin() (release func()) {
+	r.pins.Add(1)
+	g := r.acquire()
 	return func() {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		if !released {
-			released = true
-			l.unpin(set)
+		if g == nil {
+			return
+		}
+		r.leave(g)
+		g = nil // the caller may keep this function
+		if pins := r.pins.Add(-1); pins == 0 && len(r.current.Load().unapplied) > 0 {
+			r.dropUnapplied(0)
 		}
 	}
 }
 
-// The functions below are called with Log.mu held.
+// acquire returns the current generation. Its files stay open until leave, or until Close.
+func (r *readers) acquire() *generation {
+	for {
+		if g := r.current.Load(); g.users.tryAdd() {
+			return g
+		}
+	}
+}
 
-func (l *Log) unpin(set *pinSet) {
-	if l.closed.Load() {
+func (r *readers) leave(g *generation) {
+	if users := g.users.Add(-1); users > 0 || !r.work.enter() {
 		return // Close releases the retired segments
 	}
-	set.pins--
-	l.pins.open--
-	if set.pins == 0 && set != l.pins.current {
-		l.releaseInBackground(l.pins.unhold(set.segments))
-		set.segments = nil // the caller may keep the release function
-	}
-	if l.pins.open == 0 {
-		l.dropUnapplied()
-	}
+	defer r.work.leave()
+	r.mu.Lock()
+	unpinned := r.unhold(g)
+	r.mu.Unlock()
+	r.releaseInBackground(unpinned)
 }
 
-func hold(segments []*segment) {
-	for _, seg := range segments {
-		seg.holds++
-	}
+// install makes a list current. removed are the segments that have left the log. It returns the
+// segments that no pin needs, and the caller releases them.
+func (r *readers) install(list *segmentList, removed ...*segment) (unpinned []*segment) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.advance(newGeneration(list, nil), removed)
 }
 
-// unhold undoes hold, and returns the retired segments that nothing holds any more.
-func (p *pins) unhold(segments []*segment) (unpinned []*segment) {
-	for _, seg := range segments {
-		seg.holds--
-		if seg.holds == 0 && seg.retired {
-			p.forget(seg)
-			unpinned = append(unpinned, seg)
-		}
-	}
-	return unpinned
-}
-
-// forget removes a segment from p.retired.
-func (p *pins) forget(seg *segment) {
-	last := len(p.retired) - 1
-	moved := p.retired[last]
-	moved.retiredIndex = seg.retiredIndex
-	p.retired[seg.retiredIndex] = moved
-	p.retired[last] = nil
-	p.retired = shrunk(p.retired[:last])
-}
-
-// retire is called after each change of the log's segments, with those that have left the log. It
-// takes over the log's references to them, and returns the references that no pin needs.
-func (p *pins) retire(segments ...*segment) (unpinned []*segment) {
-	if set := p.current; set != nil && set.pins == 0 {
-		unpinned = p.unhold(set.segments)
-		set.segments = nil
-	}
-	p.current = nil
-	for _, seg := range segments {
-		seg.retired = true
-		if seg.holds == 0 {
-			unpinned = append(unpinned, seg)
-			continue
-		}
-		seg.retiredIndex = len(p.retired)
-		p.retired = append(p.retired, seg)
-	}
-	return unpinned
-}
-
-// retireUnapplied is retire for a Tail. The segments are held until dropUnapplied.
-func (l *Log) retireUnapplied(segments []*segment) {
-	hold(segments)
-	l.pins.unapplied = append(l.pins.unapplied, segments...)
-	l.releaseInBackground(l.pins.retire(segments...))
+// installUnapplied is install for a Tail. The removed segments are held until dropUnapplied.
+func (r *readers) installUnapplied(list *segmentList, removed []*segment) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	unapplied := slices.Concat(r.current.Load().unapplied, removed)
+	r.advance(newGeneration(list, unapplied), removed) // it holds all segments of its predecessor
 }
 
 // dropUnapplied is called when the caller of Tail.Next has applied its result: it calls Next again,
-// or holds no pin.
-func (l *Log) dropUnapplied() {
-	p := &l.pins
-	if len(p.unapplied) == 0 {
+// or holds no pin. It does nothing if there are more than maxPins pins.
+func (r *readers) dropUnapplied(maxPins int64) {
+	if !r.work.enter() {
 		return
 	}
-	l.releaseInBackground(p.retire()) // the current set contains them
-	l.releaseInBackground(p.unhold(p.unapplied))
-	p.unapplied = nil
+	defer r.work.leave()
+	var unpinned []*segment
+	r.mu.Lock()
+	if g := r.current.Load(); len(g.unapplied) > 0 && r.pins.Load() <= maxPins {
+		unpinned = r.advance(newGeneration(&g.segmentList, nil), nil)
+	}
+	r.mu.Unlock()
+	r.releaseInBackground(unpinned)
 }
 
-// releases counts the calls of releaseInBackground, so that a sweep can wait for earlier ones.
-// Log.mu guards it.
-type releases struct{ started, finished int }
+// advance implements install. r.mu is held.
+func (r *readers) advance(next *generation, removed []*segment) (unpinned []*segment) {
+	for _, seg := range next.held() {
+		seg.holds++
+	}
+	for _, seg := range removed {
+		seg.retiredIndex = len(r.retired)
+		r.retired = append(r.retired, seg)
+	}
+	previous := r.current.Swap(next)
+	if users := previous.users.Add(-1); users > 0 {
+		return nil
+	}
+	return r.unhold(previous)
+}
 
-// releaseInBackground drops the log's references to retired segments. Removing a file is slow.
-func (l *Log) releaseInBackground(segments []*segment) {
+// unhold returns the segments that only an unused generation has held. r.mu is held.
+func (r *readers) unhold(g *generation) (unpinned []*segment) {
+	for _, seg := range g.held() {
+		seg.holds--
+		if seg.holds == 0 {
+			r.forget(seg)
+			unpinned = append(unpinned, seg)
+		}
+	}
+	return unpinned
+}
+
+// forget removes a segment from r.retired. r.mu is held.
+func (r *readers) forget(seg *segment) {
+	last := len(r.retired) - 1
+	moved := r.retired[last]
+	moved.retiredIndex = seg.retiredIndex
+	r.retired[seg.retiredIndex] = moved
+	r.retired[last] = nil
+	r.retired = shrunk(r.retired[:last])
+}
+
+// releaseInBackground releases unpinned segments, because removing a file is slow. During Close it
+// releases them at once.
+func (r *readers) releaseInBackground(segments []*segment) {
 	if len(segments) == 0 {
 		return
 	}
-	turn := l.releases.started
-	l.releases.started++
-	l.work.Go(func() {
+	done := make(chan struct{})
+	r.mu.Lock()
+	earlier := r.released
+	r.released = done
+	r.mu.Unlock()
+	release := func() {
 		releaseAll(segments)
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		for l.releases.finished < turn {
-			l.compaction.changed.Wait()
-		}
-		l.releases.finished++
-		l.compaction.changed.Broadcast()
-	})
+		<-earlier
+		close(done)
+	}
+	if !r.work.start(release) {
+		release()
+	}
+}
+
+// awaitReleases waits for the calls of releaseInBackground so far, or until ctx is done.
+func (r *readers) awaitReleases(ctx context.Context) error {
+	r.mu.Lock()
+	released := r.released
+	r.mu.Unlock()
+	select {
+	case <-released:
+	case <-ctx.Done():
+	}
+	return ctx.Err()
+}
+
+// release releases all segments, even if they are pinned. The gate is closed, and empty.
+func (r *readers) release() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	last := r.current.Swap(newGeneration(new(segmentList), nil))
+	var errs []error
+	for _, seg := range slices.Concat(last.all(), r.retired) {
+		errs = append(errs, seg.unref())
+	}
+	r.retired = nil
+	return errors.Join(errs...)
 }

@@ -4,9 +4,7 @@ import (
 	"errors"
 	"io"
 	"math"
-	"slices"
 
-	"github.com/revkv/kv/internal/atonce"
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore/format"
 	"github.com/revkv/kv/store/filestore/internal/bucketdir"
@@ -44,7 +42,7 @@ func Load(env *Env, dir string) (l *Log, torn *TornTail, err error) {
 		l = newLog(env, dir, m)
 		torn, err = l.load()
 		if err != nil {
-			_ = l.releaseSegments() // the files were only read
+			_ = l.set.release() // the files were only read
 		}
 		return err
 	})
@@ -52,80 +50,38 @@ func Load(env *Env, dir string) (l *Log, torn *TornTail, err error) {
 }
 
 func (l *Log) load() (torn *TornTail, err error) {
-	if err := l.openSegments(nil); err != nil {
+	_, err = l.set.open(l.directory, l.manifest, nil)
+	l.readers.install(&l.set.segmentList)
+	if err != nil {
 		return nil, err
 	}
-	if err := l.verifyIndexes(); err != nil {
+	if err := l.set.verifyIndexes(); err != nil {
 		return nil, err
 	}
-	if l.active != nil {
-		torn, err = l.scanActive()
+	if l.set.active != nil {
+		torn, err = l.appender.writer.scanActive(l.set.active, l.manifest)
 		if err != nil {
 			return nil, err
 		}
-		l.freeze()
+		l.appender.freeze()
 	}
-	l.indexesPending.Store(true)
-	l.accountSize(l.listedSize())
+	l.set.indexesPending.Store(true)
+	l.set.accountSize()
+	l.compaction.requestCheck()
 	return torn, nil
-}
-
-// openSegments opens all segments of the manifest before any is read, because another process may
-// remove some of them. It shares the segments in reuse instead of opening them again. The caller
-// releases the segments, even after an error.
-func (l *Log) openSegments(reuse []*segment) error {
-	for _, entry := range l.manifest.Segments {
-		seg, err := l.openOrReuse(entry, reuse)
-		if err != nil {
-			return err
-		}
-		l.lastSegment = max(l.lastSegment, entry.Number)
-		if entry.Size == 0 {
-			l.active = seg
-		} else {
-			l.segments = append(l.segments, seg)
-		}
-	}
-	return nil
-}
-
-func (l *Log) openOrReuse(entry format.Segment, reuse []*segment) (*segment, error) {
-	for _, seg := range reuse {
-		if seg.openedAs == entry {
-			seg.ref()
-			return seg, nil
-		}
-	}
-	return l.openSegment(entry)
-}
-
-// verifyIndexes compares the checksums of the indexes of all sealed segments.
-func (l *Log) verifyIndexes() error {
-	errs := make([]error, len(l.segments))
-	atonce.Do(len(l.segments), func(i int) {
-		seg := l.segments[i]
-		errs[i] = format.CheckIndex(seg.reader(), seg.Salt, seg.end)
-	})
-	for _, err := range errs {
-		if err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // scanActive finds the end of the complete frames of the active segment, and indexes them in
 // memory. It returns the torn tail after them, or nil.
-func (l *Log) scanActive() (*TornTail, error) {
-	seg := l.active
+func (w *segmentWriter) scanActive(seg *segment, m *format.Manifest) (*TornTail, error) {
 	fsutil.MapReadOnly(seg.file, seg.size)
-	frames := &format.Scanner{Reader: seg.reader(), Salt: seg.Salt, At: seg.start, Newest: l.manifest.Newest}
+	frames := &format.Scanner{Reader: seg.reader(), Salt: seg.Salt, At: seg.start, Newest: m.Newest}
 	torn, err := seg.scan(frames, math.MaxInt64, func(f *format.Frame) bool {
 		for i := range f.Entries {
-			l.index.Add(&f.Entries[i])
+			w.index.Add(&f.Entries[i])
 		}
 		for _, revision := range f.Trimmed {
-			l.index.Trim(revision)
+			w.index.Trim(revision)
 		}
 		return true
 	})
@@ -136,7 +92,7 @@ func (l *Log) scanActive() (*TornTail, error) {
 	if !torn {
 		return nil, nil
 	}
-	return &TornTail{Bucket: l.manifest.Bucket, File: seg.name, Offset: seg.end, Bytes: frames.Size - seg.end}, nil
+	return &TornTail{Bucket: m.Bucket, File: seg.name, Offset: seg.end, Bytes: frames.Size - seg.end}, nil
 }
 
 // scan passes the next frames of an active segment to visit, until visit returns false. It reads no
@@ -170,22 +126,6 @@ func (s *segment) scan(frames *format.Scanner, limit int64, visit func(*format.F
 	}
 }
 
-// freeze retires the active segment without writing to its file. The segment gets an index in
-// memory, and is read like a sealed segment until compaction has copied it.
-func (l *Log) freeze() {
-	seg := l.active
-	index, indexSize := l.index.Index(seg.name, seg.end)
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	seg.frozenIndex = index
-	seg.markSealed(seg.end+indexSize, l.index.TrimmedLen())
-	l.segments = append(slices.Clip(l.segments), seg)
-	l.frozen = seg
-	l.active = nil
-	l.trimsSealed = false
-	l.releaseIndex()
-}
-
 // Recover prepares a loaded log for appends. It can be called again, and then does the remaining
 // work. If cleanShutdown is set, the manifest is known to be durable.
 func (l *Log) Recover(cleanShutdown bool) error {
@@ -195,14 +135,14 @@ func (l *Log) Recover(cleanShutdown bool) error {
 	if err := l.checkWritable(); err != nil { // the directory may have a newer manifest
 		return err
 	}
-	if l.frozen != nil && l.indexesPending.Load() {
+	if l.set.frozen != nil && l.set.indexesPending.Load() {
 		// The copy omits trimmed records. The segment contains their tombstones itself, so the
 		// other indexes need not be decoded.
-		trimmed, err := l.frozen.loadIndex(l.frozen.frozenIndex, l.manifest.Newest)
+		trimmed, err := l.set.frozen.loadIndex(l.set.frozen.frozenIndex, l.manifest.Newest)
 		if err != nil {
 			return err
 		}
-		l.markDead(trimmed...)
+		l.set.markDead(trimmed...)
 	}
 	if !l.durable {
 		if err := l.removeUnlisted(cleanShutdown); err != nil {
@@ -210,111 +150,28 @@ func (l *Log) Recover(cleanShutdown bool) error {
 		}
 		l.durable = true
 	}
-	if l.frozen != nil {
+	if l.set.frozen != nil {
 		// The disk may be full. The first append retries, unless the error is fatal.
-		_ = l.copyFrozen()
+		_ = l.compaction.copyFrozen()
 	}
 	return l.checkWritable()
 }
 
 // removeUnlisted makes the manifest durable, and removes the files that it does not list.
-func (l *Log) removeUnlisted(cleanShutdown bool) error {
+func (d *directory) removeUnlisted(cleanShutdown bool) error {
 	// The last writer may have stopped before its manifest was durable. A power cut could then
 	// restore an older manifest, which lists other files.
 	if !cleanShutdown {
-		if err := fsutil.ForceSyncDir(l.env.FS, l.dir); err != nil {
+		if err := fsutil.ForceSyncDir(d.env.FS, d.path); err != nil {
 			return err
 		}
 	}
-	return bucketdir.RemoveUnlisted(l.env.FS, l.dir, l.manifest)
-}
-
-// copyFrozen replaces the frozen segment by a sealed copy. No append or compaction is running.
-func (l *Log) copyFrozen() error {
-	return l.rewrite(&compactor{log: l, exclusive: true}, []*segment{l.frozen})
-}
-
-// awaitFrozenCopy has compaction copy the frozen segment, if there is one, and waits for it.
-func (l *Log) awaitFrozenCopy() error {
-	if !l.hasFrozen() {
-		return nil
-	}
-	l.mu.RLock()
-	err := l.compaction.err
-	stalled := l.isStalled()
-	l.mu.RUnlock()
-	if !stalled || err == nil { // a concurrent call has just reset the error
-		err = l.compactWhile(func() bool { return l.frozen != nil || len(l.compaction.sweeps) == 0 })
-	}
-	switch {
-	case !l.hasFrozen():
-		return nil
-	case err != nil:
-		return err
-	}
-	return errRecoveryPending
+	return bucketdir.RemoveUnlisted(d.env.FS, d.path, d.manifest)
 }
 
 // mustCopyFrozen reports whether Close has to copy a frozen segment to make the log durable.
 func (l *Log) mustCopyFrozen() bool {
-	l.manifestMu.Lock()
-	defer l.manifestMu.Unlock()
-	return l.durable && l.checkManifestWritable() == nil && l.hasFrozen()
-}
-
-func (l *Log) hasFrozen() bool {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	return l.frozen != nil
-}
-
-// loadIndexes decodes the indexes on the first use of the log. After an error the next call
-// retries.
-func (l *Log) loadIndexes() error {
-	if !l.indexesPending.Load() {
-		return nil
-	}
-	l.manifestMu.Lock()
-	defer l.manifestMu.Unlock()
-	if !l.indexesPending.Load() || l.closed.Load() {
-		return nil
-	}
-	l.measureOthers()
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	trimmed, err := l.decodeIndexes(nil)
-	if err != nil {
-		return err
-	}
-	l.markDead(trimmed...)
-	l.compaction.requestCheck()
-	l.indexesPending.Store(false)
-	return nil
-}
-
-// decodeIndexes locates the records of l.segments, except for those in skip, and returns their
-// tombstones.
-func (l *Log) decodeIndexes(skip []*segment) (trimmed []uint64, err error) {
-	l.replay = nil
-	l.newest = 0
-	for _, seg := range l.segments {
-		if seg == l.frozen {
-			l.newest = max(l.newest, l.manifest.Newest)
-		}
-		if !slices.Contains(skip, seg) {
-			index, err := seg.readIndex()
-			if err != nil {
-				return nil, err
-			}
-			tombstones, err := seg.loadIndex(index, l.newest)
-			if err != nil {
-				return nil, err
-			}
-			trimmed = append(trimmed, tombstones...)
-			l.replay = append(l.replay, replaySegment{seg, *index})
-		}
-		l.newest = max(l.newest, seg.newest)
-	}
-	l.newest = max(l.newest, l.manifest.Newest)
-	return trimmed, nil
+	l.directory.mu.Lock()
+	defer l.directory.mu.Unlock()
+	return l.durable && l.checkManifestWritable() == nil && l.set.hasFrozen()
 }

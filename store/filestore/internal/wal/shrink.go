@@ -1,9 +1,5 @@
 package wal
 
-import (
-	"github.com/revkv/kv/store/filestore/format"
-)
-
 // The writer reuses its buffers, and sizes them for the largest append and the fullest segment so
 // far. It gives them back:
 //
@@ -31,115 +27,63 @@ func shrunk[T any](s []T) []T {
 	return append([]T(nil), s...)
 }
 
-// The methods below are called with l.appendMu held and no append pending, or by Close.
-
-// releaseLargeAppend releases the buffers of the last append if it was very large.
-func (l *Log) releaseLargeAppend() {
-	records := max(cap(l.pending.locations), cap(l.pending.trimmed))
-	if records > maxReusedRecords || l.frame.Len() > maxReusedBytes {
-		l.releaseAppendBuffers()
-	}
-}
-
-func (l *Log) releaseAppendBuffers() {
-	l.frame = format.FrameWriter{}
-	l.pending.locations = nil
-	l.pending.trimmed = nil
-}
-
-// releaseIndex empties the index of the active segment, and releases its buffers.
-func (l *Log) releaseIndex() {
-	l.index = format.IndexWriter{}
-	l.index.Reset()
-	l.indexPeak = 0
-}
-
-// indexLen estimates the size of the index of the active segment in bytes.
-func (l *Log) indexLen() int {
-	const typicalEntry = 32
-	if l.active == nil {
-		return 0
-	}
-	return typicalEntry*len(l.active.locations) + l.index.TrimmedLen()
-}
-
-// shrinkIndex copies the index of the active segment to new buffers if an earlier segment has left
-// much larger ones.
-func (l *Log) shrinkIndex() {
-	if l.indexLen() >= l.indexPeak/4 {
-		return
-	}
-	index, _ := l.index.Index(l.dir, format.MaxEnd)
-	var smaller format.IndexWriter
-	smaller.Reset()
-	trimmed, err := index.Each(func(e *format.Entry) error {
-		smaller.Add(e)
-		return nil
-	})
-	if err != nil {
-		return // the old buffers still work
-	}
-	for _, revision := range trimmed {
-		smaller.Trim(revision)
-	}
-	l.index = smaller
-	l.indexPeak = 0
-}
+// The methods below are called with a.mu held and no append pending, or by Close.
 
 // releaseBuffers releases the memory that the active segment does not use yet.
-func (l *Log) releaseBuffers() {
-	l.releaseAppendBuffers()
-	l.shrinkIndex()
-	if seg := l.active; seg != nil {
+func (a *appender) releaseBuffers() {
+	a.writer.releaseAppendBuffers()
+	a.writer.shrinkIndex(a.set.active)
+	if seg := a.set.active; seg != nil {
 		locations := shrunk(seg.locations) // needs no lock: only the writer changes them
-		l.mu.Lock()
-		defer l.mu.Unlock()
+		a.set.mu.Lock()
+		defer a.set.mu.Unlock()
 		seg.locations = locations
+		seg.share()
 	}
 }
 
 // releaseWhileBusy is called once per idleInterval while there are appends. A log that rotates that
 // often is about to use its spare capacity.
-func (l *Log) releaseWhileBusy() {
-	if l.rotatedRecently {
-		l.rotatedRecently = false
-		l.releaseAppendBuffers()
+func (a *appender) releaseWhileBusy() {
+	if a.rotatedRecently {
+		a.rotatedRecently = false
+		a.writer.releaseAppendBuffers()
 		return
 	}
-	l.releaseBuffers()
-	if l.activeIsGarbage() {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		l.rotateAt = l.active.end // the next append rotates
+	a.releaseBuffers()
+	if a.activeIsGarbage() {
+		a.set.mu.Lock()
+		defer a.set.mu.Unlock()
+		a.set.rotateAt = a.set.active.end // the next append rotates
 	}
 }
 
 // releaseWhenIdle gives back the memory and the disk space that an idle log does not need. It takes
 // the locks itself, and does nothing during an append, which restarts the idle check.
-func (l *Log) releaseWhenIdle() {
-	l.maintenanceMu.Lock()
-	defer l.maintenanceMu.Unlock()
-	if !l.appendMu.TryLock() {
+func (a *appender) releaseWhenIdle() {
+	a.maintenanceMu.Lock()
+	defer a.maintenanceMu.Unlock()
+	if !a.mu.TryLock() {
 		return
 	}
-	defer l.appendMu.Unlock()
-	l.releaseBuffers()
-	if l.manifestMu.TryLock() {
-		if l.next != nil {
-			l.next.locations = nil
+	defer a.mu.Unlock()
+	a.releaseBuffers()
+	if a.dir.mu.TryLock() {
+		if a.dir.next != nil {
+			a.dir.next.locations = nil
 		}
-		l.manifestMu.Unlock()
+		a.dir.mu.Unlock()
 	}
-	if !l.activeIsGarbage() {
+	if !a.activeIsGarbage() {
 		return
 	}
-	if err := l.sealEarly(); err != nil {
-		l.env.Logger.Warn("cannot seal an idle segment", "dir", l.dir, "error", err)
+	if err := a.sealEarly(); err != nil {
+		a.env.Logger.Warn("cannot seal an idle segment", "dir", a.dir.path, "error", err)
 		return
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.scheduleCompaction()
+	a.set.mu.Lock()
+	defer a.set.mu.Unlock()
+	a.compaction.schedule()
 }
 
 // activeIsGarbage reports whether the active segment is mostly dead, and keeps the log above
@@ -147,16 +91,16 @@ func (l *Log) releaseWhenIdle() {
 //
 // Sealing costs several fsyncs. A few large records take little memory, so they count only if they
 // would have filled the segment of a small log.
-func (l *Log) activeIsGarbage() bool {
-	seg := l.active
-	if seg == nil || seg.poisoned.Load() || l.checkWritable() != nil {
+func (a *appender) activeIsGarbage() bool {
+	seg := a.set.active
+	if seg == nil || seg.poisoned.Load() || a.dir.checkWritable() != nil {
 		return false
 	}
 	minGarbage := int64(minEarlyGarbage)
-	if l.index.TrimmedLen() < minEarlyTombstones {
-		minGarbage = max(minGarbage, l.env.SegmentSize/segmentSizeRange)
+	if a.writer.index.TrimmedLen() < minEarlyTombstones {
+		minGarbage = max(minGarbage, a.env.SegmentSize/segmentSizeRange)
 	}
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	return seg.deadBytes() >= max(minGarbage, seg.liveBytes) && l.excessGarbage() > 0
+	a.set.mu.Lock()
+	defer a.set.mu.Unlock()
+	return seg.deadBytes() >= max(minGarbage, seg.liveBytes) && a.compaction.planner().excessGarbage() > 0
 }

@@ -20,7 +20,7 @@ type diskUsage struct {
 	segments atomic.Int64 // all that the log has opened or created, until their files are removed
 	manifest atomic.Int64
 	others   atomic.Int64 // attachments; for a reader also the segments that no manifest lists
-	measured bool         // others is known; guarded by Log.manifestMu
+	measured bool         // others is known; guarded by directory.mu
 
 	mu        sync.Mutex
 	unremoved []obsoleteFile // their removal has failed
@@ -61,23 +61,12 @@ func (u *diskUsage) retryRemovals(fsys vfs.FS) error {
 // Size implements store.Compacter. It includes preallocated space, the output of a running
 // compaction, replaced segments that still exist, attachments and the manifest. A log that has only
 // its manifest is empty, and has size 0.
-func (l *Log) Size() int64 {
-	contents := l.usage.segments.Load() + l.usage.others.Load()
+func (d *directory) Size() int64 {
+	contents := d.usage.segments.Load() + d.usage.others.Load()
 	if contents == 0 {
 		return 0
 	}
-	return contents + l.usage.manifest.Load()
-}
-
-// listedSize returns the size of the segments that the manifest lists, without preallocated space.
-func (l *Log) listedSize() int64 {
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	var size int64
-	for _, seg := range l.allSegments() {
-		size += seg.size
-	}
-	return size
+	return contents + d.usage.manifest.Load()
 }
 
 // setFileSize records the length of the file.
@@ -105,46 +94,55 @@ func (s *segment) truncateTo(size int64) error {
 }
 
 // countManifest records the size of the current manifest.
-func (l *Log) countManifest(m *format.Manifest) {
+func (d *directory) countManifest(m *format.Manifest) {
 	data, _ := m.Encode() // it was read or written in this form
-	l.usage.manifest.Store(int64(len(data)))
+	d.usage.manifest.Store(int64(len(data)))
 }
 
 // measureOthers finds the size of the files that the log does not hold open. Errors make the result
-// too small, and must not fail a read or a write. l.manifestMu is held.
-func (l *Log) measureOthers() {
-	l.countManifest(l.manifest)
-	names, err := l.env.FS.List(l.dir)
-	l.usage.measured = err == nil
+// too small, and must not fail a read or a write. d.mu is held.
+func (d *directory) measureOthers(open []*segment) {
+	d.countManifest(d.manifest)
+	names, err := d.env.FS.List(d.path)
+	d.usage.measured = err == nil
 	if err != nil {
 		return
 	}
 	listed := map[string]bool{}
-	for _, seg := range l.allSegments() {
+	for _, seg := range open {
 		name := format.SegmentName(seg.Number)
 		listed[name] = true
-		if _, exists := slices.BinarySearch(names, name); !exists && l.env.ReadOnly {
+		if _, exists := slices.BinarySearch(names, name); !exists && d.env.ReadOnly {
 			seg.setFileSize(0) // the writer has replaced it since
 		}
 	}
 	var total int64
 	for _, name := range names {
-		unlisted := l.env.ReadOnly && format.IsSegment(name) && !listed[name]
+		unlisted := d.env.ReadOnly && format.IsSegment(name) && !listed[name]
 		if unlisted || bucketdir.IsAttachment(name) {
-			total += l.sizeOfOther(filepath.Join(l.dir, name))
+			total += d.sizeOfOther(filepath.Join(d.path, name))
 		}
 	}
-	l.usage.others.Store(total)
+	d.usage.others.Store(total)
 }
 
-// sizeOfOther returns the size of a file, or 0 after an error. l.manifestMu is held.
-func (l *Log) sizeOfOther(path string) int64 {
-	size, err := fsutil.FileSize(l.env.FS, path)
+// sizeOfOther returns the size of a file, or 0 after an error. d.mu is held.
+func (d *directory) sizeOfOther(path string) int64 {
+	size, err := fsutil.FileSize(d.env.FS, path)
 	if err == nil {
 		return size
 	}
 	if !errors.Is(err, fs.ErrNotExist) {
-		l.usage.measured = false
+		d.usage.measured = false
 	}
 	return 0
+}
+
+// account reports the size of the log and of its largest segment to the reserve. d.mu is held.
+func (d *directory) account(size, largestSegment int64) {
+	if d.env.Reserve == nil {
+		return
+	}
+	d.env.Reserve.Account(size-d.accounted, largestSegment)
+	d.accounted = size
 }

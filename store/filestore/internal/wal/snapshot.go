@@ -11,7 +11,7 @@ import (
 type Snapshot struct {
 	Manifest format.Manifest
 	Files    []SnapshotFile
-	log      *Log
+	work     *gate
 }
 
 // A SnapshotFile is the part of a segment that belongs to a snapshot.
@@ -23,17 +23,17 @@ type SnapshotFile struct {
 
 // Snapshot returns the published state, or nil if the log is closed.
 func (l *Log) Snapshot() *Snapshot {
-	l.manifestMu.Lock()
-	defer l.manifestMu.Unlock()
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	if l.closed.Load() {
+	l.directory.mu.Lock()
+	defer l.directory.mu.Unlock()
+	l.set.mu.Lock()
+	defer l.set.mu.Unlock()
+	if l.work.isClosed() {
 		return nil
 	}
-	s := &Snapshot{Manifest: *l.manifest, log: l}
-	for _, seg := range l.allSegments() {
+	s := &Snapshot{Manifest: *l.manifest, work: l.work}
+	for _, seg := range l.set.all() {
 		file := SnapshotFile{seg: seg, end: seg.end, size: seg.size}
-		if seg == l.frozen { // its index is not in the file
+		if seg == l.set.frozen { // its index is not in the file
 			file.size = seg.end
 		}
 		seg.ref()
@@ -44,9 +44,9 @@ func (l *Log) Snapshot() *Snapshot {
 
 // Release releases the files.
 func (s *Snapshot) Release() {
-	open := s.log.beginWork()
+	open := s.work.enter()
 	if open {
-		defer s.log.work.Done()
+		defer s.work.leave()
 	}
 	for _, f := range s.Files {
 		if !open {

@@ -9,7 +9,7 @@ import (
 
 // A sweep is an explicit compaction. It removes all records that were trimmed before it began,
 // however few they are. Its segments are chosen once, so it ends under continuous appends. The
-// steps are those of background compaction. Log.mu guards a sweep.
+// steps are those of background compaction. segmentSet.mu guards a sweep.
 type sweep struct {
 	planned  bool
 	segments []*segment // left to rewrite, oldest first, so that later ones can drop their tombstones
@@ -27,12 +27,12 @@ func (l *Log) Compact(ctx context.Context) error {
 	if l.env.ReadOnly {
 		return store.ErrReadOnly
 	}
-	sealErr := l.maintenanceMu.Detach(ctx, func() error {
-		if !l.appendMu.TryLock() {
+	sealErr := l.appender.maintenanceMu.Detach(ctx, func() error {
+		if !l.appender.mu.TryLock() {
 			return nil
 		}
-		defer l.appendMu.Unlock()
-		return l.sealForSweep()
+		defer l.appender.mu.Unlock()
+		return l.appender.sealForSweep()
 	})
 	if err := l.Sweep(ctx); err != nil {
 		return err
@@ -44,81 +44,63 @@ func (l *Log) Compact(ctx context.Context) error {
 // it. Only one goroutine at a time calls Append, Publish or Seal.
 func (l *Log) Seal() error {
 	l.Publish()
-	l.lockAppender()
-	defer l.appendMu.Unlock()
-	return l.sealForSweep()
-}
-
-// sealForSweep implements Seal. l.appendMu is held.
-func (l *Log) sealForSweep() error {
-	if !l.beginWork() {
-		return store.ErrClosed
-	}
-	defer l.work.Done()
-	if err := l.checkWritable(); err != nil {
-		return err
-	}
-	l.freezeIfPoisoned()
-	l.releaseBuffers()
-	if l.active == nil || !l.active.hasDeadRecords() && !l.trimsSealed {
-		return nil
-	}
-	return l.sealEarly()
+	l.appender.lock()
+	defer l.appender.mu.Unlock()
+	return l.appender.sealForSweep()
 }
 
 // Sweep rewrites the sealed segments that contain trimmed records, and removes the old files unless
 // a pin or a snapshot holds them. If a segment cannot be read, Sweep rewrites the others and
 // returns the error of the read.
 func (l *Log) Sweep(ctx context.Context) error {
-	if err := l.loadIndexes(); err != nil {
+	if err := l.set.loadIndexes(); err != nil {
 		return err
 	}
 	if l.env.ReadOnly {
 		return store.ErrReadOnly
 	}
-	if err := l.sweep(ctx); err != nil {
+	sweepErr := l.compaction.sweep(ctx)
+	if err := l.readers.awaitReleases(ctx); err != nil {
 		return err
+	}
+	if sweepErr != nil {
+		return sweepErr
 	}
 	return l.cleanupMu.Detach(ctx, l.cleanUp)
 }
 
 // cleanUp completes a sweep. l.cleanupMu is held.
 func (l *Log) cleanUp() error {
-	if !l.beginWork() {
+	if !l.work.enter() {
 		return store.ErrClosed
 	}
-	defer l.work.Done()
+	defer l.work.leave()
 	l.shrinkReserve()
 	return l.usage.retryRemovals(l.env.FS)
 }
 
-// sweep registers a sweep, and waits until it is complete and its old files are released.
-func (l *Log) sweep(ctx context.Context) error {
+// sweep registers a sweep, and waits until it is complete.
+func (c *compaction) sweep(ctx context.Context) error {
 	stop := context.AfterFunc(ctx, func() {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		l.compaction.changed.Broadcast()
+		c.set.mu.Lock()
+		defer c.set.mu.Unlock()
+		c.changed.Broadcast()
 	})
 	defer stop()
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	c.set.mu.Lock()
+	defer c.set.mu.Unlock()
 
-	c := &l.compaction
 	s := new(sweep)
 	c.sweeps = append(c.sweeps, s)
 	defer func() {
 		c.sweeps = shrunk(slices.DeleteFunc(c.sweeps, func(other *sweep) bool { return other == s }))
 	}()
-	newest := l.newest
-	if err := l.awaitSweep(ctx, s); err != nil {
+	newest := c.set.newest
+	if err := c.awaitSweep(ctx, s); err != nil {
 		return err
 	}
 	// The run may continue with merges. If there are appends, it may never end.
-	for c.running && l.newest == newest && ctx.Err() == nil {
-		c.changed.Wait()
-	}
-	started := l.releases.started
-	for l.releases.finished < started && ctx.Err() == nil {
+	for c.running && c.set.newest == newest && ctx.Err() == nil {
 		c.changed.Wait()
 	}
 	switch {
@@ -130,22 +112,23 @@ func (l *Log) sweep(ctx context.Context) error {
 	return s.skipped
 }
 
-// awaitSweep keeps compaction running until a sweep has no segment left. l.mu is held.
-func (l *Log) awaitSweep(ctx context.Context, s *sweep) error {
-	c := &l.compaction
+// awaitSweep keeps compaction running until a sweep has no segment left. c.set.mu is held.
+func (c *compaction) awaitSweep(ctx context.Context, s *sweep) error {
 	for !s.planned || len(s.segments) > 0 {
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()
-		case l.closed.Load():
+		case c.work.isClosed():
 			return store.ErrClosed
 		case s.failure != nil:
 			return s.failure
-		case l.fatalError() != nil:
-			return l.fatalError()
+		case c.set.dir.fatalError() != nil:
+			return c.set.dir.fatalError()
 		}
 		if !c.running && c.urgentRatio == 0 { // an append that waits for space goes first
-			l.startCompaction()
+			if err := c.start(); err != nil {
+				return err
+			}
 		}
 		c.changed.Wait()
 	}
@@ -154,28 +137,28 @@ func (l *Log) awaitSweep(ctx context.Context, s *sweep) error {
 
 // markAndPlan marks the queued revisions as dead, and updates the sweeps that began before that.
 // Only compaction calls it, between steps, so no copy of a dead record is in progress.
-func (l *Log) markAndPlan() {
-	l.mu.RLock()
-	sweeps := slices.Clone(l.compaction.sweeps)
-	l.mu.RUnlock()
+func (c *compaction) markAndPlan() {
+	c.set.mu.Lock()
+	sweeps := slices.Clone(c.sweeps)
+	c.set.mu.Unlock()
 
-	l.markQueued()
+	c.markQueued()
 
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	c.set.mu.Lock()
+	defer c.set.mu.Unlock()
 	for _, s := range sweeps {
 		if !s.planned {
-			l.plan(s)
+			c.plan(s)
 		}
 		s.advance()
-		l.compaction.changed.Broadcast()
+		c.changed.Broadcast()
 	}
 }
 
-// plan chooses the segments of a sweep. l.mu is held.
-func (l *Log) plan(s *sweep) {
-	for _, seg := range l.segments {
-		if seg.hasDeadRecords() || seg.tombstoneBytes > seg.size/tombstoneShare || seg == l.frozen {
+// plan chooses the segments of a sweep. c.set.mu is held.
+func (c *compaction) plan(s *sweep) {
+	for _, seg := range c.set.sealed {
+		if seg.hasDeadRecords() || seg.tombstoneBytes > seg.size/tombstoneShare || seg == c.set.frozen {
 			seg.corrupt = nil // the cause of a failed read may be gone
 			s.segments = append(s.segments, seg)
 		}
@@ -188,7 +171,7 @@ func (s *sweep) advance() {
 	for ; len(s.segments) > 0; s.segments = s.segments[1:] {
 		seg := s.segments[0]
 		switch {
-		case seg.retired:
+		case seg.obsolete.Load():
 		case seg.corrupt != nil:
 			s.skipped = seg.corrupt
 		default:
@@ -197,17 +180,18 @@ func (s *sweep) advance() {
 	}
 }
 
-// chooseForSweep returns the segments for the next step of the oldest sweep, or nil. l.mu is held.
-func (l *Log) chooseForSweep() []*segment {
-	for _, s := range l.compaction.sweeps {
+// chooseForSweep returns the segments for the next step of the oldest sweep, or nil. c.set.mu is
+// held.
+func (c *compaction) chooseForSweep() []*segment {
+	for _, s := range c.sweeps {
 		if len(s.segments) == 0 {
 			continue
 		}
 		seg := s.segments[0]
-		if l.env.Reserve.IsDepleted() { // the reserve has space for the copy of one segment
+		if c.env.Reserve.IsDepleted() { // the reserve has space for the copy of one segment
 			return []*segment{seg}
 		}
-		return l.withNeighbors(slices.Index(l.segments, seg))
+		return c.planner().withNeighbors(slices.Index(c.set.sealed, seg))
 	}
 	return nil
 }
@@ -216,12 +200,12 @@ func (l *Log) chooseForSweep() []*segment {
 // sealed. The writer reports the size then.
 func (l *Log) shrinkReserve() {
 	defer l.env.Reserve.Shrink() // slow, so it runs after the unlock
-	l.manifestMu.Lock()
-	defer l.manifestMu.Unlock()
-	l.mu.RLock()
-	quiet := l.active == nil || l.active.isEmpty()
-	l.mu.RUnlock()
+	l.directory.mu.Lock()
+	defer l.directory.mu.Unlock()
+	l.set.mu.Lock()
+	quiet := l.set.active == nil || l.set.active.isEmpty()
+	l.set.mu.Unlock()
 	if quiet && !l.deleted {
-		l.accountSize(l.listedSize())
+		l.set.accountSize()
 	}
 }

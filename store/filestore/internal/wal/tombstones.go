@@ -13,48 +13,35 @@ import (
 const (
 	// markThreshold is the number of queued revisions at which marking starts.
 	markThreshold = 512
-	// markBatch is the number of records that are marked while Log.mu is held once.
+	// markBatch is the number of records that are marked while the lock is held once.
 	markBatch = 128
 )
 
-// trim applies the tombstone of a revision, and adds it to the index of the active segment. l.mu is
-// held.
-func (l *Log) trim(revision uint64) {
-	if revision >= l.active.first {
-		if freed := l.markDead(revision); freed > 0 {
-			l.index.Trim(revision)
-		}
-		return
+// trim applies the tombstone of a revision in a published append, and reports whether the index of
+// the active segment needs it. c.set.mu is held.
+func (c *compaction) trim(revision uint64) (needed bool) {
+	if revision >= c.set.active.first {
+		freed := c.set.markDead(revision)
+		c.freed += freed
+		return freed > 0
 	}
-	seg := segmentOf(l.segments, revision)
+	seg := segmentOf(c.set.sealed, revision)
 	if seg == nil {
-		return
+		return false
 	}
-	l.trimsSealed = true
-	l.compaction.queued = append(l.compaction.queued, revision)
-	l.compaction.queuedBytes += int64(seg.largestRecord)
-	l.index.Trim(revision)
-}
-
-// markDead marks revisions as dead, and returns the size of those that were live. l.mu is held.
-func (l *Log) markDead(revisions ...uint64) (freed int64) {
-	for _, revision := range revisions {
-		if seg, i, ok := l.find(revision); ok {
-			freed += seg.markDead(i)
-		}
-	}
-	l.compaction.freed += freed
-	return freed
+	c.queued = append(c.queued, revision)
+	c.queuedBytes += int64(seg.largestRecord)
+	return true
 }
 
 // markQueued marks the queued revisions as dead. Only compaction calls it.
-func (l *Log) markQueued() {
-	l.mu.Lock()
-	queued := l.compaction.queued
-	segments := l.segments
-	l.compaction.queued = nil
-	l.compaction.queuedBytes = 0
-	l.mu.Unlock()
+func (c *compaction) markQueued() {
+	c.set.mu.Lock()
+	queued := c.queued
+	segments := c.set.sealed
+	c.queued = nil
+	c.queuedBytes = 0
+	c.set.mu.Unlock()
 
 	type record struct {
 		seg *segment
@@ -72,11 +59,11 @@ func (l *Log) markQueued() {
 				records = append(records, record{seg, i})
 			}
 		}
-		l.mu.Lock()
+		c.set.mu.Lock()
 		for _, r := range records {
-			l.compaction.freed += r.seg.markDead(r.i)
+			c.freed += r.seg.markDead(r.i)
 		}
-		l.mu.Unlock()
+		c.set.mu.Unlock()
 		runtime.Gosched() // let waiting appends run on this processor
 	}
 }

@@ -22,16 +22,16 @@ func (l *Log) SealedNewest() (newest uint64, ok bool) {
 // records. The record has no value, and is valid during the call. EachSealed holds one index in
 // memory at a time, and delays no other call except Close, by the time to read one index.
 func (l *Log) EachSealed(visit func(*store.Record)) error {
-	if !l.beginWork() {
+	if !l.work.enter() {
 		return store.ErrClosed
 	}
-	defer l.work.Done()
-	l.mu.RLock()
-	segments := l.segments
+	defer l.work.leave()
+	l.set.mu.Lock()
+	segments := l.set.sealed
 	for _, seg := range segments {
 		seg.ref()
 	}
-	l.mu.RUnlock()
+	l.set.mu.Unlock()
 	defer func() {
 		for _, seg := range segments {
 			seg.unrefQuietly()
@@ -46,12 +46,12 @@ func (l *Log) EachSealed(visit func(*store.Record)) error {
 }
 
 func (l *Log) eachOfSegment(seg *segment, visit func(*store.Record)) (err error) {
-	if l.closed.Load() {
+	if l.work.isClosed() {
 		return store.ErrClosed
 	}
-	l.mu.RLock() // loadIndexes can run concurrently
+	l.set.mu.Lock() // loadIndexes can run concurrently
 	index, reader, end := seg.frozenIndex, seg.reader(), seg.end
-	l.mu.RUnlock()
+	l.set.mu.Unlock()
 	if index == nil {
 		index, err = format.ReadIndex(reader, seg.Salt, end)
 		if err != nil {
@@ -68,9 +68,9 @@ func (l *Log) eachOfSegment(seg *segment, visit func(*store.Record)) (err error)
 // SetConfigAtClose replaces the configuration if Close has to write a manifest anyway, which is so
 // after an append. It costs no I/O. No append may follow.
 func (l *Log) SetConfigAtClose(config []byte) {
-	l.manifestMu.Lock()
-	defer l.manifestMu.Unlock()
-	if l.active == nil {
+	l.directory.mu.Lock()
+	defer l.directory.mu.Unlock()
+	if l.set.active == nil {
 		return
 	}
 	m := *l.manifest
@@ -80,8 +80,8 @@ func (l *Log) SetConfigAtClose(config []byte) {
 
 // Superseded is called on a closed log after its directory was loaded again, so that the reserve
 // does not count the files twice.
-func (l *Log) Superseded() {
-	l.manifestMu.Lock()
-	defer l.manifestMu.Unlock()
-	l.accountSize(0)
+func (d *directory) Superseded() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.account(0, 0)
 }
