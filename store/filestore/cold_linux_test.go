@@ -128,7 +128,13 @@ func TestColdReads(t *testing.T) {
 				t.Skip("the files are not mapped, or not on a disk")
 			}
 			require.Less(t, bytes/coldGets, int64(valueSize)+8*page)
-			for name, work := range map[string]func(){"scan": c.scan, "export": c.export, "backup": c.backup} {
+			live := *c
+			db, err := kv.OpenReadOnly(c.dir, kv.Live())
+			require.NoError(t, err)
+			defer db.Close()
+			live.bucket, err = db.Bucket(t.Context(), "B")
+			require.NoError(t, err)
+			for name, work := range map[string]func(){"scan": c.scan, "live": live.scan, "export": c.export, "backup": c.backup} {
 				c.evict()
 				_, faults := c.measure(work)
 				require.Less(t, faults, totalSize/page/2, name)

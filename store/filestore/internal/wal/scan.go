@@ -85,6 +85,22 @@ func (r *readers) readBatch(revisions []uint64, values [][]byte) {
 	clear(values[min(len(batch), len(values)):])
 }
 
+// scannedValue is Value for a scan that announces no batches.
+func (r *readers) scannedValue(revision uint64) ([]byte, error) {
+	start := time.Now()
+	value, err := r.Value(revision)
+	if time.Since(start) < minDiskRead || !r.hasFaulted() || !r.work.enter() {
+		return value, err
+	}
+	defer r.work.leave()
+	g := r.acquire()
+	defer r.leave(g)
+	var batch [1]batchRecord
+	g.locate(batch[:], []uint64{revision})
+	readAround(batch[:])
+	return value, err
+}
+
 // locate finds the records of revisions.
 func (g *generation) locate(batch []batchRecord, revisions []uint64) {
 	for i := range batch {
