@@ -215,12 +215,7 @@ func (d *directory) createSegment() (*segment, error) {
 	// If each append is synced, writing through the mapping is slower than a system call, because
 	// each sync write-protects the pages again.
 	mapped := fsutil.Map(file, 2*d.env.SegmentSize, !d.env.syncsEachAppend())
-	switch {
-	case d.env.syncsEachAppend():
-		seg.allocationStep = allocationStepSynced
-	case mapped:
-		seg.allocationStep = allocationStepMapped
-	}
+	seg.preallocates = mapped || d.env.syncsEachAppend()
 	return seg, nil
 }
 

@@ -11,23 +11,21 @@ import (
 )
 
 // The active segment is preallocated with zeros. A sync is much faster if the length of the file
-// has not changed, and a mapping can be written only within the file.
-const (
-	allocationStepSynced = 1 << 19
-	allocationStepMapped = 1 << 15
-)
+// has not changed, and a mapping can be written only within the file. An append waits for each
+// step, so steps must be rarer than one in a thousand appends (BenchmarkYCSB, p99.9 of workload A).
+const allocationStep = 1 << 19
 
-var zeros [allocationStepSynced]byte
+var zeros [allocationStep]byte
 
 // needsPreallocation reports whether frames that end at an offset outgrow the preallocated space.
 func (s *segment) needsPreallocation(end int64) bool {
-	return s.allocationStep > 0 && end > s.allocated
+	return s.preallocates && end > s.allocated
 }
 
 // preallocate extends the file beyond an offset. After an error, such as a full disk, the segment
 // does without preallocation.
 func (s *segment) preallocate(end int64) {
-	s.allocated = end + min(end, s.allocationStep)
+	s.allocated = end + min(end, allocationStep)
 	var err error
 	if f, ok := s.file.(vfs.Allocator); ok {
 		err = f.Allocate(end, s.allocated)
