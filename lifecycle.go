@@ -20,6 +20,7 @@ type fileLog interface {
 	SealedNewest() (newest uint64, ok bool)
 	EachSealed(visit func(*store.Record)) error
 	SetConfigAtClose(config []byte)
+	WillResume()
 	Superseded()
 }
 
@@ -70,6 +71,7 @@ func (b *Bucket) emptyEngine() error {
 	b.saveFinal()
 	b.empty.Store(true)
 	b.logClosed = true
+	b.engine.Log().(fileLog).WillResume()
 	if err := b.engine.CloseLog(); err != nil {
 		return errors.Join(b.fail(err), b.reopenLog())
 	}

@@ -403,6 +403,22 @@ func TestReaperWithFaults(t *testing.T) {
 	}
 }
 
+// A disk that stops accepting writes during a visit leaves the bucket readable.
+func TestReaperOnBrokenDisk(t *testing.T) {
+	for n, reached := 1, true; reached; n++ {
+		synctest.Test(t, func(t *testing.T) {
+			disk := diskWithDeadline(t, kv.Config{})
+			db := openOn(t, disk)
+			first := disk.Calls() + n
+			disk.FailFrom(first, syscall.EIO)
+			sleepAndSettle(time.Hour)
+			reached = disk.Calls() >= first
+			requireLasting(t, db)
+			_ = db.Close() // it can report the fault
+		})
+	}
+}
+
 // Each call that changes the state of a bucket meets the visit at each of its calls of the disk.
 func TestReaperRacesWithChangesOfTheBucket(t *testing.T) {
 	write := func(t *testing.T, b *kv.Bucket) { put(t, b, "new") }

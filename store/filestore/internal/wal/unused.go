@@ -5,6 +5,7 @@ import (
 
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore/format"
+	"github.com/revkv/kv/store/filestore/internal/fsutil"
 )
 
 // The methods of this file let the engine expire the records of a bucket that is not in use,
@@ -76,6 +77,26 @@ func (l *Log) SetConfigAtClose(config []byte) {
 	m := *l.manifest
 	m.Config = slices.Clone(config)
 	l.manifest = &m
+}
+
+// WillResume precedes a Close that only releases memory. The next log of the directory then takes
+// over with Resume.
+func (l *Log) WillResume() { l.resumes = true }
+
+// Resumes reports whether WillResume was called.
+func (l *Log) Resumes() bool { return l.resumes }
+
+// Resume is Recover for a log that takes over from a closed one. That was readable, so this one is
+// too, even if the disk accepts no writes.
+func (l *Log) Resume(closed *Log) {
+	err := l.Recover(closed.durable)
+	switch {
+	case err == nil:
+	case closed.durable: // only garbage was left to remove
+		l.durable = true
+	default:
+		_ = l.stopIfFatal(fsutil.Fatal(err))
+	}
 }
 
 // Superseded is called on a closed log after its directory was loaded again, so that the reserve
