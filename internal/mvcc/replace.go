@@ -1,0 +1,118 @@
+package mvcc
+
+import "crypto/rand"
+
+// Replace moves the versions and the configuration of another engine into one that follows a log in
+// memory, because that log was restored. The other engine has no users, and the caller closes it.
+//
+// Watchers stop with an error, and open views are closed: see [View.IsReplaced]. A concurrent read
+// of one key finds its old or its new version.
+func (f *Follower) Replace(from *Engine, watcherErr error) error {
+	e := f.engine
+	e.lock()
+	defer e.unlock()
+	if err := e.Err(); err != nil {
+		return err
+	}
+	from.lock()
+	defer from.unlock()
+	for w := range e.watchers.open {
+		w.stop(watcherErr)
+	}
+	e.views.closeAsReplaced()
+	e.positions.renameAfter(e.index.lastInCommon(&from.index), e.Published())
+	e.index.takeOver(&from.index)
+	e.expiry.deadlines.Clear(false)
+	from.expiry.deadlines.Ascend(func(v *Version) bool {
+		e.expiry.add(v)
+		return true
+	})
+	e.clock.lastCreated = from.clock.lastCreated
+	e.clock.ahead.Store(from.clock.ahead.Load())
+	e.setConfig(*from.config.Load(), e.config.Load().TTL)
+	e.expiry.retimedUpTo.Store(0)
+	e.positions.floor.Store(e.floorOfCopy())
+	return nil
+}
+
+// closeAsReplaced closes all views, and leaves the versions that they retain to the garbage
+// collector.
+func (vs *openViews) closeAsReplaced() {
+	for _, v := range vs.all() {
+		vs.remove(v)
+		v.invalidate()
+		v.retained = nil
+	}
+	vs.lastVanished = 0
+	vs.engine.firstViewOfLog.Store(vs.nextNumber)
+}
+
+// IsReplaced reports whether [Follower.Replace] was called after the view was opened. If the view
+// was open then, its listings have stopped early, and its lookups are unreliable.
+func (v *View) IsReplaced() bool { return v.number < v.engine.firstViewOfLog.Load() }
+
+// lastInCommon returns the greatest revision that stands for the same write in two indexes, or 0.
+func (x *index) lastInCommon(other *index) (last uint64) {
+	newest := min(x.published.Load(), other.published.Load())
+	for v := x.revisions.next(0, newest); v != nil; v = x.revisions.next(v.Revision, newest) {
+		if same := other.revisions.at(v.Revision); same != nil && same.Created == v.Created {
+			last = v.Revision
+		}
+	}
+	return last
+}
+
+// takeOver replaces all versions by those of another index. The table never lacks a key that both
+// have, and the published revision covers the versions of both until the old ones are gone.
+func (x *index) takeOver(from *index) {
+	newest := from.published.Load()
+	x.beginDrops()
+	defer x.endDrops()
+	x.published.Store(max(x.published.Load(), newest))
+	var gone []string
+	for hash, v := range x.table.all() {
+		if from.table.load(hash, v.Key) == nil {
+			gone = append(gone, v.Key)
+		}
+	}
+	for _, key := range gone {
+		x.table.remove(hashOf(key), key)
+	}
+	for hash, v := range from.table.all() {
+		x.table.store(hash, v)
+	}
+	x.published.Store(newest)
+
+	x.revisions.clear()
+	x.revisions.empty = 0
+	for v := from.revisions.next(0, newest); v != nil; v = from.revisions.next(v.Revision, newest) {
+		x.revisions.add(v.Revision, hashOf(v.Key))
+	}
+	for kind := range x.ordered {
+		x.ordered[kind].reset()
+		x.ordered[kind].first++ // so that a merge in progress does not install its tree
+	}
+	x.flags.Or(from.flags.Load())
+	x.counts = from.counts
+	x.keptAfter = 0
+}
+
+// renameAfter gives the revisions after common and up to newest a timeline of their own, because
+// they are about to stand for other writes. Later ones keep the timeline that other copies use.
+func (p *Positions) renameAfter(common, newest uint64) {
+	if common >= newest {
+		return
+	}
+	old := *p.timelines.Load()
+	last := old[len(old)-1]
+	var timelines []timeline
+	for _, t := range old {
+		if t.From <= common {
+			timelines = append(timelines, t)
+		}
+	}
+	timelines = append(timelines,
+		timeline{rand.Text()[:timelineNameLength], common + 1},
+		timeline{last.Name, max(last.From, newest+1)})
+	p.timelines.Store(&timelines)
+}

@@ -1,0 +1,120 @@
+package cluster
+
+import (
+	"context"
+	"encoding/json"
+	"strings"
+	"sync/atomic"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/revkv/kv/natskv/internal/broker"
+)
+
+// A stream has no message for a new configuration, an erasure, or its own deletion. The follower
+// finds them within seconds. Two sources report them at once: the advisories of the server, and the
+// notices that databases publish on the subject of their turns. Both can be lost, and only ever
+// cause a check.
+
+const (
+	// peerSubject carries turns and notices. The name of the bucket follows.
+	peerSubject = "_revkv.turn."
+
+	// advisorySubject is followed by the event and the name of the stream.
+	advisorySubject = "$JS.EVENT.ADVISORY.STREAM."
+)
+
+// A notice says what a database has done to a bucket.
+type notice string
+
+const (
+	noticeChanged notice = "changed"
+	noticeRemoved notice = "removed"
+	noticeDeleted notice = "deleted"
+)
+
+// A peerMessage has a notice, or else requests or ends a turn.
+type peerMessage struct {
+	turn
+	Notice notice `json:"notice,omitempty"`
+}
+
+// announce sends a notice to the other databases.
+func (r *remote) announce(bucket string, n notice) {
+	r.tellPeers(bucket, &peerMessage{turn: turn{Owner: r.id}, Notice: n})
+}
+
+func (r *remote) tellPeers(bucket string, message any) {
+	if r.nc.IsConnected() { // the client would buffer it until it is out of date
+		_ = r.nc.Publish(peerSubject+bucket, broker.JSON(message))
+	}
+}
+
+// listen receives turns, notices and advisories until stop is called. Subscribing fails only if the
+// connection is closed, which the follower reports.
+func (b *bucket) listen() (stop func()) {
+	nc := b.remote.nc
+	advisories, _ := nc.Subscribe(advisorySubject+"*."+streamName(b.name), b.onAdvisory)
+	peers, _ := nc.Subscribe(peerSubject+b.name, b.onPeerMessage)
+	return func() {
+		_ = advisories.Unsubscribe()
+		_ = peers.Unsubscribe()
+	}
+}
+
+func (b *bucket) onPeerMessage(m *nats.Msg) {
+	message := new(peerMessage)
+	if json.Unmarshal(m.Data, message) != nil || message.Owner == b.remote.id {
+		return
+	}
+	switch message.Notice {
+	case "":
+		b.turns.receive(&message.turn)
+		return
+	case noticeRemoved:
+		b.removals.raise()
+	case noticeDeleted:
+		b.follower.Doubt()
+		b.changes.raise()
+	default:
+		b.changes.raise()
+	}
+	b.follower.Repair()
+}
+
+func (b *bucket) onAdvisory(m *nats.Msg) {
+	event, _, _ := strings.Cut(strings.TrimPrefix(m.Subject, advisorySubject), ".")
+	switch event {
+	case "DELETED": // a restore may follow, which the handles survive unless a check comes first
+		b.follower.Doubt()
+		b.changes.raise()
+	case "CREATED", "RESTORE_COMPLETE":
+		b.follower.Doubt()
+		b.changes.raise()
+		b.follower.Repair()
+	case "UPDATED":
+		b.changes.raise()
+		b.follower.Repair()
+	case "LEADER_ELECTED": // the server of the consumer may have died
+		b.follower.Repair()
+	}
+}
+
+// A doubt counts the reasons to believe that the copy lacks a change, and how many of them a check
+// has followed.
+type doubt struct{ raised, settled atomic.Uint64 }
+
+func (d *doubt) raise() { d.raised.Add(1) }
+
+// settle waits for a check if a doubt was raised since the last one.
+func (b *bucket) settle(ctx context.Context, d *doubt) error {
+	raised, settled := d.raised.Load(), d.settled.Load()
+	if settled >= raised {
+		return nil
+	}
+	if err := b.refresh(ctx); err != nil {
+		return err
+	}
+	d.settled.CompareAndSwap(settled, raised)
+	return nil
+}

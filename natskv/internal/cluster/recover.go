@@ -1,0 +1,140 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/mvcc"
+	"github.com/revkv/kv/natskv/internal/jserr"
+	"github.com/revkv/kv/natskv/internal/replica"
+)
+
+const (
+	// maxRefusals is how often an attempt may be rejected although the copy has not advanced.
+	maxRefusals = 200
+
+	// maxDisturbances is how many stream guards of a database must fail in a row before a transaction
+	// gives up. It must also have had two turns itself.
+	maxDisturbances = 100
+
+	// The longest pauses after a rejection because of:
+	inFlightPause = 5 * time.Millisecond   // a write or a guard of the same key that is in flight
+	overloadPause = 100 * time.Millisecond // too many batches or requests
+	conflictPause = 200 * time.Millisecond // a revision that has not arrived
+)
+
+// recover removes the cause for which a commit was not stored, or returns the error of the commit.
+func (c *commit) recover(ctx context.Context, p *plan, cause error) error {
+	b := c.bucket
+	if errors.Is(cause, errDisconnected) {
+		return b.remote.pause(ctx, retryPause)
+	}
+	api, isRejected := errors.AsType[*jetstream.APIError](cause)
+	if !isRejected && !errors.Is(cause, errNoStream) {
+		return cause
+	}
+	if err := c.countRejection(p, cause); err != nil {
+		return err
+	}
+	if isRejected {
+		return c.recoverFrom(ctx, p, api)
+	}
+	if _, err := b.leaderInfo(ctx); err != nil {
+		return err
+	}
+	return b.remote.pause(ctx, retryPause)
+}
+
+// countRejection returns an error if further sends are futile, and ends a turn that has had its share.
+func (c *commit) countRejection(p *plan, cause error) error {
+	b := c.bucket
+	if c.sends >= sendsPerTurn {
+		c.Release()
+	}
+	if b.follower.Revision() == p.premises.Revision {
+		c.refusals++
+	}
+	if c.refusals > maxRefusals {
+		return b.notWritten(cause)
+	}
+	if !c.whole || !hasCode(cause, jetstream.JSErrCodeStreamWrongLastSequence) {
+		return nil
+	}
+	b.disturbed.Store(new(time.Now()))
+	c.disturbances++
+	if all := b.disturbances.Add(1); all >= maxDisturbances && c.disturbances >= 2*sendsPerTurn {
+		return c.giveUp("the function lists keys or reads more keys than it writes, so its commit needs a pause in the writes "+
+			"to the bucket, and clients that take no turns leave none; %s, or list outside the transaction", b.remedy())
+	}
+	return nil
+}
+
+// recoverFrom is recover for a rejection by the server.
+func (c *commit) recoverFrom(ctx context.Context, p *plan, api *jetstream.APIError) error {
+	b := c.bucket
+	switch api.ErrorCode {
+	case jetstream.JSErrCodeStreamWrongLastSequence:
+		newest, _ := replica.Conflict(api)
+		return c.recoverFromGuard(ctx, p, newest)
+	case jetstream.JSErrCodeStreamWrongLastSequenceConstant:
+		b.awaitChange(ctx, p.premises.Revision, time.Millisecond+rand.N(inFlightPause-time.Millisecond))
+		return nil
+	case jserr.CodeBatchIncomplete, jserr.CodeTooManyBatches, codeTooManyRequests, codeUnavailable:
+		return b.remote.pause(ctx, rand.N(overloadPause))
+	case jserr.CodeBatchDisabled:
+		return b.require(ctx, batches)
+	case jserr.CodeTTLDisabled:
+		return b.require(ctx, keyTTLs)
+	case jserr.CodeBatchTooLarge:
+		return unsupported(opWrite, b.name, "%d writes in one commit: %s", len(p.writes), api.Description)
+	case codeTooLarge, jserr.CodeHeaderTooLarge:
+		return p.tooLarge(p.largest(), int64(p.settings.stream.MaxMsgSize))
+	case jserr.CodeStoreFailed:
+		if strings.Contains(api.Description, "maximum bytes") {
+			return &mvcc.Rejection{Index: len(p.writes) - 1, Reason: mvcc.Full, Limit: p.settings.MaxBytes}
+		}
+	}
+	return b.notWritten(api)
+}
+
+// recoverFromGuard updates the copy after a guard has failed, because the key or the stream has
+// another newest revision.
+func (c *commit) recoverFromGuard(ctx context.Context, p *plan, newest uint64) error {
+	b := c.bucket
+	if newest <= p.premises.Revision {
+		if c.excuseExpiry(p, newest) {
+			return nil
+		}
+		return b.refresh(ctx) // the stream has removed something without a message
+	}
+	// The revision can be one in flight, which a new leader may never store.
+	if b.awaitChange(ctx, newest-1, conflictPause) {
+		return nil
+	}
+	return b.CatchUp(ctx)
+}
+
+// excuseExpiry reports whether a guard may have failed only because the server and the copy remove
+// expired keys at different times. The next plan then assumes the opposite.
+func (c *commit) excuseExpiry(p *plan, newest uint64) bool {
+	c.removed = !c.removed && newest == 0 && p.hasExpiredPremise()
+	return c.removed
+}
+
+// awaitChange reports whether the copy passes a revision within a time.
+func (b *bucket) awaitChange(ctx context.Context, revision uint64, within time.Duration) bool {
+	ctx, cancel := context.WithTimeout(ctx, within)
+	defer cancel()
+	return b.follower.AwaitChange(ctx, revision) == nil
+}
+
+func (b *bucket) notWritten(cause error) error {
+	return fmt.Errorf("kv: %s %q: %w: %w", opWrite, b.name, kv.ErrNotWritten, cause)
+}

@@ -1,0 +1,176 @@
+package cluster
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/natskv/internal/jserr"
+	"github.com/revkv/kv/natskv/internal/replica"
+	"github.com/revkv/kv/natskv/internal/streamcfg"
+)
+
+const (
+	// firstTimeout is how long a request may take before it is sent again, because a cluster drops
+	// requests while it elects a leader. See longer.
+	firstTimeout = time.Second
+	maxTimeout   = time.Minute
+
+	retryPause = 20 * time.Millisecond
+)
+
+// Error codes of a server that neither the client nor package jserr names.
+const (
+	codeNoPeers         jetstream.ErrorCode = 10005
+	codeUnavailable     jetstream.ErrorCode = 10008
+	codeTooLarge        jetstream.ErrorCode = 10054
+	codeStreamOffline   jetstream.ErrorCode = 10118
+	codeIDInFlight      jetstream.ErrorCode = 10158
+	codeTooManyRequests jetstream.ErrorCode = 10167
+)
+
+var errNoResponse = errors.New("the server has not responded")
+
+// longer returns the timeout after one that has expired. It grows in case the link is slow.
+func longer(timeout time.Duration) time.Duration { return min(timeout+timeout/8, maxTimeout) }
+
+// retry repeats an idempotent request until it has a response, its permission is denied, ctx is done
+// or the database closes. The subject of the request is api, without the prefix of the API.
+func retry[T any](ctx context.Context, r *remote, api string, send func(context.Context) (T, error)) (T, error) {
+	for timeout := firstTimeout; ; {
+		result, err := request(ctx, r, api, timeout, send)
+		if errors.Is(err, errNoResponse) {
+			timeout = longer(timeout)
+		} else if !hasCode(err, codeUnavailable, codeStreamOffline) {
+			return result, err
+		}
+		if err := r.pause(ctx, retryPause); err != nil {
+			return result, err
+		}
+	}
+}
+
+// request sends a request once. It returns errNoResponse if the request may have been lost.
+func request[T any](
+	ctx context.Context, r *remote, api string, timeout time.Duration, send func(context.Context) (T, error),
+) (result T, err error) {
+	if err := r.interruption(ctx); err != nil {
+		return result, err
+	}
+	short, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	defer context.AfterFunc(r.life, cancel)()
+	known := r.nc.LastError()
+	result, err = send(short)
+	if err == nil || short.Err() == nil && !errors.Is(err, nats.ErrReconnectBufExceeded) {
+		return result, err
+	}
+	if denied := r.denial(known, replica.APIPrefix(r.js.Options())+"."+api); denied != nil {
+		return result, denied
+	}
+	return result, errNoResponse
+}
+
+// denial returns the last error of the connection if it denies one of the subjects and is newer
+// than the error known, or if it denies the subscription to responses. A server reports both
+// asynchronously, and never responds to the request.
+func (r *remote) denial(known error, subjects ...string) error {
+	err := r.nc.LastError()
+	if !errors.Is(err, nats.ErrPermissionViolation) {
+		return nil
+	}
+	text := err.Error()
+	if strings.Contains(text, `Subscription to "`+cmp.Or(r.nc.Opts.InboxPrefix, nats.InboxPrefix)) {
+		return err
+	}
+	isNamed := func(subject string) bool { return strings.Contains(text, publishDenial+strconv.Quote(subject)) }
+	if err != known && slices.ContainsFunc(subjects, isNamed) {
+		return err
+	}
+	return nil
+}
+
+// publishDenial precedes the subject in the error of a message that a server has discarded.
+const publishDenial = "Publish to "
+
+func isPublishDenial(denial error) bool { return strings.Contains(denial.Error(), publishDenial) }
+
+// interruption returns why a call must stop waiting, or nil.
+func (r *remote) interruption(ctx context.Context) error {
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	if r.isClosed() {
+		return kv.ErrClosed
+	}
+	return nil
+}
+
+// pause waits for a duration or an interruption.
+func (r *remote) pause(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	case <-r.life.Done():
+	}
+	return r.interruption(ctx)
+}
+
+func streamName(bucket string) string { return streamcfg.StreamPrefix + bucket }
+
+// info returns the stream info of a bucket.
+func (r *remote) info(ctx context.Context, name string) (*jetstream.StreamInfo, error) {
+	stream, err := retry(ctx, r, "STREAM.INFO."+streamName(name), func(ctx context.Context) (jetstream.Stream, error) {
+		return r.js.Stream(ctx, streamName(name))
+	})
+	if err != nil {
+		return nil, err
+	}
+	return stream.CachedInfo(), nil
+}
+
+func hasCode(err error, codes ...jetstream.ErrorCode) bool {
+	api, ok := errors.AsType[*jetstream.APIError](err)
+	return ok && slices.Contains(codes, api.ErrorCode)
+}
+
+// bucketError translates an error of the JetStream API. Those of package kv and of contexts, and
+// nil, stay as they are.
+func bucketError(op, name string, err error) error {
+	api, _ := errors.AsType[*jetstream.APIError](err)
+	_, isTranslated := errors.AsType[*kv.BucketError](err)
+	switch {
+	case err == nil, isTranslated, isInterruption(err):
+		return err
+	case errors.Is(err, jetstream.ErrStreamNotFound):
+		return &kv.BucketError{Op: op, Bucket: name, Err: kv.ErrBucketNotFound}
+	case hasCode(err, jserr.CodeInvalidConfig):
+		return &kv.BucketError{Op: op, Bucket: name, Reason: api.Description, Err: kv.ErrInvalidConfig}
+	}
+	return fmt.Errorf("kv: %s %q: %w", op, name, err)
+}
+
+// isInterruption reports whether err is a result of remote.interruption.
+func isInterruption(err error) bool {
+	return err == context.Canceled || err == context.DeadlineExceeded || err == kv.ErrClosed
+}
+
+// outcomeUnknown returns the error of a change that was sent. It hides the cause from errors.Is,
+// because an error of a context means that nothing was written.
+func outcomeUnknown(op, name string, cause any) error {
+	return &kv.BucketError{Op: op, Bucket: name, Reason: fmt.Sprint(cause), Err: kv.ErrOutcomeUnknown}
+}
+
+// unsupported returns the error for what a bucket cannot do on a cluster.
+func unsupported(op, name, format string, args ...any) error {
+	return &kv.BucketError{Op: op, Bucket: name, Reason: fmt.Sprintf(format, args...), Err: errors.ErrUnsupported}
+}

@@ -1,0 +1,96 @@
+package replica
+
+import (
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+)
+
+// A Receipt is what the feed has seen since a commit was sent. It decides the outcome of a commit
+// whose response is lost.
+type Receipt struct {
+	After  uint64 // the revision of the copy before the commit was sent
+	First  uint64 // the first revision of the commit; 0 if none of its messages was delivered
+	Missed uint64 // the longest run of revisions after After that were gone before their delivery
+
+	Replaced bool // the follower has begun a new copy, so Missed proves nothing
+
+	run span // the last such run, which can be reported in pieces
+}
+
+// receipts are the Receipts of the commits in progress, by message ID.
+type receipts struct {
+	mu   sync.Mutex
+	open map[string]*Receipt
+}
+
+// Expect begins to look for the messages of a commit, until Forget is called. Its batch IDs are id,
+// a "-", and any text.
+func (f *Follower) Expect(id string) {
+	rs, r := &f.receipts, &Receipt{After: f.Revision()}
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	if rs.open == nil {
+		rs.open = map[string]*Receipt{}
+	}
+	rs.open[id] = r
+}
+
+// Receipt returns the receipt of an expected commit.
+func (f *Follower) Receipt(id string) Receipt {
+	f.receipts.mu.Lock()
+	defer f.receipts.mu.Unlock()
+	return *f.receipts.open[id]
+}
+
+// Forget undoes Expect.
+func (f *Follower) Forget(id string) {
+	f.receipts.mu.Lock()
+	defer f.receipts.mu.Unlock()
+	delete(f.receipts.open, id)
+}
+
+// delivered records a message with its headers.
+func (rs *receipts) delivered(revision uint64, h nats.Header) {
+	id, position := h.Get(jetstream.MsgIDHeader), uint64(1)
+	if batch := h.Get(BatchIDHeader); batch != "" {
+		id, _, _ = strings.Cut(batch, "-")
+		position, _ = strconv.ParseUint(h.Get(BatchSequenceHeader), 10, 64)
+	}
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	if r := rs.open[id]; r != nil {
+		r.First = revision + 1 - position
+	}
+}
+
+// replaced records that the follower begins a new copy.
+func (rs *receipts) replaced() {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	for _, r := range rs.open {
+		r.Replaced = true
+	}
+}
+
+// missed records that the revisions after one and up to last will not be delivered.
+func (rs *receipts) missed(after, last uint64) {
+	if last <= after {
+		return
+	}
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	for _, r := range rs.open {
+		if last <= r.After {
+			continue
+		}
+		if after != r.run.last {
+			r.run.after = after
+		}
+		r.run.last = last
+		r.Missed = max(r.Missed, last-max(r.run.after, r.After))
+	}
+}
