@@ -40,9 +40,23 @@ func (b *Bucket) catchUp(ctx context.Context) error {
 	return b.engine.Err()
 }
 
+// currentView opens a view of a state that the bucket has had during the call.
+func (b *Bucket) currentView(ctx context.Context) (*mvcc.View, error) {
+	for {
+		if err := b.catchUp(ctx); err != nil {
+			return nil, err
+		}
+		view, err := b.engine.View(ctx)
+		if err != nil || !b.isRemote() || b.engine.Origin().IsExact(view.Revision()) {
+			return view, err
+		}
+		view.Close()
+	}
+}
+
 // reach tries to catch up if a position of another process names a revision that has not arrived.
 func (b *Bucket) reach(position string) {
-	if revision, ok := b.engine.Positions().RevisionOf(position); ok || revision <= b.engine.Published() {
+	if revision, ok := b.engine.RevisionOf(position); ok || revision <= b.engine.Published() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), positionTimeout)

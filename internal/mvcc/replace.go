@@ -1,14 +1,11 @@
 package mvcc
 
-import "crypto/rand"
-
 // Replace moves the versions and the configuration of another engine into one that follows a log in
 // memory, because that log was restored. The other engine has no users, and the caller closes it.
 //
 // Watchers stop with an error, and open views are closed: see [View.IsReplaced]. A concurrent read
 // of one key finds its old or its new version.
-func (f *Follower) Replace(from *Engine, watcherErr error) error {
-	e := f.engine
+func (e *Engine) Replace(from *Engine, watcherErr error) error {
 	e.lock()
 	defer e.unlock()
 	if err := e.Err(); err != nil {
@@ -19,8 +16,8 @@ func (f *Follower) Replace(from *Engine, watcherErr error) error {
 	for w := range e.watchers.open {
 		w.stop(watcherErr)
 	}
-	e.views.closeAsReplaced()
-	e.positions.renameAfter(e.index.lastInCommon(&from.index), e.Published())
+	e.closeReplacedViews()
+	e.positions.Reuse(e.index.lastInCommon(&from.index), e.Published())
 	e.index.takeOver(&from.index)
 	e.expiry.deadlines.Clear(false)
 	from.expiry.deadlines.Ascend(func(v *Version) bool {
@@ -31,23 +28,24 @@ func (f *Follower) Replace(from *Engine, watcherErr error) error {
 	e.clock.ahead.Store(from.clock.ahead.Load())
 	e.setConfig(*from.config.Load(), e.config.Load().TTL)
 	e.expiry.retimedUpTo.Store(0)
-	e.positions.floor.Store(e.floorOfCopy())
+	e.positions.SetFloor(e.floorOfCopy())
 	return nil
 }
 
-// closeAsReplaced closes all views, and leaves the versions that they retain to the garbage
+// closeReplacedViews closes all views, and leaves the versions that they retain to the garbage
 // collector.
-func (vs *openViews) closeAsReplaced() {
+func (e *Engine) closeReplacedViews() {
+	vs := &e.views
 	for _, v := range vs.all() {
 		vs.remove(v)
 		v.invalidate()
 		v.retained = nil
 	}
 	vs.lastVanished = 0
-	vs.engine.firstViewOfLog.Store(vs.nextNumber)
+	e.firstViewOfLog.Store(vs.nextNumber)
 }
 
-// IsReplaced reports whether [Follower.Replace] was called after the view was opened. If the view
+// IsReplaced reports whether [Engine.Replace] was called after the view was opened. If the view
 // was open then, its listings have stopped early, and its lookups are unreliable.
 func (v *View) IsReplaced() bool { return v.number < v.engine.firstViewOfLog.Load() }
 
@@ -95,24 +93,4 @@ func (x *index) takeOver(from *index) {
 	x.flags.Or(from.flags.Load())
 	x.counts = from.counts
 	x.keptAfter = 0
-}
-
-// renameAfter gives the revisions after common and up to newest a timeline of their own, because
-// they are about to stand for other writes. Later ones keep the timeline that other copies use.
-func (p *Positions) renameAfter(common, newest uint64) {
-	if common >= newest {
-		return
-	}
-	old := *p.timelines.Load()
-	last := old[len(old)-1]
-	var timelines []timeline
-	for _, t := range old {
-		if t.From <= common {
-			timelines = append(timelines, t)
-		}
-	}
-	timelines = append(timelines,
-		timeline{rand.Text()[:timelineNameLength], common + 1},
-		timeline{last.Name, max(last.From, newest+1)})
-	p.timelines.Store(&timelines)
 }

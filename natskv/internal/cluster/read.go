@@ -13,20 +13,20 @@ import (
 
 // leaderLease is how recently a leader must have heard from a quorum. Its peers respond to a
 // heartbeat every second, and call an election after at least four seconds without one.
-const leaderLease = 3 * time.Second
+const leaderLease = 2500 * time.Millisecond
 
-func (b *bucket) IsExact(revision uint64) bool { return b.follower.IsExact(revision) }
+func (b *bucket) IsExact(revision uint64) bool { return b.replicator.IsExact(revision) }
 
 // BeforeRead waits until the copy has the writes of this database or, with FreshReads, of all.
 func (b *bucket) BeforeRead(ctx context.Context) error {
 	owed := b.owed.Load()
-	if owed == 0 && !b.remote.FreshReads || seam.IsFollower(ctx) {
+	if owed == 0 && !b.remote.FreshReads || seam.IsReplicator(ctx) {
 		return nil
 	}
 	if b.remote.FreshReads {
 		return b.CatchUp(ctx)
 	}
-	err := b.follower.Reach(ctx, owed)
+	err := b.replicator.Reach(ctx, owed)
 	if err == nil {
 		b.owed.CompareAndSwap(owed, 0)
 	}
@@ -37,7 +37,7 @@ func (b *bucket) BeforeRead(ctx context.Context) error {
 func (b *bucket) await(ctx context.Context, key string, revision uint64) {
 	ctx, cancel := context.WithTimeout(ctx, replica.AwaitTimeout)
 	defer cancel()
-	if b.follower.Await(ctx, key, revision) == nil {
+	if b.replicator.Await(ctx, key, revision) == nil {
 		return
 	}
 	for old := b.owed.Load(); old < revision; old = b.owed.Load() {
@@ -47,7 +47,7 @@ func (b *bucket) await(ctx context.Context, key string, revision uint64) {
 
 // CatchUp asks the leader for its last revision, and waits for it.
 func (b *bucket) CatchUp(ctx context.Context) error {
-	before := b.follower.Revision()
+	before := b.replicator.Revision()
 	info, err := b.leaderInfo(ctx)
 	if err != nil {
 		return err
@@ -55,7 +55,7 @@ func (b *bucket) CatchUp(ctx context.Context) error {
 	if b.isOfAnotherStream(info, before) {
 		return b.verify(ctx)
 	}
-	if err := b.follower.Reach(ctx, info.State.LastSeq); err != nil {
+	if err := b.replicator.Reach(ctx, info.State.LastSeq); err != nil {
 		return b.explain(ctx, err)
 	}
 	if b.hasSurplus(info) {
@@ -88,7 +88,7 @@ func isFromLeader(c *jetstream.ClusterInfo) bool {
 	}
 	votes := 1
 	for _, peer := range c.Replicas {
-		if peer.Active < leaderLease && (peer.Active > 0 || peer.Current) {
+		if !peer.Offline && peer.Active < leaderLease && (peer.Active > 0 || peer.Current) {
 			votes++
 		}
 	}
@@ -98,17 +98,17 @@ func isFromLeader(c *jetstream.ClusterInfo) bool {
 // isOfAnotherStream reports whether an info contradicts the copy, which had reached a revision
 // before the request.
 func (b *bucket) isOfAnotherStream(info *jetstream.StreamInfo, before uint64) bool {
-	return info.State.LastSeq < before || !b.follower.Follows(info.Created)
+	return info.State.LastSeq < before || !b.replicator.Follows(info.Created)
 }
 
 // hasSurplus reports whether the copy, which has reached an info, certainly holds revisions that the
-// stream has removed. Later writes can hide a removal, which the follower's next check then finds.
+// stream has removed. Later writes can hide a removal, which the replicator's next check then finds.
 func (b *bucket) hasSurplus(info *jetstream.StreamInfo) bool {
 	c, now := b.copy.Load(), info.TimeStamp.UnixNano()
 	held := c.Revisions(&kv.ReplicaPart{Expired: now})
 	if c.Revisions(&kv.ReplicaPart{Expired: now, Oldest: info.State.FirstSeq}) < held {
 		return true
 	}
-	later := max(b.follower.Revision(), info.State.LastSeq) - info.State.LastSeq
+	later := max(b.replicator.Revision(), info.State.LastSeq) - info.State.LastSeq
 	return uint64(held) > info.State.Msgs+later
 }
