@@ -1,13 +1,10 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -79,30 +76,6 @@ func request[T any](
 	}
 	return result, errNoResponse
 }
-
-// denial returns the last error of the connection if it denies one of the subjects and is newer
-// than the error known, or if it denies the subscription to responses. A server reports both
-// asynchronously, and never responds to the request.
-func (r *remote) denial(known error, subjects ...string) error {
-	err := r.nc.LastError()
-	if !errors.Is(err, nats.ErrPermissionViolation) {
-		return nil
-	}
-	text := err.Error()
-	if strings.Contains(text, `Subscription to "`+cmp.Or(r.nc.Opts.InboxPrefix, nats.InboxPrefix)) {
-		return err
-	}
-	isNamed := func(subject string) bool { return strings.Contains(text, publishDenial+strconv.Quote(subject)) }
-	if err != known && slices.ContainsFunc(subjects, isNamed) {
-		return err
-	}
-	return nil
-}
-
-// publishDenial precedes the subject in the error of a message that a server has discarded.
-const publishDenial = "Publish to "
-
-func isPublishDenial(denial error) bool { return strings.Contains(denial.Error(), publishDenial) }
 
 // interruption returns why a call must stop waiting, or nil.
 func (r *remote) interruption(ctx context.Context) error {
