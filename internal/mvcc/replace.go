@@ -67,17 +67,21 @@ func (x *index) takeOver(from *index) {
 	x.beginDrops()
 	defer x.endDrops()
 	x.published.Store(max(x.published.Load(), newest))
-	var gone []string
+	var gone []*Version
 	for hash, v := range x.table.all() {
 		if from.table.load(hash, v.Key) == nil {
-			gone = append(gone, v.Key)
+			gone = append(gone, v)
 		}
 	}
-	for _, key := range gone {
-		x.table.remove(hashOf(key), key)
+	for _, v := range gone {
+		x.table.remove(hashOf(v.Key), v)
 	}
 	for hash, v := range from.table.all() {
-		x.table.store(hash, v)
+		if old := x.table.load(hash, v.Key); old != nil {
+			x.table.replace(hash, old, v)
+		} else {
+			x.table.insert(hash, v)
+		}
 	}
 	x.published.Store(newest)
 
