@@ -36,13 +36,13 @@ func (e *Engine) Replace(from *Engine, watcherErr error) error {
 // collector.
 func (e *Engine) closeReplacedViews() {
 	vs := &e.views
+	e.firstViewOfLog.Store(vs.nextNumber) // first, so that a listing that stops early learns why
 	for _, v := range vs.all() {
 		vs.remove(v)
 		v.invalidate()
 		v.retained = nil
 	}
 	vs.lastVanished = 0
-	e.firstViewOfLog.Store(vs.nextNumber)
 }
 
 // IsReplaced reports whether [Engine.Replace] was called after the view was opened. If the view

@@ -170,8 +170,8 @@ func TestClusterHandleSurvivesRestore(t *testing.T) {
 		c.restart(l, dir, func() {})
 		db := c.openWith(l.connect(c.T))
 		b := c.ensure(db, kv.Config{})
-		c.put(b, "kept", "1")
-		kept := b.Position(c.put(b, "changed", "old"))
+		kept := b.Position(c.put(b, "kept", "1"))
+		c.put(b, "changed", "old")
 		c.restart(l, dir, func() { require.NoError(c, os.CopyFS(backup, os.DirFS(dir))) })
 		reused := b.Position(c.put(b, "changed", "new"))
 		c.put(b, "lost", "1")
@@ -183,6 +183,12 @@ func TestClusterHandleSurvivesRestore(t *testing.T) {
 		require.NoError(c, derived.Update(c.ctx))
 		w, err := b.Watch(c.ctx, ">", kv.UpdatesOnly())
 		require.NoError(c, err)
+		run, stopReading := background(c)
+		run(func(ctx context.Context) {
+			for ; ctx.Err() == nil; time.Sleep(time.Millisecond) {
+				assert.NoError(c, errOf(b.Get(c.ctx, "kept")))
+			}
+		})
 		var listErr error
 		for key, err := range b.Keys(c.ctx, ">") {
 			if listErr = err; key == "changed" {
@@ -190,6 +196,7 @@ func TestClusterHandleSurvivesRestore(t *testing.T) {
 				assert.ErrorIs(c, errOf(w.Next(c.ctx)), kv.ErrPositionLost)
 			}
 		}
+		stopReading()
 		assert.ErrorIs(c, listErr, kv.ErrPositionLost)
 
 		assert.Equal(c, map[string]string{"kept": "1", "changed": "old"}, c.values(b))
@@ -213,6 +220,7 @@ func TestClusterRecreatedBucketGetsNewHandle(t *testing.T) {
 				c.put(old, "old", "1")
 				w, err := old.Watch(c.ctx, ">", kv.UpdatesOnly())
 				require.NoError(c, err)
+				time.Sleep(time.Second) // the streams differ in their times
 				if by == "database" {
 					require.NoError(c, c.open().DeleteBucket(c.ctx, "b"))
 				} else {

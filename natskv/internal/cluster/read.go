@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -10,10 +9,6 @@ import (
 	"github.com/revkv/kv/internal/seam"
 	"github.com/revkv/kv/natskv/internal/replica"
 )
-
-// leaderLease is how recently a leader must have heard from a quorum. Its peers respond to a
-// heartbeat every second, and call an election after at least four seconds without one.
-const leaderLease = 2500 * time.Millisecond
 
 func (b *bucket) IsExact(revision uint64) bool { return b.replicator.IsExact(revision) }
 
@@ -46,9 +41,15 @@ func (b *bucket) await(ctx context.Context, key string, revision uint64) {
 }
 
 // CatchUp asks the leader for its last revision, and waits for it.
-func (b *bucket) CatchUp(ctx context.Context) error {
+func (b *bucket) CatchUp(ctx context.Context) error { return b.reach(ctx, b.leaderInfo) }
+
+// advance is CatchUp before a guarded commit, which is safe even if a deposed leader has responded.
+func (b *bucket) advance(ctx context.Context) error { return b.reach(ctx, b.info) }
+
+// reach requests a stream info, and waits until the copy reflects it.
+func (b *bucket) reach(ctx context.Context, request func(context.Context) (*jetstream.StreamInfo, error)) error {
 	before := b.replicator.Revision()
-	info, err := b.leaderInfo(ctx)
+	info, err := request(ctx)
 	if err != nil {
 		return err
 	}
@@ -65,34 +66,6 @@ func (b *bucket) CatchUp(ctx context.Context) error {
 		return err
 	}
 	return b.settle(ctx, &b.removals)
-}
-
-// leaderInfo returns the stream info of a server that has all acknowledged writes.
-func (b *bucket) leaderInfo(ctx context.Context) (*jetstream.StreamInfo, error) {
-	for {
-		info, err := b.info(ctx)
-		if err != nil || isFromLeader(info.Cluster) {
-			return info, err
-		}
-		if err := b.remote.pause(ctx, retryPause); err != nil {
-			return nil, err
-		}
-	}
-}
-
-// isFromLeader reports whether a stream info is current. A member without a leader responds too,
-// and so does a leader that a partition has deposed.
-func isFromLeader(c *jetstream.ClusterInfo) bool {
-	if c == nil || len(c.Replicas) == 0 {
-		return true
-	}
-	votes := 1
-	for _, peer := range c.Replicas {
-		if !peer.Offline && peer.Active < leaderLease && (peer.Active > 0 || peer.Current) {
-			votes++
-		}
-	}
-	return c.Leader != "" && 2*votes > 1+len(c.Replicas)
 }
 
 // isOfAnotherStream reports whether an info contradicts the copy, which had reached a revision

@@ -118,7 +118,7 @@ func (c *commit) recoverFromGuard(ctx context.Context, p *plan, newest uint64) e
 	if b.awaitChange(ctx, newest-1, conflictPause) {
 		return nil
 	}
-	return b.CatchUp(ctx)
+	return b.advance(ctx)
 }
 
 // excuseExpiry reports whether a guard may have failed only because the server and the copy remove

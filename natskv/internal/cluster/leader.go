@@ -1,0 +1,66 @@
+package cluster
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+)
+
+// A stream info involves no quorum: a member without a leader responds too, and so does a leader
+// that a partition has deposed. But the info says when the leader last heard from each peer, which
+// responds to a heartbeat every second. It has all acknowledged writes in two cases:
+//
+//   - Every peer was heard within the lease. None of them can have called an election, which takes
+//     four seconds without a heartbeat.
+//   - A majority was heard after the read began. One silent peer is enough to need this, because
+//     the others would vote for it at once. In a quiet bucket, it takes until the next heartbeat.
+
+const (
+	leaderLease = 2500 * time.Millisecond
+
+	// maxQuorumPause is the longest pause between two requests that wait for a heartbeat.
+	maxQuorumPause = 50 * time.Millisecond
+)
+
+// leaderInfo returns a stream info that includes all writes that were acknowledged before the call.
+func (b *bucket) leaderInfo(ctx context.Context) (*jetstream.StreamInfo, error) {
+	began := time.Now()
+	for pause := time.Millisecond; ; pause = min(2*pause, maxQuorumPause) {
+		elapsed := time.Since(began)
+		info, err := b.info(ctx)
+		if err != nil || isFromLeader(info.Cluster, elapsed) {
+			return info, err
+		}
+		if err := b.remote.pause(ctx, pause); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// isFromLeader reports whether a stream info is current for a read that began some time before its
+// request.
+func isFromLeader(c *jetstream.ClusterInfo, elapsed time.Duration) bool {
+	if c == nil || len(c.Replicas) == 0 {
+		return true
+	}
+	isLeader := func(peer *jetstream.PeerInfo) bool { return peer.Name == c.Leader }
+	if c.Leader == "" || slices.ContainsFunc(c.Replicas, isLeader) { // another member has responded
+		return false
+	}
+	members := 1 + len(c.Replicas)
+	return heardWithin(c, leaderLease) == members || 2*heardWithin(c, min(elapsed, leaderLease)) > members
+}
+
+// heardWithin counts the leader and the peers that it has heard from within a time.
+func heardWithin(c *jetstream.ClusterInfo, d time.Duration) int {
+	n := 1
+	for _, peer := range c.Replicas {
+		wasHeard := peer.Active > 0 || peer.Current
+		if wasHeard && peer.Active < d {
+			n++
+		}
+	}
+	return n
+}
