@@ -117,9 +117,14 @@ func (e *Engine) CommitAtOrigin(ctx context.Context, writes []Write) (first uint
 
 // writeAsBatch checks a write by the conditions of Commit, and adds it.
 func (tx *Tx) writeAsBatch(w Write) *Rejection {
+	if r := tx.view.config.checkSize(&w); r != nil {
+		return r
+	}
 	switch earlier := tx.own.indexOf(w.Key); {
 	case w.If == rule.IfKept:
-		holds := func(v *Version) bool { return v.Revision != 0 && w.If.Holds(w.Revision, rule.Revision{Number: v.Revision, Op: v.Op}) }
+		holds := func(v *Version) bool {
+			return v.Revision != 0 && w.If.Holds(w.Revision, rule.Revision{Number: v.Revision, Op: v.Op})
+		}
 		if !slices.ContainsFunc(tx.History(w.Key), holds) {
 			return &Rejection{Reason: Conflict, Newest: revisionOf(tx.Newest(w.Key))}
 		}

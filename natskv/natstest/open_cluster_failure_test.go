@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"regexp"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -240,6 +241,21 @@ func TestClusterRecreatedBucketGetsNewHandle(t *testing.T) {
 	}
 }
 
+func TestClusterWaitingWriteSparesRecreatedBucket(t *testing.T) {
+	onCluster(t, func(c *clusterTest) {
+		l := &line{s: c.server}
+		old := c.ensure(c.openWith(l.connect(c.T)), kv.Config{})
+		c.put(old, "old", "1")
+		l.to(nil)
+		time.Sleep(time.Second)
+		require.NoError(c, c.plain.DeleteKeyValue(c.ctx, "b"))
+		c.bucket(kv.Config{})
+		time.AfterFunc(time.Second, func() { l.to(c.server) })
+		assert.ErrorIs(c, errOf(old.Put(c.ctx, "stray", nil)), kv.ErrBucketDeleted)
+		assert.Zero(c, c.stream().CachedInfo().State.LastSeq)
+	})
+}
+
 func TestClusterNoticesDeletion(t *testing.T) {
 	onCluster(t, func(c *clusterTest) {
 		db := c.open()
@@ -353,6 +369,40 @@ func TestClusterWaitsEndWithContextAndClose(t *testing.T) {
 		time.Sleep(time.Second)
 		assert.EqualValues(c, 1, c.stream().CachedInfo().State.LastSeq, "the client has buffered no write")
 	})
+}
+
+// A deposed leader receives a commit too, and can reject it before its successor has stored it.
+func TestClusterDistrustsRejection(t *testing.T) {
+	increment := func(tx *kv.Tx) error {
+		return tx.Edit("n", func(old kv.Entry) ([]byte, error) { return append(old.Value, '+'), nil })
+	}
+	twoKeys := func(tx *kv.Tx) error { return errors.Join(moveFirst(tx), tx.Put("second", nil)) }
+	for writes, f := range map[uint64]func(*kv.Tx) error{1: increment, 2: twoKeys} {
+		onCluster(t, func(c *clusterTest) {
+			var deposed atomic.Bool
+			reject := func(data []byte) []byte {
+				const rejection = `{"error":{"err_code":10164}}`
+				ack := regexp.MustCompile(`\{"stream":"KV_b", ?"seq":[^}]*\}`).Find(data)
+				if ack == nil || !deposed.Swap(false) {
+					return data
+				}
+				return bytes.Replace(data, ack, fmt.Appendf(nil, "%-*s", len(ack), rejection), 1)
+			}
+			link := &distantLink{server: c.server, fromServer: reject}
+			b := c.ensure(c.openWith(jetStream(c, link.connect(c.T))), kv.Config{})
+			const before = 10000 // so that an acknowledgement is as long as the rejection
+			require.NoError(c, errOf(b.Load(c.ctx, func(yield func(string, []byte) bool) {
+				for i := 0; i < before && yield(fmt.Sprint("k", i), nil); i++ {
+				}
+			})))
+			deposed.Store(true)
+			last, err := b.Transact(c.ctx, f)
+			require.NoError(c, err)
+			assert.False(c, deposed.Load())
+			assert.Equal(c, before+writes, last)
+			assert.Equal(c, last, c.stream().CachedInfo().State.LastSeq)
+		})
+	}
 }
 
 func TestClusterAppliesWriteAtMostOnce(t *testing.T) {

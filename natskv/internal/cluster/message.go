@@ -1,6 +1,8 @@
 package cluster
 
 import (
+	"net/textproto"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -65,6 +67,9 @@ func (p *plan) setValue(m *nats.Msg, w *mvcc.Write) error {
 	for name, values := range headers {
 		if strings.HasPrefix(name, "Nats-") || strings.HasPrefix(name, "Revkv-") || name == operationHeader {
 			return p.unsupported("the header %q is reserved on a cluster", name)
+		}
+		if slices.ContainsFunc(values, func(v string) bool { return v != textproto.TrimString(v) }) {
+			return p.unsupported("a value of the header %q begins or ends with white space, which NATS removes", name)
 		}
 		m.Header[name] = values
 	}

@@ -25,7 +25,7 @@ const (
 	maxDisturbances = 100
 
 	// The longest pauses after a rejection because of:
-	inFlightPause = 5 * time.Millisecond   // a write or a guard of the same key that is in flight
+	inFlightPause = 4 * time.Millisecond   // a write or a guard of the same key that is in flight
 	overloadPause = 100 * time.Millisecond // too many batches or requests
 	conflictPause = 200 * time.Millisecond // a revision that has not arrived
 )
@@ -61,7 +61,8 @@ func (c *commit) countRejection(p *plan, cause error) error {
 	if b.replicator.Revision() == p.premises.Revision {
 		c.refusals++
 	}
-	if c.refusals > maxRefusals {
+	isLocked := hasCode(cause, jetstream.JSErrCodeStreamWrongLastSequenceConstant) // as on an isolated leader
+	if c.refusals > maxRefusals && !isLocked {
 		return b.notWritten(cause)
 	}
 	if !c.whole || !hasCode(cause, jetstream.JSErrCodeStreamWrongLastSequence) {
@@ -84,9 +85,13 @@ func (c *commit) recoverFrom(ctx context.Context, p *plan, api *jetstream.APIErr
 		newest, _ := replica.Conflict(api)
 		return c.recoverFromGuard(ctx, p, newest)
 	case jetstream.JSErrCodeStreamWrongLastSequenceConstant:
-		b.awaitChange(ctx, p.premises.Revision, time.Millisecond+rand.N(inFlightPause-time.Millisecond))
+		longest := inFlightPause
+		if c.refusals > maxRefusals {
+			longest = overloadPause
+		}
+		b.awaitChange(ctx, p.premises.Revision, time.Millisecond+rand.N(longest))
 		return nil
-	case jserr.CodeBatchIncomplete, jserr.CodeTooManyBatches, codeTooManyRequests, codeUnavailable:
+	case jserr.CodeBatchIncomplete, jserr.CodeTooManyBatches, codeTooManyRequests, codeUnavailable, codeNotLeader:
 		return b.remote.pause(ctx, rand.N(overloadPause))
 	case jserr.CodeBatchDisabled:
 		return b.require(ctx, batches)

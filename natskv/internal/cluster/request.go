@@ -29,6 +29,7 @@ const (
 const (
 	codeNoPeers         jetstream.ErrorCode = 10005
 	codeUnavailable     jetstream.ErrorCode = 10008
+	codeNotLeader       jetstream.ErrorCode = 10009
 	codeTooLarge        jetstream.ErrorCode = 10054
 	codeStreamOffline   jetstream.ErrorCode = 10118
 	codeIDInFlight      jetstream.ErrorCode = 10158

@@ -138,6 +138,5 @@ func (d *delivery) mayBeErased() bool { return d.bucket.removals.raised.Load() !
 // guardIsBehind reports whether a guard of the whole stream has failed for good. It also fails
 // because of messages in flight, which can be lost.
 func (d *delivery) guardIsBehind() bool {
-	hasGuard := d.messages[0].Header.Get(jetstream.ExpectedLastSeqHeader) != ""
-	return !hasGuard || d.bucket.replicator.Revision() > d.premises.Revision
+	return !d.whole || d.bucket.replicator.Revision() > d.premises.Revision
 }

@@ -1,0 +1,79 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/mvcc"
+	"github.com/revkv/kv/natskv/internal/replica"
+)
+
+// A rejection does not prove that a commit is not stored. While a deposed leader still believes that
+// it leads, it and its successor both receive the commit, and the first response counts. So an
+// attempt with a disputed send is given up only when the copy or the current leader agrees.
+
+// isDisputable reports whether the error of a send is a rejection that another leader may not share.
+// All agree on a key that has a later revision, because key guards are compared with stored messages.
+func (d *delivery) isDisputable(err error) bool {
+	if _, rejected := errors.AsType[*jetstream.APIError](err); !rejected {
+		return false
+	}
+	newest, _ := replica.Conflict(err)
+	return d.whole || newest <= d.premises.Revision
+}
+
+// settleDispute precedes giving up an attempt for a cause. It returns the last revision if the commit
+// is stored after all, and otherwise the cause or kv.ErrOutcomeUnknown.
+func (d *delivery) settleDispute(ctx context.Context, cause error) (last uint64, err error) {
+	if !d.disputed || errors.Is(cause, kv.ErrOutcomeUnknown) || errors.Is(cause, nats.ErrPermissionViolation) {
+		return 0, cause
+	}
+	b := d.bucket
+	absent := d.isPassed(cause) && d.isAbsent(b.IsExact(b.replicator.Revision()))
+	first := d.receipt().First
+	if first == 0 && !absent {
+		if first, err = d.askLeader(ctx); err != nil {
+			return 0, d.unknown(err)
+		}
+	}
+	if first == 0 {
+		return 0, cause
+	}
+	return d.lastRevision(first), nil
+}
+
+// isPassed reports whether the copy has a write after which the guards of the commit fail.
+func (d *delivery) isPassed(cause error) bool {
+	if d.whole {
+		return d.guardIsBehind()
+	}
+	conflict, ok := cause.(*mvcc.TxConflict)
+	return ok && conflict.Cause == mvcc.KeyChanged
+}
+
+// askLeader returns the first revision of the commit if the current leader has it, or else 0. Like a
+// send, it waits a moment beyond ctx.
+func (d *delivery) askLeader(ctx context.Context) (first uint64, err error) {
+	b := d.bucket
+	longer, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancel()
+	defer context.AfterFunc(ctx, func() { time.AfterFunc(firstTimeout, cancel) })()
+	ctx = longer
+	for {
+		if _, err := b.leaderInfo(ctx); err != nil {
+			return 0, err
+		}
+		first, err := d.probe(ctx)
+		if first = max(first, d.receipt().First); first != 0 || err == nil {
+			return first, nil
+		}
+		if err := b.remote.pause(ctx, retryPause); err != nil {
+			return 0, err
+		}
+	}
+}
