@@ -24,20 +24,20 @@ import (
 	"github.com/revkv/kv/natskv"
 )
 
-// oldServer reports the API level of nats-server 2.11.
+// oldServer reports the API level of nats-server 2.12.1.
 type oldServer struct{ jetstream.JetStream }
 
 func (s oldServer) AccountInfo(ctx context.Context) (*jetstream.AccountInfo, error) {
 	info, err := s.JetStream.AccountInfo(ctx)
 	if err == nil {
-		info.API.Level = 1
+		info.API.Level = 2
 	}
 	return info, err
 }
 
 func TestClusterReportsOldServer(t *testing.T) {
 	onCluster(t, func(c *clusterTest) {
-		c.refused(errOf(natskv.OpenCluster(c.ctx, oldServer{c.plain})), "2.12")
+		c.refused(errOf(natskv.OpenCluster(c.ctx, oldServer{c.plain})), "2.12.7")
 	})
 }
 
