@@ -23,21 +23,21 @@ type replicaRead[T any] struct {
 // run reads the copy if that holds the keys, is within its staleness bound, and is not corrupt.
 // Otherwise it reads the server.
 func (read replicaRead[T]) run(ctx context.Context, r *Replica) (result T, err error) {
-	if r.follower == nil {
+	if r.replicator == nil {
 		return read.fromServer(ctx, r)
 	}
-	local := r.follower.Copy()
+	local := r.replicator.Copy()
 	why := ErrNotCopied // the copy cannot answer
 	failFast := local == nil && r.options.startOffline
 	if local.Has(read.keys) {
 		why = ErrStale
 		failFast = true
-		if !r.follower.IsStale() {
+		if !r.replicator.IsStale() {
 			result, err = read.local(local)
 			if !errors.Is(err, kv.ErrCorrupt) {
 				return result, exportError(err)
 			}
-			r.follower.Repair()
+			r.replicator.Repair()
 			why = err
 		}
 	}
@@ -72,10 +72,10 @@ func isAnswer(err error) bool {
 // readsCopy reports whether the next read of some of the keys may go to the copy. The result of a
 // read from the server must then wait for the copy, or that read could return older data.
 func (r *Replica) readsCopy(keys ...string) bool {
-	if r.follower == nil || !r.follower.Covers(keys...) {
+	if r.replicator == nil || !r.replicator.Covers(keys...) {
 		return false
 	}
-	return !r.follower.IsStale() || r.follower.State().Connected
+	return !r.replicator.IsStale() || r.replicator.State().Connected
 }
 
 // observed waits until the copy reflects an entry that the server has returned. The entry is valid
@@ -86,7 +86,7 @@ func (r *Replica) observed(ctx context.Context, e jetstream.KeyValueEntry) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, replica.AwaitTimeout)
 	defer cancel()
-	_ = r.follower.Await(ctx, e.Key(), e.Revision())
+	_ = r.replicator.Await(ctx, e.Key(), e.Revision())
 }
 
 // listed waits until the copy holds the keys that the server has listed.
@@ -95,7 +95,7 @@ func (r *Replica) listed(ctx context.Context, keys []string) {
 		if !r.readsCopy(key) {
 			return false
 		}
-		local := r.follower.Copy()
+		local := r.replicator.Copy()
 		if local == nil {
 			return true
 		}
@@ -105,14 +105,14 @@ func (r *Replica) listed(ctx context.Context, keys []string) {
 	if slices.ContainsFunc(keys, lacks) {
 		ctx, cancel := context.WithTimeout(ctx, replica.AwaitTimeout)
 		defer cancel()
-		_ = r.follower.Refresh(ctx)
+		_ = r.replicator.Refresh(ctx)
 	}
 }
 
 // Get returns the newest revision of a key.
 func (r *Replica) Get(ctx context.Context, key string) (jetstream.KeyValueEntry, error) {
 	// The common case avoids the closures of replicaRead: see BenchmarkReplicaGet.
-	if f := r.follower; f != nil {
+	if f := r.replicator; f != nil {
 		if local := f.Copy(); local.IsFull() && !f.IsStale() {
 			if e, err := local.Get(ctx, key); err == nil || !errors.Is(err, kv.ErrCorrupt) {
 				return local.Entry(e), err
@@ -185,20 +185,20 @@ func (r *Replica) WatchAll(ctx context.Context, opts ...jetstream.WatchOpt) (jet
 // Before the first copy is complete, WatchFiltered waits up to a second for it, and then watches
 // the server.
 func (r *Replica) WatchFiltered(ctx context.Context, keys []string, opts ...jetstream.WatchOpt) (jetstream.KeyWatcher, error) {
-	if r.follower != nil {
-		r.follower.AwaitFirstCopy(ctx)
+	if r.replicator != nil {
+		r.replicator.AwaitFirstCopy(ctx)
 	}
 	return replicaRead[jetstream.KeyWatcher]{
 		keys: streamcfg.OrAll(keys),
 		local: func(c *replica.Copy) (jetstream.KeyWatcher, error) {
-			return r.follower.Watch(ctx, c, keys, opts)
+			return r.replicator.Watch(ctx, c, keys, opts)
 		},
 		remote: func(b jetstream.KeyValue) (jetstream.KeyWatcher, error) {
 			w, err := b.WatchFiltered(ctx, slices.Clone(keys), opts...) // the client modifies keys
-			if err != nil || r.follower == nil {
+			if err != nil || r.replicator == nil {
 				return w, err
 			}
-			return r.follower.GateWatcher(ctx, w), nil
+			return r.replicator.GateWatcher(ctx, w), nil
 		},
 	}.run(ctx, r)
 }
@@ -238,7 +238,7 @@ func (r *Replica) listKeys(
 		local: func(c *replica.Copy) (jetstream.KeyLister, error) { return list(c.Bucket) },
 		remote: func(b jetstream.KeyValue) (jetstream.KeyLister, error) {
 			lister, err := list(b)
-			if err != nil || r.follower == nil {
+			if err != nil || r.replicator == nil {
 				return lister, err
 			}
 			gated := &gatedLister{keys: make(chan string, gatedListerSize), inner: lister}
