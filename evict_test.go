@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -16,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 
@@ -281,4 +283,112 @@ func TestUndoAfterEviction(t *testing.T) {
 	cfg.Evict = false
 	require.NoError(t, errOf(db.UpdateBucket(ctx, cfg)))
 	require.ErrorIs(t, errOf(b.Undo(ctx, "a", cut)), kv.ErrHistoryTrimmed)
+}
+
+// An export does not say which histories eviction has cut short.
+func TestUndoAfterImportOfACache(t *testing.T) {
+	cfg := cacheOf(4)
+	cfg.History = 3
+	b := newBucket(t, kv.New(), cfg)
+	cut := fillCache(t, b, "a", "b", "b", "b", "b", "a")
+	imported, err := kv.New().Import(t.Context(), strings.NewReader(export(t, b)))
+	require.NoError(t, err)
+	require.ErrorIs(t, errOf(imported.Undo(t.Context(), "a", cut)), kv.ErrHistoryTrimmed)
+}
+
+func TestMarkersThatAreLargerThanACacheEvictNothing(t *testing.T) {
+	everywhere(t, func(t *testing.T, db *kv.DB) {
+		ctx, b := t.Context(), newBucket(t, db, cacheOf(2))
+		fillCache(t, b, "a", "b")
+		long := strings.Repeat("k", 11)
+		require.ErrorIs(t, errOf(b.Delete(ctx, long+long)), kv.ErrBucketFull)
+		require.ErrorIs(t, errOf(b.Apply(ctx, kv.PurgeOp(long+"1"), kv.PurgeOp(long+"2"))), kv.ErrBucketFull)
+		require.Equal(t, []string{"a", "b"}, keysWithValue(t, b))
+	})
+}
+
+// A watcher that is slower than the writers is not told of the keys that it has skipped. Their
+// events would pile up, and leave no room for a value.
+func TestSlowWatcherOfACache(t *testing.T) {
+	const size, events = 20, 100
+	b := newBucket(t, kv.New(), cacheOf(size))
+	w := watch(t, b, []string{">"}, kv.UpdatesOnly())
+	known, values := map[string]bool{}, 0
+	for round := range events {
+		for i := range 2 * size {
+			fillCache(t, b, fmt.Sprint(round, ".", i))
+		}
+		e, err := w.Next(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, e.Gone, known[e.Key], e.Key)
+		known[e.Key] = !e.Gone
+		if !e.Gone {
+			values++
+		}
+	}
+	require.Equal(t, events/2, values)
+}
+
+// On a full disk a write evicts nothing, so no write of its group may fail for what it would evict.
+func TestFailedWriteEvictsNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, disk := t.Context(), crashfs.New()
+		_, b := openCache(t, disk, cacheOf(2))
+		oldest := fillCache(t, b, "a")
+		fillCache(t, b, "b")
+		disk.Before(func(c crashfs.Call) {
+			if c.Kind == crashfs.Sync {
+				time.Sleep(time.Millisecond)
+				disk.Before(nil)
+				disk.FailFrom(disk.Calls()+1, syscall.ENOSPC)
+			}
+		})
+		results := make([]error, 3)
+		for i, op := range []kv.Op{
+			kv.PutOp("b", make([]byte, 9)), // keeps the disk busy
+			kv.PutOp("c", make([]byte, 9)),
+			kv.UpdateOp("a", nil, oldest),
+		} {
+			b.Submit(ctx, op, func(_ uint64, err error) { results[i] = err })
+			synctest.Wait()
+		}
+		sleepAndSettle(time.Second)
+		require.NoError(t, results[0])
+		require.ErrorIs(t, results[1], syscall.ENOSPC)
+		require.ErrorIs(t, results[2], syscall.ENOSPC)
+		require.Equal(t, []string{"a", "b"}, keysWithValue(t, b))
+	})
+}
+
+// A replica evicts with its origin, at no further cost, and its followers can resume.
+func TestReplicaOfACache(t *testing.T) {
+	const parts = 20
+	disk := crashfs.New()
+	db, err := kv.Open("db", kv.FileSystem(disk))
+	require.NoError(t, err)
+	defer db.Close()
+	r, err := db.NewReplica(t.Context(), cacheOf(2), nil)
+	require.NoError(t, err)
+	require.NoError(t, r.Publish())
+	b := r.Bucket()
+	apply := func(revision uint64) {
+		record := replicated(revision, fmt.Sprint(revision), "value")
+		require.NoError(t, r.Apply(&kv.ReplicaPart{Records: []store.Replayed{record}, Oldest: revision - 1}))
+	}
+	for revision := range uint64(3) {
+		apply(revision + 1)
+	}
+	require.True(t, requireSoundResume(t, b, b.Position(3), []string{"2", "3"}))
+	require.False(t, requireSoundResume(t, b, b.Position(2), []string{"1", "2"}))
+
+	var syncs atomic.Int64
+	disk.Before(func(c crashfs.Call) {
+		if c.Kind == crashfs.Sync || c.Kind == crashfs.SyncDir {
+			syncs.Add(1)
+		}
+	})
+	for i := range uint64(parts) {
+		apply(4 + i)
+	}
+	require.EqualValues(t, parts, syncs.Load())
 }

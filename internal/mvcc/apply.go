@@ -156,6 +156,9 @@ func (e *Engine) lose(v *Version, c *change) {
 
 // announce notifies the watchers of the versions that a change has added.
 func (e *Engine) announce(c *change) {
+	if c.incomplete {
+		e.stopQueuedWatchers()
+	}
 	for i := range c.added {
 		a := &c.added[i]
 		e.watchers.notify(a)

@@ -34,10 +34,11 @@ type effects struct {
 	floor       uint64 // positions below this become invalid, besides those that miss a removal
 	evictedUpTo uint64 // all versions up to this revision are dropped: see evict.go
 
-	removes   bool // a version is dropped other than by trimming, so a key may lose its newest
-	announced bool // followers learn of the removals in another way: see removal.go
-	deferred  bool // the next opening would make the same change, so it needs no append of its own
-	burst     bool // the positions that it invalidates are saved provisionally: see burst.go
+	incomplete bool // it lacks revisions or values, so a watcher that must not skip any stops
+	removes    bool // a version is dropped other than by trimming, so a key may lose its newest
+	announced  bool // followers learn of the removals in another way: see removal.go
+	deferred   bool // the next opening would make the same change, so it needs no append of its own
+	burst      bool // the positions that it invalidates are saved provisionally: see burst.go
 }
 
 // An addition is a planned version with what the log and the watchers need besides.
@@ -48,16 +49,13 @@ type addition struct {
 	hash     uint32 // of the key
 }
 
-// maxReusedKeys is the size above which a new map is cheaper than clearing change.byKey.
-const maxReusedKeys = 256
-
 // reset empties the change, and keeps its memory if that is small.
 func (c *change) reset() {
 	c.added = reuse(c.added)
 	c.dropped = reuse(c.dropped)
 	c.lost = reuse(c.lost)
 	c.effects = effects{}
-	if c.indexed > maxReusedKeys {
+	if c.added == nil { // the map is as large as the array was
 		c.byKey = nil
 	} else if c.indexed > 0 {
 		clear(c.byKey)
@@ -182,6 +180,20 @@ type savepoint struct {
 }
 
 func (c *change) savepoint() savepoint { return savepoint{len(c.added), len(c.dropped), c.growth} }
+
+// keptSince returns the bytes of the versions that were added since a savepoint, and not trimmed.
+func (c *change) keptSince(from savepoint) (size int64) {
+	added := c.added[from.added:]
+	for i := range added {
+		size += added[i].bytes()
+	}
+	for _, v := range c.dropped[from.dropped:] {
+		if v.Revision >= added[0].Revision {
+			size -= v.bytes()
+		}
+	}
+	return size
+}
 
 // rollBack undoes the calls of add since a savepoint.
 func (c *change) rollBack(to savepoint) {

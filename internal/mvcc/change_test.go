@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv/internal/rule"
 	"github.com/revkv/kv/store"
 )
 
@@ -102,5 +103,21 @@ func TestChangeEvictsOneBatchOfALargeExcess(t *testing.T) {
 	}
 	p := plan(1, keys...)
 	p.evict(&p.index, 10, math.MaxInt64)
+	p.evict(&p.index, 10, math.MaxInt64) // for the next commit of the group
 	require.Len(t, p.dropped, maxBatch)
+}
+
+func TestRejectedCommitRetainsNoMemory(t *testing.T) {
+	onDisk, _ := durable(Config{Depth: 1})
+	for _, e := range []*Engine{inMemory(Config{Depth: 1}), onDisk} {
+		writes := make([]Write, 10*maxBatch)
+		for i := range writes {
+			writes[i] = Write{Op: store.Put, Key: fmt.Sprint(i)}
+		}
+		writes[len(writes)-1].If = rule.IfKept
+		_, err := e.Commit(t.Context(), writes)
+		require.IsType(t, new(Rejection), err)
+		require.Zero(t, cap(e.next.added))
+		require.Nil(t, e.next.byKey)
+	}
 }

@@ -10,15 +10,18 @@ package mvcc
 // evicts reports whether the bucket drops versions to stay within MaxBytes.
 func (c *Config) evicts() bool { return c.Evict && c.MaxBytes > 0 }
 
-// evict drops the oldest versions until the bucket is within a limit. A bucket that was above it
-// before loses one batch, and as much as its writes have added.
+// evict drops the oldest versions until the bucket is within a limit, given its size before the
+// last commit. If that was above the limit, a change that has dropped a batch stops at that size.
 func (c *change) evict(x *index, limit, before int64) {
-	for n := 0; x.counts.Bytes+c.growth > limit && (x.counts.Bytes+c.growth > before || n < maxBatch); {
+	for {
+		size := x.counts.Bytes + c.growth
+		if size <= limit || size <= before && len(c.dropped) >= maxBatch {
+			return
+		}
 		v := c.nextOldest(x)
 		if c.keeps(v) {
 			c.drop(v)
 			c.removes = true
-			n++
 		}
 		c.evictedUpTo = v.Revision
 		if v.isPlanned() { // a watcher can receive it before it learns of the removal
