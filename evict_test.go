@@ -392,3 +392,27 @@ func TestReplicaOfACache(t *testing.T) {
 	}
 	require.EqualValues(t, parts, syncs.Load())
 }
+
+// Writes to other keys keep evicting what a transaction lists. In the end they wait for it.
+func TestTransactionOutlastsEvictions(t *testing.T) {
+	const size = 200
+	synctest.Test(t, func(t *testing.T) {
+		b := newBucket(t, kv.New(), cacheOf(size))
+		for i := range size {
+			fillCache(t, b, fmt.Sprint("old.", i))
+		}
+		var writers sync.WaitGroup
+		defer writers.Wait()
+		attempts := 0
+		_, err := b.Transact(t.Context(), func(tx *kv.Tx) error {
+			attempts++
+			listTx(t, tx, "old.>")
+			key := fmt.Sprint("new.", attempts)
+			writers.Go(func() { assert.NoError(t, errOf(b.Put(t.Context(), key, make([]byte, 10)))) })
+			synctest.Wait()
+			return tx.Put("result", nil)
+		})
+		require.NoError(t, err)
+		require.Equal(t, 4, attempts)
+	})
+}
