@@ -83,7 +83,7 @@ func (tx *Tx) provisional(w *Write) *Version {
 
 // replaces reports whether a write makes an earlier one of its key unnecessary.
 func (tx *Tx) replaces(w, earlier *Write) bool {
-	return !tx.keepsEveryWrite && (earlier.Op != store.Purge || w.Op == store.Purge)
+	return !tx.keepsEveryWrite && (!rule.EndsHistory(earlier.Op) || rule.EndsHistory(w.Op))
 }
 
 // inherit gives a write what it would take from the previous write of its key at the commit.

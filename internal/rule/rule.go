@@ -11,11 +11,17 @@
 //	purge    Always, or IfNewest   a purge marker    are trimmed
 package rule
 
-import "github.com/revkv/kv/store"
+import (
+	"math"
+
+	"github.com/revkv/kv/store"
+)
 
 // Trimmed returns how many revisions a write trims from the history of its key, given the number
 // that the key has before it. They are the oldest ones. A key keeps its newest revisions up to the
 // history depth, markers included, and none that is older than a purge marker.
+//
+// This is the only statement of trimming: the next four functions are derived from it.
 func Trimmed(depth int, op store.Operation, revisions int) int {
 	if op == store.Purge {
 		return revisions
@@ -28,10 +34,20 @@ func Kept(depth int, op store.Operation, revisions int) int {
 	return revisions + 1 - Trimmed(depth, op, revisions)
 }
 
-// KeepsHistory reports whether a key can have more than one revision.
-func KeepsHistory(depth int) bool {
-	return max(Kept(depth, store.Put, 1), Kept(depth, store.Delete, 1), Kept(depth, store.Purge, 1)) > 1
+// Capacity returns the most revisions that a key can have.
+func Capacity(depth int) int {
+	for n := 1; ; n++ {
+		if max(Kept(depth, store.Put, n), Kept(depth, store.Delete, n), Kept(depth, store.Purge, n)) <= n {
+			return n
+		}
+	}
 }
+
+// KeepsHistory reports whether a key can have more than one revision.
+func KeepsHistory(depth int) bool { return Capacity(depth) > 1 }
+
+// EndsHistory reports whether a write trims all older revisions of its key at any history depth.
+func EndsHistory(op store.Operation) bool { return Kept(math.MaxUint8, op, 1) == 1 }
 
 // A Condition says when a write is accepted.
 type Condition uint8

@@ -29,6 +29,9 @@ func TestTrimming(t *testing.T) {
 	}
 	require.False(t, KeepsHistory(1))
 	require.True(t, KeepsHistory(2))
+	require.Equal(t, 64, Capacity(64))
+	require.True(t, EndsHistory(store.Purge))
+	require.False(t, EndsHistory(store.Delete))
 }
 
 func TestConditions(t *testing.T) {
