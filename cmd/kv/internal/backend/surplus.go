@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/rule"
 )
 
 // Surplus returns how many revisions of b the history depth and the TTL of cfg would remove.
@@ -14,12 +15,13 @@ func Surplus(ctx context.Context, b Bucket, cfg kv.Config) (surplus int, _ error
 	if !shorterTTL && cfg.History >= old.History {
 		return 0, nil
 	}
+	capacity := rule.Capacity(max(1, int(cfg.History)))
 	kept := map[string]int{} // revisions per key
 	for e, err := range b.Watch(ctx, Watch{Pattern: ">", From: 1, MetaOnly: true}) {
 		switch {
 		case err != nil:
 			return 0, err
-		case cfg.TTL > 0 && time.Since(e.Created) >= cfg.TTL, kept[e.Key] == max(1, int(cfg.History)):
+		case cfg.TTL > 0 && time.Since(e.Created) >= cfg.TTL, kept[e.Key] == capacity:
 			surplus++ // this one, or an older one of the key
 		default:
 			kept[e.Key]++
