@@ -9,8 +9,8 @@ import (
 // A Save makes Gaps durable.
 type Save func(context.Context, *Gaps) error
 
-// A Tracker holds the Gaps of one bucket. Recorded, Set and ForSaving can be called at any time. The
-// caller serializes the other methods, but those that only read can run during a Save.
+// A Tracker holds the Gaps of one bucket. Recorded, Set and ForSaving can be called at any time.
+// The caller serializes the other methods, but those that only read can run during a Save.
 type Tracker struct {
 	// Overwrites is maintained by the caller.
 	Overwrites Overwrites

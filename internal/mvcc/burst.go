@@ -9,10 +9,10 @@ import (
 )
 
 // An erasure leaves no record in the log, so what it invalidates is saved first, with an fsync:
-// positions (package position) and earlier states (package gap). If appends make no fsync, a burst of
-// erasures shares one save. It stores a provisional state, which claims that everything is invalid
-// and so covers all further erasures. The exact state stays in memory until the engine settles,
-// which means that it saves that state:
+// positions (package position) and earlier states (package gap). If appends make no fsync, a burst
+// of erasures shares one save. It stores a provisional state, which claims that everything is
+// invalid and so covers all further erasures. The exact state stays in memory until the engine
+// settles, which means that it saves that state:
 //
 //	erasures    x      x      x      x      x x x x x x x
 //	saved       exact  exact  exact  exact  provisional    ...one pause later: exact

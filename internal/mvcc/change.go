@@ -53,7 +53,9 @@ type addition struct {
 func (c *change) reset() {
 	c.added = reuse(c.added)
 	c.dropped = reuse(c.dropped)
-	c.lost = reuse(c.lost)
+	if c.removes {
+		c.lost = reuse(c.lost)
+	}
 	c.effects = effects{}
 	if c.added == nil { // the map is as large as the array was
 		c.byKey = nil

@@ -3,8 +3,8 @@
 //
 //   - A key that existed at that revision has since been removed without a revision. Such positions
 //     are below the floor.
-//   - The revision was lost in a power cut or with an older copy of the directory, and now belongs to
-//     another write. So a position also names a timeline, and each opening that writes starts one.
+//   - The revision was lost in a power cut or with an older copy of the directory, and now belongs
+//     to another write. So a position also names a timeline. Each opening that writes starts one.
 //
 // For example, after a power cut has taken revisions 5 and 6:
 //
