@@ -139,6 +139,7 @@ func (a *app) dial() (*backend.Server, error) {
 		server, err = backend.Connect(fallback)
 	}
 	if err == nil {
+		a.noteIgnoredAddress(options, server)
 		return server, nil
 	}
 	err = fmt.Errorf("cannot connect to %s: %w", a.where(), err)
@@ -148,12 +149,21 @@ func (a *app) dial() (*backend.Server, error) {
 	return nil, err
 }
 
+// noteIgnoredAddress says once that a context has overridden KV_SERVER, unlike in the nats tool.
+func (a *app) noteIgnoredAddress(o backend.ConnectOptions, server *backend.Server) {
+	if a.notedAddress || o.URL != "" || o.DefaultURL == "" || server.HasAddress(o.DefaultURL) {
+		return
+	}
+	a.notedAddress = true
+	a.ui.Remarkf("Note: the address of the context overrides %s; --server overrides both", envServer)
+}
+
 // connectOptions combines the flags and the environment, and checks the result.
 func (a *app) connectOptions() (backend.ConnectOptions, error) {
 	o := a.connection
 	o.URL = a.serverAddress()
 	o.DefaultURL = os.Getenv(envServer)
-	o.Follow = a.is("ui") || a.is("watch")
+	o.Follow = a.is("ui") || a.is("watch") || a.is("lock")
 	if err := checkAddress(o.URL); err != nil {
 		return o, err
 	}
