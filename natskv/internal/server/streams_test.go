@@ -38,7 +38,7 @@ func TestStreamSettings(t *testing.T) {
 		"rejected: sealed":              func(c *jetstream.StreamConfig) { c.Sealed = true },
 		"allow_atomic":                  func(c *jetstream.StreamConfig) { c.AllowAtomicPublish = true },
 		"rejected: allow_batched":       func(c *jetstream.StreamConfig) { c.AllowBatchPublish = true },
-		"rejected: max_bytes, discard":  func(c *jetstream.StreamConfig) { c.MaxBytes = 1000 },
+		"max_bytes, discard old":        func(c *jetstream.StreamConfig) { c.MaxBytes = 1000 },
 		"rejected: consumer_limits":     func(c *jetstream.StreamConfig) { c.ConsumerLimits.MaxAckPending = 1 },
 		"rejected: allow_msg_schedules": func(c *jetstream.StreamConfig) { c.AllowMsgSchedules = true },
 	} {

@@ -15,7 +15,7 @@ const (
 	privatePrefix = "natskv."
 
 	storageKey     = privatePrefix + "storage"          // memoryStorage
-	compressionKey = privatePrefix + "compression"      // s2Compression
+	compressionKey = privatePrefix + "compression"      // s2Compression; see recorded.go
 	placementKey   = privatePrefix + "placement"        // JSON
 	republishKey   = privatePrefix + "republish"        // JSON
 	replicasKey    = privatePrefix + "replicas"         // a number above 1
