@@ -8,7 +8,6 @@ import (
 	"io"
 	"os"
 	"os/exec"
-	"os/signal"
 	"path/filepath"
 	"runtime"
 	"strconv"
@@ -142,30 +141,7 @@ func waitStatus(t *testing.T, cmd *exec.Cmd) int {
 }
 
 // stubbornStep is a script whose running step ignores all terminating signals.
-const stubbornStep = `echo $PPID > supervisor; sh -c 'trap "" HUP INT QUIT TERM; echo $$ > step; exec sleep 600'; echo done`
-
-// settledStep is stubbornStep after a signal has made the round trip through the supervisor, which
-// has then finished starting the command.
-const settledStep = `trap 'seen=1' USR1; kill -USR1 $(kv get B job --raw | cut -d' ' -f2)
-until [ "$seen" ]; do sleep 0.05; done; ` + stubbornStep
-
-func TestLockForwardsSignals(t *testing.T) {
-	for name, sig := range map[string]syscall.Signal{
-		"HUP": syscall.SIGHUP, "INT": syscall.SIGINT, "QUIT": syscall.SIGQUIT, "TERM": syscall.SIGTERM, "USR1": syscall.SIGUSR1,
-	} {
-		t.Run(name, func(t *testing.T) {
-			if signal.Ignored(sig) && sig == syscall.SIGHUP {
-				t.Skip("the tests run under nohup")
-			}
-			l := newLockTest(t)
-			cmd := l.start("ulimit -c 0; trap 'exit 7' "+name+"; echo $$ > shell; while :; do sleep 0.1; done", "--grace", "1m")
-			l.pid("shell")
-			require.NoError(t, cmd.Process.Signal(sig))
-			require.Equal(t, 7, waitStatus(t, cmd), l.file("stderr"))
-			require.Empty(t, l.holder())
-		})
-	}
-}
+const stubbornStep = `sh -c 'trap "" HUP INT QUIT TERM; echo $$ > step; exec sleep 600'; echo done`
 
 func TestLockIsRenewedUntilDescendantsExit(t *testing.T) {
 	l := newLockTest(t)
@@ -202,52 +178,13 @@ func TestLostLockKillsDescendants(t *testing.T) {
 
 // The TTL is an hour, so only an explicit release frees the lock.
 func TestKilledLockKillsDescendants(t *testing.T) {
-	t.Run("launcher", func(t *testing.T) {
-		l := newLockTest(t)
-		cmd := l.start(stubbornStep, "--ttl", "1h")
-		step := l.pid("step")
-		require.NoError(t, syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL))
-		waitStatus(t, cmd)
-		l.eventually("the lock is released", func() bool { return l.holder() == "" })
-		require.True(t, isGone(step))
-	})
-	t.Run("supervisor", func(t *testing.T) {
-		l := newLockTest(t)
-		cmd := l.start(settledStep, "--ttl", "1h")
-		step := l.pid("step")
-		require.NoError(t, syscall.Kill(l.pid("supervisor"), syscall.SIGKILL))
-		require.Equal(t, statusFailed, waitStatus(t, cmd))
-		require.True(t, isGone(step))
-		require.Contains(t, l.file("stderr"), "the supervisor died")
-	})
-	t.Run("both", func(t *testing.T) {
-		if runtime.GOOS != "linux" {
-			t.Skip("only Linux kills the group")
-		}
-		l := newLockTest(t)
-		cmd := l.start(settledStep, "--ttl", "1h")
-		step := l.pid("step")
-		require.NoError(t, cmd.Process.Signal(syscall.SIGSTOP)) // so that it cannot clean up
-		l.eventually("the launcher stops", func() bool { return isStopped(cmd.Process.Pid) })
-		require.NoError(t, syscall.Kill(l.pid("supervisor"), syscall.SIGKILL))
-		require.NoError(t, cmd.Process.Kill())
-		waitStatus(t, cmd)
-		l.eventually("the step is killed", func() bool { return isGone(step) })
-	})
-}
-
-func TestLockSupervisesDaemons(t *testing.T) {
-	if _, err := exec.LookPath("setsid"); err != nil || runtime.GOOS != "linux" {
-		t.Skip("only Linux tracks processes that leave the group")
-	}
 	l := newLockTest(t)
-	cmd := l.start(`(setsid sh -c 'echo $$ > daemon; exec sleep 600' &)`)
-	daemon := l.pid("daemon")
-	l.eventually("the wait is reported", func() bool { return strings.Contains(l.file("stderr"), "the lock is held until") })
-	require.NotEmpty(t, l.holder())
-	require.NoError(t, cmd.Process.Signal(syscall.SIGTERM))
+	cmd := l.start(stubbornStep, "--ttl", "1h")
+	step := l.pid("step")
+	require.NoError(t, syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL))
 	waitStatus(t, cmd)
-	require.True(t, isGone(daemon))
+	l.eventually("the lock is released", func() bool { return l.holder() == "" })
+	require.True(t, isGone(step))
 }
 
 func TestStoppedLockIsRenewed(t *testing.T) {

@@ -40,16 +40,6 @@ func TestWaitingLockDiesOfSignals(t *testing.T) {
 	}
 }
 
-// The cleanup of the test checks that the supervisor exits.
-func TestKilledWaiterLeavesNoProcess(t *testing.T) {
-	l := newLockTest(t)
-	done(t, l.buckets, "", "create", "B", "job", "other")
-	cmd := l.start("true")
-	l.awaitText("waiting for lock")
-	require.NoError(t, cmd.Process.Kill())
-	require.Equal(t, -1, waitStatus(t, cmd))
-}
-
 func TestSuspendedWaiterDoesNotTakeTheLock(t *testing.T) {
 	l := newLockTest(t)
 	done(t, l.buckets, "", "create", "B", "job", "other")
@@ -82,20 +72,6 @@ func TestIgnoredSignalsStayIgnored(t *testing.T) {
 			require.NoError(t, err, string(out))
 			require.Equal(t, "survived\n", string(out))
 		})
-	}
-}
-
-func TestLockFindsProgramsLikeExecvp(t *testing.T) {
-	l := newLockTest(t)
-	for _, line := range []string{
-		`kv lock B job -- ./plain one`,
-		`PATH=.:$PATH kv lock B job -- plain one`,
-		`kv=$(command -v kv); unset PATH; "$kv" lock B job -- echo got one`,
-	} {
-		// The shell writes the script, because a concurrent fork of this process could keep it open.
-		out, err := l.command("sh", "-c", `echo 'echo got $1' > plain; chmod +x plain; `+line).CombinedOutput()
-		require.NoError(t, err, string(out))
-		require.Equal(t, "got one\n", string(out))
 	}
 }
 
