@@ -18,7 +18,7 @@ import (
 )
 
 // Mutants test the specification: each is a place with a defect that some scripts have to find.
-var mutants = slices.Concat(writeMutants, readMutants, watchMutants, timeMutants, bucketMutants)
+var mutants = slices.Concat(writeMutants, readMutants, watchMutants, timeMutants, bucketMutants, evictMutants)
 
 type mutant struct {
 	name    string

@@ -43,6 +43,7 @@ type Op struct {
 	MaxValue  int
 	MaxBytes  int
 	MarkerTTL time.Duration
+	Evict     bool
 
 	// Options of listings and watches.
 	After          string
@@ -123,6 +124,7 @@ func (op *Op) options() []field {
 		{"marker-ttl", &op.MarkerTTL},
 		{"max-value", &op.MaxValue},
 		{"max-bytes", &op.MaxBytes},
+		{"evict", &op.Evict},
 		{"last", &op.Last},
 		{"after", &op.After},
 		{"limit", &op.Limit},

@@ -28,7 +28,8 @@ import (
 )
 
 // A Place executes operations through the NATS client. Its answer to an operation that the client
-// lacks is "unsupported".
+// lacks is "unsupported". The option evict is a setting of the bucket's stream, so it needs a
+// manager that is also a jetstream.StreamManager.
 type Place struct {
 	Storage jetstream.StorageType // of new buckets
 
@@ -71,9 +72,9 @@ const timeout = 10 * time.Second
 // supportedOptions lists the options of each operation. In addition, every operation can name a
 // bucket.
 var supportedOptions = map[string]string{
-	"create-bucket":           "history ttl marker-ttl max-value max-bytes",
-	"update-bucket":           "history ttl marker-ttl max-value max-bytes",
-	"create-or-update-bucket": "history ttl marker-ttl max-value max-bytes",
+	"create-bucket":           "history ttl marker-ttl max-value max-bytes evict",
+	"update-bucket":           "history ttl marker-ttl max-value max-bytes evict",
+	"create-or-update-bucket": "history ttl marker-ttl max-value max-bytes evict",
 
 	"create": "ttl",
 	"delete": "last",
@@ -95,6 +96,9 @@ func (p *Place) Do(op kvtest.Op) string {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
+	if op.Evict {
+		return p.configureStream(ctx, op)
+	}
 	switch op.Do {
 	case "create-bucket":
 		return p.createdAnswer(p.manager.CreateKeyValue(ctx, p.config(op)))
@@ -127,11 +131,15 @@ func (p *Place) Do(op kvtest.Op) string {
 
 func (p *Place) createdAnswer(b jetstream.KeyValue, err error) string {
 	if err == nil {
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		p.created[b.Bucket()] = true
+		p.noteCreated(b.Bucket())
 	}
 	return kvtest.DoneAnswer(natskv.Cause(err))
+}
+
+func (p *Place) noteCreated(name string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.created[name] = true
 }
 
 func (p *Place) name(op kvtest.Op) string { return p.prefix + op.Config().Bucket }
@@ -267,6 +275,9 @@ func status(ctx context.Context, b jetstream.KeyValue) string {
 	}
 	status := kv.Status{Values: int(st.Values())}
 	natskv.SetEngineConfig(&status.Config, st.Config())
+	if detailed, ok := st.(*jetstream.KeyValueBucketStatus); ok {
+		status.Config.Evict = detailed.StreamInfo().Config.Discard == jetstream.DiscardOld
+	}
 	return kvtest.StatusAnswer(status, nil)
 }
 
