@@ -24,6 +24,7 @@ type Profile struct {
 	NATS   bool     // only operations and options that NATS servers support
 	Skip   []string // operations to omit
 	Values int      // values are shorter than this; 0 means defaultValueLimit
+	Evict  bool     // every bucket evicts; otherwise some do, and none with NATS
 }
 
 // defaultValueLimit is the default of Profile.Values.
@@ -218,6 +219,9 @@ func (g *Generator) setOptions(op *kvtest.Op) {
 		op.MaxBytes = pick(g, 0, 0, 0, 5*g.valueLimit())
 		op.TTL = pick(g, 0, 0, 5*time.Second)
 		op.MarkerTTL = pick(g, 0, 0, 3*time.Second)
+		if g.Evict || !g.NATS && g.oneIn(4) {
+			g.setEviction(op)
+		}
 	case "put", "update", "revert":
 		if !g.NATS && g.oneIn(8) {
 			op.TTL = g.ttl()
@@ -249,6 +253,12 @@ func (g *Generator) setOptions(op *kvtest.Op) {
 	case "get", "get-revision", "history", "entries", "read":
 		op.Details = !g.NATS && g.oneIn(3)
 	}
+}
+
+// setEviction makes a bucket evict. The smallest limit rejects some values and many batches.
+func (g *Generator) setEviction(op *kvtest.Op) {
+	op.Evict = true
+	op.MaxBytes = pick(g, 1, 2, 2, 3, 5) * g.valueLimit()
 }
 
 func (g *Generator) ttl() time.Duration { return time.Duration(1+g.Choose(8)) * time.Second }

@@ -258,7 +258,7 @@ func (c *crash) cutBucket(found string, newest int, name string) (rest string, o
 		if !existed { // a bucket that was imported may have lost everything
 			m.buckets[name] = &bucket{keys: map[string][]revision{}}
 		}
-		m.buckets[name].configure(cfg)
+		m.buckets[name].configure(c.now, cfg)
 		want := c.normalize(probeBucket(c.afterOpen(m), name))
 		rest, ok = strings.CutPrefix(found, want)
 		if ok || !existed {

@@ -25,6 +25,7 @@ const (
 	steadyKeys       = 64
 	steadyValueSize  = 1 << 10
 	maxSteadyHistory = 2
+	evictingMaxBytes = 32 << 10 // a fraction of a burst, and of the steady keys
 
 	// The number of writes in one Apply of a burst.
 	smallBatch = 100

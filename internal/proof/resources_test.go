@@ -175,6 +175,7 @@ func (r *resourceRun) run() {
 	for _, i := range rng.Perm(len(removals)) {
 		r.burst(removals[i], smallBatch, "under load")
 	}
+	r.overflow("under load")
 
 	load.stop()
 	r.allowedGoroutines = idle
@@ -183,6 +184,7 @@ func (r *resourceRun) run() {
 	for _, i := range rng.Perm(len(removals)) { // no later call cleans up after these
 		r.burst(removals[i], largeBatch, "when idle")
 	}
+	r.overflow("when idle")
 	if r.place.dir != "" {
 		r.expireWhileClosed()
 	}
@@ -202,6 +204,30 @@ func (r *resourceRun) burst(how removal, batch int, when string) {
 	time.Sleep(how.ttl + steadyTicks*loadTick)
 	r.check("after " + how.name + " " + when)
 	r.requireBurstRemoved()
+}
+
+// overflow lets the bucket evict: first most of a burst at once, and then a key for each new key.
+func (r *resourceRun) overflow(when string) {
+	ctx := r.t.Context()
+	unlimited := r.b.Config()
+	evicting := unlimited
+	evicting.MaxBytes = evictingMaxBytes
+	evicting.Evict = true
+
+	r.writeBurst(r.b, smallBatch, 0)
+	_, err := r.db.UpdateBucket(ctx, evicting)
+	require.NoError(r.t, err)
+	time.Sleep(steadyTicks * loadTick)
+	r.check("after lowering MaxBytes " + when)
+
+	last := r.writeBurst(r.b, smallBatch, 0)
+	time.Sleep(steadyTicks * loadTick)
+	r.check("after evicting writes " + when)
+	require.LessOrEqual(r.t, r.liveData().Bytes, evicting.MaxBytes)
+
+	require.NoError(r.t, eraseBurst(ctx, r.b, last))
+	_, err = r.db.UpdateBucket(ctx, unlimited)
+	require.NoError(r.t, err)
 }
 
 // expireWhileClosed lets a burst expire in a bucket that is not used after Open.

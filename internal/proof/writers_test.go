@@ -43,8 +43,12 @@ type batch struct {
 }
 
 func newWriters(place kvtest.Place) *writers {
+	return newWritersWith(place, kvtest.Op{Do: "create-bucket", Bucket: sharedBucket, History: 3})
+}
+
+// newWritersWith is like newWriters, with the operation that creates the shared bucket.
+func newWritersWith(place kvtest.Place, create kvtest.Op) *writers {
 	w := &writers{place: place, start: NewModel(bubbleStart), pending: map[int]batch{}}
-	create := kvtest.Op{Do: "create-bucket", Bucket: sharedBucket, History: 3}
 	w.start.Do(create)
 	place.Do(create)
 	return w
