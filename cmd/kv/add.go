@@ -23,7 +23,8 @@ func (a *app) add(c *command) {
 
 If the bucket exists with the same configuration, nothing happens. If its
 configuration differs, that is an error.`
-	c.Example = "  kv add Bucket1 --history 3 --description \"user settings\""
+	c.Example = "  kv add Bucket1 --history 3 --description \"user settings\"\n" +
+		"  kv add Cache1 --max-bucket-size 100MiB --evict --compress"
 	configured := c.addConfig()
 	server := c.addServerConfig()
 	server.addCreationFlags()
@@ -48,13 +49,17 @@ func (a *app) edit(c *command) {
 	c.Short = "Change the configuration of a bucket"
 	c.Long = `Change the configuration of a bucket. Settings without a flag are unchanged.
 
-If a shorter history or TTL removes revisions, the command asks first.`
+If a shorter history, a shorter TTL or eviction removes revisions, the command
+asks first.`
 	c.Example = "  kv edit Bucket1 --history 10 --ttl 24h"
 	configured := c.addConfig()
 	server := c.addServerConfig()
 	c.addFlags("force", "json")
 	c.run = func([]string) error {
-		if err := a.read(func(b backend.Bucket) error { return a.confirmLimits(b, configured(b.Config())) }); err != nil {
+		err := a.read(func(b backend.Bucket) error {
+			return a.confirmLimits(b, backend.WithFields(configured(b.Config()), server.options))
+		})
+		if err != nil {
 			return err
 		}
 		return a.withBucket(writing, func(p backend.Backend, b backend.Bucket) error {
@@ -73,11 +78,13 @@ func (a *app) confirmLimits(b backend.Bucket, cfg kv.Config) error {
 	if a.force {
 		return nil
 	}
-	surplus, err := backend.Surplus(a.ctx, b, cfg)
-	if err != nil || surplus == 0 {
+	// Scripts rely on lowering the limit of an evicting stream without --force.
+	isScripted := a.onServer() && b.Config().Evict && !a.ui.InTerminal
+	loss, err := backend.Loss(a.ctx, b, cfg, cfg.Evict && !isScripted)
+	if err != nil || loss == "" {
 		return err
 	}
-	return a.confirm("Remove %s beyond the new limits from bucket %s?", count(surplus, "revision"), a.bucket)
+	return a.confirm("Remove %s from bucket %s?", loss, a.bucket)
 }
 
 // addConfig adds the configuration flags, which are named as in "nats kv". It returns a function
@@ -126,6 +133,9 @@ func configFlags(cfg kv.Config) (flags []string) {
 	add(stream.Replicas > 1, "--replicas", stream.Replicas)
 	if stream.Compression != jetstream.NoCompression {
 		flags = append(flags, "--compress")
+	}
+	if cfg.Evict {
+		flags = append(flags, "--evict")
 	}
 	for _, name := range slices.Sorted(maps.Keys(backend.UserMetadata(cfg.Metadata))) {
 		pair := name + "=" + cfg.Metadata[name]

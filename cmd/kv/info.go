@@ -56,7 +56,13 @@ func (a *app) showInfo(b backend.Bucket) error {
 	row("Values Stored", humanize.Comma(int64(st.Values)))
 	row("Bucket Size", sizeText(st.Bytes))
 	row("Size on Disk", sizeText(st.DiskSize))
+	if cfg.Compression {
+		row("Compression", "S2")
+	}
 	row("Maximum Bucket Size", sizeText(cfg.MaxBytes))
+	if cfg.Evict {
+		row("When Full", "evicts the oldest revisions")
+	}
 	row("Maximum Value Size", sizeText(int64(cfg.MaxValueSize)))
 	if cfg.TTL > 0 {
 		row("Maximum Age", cfg.TTL)

@@ -17,7 +17,7 @@
 //	redact.go     command lines without secrets
 //	directory.go  locating and opening the directory
 //	files.go      input and output files; private.go sets their modes
-//	settings.go   the settings of servers, and notes about those that change
+//	settings.go   the settings of streams, and notes about those that change
 package main
 
 import (

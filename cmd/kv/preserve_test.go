@@ -41,6 +41,8 @@ var configRows = map[string]struct {
 	"LimitMarkerTTL":  {value: 3 * time.Second},
 	"DeleteMarkerTTL": {value: 5 * time.Hour, localOnly: true},
 	"Metadata":        {value: map[string]string{"team": "blue"}},
+	"Evict":           {value: true},
+	"Compression":     {value: true},
 }
 
 // streamRows has a value other than the default for each setting of a stream, in JSON.
@@ -59,10 +61,10 @@ var streamRows = map[string]struct {
 	"subject_delete_marker_ttl": {value: `3000000000`, needs: `"allow_msg_ttl": true`, hasField: true},
 	"metadata":                  {value: `{"team": "blue"}`, hasField: true},
 	"storage":                   {value: `"memory"`},
-	"compression":               {value: `"s2"`},
+	"compression":               {value: `"s2"`, hasField: true},
 	"placement":                 {value: `{"tags": ["ssd"]}`},
 	"republish":                 {value: `{"src": ">", "dest": "changes.>"}`},
-	"discard":                   {value: `"old"`},
+	"discard":                   {value: `"old"`, needs: `"max_bytes": 1048576`, hasField: true},
 	"duplicate_window":          {value: `3600000000000`},
 	"deny_delete":               {value: `false`},
 	"deny_purge":                {value: `true`, needs: `"allow_rollup_hdrs": false`},
@@ -108,6 +110,8 @@ var editFlags = map[string]struct{ argument, changes string }{
 	"replicas":              {"1", ""},
 	"compress":              {"true", "compression"},
 	"no-compress":           {"true", "compression"},
+	"evict":                 {"true", "evict discard"},
+	"no-evict":              {"true", "evict discard"},
 	"cluster":               {"east", "placement"},
 	"tags":                  {"fast", "placement"},
 	"republish-destination": {"edits.>", "republish"},
@@ -115,6 +119,13 @@ var editFlags = map[string]struct{ argument, changes string }{
 	"republish-headers":     {"true", "republish"},
 	"force":                 {"true", ""},
 	"json":                  {"true", ""},
+}
+
+// editConflicts has the flags that a server rejects for a stream with another setting.
+var editConflicts = map[string]struct{ setting, message string }{
+	"marker-ttl": {"deny_purge", "purge permission"},
+	"evict":      {"discard_new_per_subject", "requires discard new"},
+	"no-evict":   {"allow_msg_schedules", "cannot use discard new"},
 }
 
 func jsonName(field reflect.StructField) string {
@@ -302,8 +313,8 @@ func checkEdits(t *testing.T, p *place, bucket string) {
 		after := p.settings(bucket)
 		changed := changedSettings(before, after)
 		before = after
-		if flag == "marker-ttl" && p.conn != nil && after["deny_purge"] == true { // no update can allow it
-			require.Contains(t, r.err, "purge permission")
+		if conflict, ok := editConflicts[flag]; ok && p.conn != nil && after[conflict.setting] == true {
+			require.Contains(t, r.err, conflict.message)
 			require.Empty(t, changed, flag)
 			continue
 		}

@@ -10,11 +10,12 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/spf13/cobra"
 
+	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
 )
 
-// serverFlags are the flags for the settings of a bucket that only servers have. They are named as
-// in "nats kv".
+// serverFlags are the flags for the settings of a bucket's stream. A directory applies those that
+// have a field in kv.Config, and records or rejects the others. They are named as in "nats kv".
 type serverFlags struct {
 	*command
 	options []backend.BucketOption
@@ -25,7 +26,9 @@ func (c *command) addServerConfig() *serverFlags {
 	f := &serverFlags{command: c}
 	setting(f, "replicas", "store the bucket on this `number` of servers of a NATS cluster", parseReplicas,
 		func(s *jetstream.StreamConfig, n int) { s.Replicas = n })
-	f.toggle("compress", "let a server compress the bucket", setCompression)
+	f.toggle("evict", "drop the oldest revisions of a full bucket instead of rejecting writes", setEviction)
+	f.toggle("no-evict", "reject writes to a full bucket", func(s *jetstream.StreamConfig, on bool) { setEviction(s, !on) })
+	f.toggle("compress", "compress values on disk", setCompression)
 	f.toggle("no-compress", "stop compressing the bucket", func(s *jetstream.StreamConfig, on bool) { setCompression(s, !on) })
 	setting(f, "cluster", "place the bucket in the cluster of this `name`", anyText,
 		func(s *jetstream.StreamConfig, name string) { editCopy(&s.Placement).Cluster = name })
@@ -94,6 +97,13 @@ func editCopy[T any](p **T) *T {
 	return edited
 }
 
+func setEviction(s *jetstream.StreamConfig, on bool) {
+	s.Discard = jetstream.DiscardNew
+	if on {
+		s.Discard = jetstream.DiscardOld
+	}
+}
+
 func setCompression(s *jetstream.StreamConfig, on bool) {
 	s.Compression = jetstream.NoCompression
 	if on {
@@ -122,14 +132,29 @@ func parseStorage(text string) (jetstream.StorageType, error) {
 
 // noteEffects tells the user if the flags have had another effect on a bucket than they ask for.
 func (f *serverFlags) noteEffects(b backend.Bucket) {
+	if backend.WithFields(kv.Config{}, f.options).Evict && b.Config().MaxBytes <= 0 {
+		f.app.ui.Remarkf("Note: --evict has no effect until the bucket has a --max-bucket-size")
+	}
 	if remote, ok := b.(*backend.Remote); ok {
 		f.app.noteDifferences("the server also changes", remote.SideEffects())
 		return
 	}
 	stream := backend.WithOptions(jetstream.StreamConfig{}, f.options)
-	if stream.Storage != jetstream.FileStorage || stream.Compression != jetstream.NoCompression {
-		f.app.ui.Remarkf("Note: a directory stores uncompressed files; --storage and --compress apply once the bucket moves to a server")
+	if stream.Storage != jetstream.FileStorage {
+		f.app.ui.Remarkf("Note: a directory stores files; --storage applies once the bucket moves to a server")
 	}
+}
+
+// noteEvicted reports the revisions that a bucket on a server has evicted since it was created.
+func (a *app) noteEvicted(b backend.Bucket) error {
+	st, err := b.Status(a.ctx)
+	if err != nil {
+		return err
+	}
+	if evicted := int(st.Newest) - st.Values; st.Config.Evict && st.Config.MaxBytes > 0 && evicted > 0 {
+		a.ui.Remarkf("Note: a server counts more bytes for a revision, so the bucket has evicted %s", count(evicted, "revision"))
+	}
+	return nil
 }
 
 // noteDifferences reports settings that a command has changed without being asked to. The subject

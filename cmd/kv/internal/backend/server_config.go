@@ -23,16 +23,50 @@ func (s *Server) CreateBucket(ctx context.Context, cfg kv.Config, opts ...Bucket
 	if err := checkComplete(stream); err != nil {
 		return nil, err
 	}
-	c := jetstream.KeyValueConfig{
-		Storage: stream.Storage, Replicas: stream.Replicas, Placement: stream.Placement,
-		RePublish: stream.RePublish, Mirror: stream.Mirror, Sources: stream.Sources,
-		Compression: stream.Compression != jetstream.NoCompression,
+	cfg = WithFields(cfg, opts)
+	var err error
+	if cfg.Evict {
+		err = s.createEvicting(ctx, cfg, opts)
+	} else {
+		err = s.createKeyValue(ctx, cfg, stream)
 	}
-	natskv.SetClientConfig(&c, cfg)
-	if _, err := s.js.CreateKeyValue(ctx, c); err != nil {
+	if err != nil {
 		return nil, s.bucketError("create bucket", cfg.Bucket, err)
 	}
 	return s.Bucket(ctx, cfg.Bucket)
+}
+
+// createKeyValue creates a bucket as programs do. The stream holds the settings that cfg lacks.
+func (s *Server) createKeyValue(ctx context.Context, cfg kv.Config, stream jetstream.StreamConfig) error {
+	c := jetstream.KeyValueConfig{
+		Storage: stream.Storage, Replicas: stream.Replicas, Placement: stream.Placement,
+		RePublish: stream.RePublish, Mirror: stream.Mirror, Sources: stream.Sources,
+		Compression: cfg.Compression,
+	}
+	natskv.SetClientConfig(&c, cfg)
+	_, err := s.js.CreateKeyValue(ctx, c)
+	return err
+}
+
+// createEvicting creates a bucket as a stream, because CreateKeyValue has no discard policy. It
+// makes the checks of that call.
+func (s *Server) createEvicting(ctx context.Context, cfg kv.Config, opts []BucketOption) error {
+	if _, err := s.js.KeyValue(ctx, cfg.Bucket); errors.Is(err, jetstream.ErrInvalidBucketName) {
+		return err
+	}
+	if cfg.History > kv.MaxHistory {
+		return jetstream.ErrHistoryTooLarge
+	}
+	cfg.History = max(cfg.History, 1)
+	stream := WithOptions(natskv.StreamOfConfig(cfg), opts)
+	if stream.Mirror != nil || stream.Sources != nil {
+		return fmt.Errorf("%w: a bucket with a mirror or sources can evict only after it is created", errors.ErrUnsupported)
+	}
+	_, err := s.js.CreateStream(ctx, stream)
+	if errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
+		return jetstream.ErrBucketExists
+	}
+	return err
 }
 
 // checkForServer rejects the settings that no server has.
@@ -90,6 +124,9 @@ func withConfig(s jetstream.StreamConfig, old, cfg kv.Config) jetstream.StreamCo
 	if cfg.History != old.History { // a stream can keep more revisions than the field can hold
 		s.MaxMsgsPerSubject = int64(max(cfg.History, 1))
 	}
+	wanted := natskv.StreamOfConfig(kv.Config{Evict: cfg.Evict, Compression: cfg.Compression})
+	s.Discard = wanted.Discard
+	s.Compression = wanted.Compression
 	s.Description = cfg.Description
 	s.MaxMsgSize = cmp.Or(cfg.MaxValueSize, unlimited)
 	s.MaxBytes = cmp.Or(cfg.MaxBytes, unlimited)

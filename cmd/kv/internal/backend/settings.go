@@ -15,7 +15,8 @@ import (
 	"github.com/revkv/kv/natskv"
 )
 
-// A BucketOption is a setting that servers have and [kv.Config] lacks.
+// A BucketOption changes a setting of the stream of a bucket. It takes precedence over a field of
+// [kv.Config] with the same meaning.
 type BucketOption func(*jetstream.StreamConfig)
 
 // Replicas sets how many servers of a cluster store a bucket.
@@ -29,6 +30,19 @@ func WithOptions(stream jetstream.StreamConfig, opts []BucketOption) jetstream.S
 		opt(&stream)
 	}
 	return stream
+}
+
+// WithFields returns cfg with the options applied for which it has a field.
+func WithFields(cfg kv.Config, opts []BucketOption) kv.Config {
+	stream := natskv.StreamOfConfig(kv.Config{Evict: cfg.Evict, Compression: cfg.Compression})
+	setFields(&cfg, WithOptions(stream, opts))
+	return cfg
+}
+
+// setFields sets the fields of cfg that natskv.SetEngineConfig omits.
+func setFields(cfg *kv.Config, stream jetstream.StreamConfig) {
+	cfg.Evict = stream.Discard == jetstream.DiscardOld
+	cfg.Compression = stream.Compression != jetstream.NoCompression
 }
 
 // Prefixes of the metadata that is not the user's.
@@ -73,10 +87,15 @@ func CheckDirectoryOptions(opts []BucketOption) error {
 	return nil
 }
 
-// recordOptions returns cfg with the options in its metadata, where natskv finds them.
+// recordOptions returns cfg with the options in its fields, or else in its metadata, where natskv
+// finds them.
 func recordOptions(cfg kv.Config, opts []BucketOption) (kv.Config, error) {
-	if err := CheckDirectoryOptions(opts); err != nil || len(opts) == 0 {
+	if err := CheckDirectoryOptions(opts); err != nil {
 		return cfg, err
+	}
+	cfg = WithFields(cfg, opts)
+	if len(opts) == 0 && !cfg.Evict && !cfg.Compression {
+		return cfg, nil
 	}
 	// The directory validates the other fields, and its errors name them.
 	stream := natskv.StreamOfConfig(kv.Config{Bucket: "B", History: 1, Metadata: cfg.Metadata})
@@ -89,7 +108,24 @@ func recordOptions(cfg kv.Config, opts []BucketOption) (kv.Config, error) {
 		return cfg, err
 	}
 	cfg.Metadata = applyDifference(cfg.Metadata, before.Metadata, after.Metadata)
+
+	// Earlier releases recorded these two settings without applying them. Such a record remains
+	// until its setting is turned on or off.
+	if before.Compression && (cfg.Compression || !after.Compression) {
+		replaceEntry(cfg.Metadata, after.Metadata, natskvMetadata+"compression")
+	}
+	if before.Evict && (cfg.Evict || !after.Evict) {
+		replaceEntry(cfg.Metadata, after.Metadata, natskvMetadata+"stream")
+	}
 	return cfg, nil
+}
+
+// replaceEntry makes an entry of metadata the same as in from, which may lack it.
+func replaceEntry(metadata, from map[string]string, name string) {
+	delete(metadata, name)
+	if value, ok := from[name]; ok {
+		metadata[name] = value
+	}
 }
 
 // applyDifference returns base with the changes that lead from before to after.
@@ -200,7 +236,10 @@ func LostOnServer(cfg kv.Config) ([]Difference, error) {
 	if err != nil {
 		return nil, err
 	}
-	back.Metadata = cfg.Metadata // which represents the same settings, perhaps under other keys
+	// The metadata represents the same settings, perhaps under other keys or in place of a field.
+	back.Metadata = cfg.Metadata
+	back.Evict = back.Evict && cfg.Evict
+	back.Compression = back.Compression && cfg.Compression
 	return SettingsOf(cfg).Differences(SettingsOf(back)), nil
 }
 

@@ -177,6 +177,9 @@ func TestForms(t *testing.T) {
 		u.click("Save")
 		u.shows(`TTL: "soon" is not a duration`)
 		u.replaces("input[name=ttl]", "30d")
+		u.click("css:input[name=evict]")
+		u.click("css:input[name=compress]")
+		u.click("css:input[name=compress]")
 
 		u.site.reconfigure(func(cfg *kv.Config) {
 			cfg.Description = "theirs"
@@ -196,7 +199,11 @@ func TestForms(t *testing.T) {
 		u.click("Remove and save")
 		u.shows("Saved the settings of shop.")
 		want := kv.Config{Bucket: "shop", Description: "mine", History: 2, TTL: 30 * 24 * time.Hour, MaxValueSize: 2048, MaxBytes: -1}
+		want.Evict = true
 		require.Equal(t, want, u.site.config())
+
+		u.click("Settings")
+		u.until(`selector => document.querySelector(selector)?.checked`, "input[name=evict]")
 	})
 
 	t.Run("Undo all names its bucket, and stays with it", func(t *testing.T) {

@@ -2,7 +2,6 @@ package page
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -13,7 +12,6 @@ import (
 	"time"
 
 	"github.com/dustin/go-humanize"
-	"github.com/dustin/go-humanize/english"
 	"github.com/xhit/go-str2duration/v2"
 
 	"github.com/revkv/kv"
@@ -25,6 +23,7 @@ import (
 type setting struct {
 	name, label, hint string
 	multiline         bool
+	toggle            bool // a check box, whose text is toggleOn or empty
 
 	get func() string
 	set func(text string) error
@@ -45,6 +44,8 @@ func (s *Server) settingsOf(cfg *kv.Config) []setting {
 	return append(list,
 		sizeSetting("max-value-size", "Maximum value size", &cfg.MaxValueSize, math.MaxInt32),
 		sizeSetting("max-bucket-size", "Maximum bucket size", &cfg.MaxBytes, math.MaxInt64),
+		toggleSetting("evict", "Evict", "At its maximum size, the bucket drops its oldest revisions instead of rejecting writes.", &cfg.Evict),
+		toggleSetting("compress", "Compress", "Values are compressed on disk.", &cfg.Compression),
 		metadataSetting(cfg))
 }
 
@@ -69,6 +70,28 @@ func historySetting(cfg *kv.Config) setting {
 				return fmt.Errorf("%q is not a number from 1 to %d", text, kv.MaxHistory)
 			}
 			cfg.History = uint8(n)
+			return nil
+		},
+	}
+}
+
+// toggleOn is the text of a check box that is checked.
+const toggleOn = "on"
+
+func toggleSetting(name, label, hint string, field *bool) setting {
+	return setting{
+		name: name, label: label, hint: hint, toggle: true,
+		get: func() string {
+			if *field {
+				return toggleOn
+			}
+			return ""
+		},
+		set: func(text string) error {
+			if text != toggleOn && text != "" {
+				return fmt.Errorf("%q is neither %q nor empty", text, toggleOn)
+			}
+			*field = text == toggleOn
 			return nil
 		},
 	}
@@ -194,6 +217,7 @@ type formField struct {
 	Label     string `json:"label"`
 	Hint      string `json:"hint"`
 	Multiline bool   `json:"multiline"`
+	Toggle    bool   `json:"toggle"`
 	Value     string `json:"value"`
 }
 
@@ -205,7 +229,7 @@ func (s *Server) settings(r *request) (any, error) {
 	}
 	var fields []formField
 	for _, one := range s.settingsOf(new(b.Config())) {
-		fields = append(fields, formField{one.name, one.label, one.hint, one.multiline, one.get()})
+		fields = append(fields, formField{one.name, one.label, one.hint, one.multiline, one.toggle, one.get()})
 	}
 	return fields, nil
 }
@@ -279,21 +303,10 @@ func (s *Server) edited(cfg kv.Config, edits map[string]edit) (kv.Config, error)
 
 // lossQuestion returns a question if cfg would remove revisions of b, and otherwise "".
 func (s *Server) lossQuestion(r *request, b backend.Bucket, cfg kv.Config) (string, error) {
-	surplus, surplusErr := backend.Surplus(r.Context(), b, cfg)
-	status, statusErr := b.Status(r.Context())
-	if err := errors.Join(surplusErr, statusErr); err != nil {
+	// Only a directory guarantees that a lower limit removes nothing from a bucket without Evict.
+	loss, err := backend.Loss(r.Context(), b, cfg, cfg.Evict || !s.source.IsDirectory)
+	if err != nil || loss == "" {
 		return "", err
 	}
-	var losses []string
-	if surplus > 0 {
-		losses = append(losses, english.Plural(surplus, "revision", "")+" beyond the new limits")
-	}
-	// Unlike a directory, a server evicts revisions until the bucket fits.
-	if !s.source.IsDirectory && cfg.MaxBytes > 0 && cfg.MaxBytes < status.Bytes {
-		losses = append(losses, "the oldest revisions that exceed the new size")
-	}
-	if len(losses) == 0 {
-		return "", nil
-	}
-	return fmt.Sprintf("Remove %s from bucket %s? This cannot be undone.", strings.Join(losses, ", and "), b.Name()), nil
+	return fmt.Sprintf("Remove %s from bucket %s? This cannot be undone.", loss, b.Name()), nil
 }

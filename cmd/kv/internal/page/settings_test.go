@@ -66,6 +66,7 @@ func TestSettings(t *testing.T) {
 		typed := map[string]string{
 			"description": "a\n<b>", "history": "7", "ttl": "14d", "marker-ttl": "1m30s",
 			"max-value-size": "1000", "max-bucket-size": "10MiB", "metadata": "a=b=c\nteam=blue",
+			"evict": "on", "compress": "on",
 		}
 		status, message := s.submit(s.form(), typed)
 		require.Equal(t, http.StatusOK, status, message)
@@ -73,12 +74,13 @@ func TestSettings(t *testing.T) {
 		want := kv.Config{
 			Bucket: "shop", Description: "a\n<b>", History: 7, TTL: 14 * 24 * time.Hour, LimitMarkerTTL: 90 * time.Second,
 			MaxValueSize: 1000, MaxBytes: 10 << 20, Metadata: map[string]string{"a": "b=c", "team": "blue", "lines": "a\nb"},
+			Evict: true, Compression: true,
 		}
 		require.Equal(t, want, s.config())
 
 		for name, text := range map[string]string{
 			"history": "65", "ttl": "7", "marker-ttl": "-1s", "max-value-size": "3GiB", "max-bucket-size": "1,5GB",
-			"metadata": "natskv.x=1", "replicas": "3",
+			"metadata": "natskv.x=1", "replicas": "3", "evict": "yes",
 		} {
 			status, message := s.submit(s.form(), map[string]string{"description": "other", name: text})
 			require.Equal(t, http.StatusBadRequest, status, message)
@@ -90,13 +92,14 @@ func TestSettings(t *testing.T) {
 		status, _ = s.submit(shown, map[string]string{"description": "mine"})
 		require.Equal(t, http.StatusConflict, status)
 
-		shorter := map[string]string{"history": "1", "ttl": "", "max-value-size": ""}
+		shorter := map[string]string{"history": "1", "ttl": "", "max-value-size": "", "evict": "", "compress": ""}
 		_, message = s.submit(shown, shorter)
 		require.Contains(t, message, "Remove 2 revisions beyond the new limits from bucket shop?")
 		require.Len(t, s.revisions("shop", "k"), 3)
 		_, message = s.submit(shown, shorter, "confirmed", "")
 		require.Empty(t, message)
 		want.Description, want.History, want.TTL, want.MaxValueSize = "theirs", 1, 0, -1
+		want.Evict, want.Compression = false, false
 		require.Equal(t, want, s.config())
 	})
 }
@@ -106,6 +109,23 @@ func TestSmallerBucketOnServerAsks(t *testing.T) {
 	_, message := s.submit(s.form(), map[string]string{"max-bucket-size": "2"})
 	require.Contains(t, message, "the oldest revisions")
 	require.EqualValues(t, -1, s.config().MaxBytes)
+}
+
+func TestEvictionAsks(t *testing.T) {
+	everywhere(t, func(t *testing.T, newSite siteFunc) {
+		s := newSite(t, func(db *kv.DB) { bucket(t, db, "shop", 5, "k", "1", "k", "2", "k", "3") })
+		s.reconfigure(func(cfg *kv.Config) { cfg.MaxBytes = 4 })
+		evict := map[string]string{"evict": "on"}
+		_, message := s.submit(s.form(), evict)
+		require.Contains(t, message, "Remove the oldest revisions that exceed the maximum size from bucket shop?")
+		require.Len(t, s.revisions("shop", "k"), 3)
+
+		_, message = s.submit(s.form(), evict, "confirmed", "")
+		require.Empty(t, message)
+		require.Len(t, s.revisions("shop", "k"), 2)
+		_, message = s.submit(s.form(), map[string]string{"description": "full"})
+		require.Empty(t, message, "the limit is not new")
+	})
 }
 
 func TestSetTTL(t *testing.T) {

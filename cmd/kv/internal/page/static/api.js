@@ -15,7 +15,8 @@
 /** @typedef {{views: string[], view: string, text: string, size: number, cut: boolean, compact: boolean, editable: boolean,
  *   headers?: Record<string, string[]>}} Value */
 /** @typedef {{lines: {sign: string, text: string}[], cut: boolean, reason?: string}} Comparison */
-/** @typedef {{name: string, label: string, hint: string, multiline: boolean, value: string}} Setting */
+/** @typedef {{name: string, label: string, hint: string, multiline: boolean, toggle: boolean,
+ *   value: string}} Setting */
 /** @typedef {Record<string, {shown: string, typed: string}>} Edits */
 /** @typedef {Record<string, string | number | string[] | undefined>} Parameters */
 

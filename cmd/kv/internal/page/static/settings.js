@@ -40,7 +40,7 @@ export const settingsForm = settings => h('form', {
   class: 'editor settings', 'data-id': 'settings', onsubmit: onSubmit(() => saveSettings(settings, false)),
 },
   h('h2', {}, `Settings of ${settings.bucket}`),
-  settings.fields.map((field, i) => settingField(settings, field, i === 0)),
+  settings.fields.map((field, i) => field.toggle ? toggleField(settings, field) : settingField(settings, field, i === 0)),
   problem(),
   h('div', { class: 'line' }, h('button', { type: 'submit', class: 'primary', ...writeAttributes() }, 'Save'), cancel()))
 
@@ -55,6 +55,21 @@ function settingField({ typed }, { name, label, hint, multiline, value }, isFirs
   return h('label', { class: multiline && 'wide' }, label,
     multiline ? h('textarea', { ...attributes, rows: 2 }, text) : h('input', { ...attributes, value: text }),
     hint && h('span', { class: 'quiet' }, hint))
+}
+
+/** The text of a setting whose check box is checked. */
+const toggleOn = 'on'
+
+/** @param {Settings} settings @param {api.Setting} field */
+function toggleField({ typed }, { name, label, hint, value }) {
+  const attributes = {
+    name, type: 'checkbox', checked: (typed.get(name) ?? value) === toggleOn,
+    'data-id': value, // a field is rebuilt if its saved value changes
+    oninput: /** @param {Event} event */ event => {
+      typed.set(name, /** @type {HTMLInputElement} */ (event.target).checked ? toggleOn : '')
+    },
+  }
+  return h('label', {}, h('span', {}, h('input', attributes), ' ', label), h('span', { class: 'quiet' }, hint))
 }
 
 /**
