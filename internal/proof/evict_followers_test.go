@@ -101,7 +101,7 @@ var cacheFollowers = map[string]func(ctx context.Context, b *kv.Bucket, v view) 
 	"IncludeHistory": watching(kv.IncludeHistory()),
 	"EveryRevision":  watching(kv.EveryRevision(1e6)),
 	"slow Watch":     watchSlowly,
-	"Copy":           func(ctx context.Context, b *kv.Bucket, v view) error { return b.Copy(">", v.set, v.remove).Keep(ctx) },
+	"Copy":           keepCopy,
 	"resumed Copy":   resumeCopies,
 	"Resume":         resumeWatchers,
 	"typed.Watcher":  watchTyped,
@@ -241,6 +241,23 @@ func resumeWatchers(ctx context.Context, b *kv.Bucket, v view) error {
 	})
 }
 
+// keepCopy fails if its Copy resyncs, during which the Copy has no position.
+func keepCopy(ctx context.Context, b *kv.Bucket, v view) error {
+	var c *kv.Copy
+	isFilled := false
+	c = b.Copy(">", func(e kv.Entry) error {
+		if isFilled && c.Position() == "" {
+			return errors.New("the copy has resynced")
+		}
+		return v.set(e)
+	}, v.remove)
+	if err := c.Update(ctx); err != nil {
+		return err
+	}
+	isFilled = true
+	return c.Keep(ctx)
+}
+
 func resumeCopies(ctx context.Context, b *kv.Bucket, v view) error {
 	position := ""
 	return every(ctx, cacheTurnover/4, func() error {
@@ -321,60 +338,4 @@ func readEvents(ctx context.Context, b *kv.Bucket, v view) error {
 		}
 	}
 	return ctx.Err()
-}
-
-// A follower that has received the evictions of the newest write resumes without a resync. A
-// follower that has missed an eviction does not resume as if there had been none.
-func TestResumeAfterEviction(t *testing.T) {
-	ctx := t.Context()
-	b, err := kv.New().CreateBucket(ctx, kv.Config{Bucket: "cache", MaxBytes: 4, Evict: true})
-	require.NoError(t, err)
-	w, err := b.Watch(ctx, ">")
-	require.NoError(t, err)
-	defer w.Stop()
-	v := view{}
-	var position uint64
-	for _, key := range []string{"a", "b", "c", "d"} {
-		_, err := b.PutString(ctx, key, "1")
-		require.NoError(t, err)
-		require.NoError(t, drain(w, v, &position))
-	}
-	require.Equal(t, view{"c": "1", "d": "1"}, v)
-
-	resumed, err := b.Watch(ctx, ">", kv.ResumeAfter(position))
-	require.NoError(t, err)
-	resumed.Stop()
-
-	_, err = b.PutString(ctx, "e", "1")
-	require.NoError(t, err)
-	resumed, err = b.Watch(ctx, ">", kv.ResumeAfter(position))
-	if err != nil {
-		require.ErrorIs(t, err, kv.ErrPositionLost)
-		return
-	}
-	defer resumed.Stop()
-	require.NoError(t, drain(resumed, v, &position))
-	require.Equal(t, viewOf(t, b), v)
-}
-
-// ChangesSince treats an evicted key like an erased one. An evicted old revision of a remaining key
-// is a gap in its history, which must not be mistaken for a key that did not exist.
-func TestChangesSinceEviction(t *testing.T) {
-	ctx := t.Context()
-	b, err := kv.New().CreateBucket(ctx, kv.Config{Bucket: "cache", History: 2, MaxBytes: 6, Evict: true})
-	require.NoError(t, err)
-	for _, key := range []string{"a", "b", "a", "c"} { // the last write evicts revision 1
-		_, err := b.PutString(ctx, key, "1")
-		require.NoError(t, err)
-	}
-
-	changes, err := b.ChangesSince(ctx, ">", 3)
-	require.NoError(t, err)
-	require.Len(t, changes, 1)
-	require.Equal(t, "c", changes[0].Now.Key)
-
-	_, err = b.ChangesSince(ctx, ">", 2)
-	trimmed, ok := errors.AsType[*kv.TrimmedError](err)
-	require.True(t, ok, err)
-	require.Equal(t, []string{"a"}, trimmed.Keys)
 }

@@ -184,6 +184,16 @@ func TestWatcherOfEvictingBucket(t *testing.T) {
 	}
 }
 
+// acknowledgeNext acknowledges the next message of a consumer, and returns its revision.
+func acknowledgeNext(t *testing.T, c jetstream.Consumer) uint64 {
+	m, err := c.Next(jetstream.FetchMaxWait(time.Minute))
+	require.NoError(t, err)
+	require.NoError(t, m.DoubleAck(t.Context()))
+	metadata, err := m.Metadata()
+	require.NoError(t, err)
+	return metadata.Sequence.Stream
+}
+
 // A consumer skips evicted revisions, also those that it has delivered without an acknowledgement.
 func TestConsumerOfEvictingBucket(t *testing.T) {
 	for name, origin := range origins {
@@ -196,25 +206,17 @@ func TestConsumerOfEvictingBucket(t *testing.T) {
 				Durable: "reader", AckWait: time.Hour, MaxAckPending: maxPending,
 			})
 			require.NoError(t, err)
-			next := func() (jetstream.Msg, uint64) {
-				m, err := c.Next(jetstream.FetchMaxWait(time.Minute))
-				require.NoError(t, err)
-				metadata, err := m.Metadata()
-				require.NoError(t, err)
-				return m, metadata.Sequence.Stream
-			}
 			rng := rand.New(rand.NewPCG(*seed, 0))
 			writeCache(t, b, rng, maxPending)
 			for range maxPending {
-				next()
+				_, err := c.Next(jetstream.FetchMaxWait(time.Minute))
+				require.NoError(t, err)
 			}
 
 			last := writeCache(t, b, rng, 100)
 			var delivered []uint64
 			for revision := uint64(0); revision < last; {
-				var m jetstream.Msg
-				m, revision = next()
-				require.NoError(t, m.DoubleAck(t.Context()))
+				revision = acknowledgeNext(t, c)
 				delivered = append(delivered, revision)
 			}
 			status, err := b.Status(t.Context())
@@ -259,4 +261,40 @@ func TestBackupOfEvictingBucket(t *testing.T) {
 		require.Equal(t, jetstream.DiscardOld, stream.CachedInfo().Config.Discard)
 		require.Equal(t, jetstream.S2Compression, stream.CachedInfo().Config.Compression)
 	}
+}
+
+// After a restart, a durable consumer continues after its acknowledgements, although revisions
+// were evicted while it was away.
+func TestDurableConsumerResumesAfterEviction(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	open := func() (jetstream.JetStream, func()) {
+		db, err := kv.Open(dir, kv.SyncNever())
+		require.NoError(t, err)
+		nc := dial(t)(natskv.Connect(db))
+		return jetStream(t, nc), func() {
+			nc.Close()
+			require.NoError(t, db.Close())
+		}
+	}
+	rng := rand.New(rand.NewPCG(*seed, 0))
+	js, stop := open()
+	b := createCache(t, js)
+	acknowledged := writeCache(t, b, rng, 50)
+	c, err := js.CreateConsumer(t.Context(), "KV_b", jetstream.ConsumerConfig{Durable: "reader"})
+	require.NoError(t, err)
+	for revision := uint64(0); revision < acknowledged; {
+		revision = acknowledgeNext(t, c)
+	}
+	for _, key := range []string{"c", "d", "e"} {
+		_, err = b.Put(t.Context(), key, make([]byte, 2000))
+		require.NoError(t, err)
+	}
+	stop()
+
+	js, stop = open()
+	defer stop()
+	c, err = js.Consumer(t.Context(), "KV_b", "reader")
+	require.NoError(t, err)
+	require.Equal(t, acknowledged+1, acknowledgeNext(t, c))
 }
