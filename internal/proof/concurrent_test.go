@@ -41,6 +41,7 @@ func checkHistory(t *testing.T, seed uint64, open func(testing.TB) *kvtest.Engin
 	synctest.Test(t, func(t *testing.T) {
 		p := open(t)
 		profile := only(writes, reads, []string{"apply", "purge-deletes"})
+		profile.Evict = evictsAt(seed)
 		m, ops := setUp(t, p, randomOps(seed, 30, profile))
 		h.initial = m
 		h.play(p, ops)

@@ -29,7 +29,7 @@ func TestCopies(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			for i := range max(*runs/10, 1) {
 				seed := *seed + uint64(i)
-				ops := randomOps(seed, 100, Profile{})
+				ops := randomOps(seed, 100, Profile{Evict: evictsAt(seed)})
 				reopen := kvtest.Op{Do: "reopen", For: time.Duration(i%3) * time.Second}
 				for at := copyEvery; at < len(ops); at += copyEvery {
 					ops = slices.Insert(ops, at, reopen)

@@ -20,9 +20,10 @@ import (
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 
-// Some buckets evict in all tests with a Generator. In the tests of this file, every bucket does.
+// evictsAt reports whether buckets evict in the run of a seed, for tests that mix both kinds.
+func evictsAt(seed uint64) bool { return seed%4 == 1 }
 
-func TestEvictRandom(t *testing.T) {
+func TestRandomWhileEvicting(t *testing.T) {
 	memory := func(t testing.TB) kvtest.Place { return inMemory(t) }
 	files := func(t testing.TB) kvtest.Place { return onDiskThen(t, crashfs.New(), synctest.Wait) }
 	for i := range max(*runs/6, 1) {
@@ -60,6 +61,20 @@ func TestCrashWhileEvicting(t *testing.T) {
 			t.Parallel()
 			shrinkOnFailure(t, ops, func(ops []kvtest.Op) error {
 				return crashSome(t, ops, policy, sampleSize(10), false)
+			})
+		})
+	}
+}
+
+// A write that the disk fails evicts nothing.
+func TestFaultWhileEvicting(t *testing.T) {
+	skip := append([]string{"reopen"}, watchOps...) // each run reopens at its end
+	ops := readBeforeCopies(randomOps(*seed, 60, Profile{Evict: true, Skip: skip, Values: largeValues}))
+	for what, fault := range diskFaults {
+		t.Run(what, func(t *testing.T) {
+			t.Parallel()
+			shrinkOnFailure(t, ops, func(ops []kvtest.Op) error {
+				return failSome(t, ops, syncPolicies["always"], fault)
 			})
 		})
 	}

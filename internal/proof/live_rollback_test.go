@@ -116,7 +116,7 @@ func TestLiveSetBack(t *testing.T) {
 	rollbacks := 0
 	for i := range *runs/25 + 1 {
 		seed := *seed + uint64(i)
-		ops := randomOps(seed, 200, Profile{Values: liveValues(seed), Skip: skip})
+		ops := randomOps(seed, 200, Profile{Values: liveValues(seed), Skip: skip, Evict: evictsAt(seed)})
 		synctest.Test(t, func(t *testing.T) {
 			r := newRollbackRun(t, seed)
 			for _, op := range ops {

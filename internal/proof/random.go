@@ -24,7 +24,7 @@ type Profile struct {
 	NATS   bool     // only operations and options that NATS servers support
 	Skip   []string // operations to omit
 	Values int      // values are shorter than this; 0 means defaultValueLimit
-	Evict  bool     // every bucket evicts; otherwise some do, and none with NATS
+	Evict  bool     // three of four configurations evict
 }
 
 // defaultValueLimit is the default of Profile.Values.
@@ -219,7 +219,7 @@ func (g *Generator) setOptions(op *kvtest.Op) {
 		op.MaxBytes = pick(g, 0, 0, 0, 5*g.valueLimit())
 		op.TTL = pick(g, 0, 0, 5*time.Second)
 		op.MarkerTTL = pick(g, 0, 0, 3*time.Second)
-		if g.Evict || !g.NATS && g.oneIn(4) {
+		if g.Evict && !g.oneIn(4) {
 			g.setEviction(op)
 		}
 	case "put", "update", "revert":

@@ -30,7 +30,8 @@ func failSometimes(t *testing.T, seed uint64, disk *storetest.Disk) (failures in
 	full := errors.New("the disk is full")
 	m := NewModel(time.Now())
 	p := onStore(t, disk)
-	g := Generator{Model: m, Choose: Random(seed), Profile: Profile{Skip: []string{"copy-bucket"}}}
+	profile := Profile{Skip: []string{"copy-bucket"}, Evict: evictsAt(seed)}
+	g := Generator{Model: m, Choose: Random(seed), Profile: profile}
 	for range 100 {
 		op := g.Next()
 		switch op.Do {
