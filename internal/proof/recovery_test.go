@@ -61,11 +61,26 @@ func (r *diskRun) showsWrite(at int) bool {
 	if r.place == nil || r.overlapCompaction || r.policy.weak {
 		return false
 	}
-	if at == len(r.steps) || !slices.Contains(writes, r.steps[at].Op.Do) {
+	if at == len(r.steps) || !slices.Contains(writes, r.steps[at].Op.Do) || r.mayLoad(at) {
 		return false
 	}
-	seen := Contents(r.place)
-	return seen != Contents(r.states[at]) && seen == Contents(r.states[at+1])
+	name := r.steps[at].Op.Bucket
+	seen := bucketContents(r.place, name)
+	return seen != bucketContents(r.states[at], name) && seen == bucketContents(r.states[at+1], name)
+}
+
+// mayLoad reports whether a step is the first write to its bucket since a reopen. A load can call
+// the disk, and a read during that call would wait for the load forever.
+func (r *recording) mayLoad(at int) bool {
+	for _, earlier := range slices.Backward(r.steps[:at]) {
+		if earlier.Op.Do == "reopen" {
+			return true
+		}
+		if earlier.Op.Bucket == r.steps[at].Op.Bucket && slices.Contains(writes, earlier.Op.Do) {
+			return false
+		}
+	}
+	return false
 }
 
 // A crashImage is a disk as a crash may leave it.
