@@ -66,10 +66,14 @@ func TestCrashWhileEvicting(t *testing.T) {
 	}
 }
 
-// A write that the disk fails evicts nothing.
+// A write that the disk fails evicts nothing. The configuration stays the same, because the
+// evictions for a lower limit wait for a disk that works, and those of the model do not.
 func TestFaultWhileEvicting(t *testing.T) {
-	skip := append([]string{"reopen"}, watchOps...) // each run reopens at its end
-	ops := readBeforeCopies(randomOps(*seed, 60, Profile{Evict: true, Skip: skip, Values: largeValues}))
+	profile := only(writes, reads, []string{"apply", "purge-deletes", "sleep"})
+	profile.Values = largeValues
+	ops := randomOps(*seed, 60, profile)
+	ops[0].Evict = true
+	ops[0].MaxBytes = 2 * largeValues
 	for what, fault := range diskFaults {
 		t.Run(what, func(t *testing.T) {
 			t.Parallel()
