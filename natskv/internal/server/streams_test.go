@@ -110,6 +110,7 @@ func TestUpdateKeepsFields(t *testing.T) {
 			}
 		}
 	}
+	cfg.Evict = false // the client requests the discard policy "new": see TestKeyValueConfigDoesNotEvict
 	before, err := db.CreateBucket(t.Context(), cfg)
 	require.NoError(t, err)
 	require.Equal(t, cfg, before.Config())
