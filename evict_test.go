@@ -139,6 +139,12 @@ func TestResumeAfterEvictions(t *testing.T) {
 	}
 	check(b)
 	check(live)
+	_, crashed := openCache(t, disk.Strict(), cacheOf(2))
+	check(crashed)
+	late, err := kv.OpenReadOnly("db", kv.FileSystem(disk), kv.Live())
+	require.NoError(t, err)
+	defer late.Close()
+	check(bucket(t, late, "B"))
 	require.NoError(t, db.Close())
 	_, b = openCache(t, disk, cacheOf(2))
 	check(b)

@@ -115,7 +115,7 @@ func (e *Engine) ReplaceLog(log store.Log) error {
 	j.setLog(log)
 	e.index.published.Store(0)
 	e.index.counts = Counts{}
-	e.positions.Init(j.attachments, !j.volatile)
+	e.positions.Init(j.attachments, j.mode())
 	e.clock = wallClock{openedAt: time.Now()}
 	e.expiry.used = false
 	return nil

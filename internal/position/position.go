@@ -39,11 +39,20 @@ type Store interface {
 	Attachment(name string) ([]byte, error)
 }
 
+// A Mode says what this process does with the log of a bucket.
+type Mode uint8
+
+const (
+	NoAppends       Mode = iota // the tracker only reads its store
+	UnsyncedAppends             // a power cut can take a change that followers have seen
+	SyncedAppends
+)
+
 // A Tracker holds the timelines and the floor of one bucket. Floor, HasTimelines, Name, RevisionOf
 // and SavedFloor can be called at any time. The caller serializes the other methods.
 type Tracker struct {
 	store Store
-	saves bool // this process writes the log
+	mode  Mode
 
 	timelines atomic.Pointer[[]timeline]
 	floor     atomic.Uint64 // positions below this are invalid
@@ -54,8 +63,8 @@ type Tracker struct {
 	erasing    bool // and above it
 }
 
-// Init makes a tracker without timelines. Unless it saves, it only reads the store.
-func (p *Tracker) Init(store Store, saves bool) { *p = Tracker{store: store, saves: saves} }
+// Init makes a tracker without timelines.
+func (p *Tracker) Init(store Store, mode Mode) { *p = Tracker{store: store, mode: mode} }
 
 // A timeline is a part of the history in which no revision has stood for two different writes.
 type timeline struct {
@@ -68,6 +77,7 @@ type savedPositions struct {
 	Timelines []timeline `json:"lines,omitempty"`
 	Floor     uint64     `json:"floor,omitempty"`
 	Open      bool       `json:"open,omitempty"`
+	Synced    bool       `json:"synced,omitempty"` // only with Open: the writer has SyncedAppends
 
 	// Erasing takes the place of Timelines during a burst. Earlier releases, which would assume too
 	// low a floor, then find no timelines and accept no position.
@@ -114,15 +124,16 @@ func (p *Tracker) read() (saved savedPositions) {
 }
 
 // Load reads the saved state for a log that has reached a revision. It reports whether the last
-// writer has left the floor open: it has crashed, or is still running.
-func (p *Tracker) Load(newest uint64) (open bool) {
+// writer has left the floor open without syncing its appends: the log may lack removals that
+// followers have seen.
+func (p *Tracker) Load(newest uint64) (unsynced bool) {
 	saved := p.read()
 	if len(saved.Timelines) > 0 {
 		p.timelines.Store(&saved.Timelines)
 	}
 	p.floor.Store(saved.floorAt(newest, newest))
 	p.dirty = saved.Open
-	return saved.Open
+	return saved.Open && !saved.Synced
 }
 
 // SavedFloor returns a floor from the state that another process has saved. It covers the removal
@@ -143,7 +154,7 @@ func (p *Tracker) Raise(floor, newest uint64) {
 	}
 	p.floor.Store(floor)
 	switch {
-	case !p.saves:
+	case p.mode == NoAppends:
 	case floor <= newest:
 		p.dirty = p.dirty || !p.open && !p.erasing
 		p.open = true
@@ -179,7 +190,7 @@ func (p *Tracker) Close() {
 // BeforeAppend is called before each append, with its first revision, or 0 if it has no record. No
 // change may be durable before the positions that it invalidates are.
 func (p *Tracker) BeforeAppend(first uint64) {
-	if !p.saves {
+	if p.mode == NoAppends {
 		return
 	}
 	if !p.hasWritten && first > 0 {
@@ -204,11 +215,12 @@ func (p *Tracker) startTimeline(earlier []timeline, from uint64) {
 // save stores the state. If that fails, it removes the older state, which would be wrong after a
 // crash, and the next append retries.
 func (p *Tracker) save() {
-	if !p.saves {
+	if p.mode == NoAppends {
 		return
 	}
 	p.dirty = false
 	saved := savedPositions{Floor: p.floor.Load(), Open: p.open || p.erasing}
+	saved.Synced = saved.Open && p.mode == SyncedAppends
 	if timelines := p.timelines.Load(); timelines != nil {
 		saved.Timelines = *timelines
 	}

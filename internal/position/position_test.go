@@ -28,7 +28,7 @@ func (d *disk) Attach(_ string, data []byte) error {
 // open returns the tracker of a writer whose log has reached a revision.
 func (d *disk) open(newest uint64) *Tracker {
 	p := new(Tracker)
-	p.Init(d, true)
+	p.Init(d, UnsyncedAppends)
 	p.Load(newest)
 	return p
 }
@@ -86,6 +86,16 @@ func evict(p *Tracker, by uint64) {
 	p.BeforeAppend(by)
 }
 
+func TestSyncedEvictionsSurviveACrash(t *testing.T) {
+	d, p := new(disk), new(Tracker)
+	p.Init(d, SyncedAppends)
+	evict(p, 5)
+	p.Init(d, UnsyncedAppends)
+	require.False(t, p.Load(5))
+	evict(p, 6)
+	require.True(t, p.Load(6))
+}
+
 func TestFailedSaveInvalidatesEverything(t *testing.T) {
 	d := new(disk)
 	p := d.open(3)
@@ -108,7 +118,7 @@ func TestReaderSavesNothing(t *testing.T) {
 	d := new(disk)
 	evict(d.open(0), 5)
 	reader := new(Tracker)
-	reader.Init(d, false)
+	reader.Init(d, NoAppends)
 	require.True(t, reader.Load(5))
 	require.EqualValues(t, 7, reader.SavedFloor(7, 8))
 	reader.Start()
