@@ -3,7 +3,6 @@ package message
 import (
 	"context"
 	"encoding/base64"
-	"fmt"
 	"math"
 	"slices"
 	"strconv"
@@ -195,7 +194,7 @@ func parseTTL(value string) time.Duration {
 	return ttl
 }
 
-// Check rejects a message whose headers the bucket does not accept.
+// Check rejects a message whose headers the bucket does not accept. [WriteAll] checks the rollup.
 func (m *Message) Check(ctx context.Context, b *kv.Bucket, cfg *kv.Config) error {
 	switch {
 	case m.err != nil:
@@ -208,10 +207,6 @@ func (m *Message) Check(ctx context.Context, b *kv.Bucket, cfg *kv.Config) error
 		return jserr.ErrTTLDisabled
 	case m.neverExpires && cfg.TTL > 0: // the bucket's TTL applies to every entry
 		return jserr.BadRequest("bad request: %s is %q", TTLHeader, "never")
-	case m.Rollup != "" && streamcfg.SettingsOf(cfg).NoRollup:
-		return jserr.New(500, jserr.CodeRollup, "rollup not permitted")
-	case m.Rollup != "" && m.Rollup != jetstream.MsgRollupSubject && m.Rollup != jetstream.MsgRollupAll:
-		return jserr.New(500, jserr.CodeRollup, fmt.Sprintf("rollup value invalid: %q", m.Rollup))
 	case m.Operation == kv.Purge && m.Rollup == "" && cfg.History > 1:
 		return jserr.New(500, jserr.CodeRollup, "a purge without "+rollupHeader+" is not supported: it would keep older entries")
 	}

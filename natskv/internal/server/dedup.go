@@ -28,10 +28,10 @@ type writtenMessage struct {
 	at       time.Time
 }
 
-// claim returns the revision of a recent message that has the ID of one of the messages. If there
-// is none, it claims their IDs and returns 0; the caller writes the messages and calls release.
-// Only messages with a claimed ID wait for that.
-func (ids *messageIDs) claim(ctx context.Context, b *kv.Bucket, messages ...*message.Message) (duplicateOf uint64, err error) {
+// claim returns the index of the first message whose ID a recent message has, and the revision of
+// the recent one. If there is none, it claims the IDs and returns 0; the caller writes the messages
+// and calls release. Only messages with a claimed ID wait for that.
+func (ids *messageIDs) claim(ctx context.Context, b *kv.Bucket, messages ...*message.Message) (index int, duplicateOf uint64, err error) {
 	cfg := b.Config()
 	windowStart := time.Now().Add(-streamcfg.SettingsOf(&cfg).DuplicateWindow(cfg.TTL))
 	ids.mu.Lock()
@@ -41,22 +41,21 @@ func (ids *messageIDs) claim(ctx context.Context, b *kv.Bucket, messages ...*mes
 	}
 	if ids.revisions == nil {
 		if err := ids.load(ctx, b, windowStart); err != nil {
-			return 0, err
+			return 0, 0, err
 		}
 	}
 	ids.expire(windowStart)
-	for _, m := range messages {
-		duplicateOf = max(duplicateOf, ids.revisions[m.Get(message.IDHeader)])
-	}
-	if duplicateOf > 0 {
-		return duplicateOf, nil
+	for i, m := range messages {
+		if revision := ids.revisions[m.Get(message.IDHeader)]; revision > 0 {
+			return i, revision, nil
+		}
 	}
 	for _, m := range messages {
 		if id := m.Get(message.IDHeader); id != "" {
 			ids.revisions[id] = 0
 		}
 	}
-	return 0, nil
+	return 0, 0, nil
 }
 
 func (ids *messageIDs) isClaimed(m *message.Message) bool {
