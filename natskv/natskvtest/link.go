@@ -1,0 +1,127 @@
+package natskvtest
+
+import (
+	"net"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/natskv/internal/server"
+)
+
+// reconnectWait is how long the client of a [Link] waits before it reconnects.
+const reconnectWait = time.Millisecond
+
+// A Link is a connection to a database that can lose its traffic, as a network does that fails in
+// one direction. Neither end is notified. Give each instance of a program its own Link:
+//
+//	link := natskvtest.NewLink(t, server)
+//	db, err := natskv.OpenCluster(ctx, link.JetStream())
+//	...
+//	link.LoseResponses() // the server stores the next write, but db does not learn of it
+//
+// A Link is safe for concurrent use.
+type Link struct {
+	js      jetstream.JetStream
+	network network
+}
+
+// NewLink connects to db, or to an empty in-memory database if db is nil. The options are those of
+// [Connect]. The connection is closed when the test finishes.
+func NewLink(t testing.TB, db *kv.DB, opts ...nats.Option) *Link {
+	t.Helper()
+	db = Options{}.database(t, db)
+	Connect(t, db) // keeps the server running while the link reconnects
+	l := &Link{network: network{server: server.Shared(db)}}
+	defaults := []nats.Option{
+		nats.InProcessServer(&l.network),
+		nats.MaxReconnects(-1), nats.ReconnectWait(reconnectWait), nats.ReconnectJitter(0, 0),
+		nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}), // the default prints each failed reconnect
+	}
+	js, err := jetstream.New(Connect(t, db, append(defaults, opts...)...))
+	if err != nil {
+		t.Fatal(err)
+	}
+	l.js = js
+	t.Cleanup(l.Restore) // before the connection closes, which waits for a reconnect in progress
+	return l
+}
+
+// JetStream returns JetStream on the connection.
+func (l *Link) JetStream() jetstream.JetStream { return l.js }
+
+// LoseRequests discards everything that the client sends, until [Link.Restore].
+func (l *Link) LoseRequests() { l.network.losesRequests.Store(true) }
+
+// LoseResponses discards everything that the server sends, until [Link.Restore]. That includes the
+// entries of watchers.
+func (l *Link) LoseResponses() { l.network.losesResponses.Store(true) }
+
+// Restore stops the losses. It cuts the connection, and the client reconnects within milliseconds.
+// Without losses it does nothing.
+func (l *Link) Restore() { l.network.restore() }
+
+// A network provides the connections of a Link.
+type network struct {
+	server                        nats.InProcessConnProvider
+	losesRequests, losesResponses atomic.Bool
+
+	mu      sync.Mutex
+	current *lossyConn
+}
+
+func (n *network) InProcessConn() (net.Conn, error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	conn, err := n.server.InProcessConn()
+	if err != nil {
+		return nil, err
+	}
+	if n.current != nil {
+		_ = n.current.Close() // the client does not close a connection whose handshake has failed
+	}
+	n.current = &lossyConn{Conn: conn, network: n}
+	return n.current, nil
+}
+
+func (n *network) restore() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if !n.losesRequests.Load() && !n.losesResponses.Load() {
+		return
+	}
+	n.current.cut.Store(true)
+	_ = n.current.Close() // an in-process connection cannot fail to close
+	n.losesRequests.Store(false)
+	n.losesResponses.Store(false)
+}
+
+type lossyConn struct {
+	net.Conn
+	network *network
+	cut     atomic.Bool // what is still buffered is lost too
+}
+
+func (c *lossyConn) Read(p []byte) (int, error) {
+	for {
+		n, err := c.Conn.Read(p)
+		if !c.network.losesResponses.Load() && !c.cut.Load() {
+			return n, err
+		}
+		if err != nil {
+			return 0, err
+		}
+	}
+}
+
+func (c *lossyConn) Write(p []byte) (int, error) {
+	if c.network.losesRequests.Load() {
+		return len(p), nil
+	}
+	return c.Conn.Write(p)
+}
