@@ -65,17 +65,10 @@ func (s *Snapshot) Write(w io.Writer, allTTLs bool) (Usage, error) {
 }
 
 func (s *Snapshot) entryOf(r *store.Record, allTTLs bool) kv.Entry {
-	e := kv.Entry{
-		Bucket:    s.config.Bucket,
-		Key:       r.Key,
-		Revision:  r.Revision,
-		Created:   time.Unix(0, r.Created),
-		Operation: kv.Operation(r.Operation.Kind()),
-	}
-	e.Headers, e.Value = r.Split()
+	e := message.EntryOf(s.config.Bucket, r)
 	expiresFirst := s.config.TTL == 0 || r.Deadline-r.Created < int64(s.config.TTL)
-	if r.Deadline != 0 && (allTTLs || expiresFirst) {
-		e.Expires = time.Unix(0, r.Deadline)
+	if !allTTLs && !expiresFirst {
+		e.Expires = time.Time{}
 	}
 	return e
 }
@@ -150,8 +143,7 @@ func appendExpiry(lines []byte, e *kv.Entry) []byte {
 	if e.Operation == kv.Purge && ttl%time.Second == 0 { // see explicitPurgeOffset in package message
 		lines = message.AppendLine(lines, message.ReasonHeader, "MaxAge")
 	}
-	rounded := max((ttl + time.Second - 1).Truncate(time.Second), time.Second)
-	return message.AppendLine(lines, message.TTLHeader, rounded.String())
+	return message.AppendLine(lines, message.TTLHeader, message.ServerTTL(ttl).String())
 }
 
 // Fits reports whether the usage is within the limits of a stream.

@@ -1,0 +1,156 @@
+package natstest
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/natskv"
+	"github.com/revkv/kv/natskv/faults"
+)
+
+var byAnn = map[string][]string{"Author": {"ann", "bob"}}
+
+// auditedBucket returns a database with a bucket B, whose keys "held" and "gone" have a minute left.
+func auditedBucket(t *testing.T) *kv.DB {
+	ctx := t.Context()
+	db := kv.New()
+	b, err := db.CreateBucket(ctx, kv.Config{Bucket: "B", History: 5, TTL: time.Hour})
+	require.NoError(t, err)
+	sameID := kv.Headers(map[string][]string{jetstream.MsgIDHeader: {"1"}})
+	for _, op := range []kv.Op{
+		kv.PutOp("plain", []byte("1"), sameID),
+		kv.PutOp("plain", []byte("2"), sameID),
+		kv.PutOp("audited", []byte("1"), kv.Headers(byAnn)),
+		kv.DeleteOp("audited", kv.Headers(byAnn)),
+		kv.PutOp("held", []byte("free")),
+		kv.PutOp("held", []byte("taken"), kv.Headers(byAnn), kv.KeyTTL(90*time.Second+time.Second/2)),
+		kv.PurgeOp("gone", kv.KeyTTL(90*time.Second)),
+	} {
+		_, err := b.Write(ctx, op)
+		require.NoError(t, err)
+	}
+	time.Sleep(30 * time.Second)
+	return db
+}
+
+func bucketB(t *testing.T, m jetstream.KeyValueManager) jetstream.KeyValue {
+	b, err := m.KeyValue(t.Context(), "B")
+	require.NoError(t, err)
+	return b
+}
+
+func createB(t *testing.T, m jetstream.KeyValueManager, cfg jetstream.KeyValueConfig) jetstream.KeyValue {
+	cfg.Bucket = "B"
+	cfg.History = 5
+	b, err := m.CreateKeyValue(t.Context(), cfg)
+	require.NoError(t, err)
+	return b
+}
+
+// Headers and deadlines survive a copy to each kind of bucket, and from there to a directory.
+func TestCopyKeepsHeadersAndTTLs(t *testing.T) {
+	withTTLs := jetstream.KeyValueConfig{LimitMarkerTTL: time.Second}
+	for name, open := range map[string]func(*testing.T) jetstream.KeyValue{
+		"server":     func(t *testing.T) jetstream.KeyValue { return createB(t, connect(t), withTTLs) },
+		"connection": func(t *testing.T) jetstream.KeyValue { return createB(t, overConnection(t), withTTLs) },
+		"adapter": func(t *testing.T) jetstream.KeyValue {
+			return createB(t, natskv.New(kv.New()), jetstream.KeyValueConfig{})
+		},
+		"replica": func(t *testing.T) jetstream.KeyValue {
+			js := overConnection(t)
+			createB(t, js, withTTLs)
+			r, err := natskv.OpenReplica(t.Context(), kv.New(), js, "B")
+			require.NoError(t, err)
+			t.Cleanup(func() { assert.NoError(t, r.Close()) })
+			return r
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				ctx := t.Context()
+				middle := open(t)
+				p, err := natskv.Copy(ctx, middle, bucketB(t, natskv.New(auditedBucket(t))), natskv.KeepTTLs())
+				require.NoError(t, err)
+				assert.Zero(t, p.Lost)
+				deadline := time.Now().Add(time.Minute + time.Second/2)
+
+				db := kv.New()
+				p, err = natskv.Copy(ctx, createB(t, natskv.New(db), jetstream.KeyValueConfig{}), middle, natskv.KeepTTLs())
+				require.NoError(t, err)
+				assert.Zero(t, p.Lost)
+				assert.Equal(t, 7, p.Entries, "a repeated message ID discards nothing")
+				b, err := db.Bucket(ctx, "B")
+				require.NoError(t, err)
+				audited, err := b.History(ctx, "audited")
+				require.NoError(t, err)
+				require.Len(t, audited, 2)
+				for _, e := range audited {
+					assert.Equal(t, byAnn, e.Headers)
+					assert.Zero(t, e.Expires, "the TTL of the source bucket is not copied")
+				}
+				held, err := b.Get(ctx, "held")
+				require.NoError(t, err)
+				assert.Equal(t, byAnn, held.Headers)
+				assert.WithinRange(t, held.Expires, deadline, deadline.Add(time.Second))
+
+				time.Sleep(time.Minute + 5*time.Second)
+				_, err = middle.Get(ctx, "held")
+				assert.ErrorIs(t, err, jetstream.ErrKeyNotFound, "the older value does not return")
+				_, err = middle.History(ctx, "gone")
+				assert.ErrorIs(t, err, jetstream.ErrKeyNotFound)
+			})
+		})
+	}
+}
+
+// A copy that cannot keep headers or TTLs succeeds, and counts them.
+func TestCopyCountsLosses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		withoutTTLs := createB(t, connect(t), jetstream.KeyValueConfig{})
+		db := auditedBucket(t)
+		source := bucketB(t, natskv.New(db))
+		client := bucketB(t, jetStream(t, dial(t)(natskv.Connect(db))))
+		local := func() jetstream.KeyValue { return createB(t, natskv.New(kv.New()), jetstream.KeyValueConfig{}) }
+		for name, c := range map[string]struct {
+			target, source jetstream.KeyValue
+			want           natskv.CopyLosses
+		}{
+			"server without TTLs": {withoutTTLs, source, natskv.CopyLosses{TTLs: 2}},
+			"wrapped target":      {faults.Wrap(local()), source, natskv.CopyLosses{Headers: 3, TTLs: 2}},
+			"wrapped adapter":     {local(), faults.Wrap(source), natskv.CopyLosses{}},
+			"wrapped client":      {local(), faults.Wrap(client), natskv.CopyLosses{Unknown: 7}},
+		} {
+			p, err := natskv.Copy(ctx, c.target, c.source, natskv.KeepTTLs())
+			require.NoError(t, err, name)
+			assert.Equal(t, c.want, p.Lost, name)
+			requireCopy(t, source, c.target)
+		}
+		p, err := natskv.Copy(ctx, local(), client)
+		require.NoError(t, err)
+		assert.Equal(t, natskv.CopyLosses{TTLs: 2}, p.Lost, "without KeepTTLs")
+	})
+}
+
+func TestCopyDropsHeadersThatDoNotFit(t *testing.T) {
+	db := kv.New()
+	b, err := db.CreateBucket(t.Context(), kv.Config{Bucket: "B"})
+	require.NoError(t, err)
+	_, err = b.PutString(t.Context(), "k", "v", kv.Headers(map[string][]string{"Large": {strings.Repeat("x", 100)}}))
+	require.NoError(t, err)
+	source := bucketB(t, natskv.New(db))
+	for _, m := range []jetstream.KeyValueManager{connect(t), natskv.New(kv.New())} {
+		target := createB(t, m, jetstream.KeyValueConfig{MaxValueSize: 50})
+		p, err := natskv.Copy(t.Context(), target, source)
+		require.NoError(t, err)
+		assert.Equal(t, natskv.CopyLosses{Headers: 1}, p.Lost)
+		requireCopy(t, source, target)
+	}
+}
