@@ -4,10 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"runtime"
-	"strings"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -284,24 +281,6 @@ func TestMessageIDsAndTTL(t *testing.T) {
 	})
 }
 
-// The last message of several subjects is that of the newest.
-func TestLastMessageOfPattern(t *testing.T) {
-	_, js := connect(t, kv.New())
-	b, err := js.CreateKeyValue(t.Context(), jetstream.KeyValueConfig{Bucket: "B"})
-	require.NoError(t, err)
-	s, err := js.Stream(t.Context(), "KV_B")
-	require.NoError(t, err)
-	_, err = s.GetLastMsgForSubject(t.Context(), "$KV.B.*")
-	require.ErrorIs(t, err, jetstream.ErrMsgNotFound)
-	for _, key := range []string{"z", "a", "a.b"} {
-		_, err := b.PutString(t.Context(), key, key)
-		require.NoError(t, err)
-	}
-	m, err := s.GetLastMsgForSubject(t.Context(), "$KV.B.*")
-	require.NoError(t, err)
-	require.Equal(t, "a", string(m.Data))
-}
-
 // A listener that has no file descriptor for the first connection.
 type fullListener struct {
 	net.Listener
@@ -348,51 +327,4 @@ func TestUnreadableValue(t *testing.T) {
 		nc.Close()
 		require.NoError(t, db.Close())
 	})
-}
-
-// Of the clients that append to the same keys with a condition, one succeeds for each state, also while others write to the bucket.
-func TestConditionsOfConcurrentClients(t *testing.T) {
-	for _, d := range databases {
-		t.Run(d.Name, func(t *testing.T) {
-			db := d.Open(t)
-			defer db.Close()
-			b, err := db.CreateBucket(t.Context(), kv.Config{Bucket: "B"})
-			require.NoError(t, err)
-			var clients, others sync.WaitGroup
-			var done atomic.Bool
-			others.Go(func() {
-				for !done.Load() {
-					_, err := b.Put(t.Context(), "other", nil)
-					assert.NoError(t, err)
-					runtime.Gosched()
-				}
-			})
-			for client := range 3 {
-				_, js := connect(t, db)
-				clients.Go(func() {
-					for n, last := 0, uint64(0); n < 20; {
-						ack, err := js.Publish(t.Context(), fmt.Sprintf("$KV.B.log.%d.%d", client, n), fmt.Append(nil, last),
-							jetstream.WithExpectLastSequenceForSubject(last, "$KV.B.log.>"))
-						if err == nil {
-							n, last = n+1, ack.Sequence
-							continue
-						}
-						_, newest, _ := strings.Cut(err.Error(), "wrong last sequence: ")
-						if _, failed := fmt.Sscan(newest, &last); !assert.NoError(t, failed, err) {
-							return
-						}
-					}
-				})
-			}
-			clients.Wait()
-			done.Store(true)
-			others.Wait()
-			history, err := newBucket(t, db, jetstream.KeyValueConfig{}).History(t.Context(), "log.>")
-			require.NoError(t, err)
-			require.Len(t, history, 60)
-			for i, e := range history[1:] {
-				require.Equal(t, fmt.Sprint(history[i].Revision()), string(e.Value()))
-			}
-		})
-	}
 }

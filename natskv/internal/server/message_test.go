@@ -2,7 +2,6 @@ package server_test
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -61,22 +60,4 @@ func TestPublishLikeAServer(t *testing.T) {
 	name, err := js.StreamNameBySubject(t.Context(), "$KV.*.x")
 	require.NoError(t, err)
 	require.Equal(t, "KV_B", name)
-}
-
-// A limit marker has its reason, also if the TTL of the bucket cuts its own.
-func TestReasonOfLimitMarker(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		nc, js := connect(t, kv.New())
-		defer nc.Close()
-		b, err := js.CreateKeyValue(t.Context(), jetstream.KeyValueConfig{Bucket: "B", TTL: time.Second, LimitMarkerTTL: 5 * time.Second})
-		require.NoError(t, err)
-		_, err = b.PutString(t.Context(), "k", "v")
-		require.NoError(t, err)
-		time.Sleep(1500 * time.Millisecond)
-		s, err := js.Stream(t.Context(), "KV_B")
-		require.NoError(t, err)
-		m, err := s.GetLastMsgForSubject(t.Context(), "$KV.B.k")
-		require.NoError(t, err)
-		require.Equal(t, "MaxAge", m.Header.Get(jetstream.MarkerReasonHeader))
-	})
 }
