@@ -111,10 +111,6 @@ type Usage struct {
 // add accounts for an entry and returns its message. The entry may lack its value. Its Expires must
 // be zero unless it has its own TTL.
 func (u *Usage) add(e *kv.Entry) *archive.Message {
-	const (
-		recordOverhead   = 30
-		headerLengthSize = 4
-	)
 	lines := message.AppendStoredLines(nil, e)
 	if !e.Expires.IsZero() {
 		u.hasTTL = true
@@ -127,13 +123,10 @@ func (u *Usage) add(e *kv.Entry) *archive.Message {
 		Header:   message.WholeHeader(lines),
 		Data:     message.BodyOf(e),
 	}
-	size := len(m.Header) + max(e.Size, len(m.Data))
+	unread := max(e.Size-len(m.Data), 0)
 	u.messages++
-	u.maxMessageSize = max(u.maxMessageSize, size)
-	u.Bytes += uint64(recordOverhead + len(m.Subject) + size)
-	if len(m.Header) > 0 {
-		u.Bytes += headerLengthSize
-	}
+	u.maxMessageSize = max(u.maxMessageSize, len(m.Header)+len(m.Data)+unread)
+	u.Bytes += uint64(m.StoredSize() + unread)
 	return m
 }
 
