@@ -29,7 +29,7 @@ func OpenSnapshot(ctx context.Context, b *kv.Bucket) (*Snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	lines, stop := piped(func(w io.Writer) error { return b.Export(ctx, w) })
+	lines, stop := Piped(func(w io.Writer) error { return b.Export(ctx, w) })
 	s := &Snapshot{state: info.State, lines: jsonl.NewReader(lines, kv.MaxValueLength), Close: func() { _ = stop() }}
 	s.state.LastSeq, err = s.lines.Header(&s.config)
 	if err != nil {

@@ -1,14 +1,209 @@
 package cluster
 
 import (
+	"bufio"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/seam"
+	"github.com/revkv/kv/natskv/internal/backup"
+	"github.com/revkv/kv/natskv/internal/broker"
+	"github.com/revkv/kv/natskv/internal/streamcfg"
 )
+
+// A client cannot choose the revision or the time of a message, but a restore keeps both. So a
+// bucket enters a cluster as the backup of a stream, and leaves it as an export:
+//
+//	move_backup.go     converts a bucket to a backup
+//	move_restore.go    lets the server restore it, completely or not at all
+//	move_progress.go   estimates the progress
+
+const opMove = "move bucket"
+
+// Move creates a bucket in target from a snapshot of source. It returns the new bucket unless that
+// is on a cluster. report may be nil.
+func Move(ctx context.Context, target *kv.DB, source *kv.Bucket, report func(done, total int64)) (b *kv.Bucket, err error) {
+	status, err := source.Status(ctx)
+	if err != nil {
+		return nil, err
+	}
+	p := &progress{report: report, bytes: status.Bytes, revisions: int64(status.Values)}
+	export := func(w io.Writer) error { return exportWithSettings(ctx, source, p.countLines(w)) }
+	if r, ok := seam.RemoteOf(target).(*remote); ok {
+		p.begin(exportPhase)
+		err = r.moveIn(ctx, source.Name(), export, p)
+	} else {
+		p.begin(onlyPhase)
+		b, err = importLocally(ctx, target, export)
+	}
+	if err == nil {
+		p.finish()
+	}
+	return b, err
+}
+
+func importLocally(ctx context.Context, db *kv.DB, export func(io.Writer) error) (*kv.Bucket, error) {
+	lines, stop := backup.Piped(export)
+	b, err := db.Import(ctx, lines)
+	exportErr := stop() // if set, it is more precise than the error of the import
+	if err != nil && exportErr != nil && !errors.Is(exportErr, io.ErrClosedPipe) {
+		return nil, exportErr
+	}
+	return b, err
+}
 
 // Import creates a bucket from an export, under its exported name if name is empty, and returns the
 // name of the bucket.
 func (r *remote) Import(ctx context.Context, name string, export io.Reader) (string, error) {
-	return "", fmt.Errorf("kv: Import on a cluster: %w: import into kv.New(), and use natskv.Copy", errors.ErrUnsupported)
+	name, err := r.stage(ctx, name, export)
+	if err != nil {
+		return "", err
+	}
+	if err := r.Follow(ctx, name); err != nil {
+		return "", outcomeUnknown(opMove, name, fmt.Errorf("the bucket was created, but cannot be opened: %w", err))
+	}
+	return name, nil
+}
+
+// stage moves an export in by way of a bucket in memory, so that the engine validates the export and
+// applies its edits. That bucket is released before the database makes its own copy.
+func (r *remote) stage(ctx context.Context, name string, export io.Reader) (_ string, err error) {
+	staging := kv.New()
+	defer staging.Close()
+	var b *kv.Bucket
+	if name == "" {
+		b, err = staging.Import(ctx, export)
+	} else {
+		b, err = staging.ImportAs(ctx, name, export)
+	}
+	if err != nil {
+		return "", err
+	}
+	return b.Name(), r.moveIn(ctx, b.Name(), func(w io.Writer) error { return b.Export(ctx, w) }, new(progress))
+}
+
+// moveIn creates a bucket from a valid export.
+func (r *remote) moveIn(ctx context.Context, name string, export func(io.Writer) error, p *progress) error {
+	if err := r.checkFree(ctx, name); err != nil {
+		return err
+	}
+	account, err := retry(ctx, r, "INFO", r.js.AccountInfo)
+	if err != nil {
+		return bucketError(opMove, name, err)
+	}
+	b, err := newBackup(ctx, export, serverLimits{level: account.API.Level, maxPayload: r.nc.MaxPayload()}, p)
+	if err != nil {
+		return err
+	}
+	defer b.file.discard()
+	if err := r.restore(ctx, b, p); err != nil {
+		return bucketError(opMove, name, err)
+	}
+	if open := r.opened(name); open != nil {
+		_ = open.verify(ctx) // it finds that its bucket was deleted
+	}
+	return nil
+}
+
+// checkFree returns an error if the stream of a bucket exists.
+func (r *remote) checkFree(ctx context.Context, name string) error {
+	info, err := r.info(ctx, name)
+	switch {
+	case errors.Is(err, jetstream.ErrStreamNotFound):
+		return nil
+	case err != nil:
+		return bucketError(opMove, name, err)
+	case info.Config.Metadata[movingKey] != "":
+		return nameReserved(name)
+	}
+	return &kv.BucketError{Op: opMove, Bucket: name, Err: kv.ErrBucketExists}
+}
+
+func nameReserved(name string) error {
+	const reason = "another move to this name is running; if it was interrupted, delete the bucket and try again"
+	return &kv.BucketError{Op: opMove, Bucket: name, Reason: reason, Err: kv.ErrBucketExists}
+}
+
+// movedStream returns the stream for a bucket that moves in. Its Replicas is the number that the
+// bucket has recorded, or 1.
+func movedStream(cfg kv.Config) (jetstream.StreamConfig, error) {
+	recorded := streamcfg.ServerConfig(&cfg)
+	if cfg.Metadata[maxValueKey] != "" || cfg.Metadata[deleteTTLKey] != "" {
+		// The bucket has been the stream of a cluster database, on a server of natskv or in a backup.
+		var err error
+		cfg, err = recordingConfig(recorded)
+		if err != nil {
+			return jetstream.StreamConfig{}, err
+		}
+	}
+	withoutSettings := cfg
+	withoutSettings.Metadata = streamcfg.UserMetadata(cfg.Metadata)
+	if err := checkConfig(opMove, withoutSettings); err != nil {
+		return jetstream.StreamConfig{}, err
+	}
+	s := newStream(cfg, recorded.Replicas)
+	s.AllowDirect = true
+	return s, nil
+}
+
+// recordingConfig is configOf with the other settings of the stream in its metadata, where a local
+// bucket keeps them. It omits the settings that every new stream gets, so that the configuration of
+// an ordinary bucket is the same in all places.
+func recordingConfig(s jetstream.StreamConfig) (kv.Config, error) {
+	cfg, err := configOf(&s)
+	if err != nil {
+		return cfg, err
+	}
+	s.AllowAtomicPublish = false
+	s.AllowMsgTTL = false
+	if s.Replicas == defaultReplicas {
+		s.Replicas = 1
+	}
+	s.Metadata = cfg.Metadata
+	local, err := streamcfg.RestoredConfig(&s)
+	cfg.Metadata = local.Metadata
+	return cfg, err
+}
+
+// exportWithSettings is Export, except that it records the settings of a stream on a cluster.
+func exportWithSettings(ctx context.Context, b *kv.Bucket, w io.Writer) error {
+	r, ok := seam.RemoteOf(b).(*remote)
+	if !ok {
+		return b.Export(ctx, w)
+	}
+	info, err := r.info(ctx, b.Name())
+	if err != nil {
+		return bucketError(opMove, b.Name(), err)
+	}
+	cfg, err := recordingConfig(info.Config)
+	if err != nil {
+		return err
+	}
+	export, stop := backup.Piped(func(w io.Writer) error { return b.Export(ctx, w) })
+	defer func() { _ = stop() }() // the reader returns the same error
+	return copyExport(w, bufio.NewReader(export), cfg)
+}
+
+// copyExport copies an export, and replaces its configuration.
+func copyExport(w io.Writer, export *bufio.Reader, cfg kv.Config) error {
+	first, err := export.ReadBytes('\n')
+	if err != nil {
+		return err
+	}
+	var header map[string]json.RawMessage
+	if err := json.Unmarshal(first, &header); err != nil {
+		return err
+	}
+	header["config"] = broker.JSON(cfg)
+	if err := json.NewEncoder(w).Encode(header); err != nil {
+		return err
+	}
+	_, err = io.Copy(w, export)
+	return err
 }

@@ -1,0 +1,284 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"math"
+	"os"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/klauspost/compress/s2"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/jsonl"
+	"github.com/revkv/kv/internal/mvcc"
+	"github.com/revkv/kv/natskv/internal/archive"
+	"github.com/revkv/kv/natskv/internal/broker"
+	"github.com/revkv/kv/natskv/internal/message"
+	"github.com/revkv/kv/natskv/internal/replica"
+	"github.com/revkv/kv/natskv/internal/streamcfg"
+	"github.com/revkv/kv/store"
+)
+
+// A backup is complete before the server learns of it. A server gives up a restore after a pause of
+// five seconds, and a revision that it cannot take is found while there is nothing to clean up.
+
+// arcLevel is the level of the JetStream API, that of version 2.15, which restores the newer format
+// of backups.
+const arcLevel = 5
+
+// serverLimits is what a backup depends on.
+type serverLimits struct {
+	level      int // of the JetStream API
+	maxPayload int64
+}
+
+// A streamBackup is a bucket in a form that a server can restore.
+type streamBackup struct {
+	bucket string
+	stream jetstream.StreamConfig
+	state  streamcfg.WireState
+	file   spool
+	size   int64
+}
+
+// A spool is a temporary file.
+type spool struct{ *os.File }
+
+func newSpool() (spool, error) {
+	file, err := os.CreateTemp("", "natskv-move-*")
+	if err != nil {
+		return spool{}, fmt.Errorf("kv: %s: %w", opMove, err)
+	}
+	_ = os.Remove(file.Name()) // where an open file can be removed, a crash leaves no values behind
+	return spool{file}, nil
+}
+
+func (s spool) discard() {
+	_ = s.Close() // the content is no longer needed
+	_ = os.Remove(s.Name())
+}
+
+// A conversion turns an export into a backup. It reads the export twice, because the message of a
+// revision depends on the later revisions of its key.
+type conversion struct {
+	streamBackup
+	limits   serverLimits
+	progress *progress
+	export   spool
+	config   kv.Config
+
+	// expiring holds the keys whose newest revision has a deadline, if the bucket has a history.
+	expiring map[string]expiringKey
+}
+
+type expiringKey struct {
+	newest  uint64
+	removed time.Time // when the server removes that revision
+}
+
+// newBackup converts an export. The caller discards the file of the result.
+func newBackup(ctx context.Context, export func(io.Writer) error, limits serverLimits, p *progress) (_ *streamBackup, err error) {
+	c := &conversion{limits: limits, progress: p, expiring: map[string]expiringKey{}}
+	c.export, err = newSpool()
+	if err != nil {
+		return nil, err
+	}
+	defer c.export.discard()
+	if err := c.scan(ctx, export); err != nil {
+		return nil, err
+	}
+	c.file, err = newSpool()
+	if err != nil {
+		return nil, err
+	}
+	if err := c.convert(ctx); err != nil {
+		c.file.discard()
+		return nil, err
+	}
+	b := c.streamBackup // releases c.expiring
+	return &b, nil
+}
+
+// scan saves the export, and finds the configuration, the state and the keys that expire.
+func (c *conversion) scan(ctx context.Context, export func(io.Writer) error) (err error) {
+	w := s2.NewWriter(c.export, s2.WriterConcurrency(1))
+	if err := export(w); err != nil {
+		return err
+	}
+	if err := w.Close(); err != nil {
+		return err
+	}
+	if err := c.each(ctx, scanPhase, c.note); err != nil {
+		return err
+	}
+	if c.state.Msgs == 0 && c.state.LastSeq > 0 {
+		c.state.FirstSeq = c.state.LastSeq + 1
+	}
+	c.bucket = c.config.Bucket
+	c.stream, err = movedStream(c.config)
+	return err
+}
+
+func (c *conversion) note(r *store.Record) error {
+	if c.state.Msgs == 0 {
+		c.state.FirstSeq = r.Revision
+	}
+	c.state.Msgs++
+	delete(c.expiring, r.Key)
+	if ttl := ownTTL(r); ttl > 0 && c.config.History > 1 {
+		c.expiring[r.Key] = expiringKey{newest: r.Revision, removed: time.Unix(0, r.Created).Add(ttl)}
+	}
+	return nil
+}
+
+// each reads the saved export, and calls f with each revision.
+func (c *conversion) each(ctx context.Context, during phase, f func(*store.Record) error) (err error) {
+	c.progress.begin(during)
+	if _, err := c.export.Seek(0, io.SeekStart); err != nil {
+		return err
+	}
+	lines := jsonl.NewReader(s2.NewReader(c.export), kv.MaxValueLength)
+	c.state.LastSeq, err = lines.Header(&c.config)
+	if err != nil {
+		return err
+	}
+	for ctx.Err() == nil {
+		r, err := lines.Next()
+		if err == io.EOF {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		if err := f(&r); err != nil {
+			return err
+		}
+		c.progress.count(1)
+	}
+	return ctx.Err()
+}
+
+// convert writes the file of the backup.
+func (c *conversion) convert(ctx context.Context) error {
+	w, err := c.newWriter()
+	if err != nil {
+		return err
+	}
+	err = c.each(ctx, convertPhase, func(r *store.Record) error {
+		m, err := c.message(r)
+		if err != nil {
+			return err
+		}
+		c.state.Bytes += uint64(m.StoredSize())
+		return w.Write(m)
+	})
+	if err != nil {
+		return err
+	}
+	if limit := c.stream.MaxBytes; limit > 0 && c.state.Bytes > uint64(limit) { // the server would drop revisions
+		reason := fmt.Sprintf("is %d, but a server also counts subjects and headers, and needs %d; raise it first", limit, c.state.Bytes)
+		return &kv.BucketError{Op: opMove, Bucket: c.bucket, Field: "MaxBytes", Reason: reason, Err: kv.ErrInvalidConfig}
+	}
+	if err := w.Close(); err != nil {
+		return err
+	}
+	c.size, err = c.file.Seek(0, io.SeekCurrent)
+	return err
+}
+
+type backupWriter interface {
+	Write(*archive.Message) error
+	Close() error
+}
+
+func (c *conversion) newWriter() (backupWriter, error) {
+	switch {
+	case c.limits.level >= arcLevel:
+		return archive.NewWriter(c.file, &c.state)
+	case c.stream.Storage != jetstream.FileStorage:
+		return nil, unsupported(opMove, c.bucket, "a server before version 2.15 cannot restore a bucket with memory storage")
+	}
+	return archive.NewTarWriter(c.file, c.stream, c.state.LastSeq)
+}
+
+// message returns the message of a revision.
+func (c *conversion) message(r *store.Record) (*archive.Message, error) {
+	e := message.EntryOf(c.bucket, r)
+	delete(e.Headers, replica.DeadlineHeader) // a server of natskv has stored it, and r.Deadline applies
+	lines := message.AppendStoredLines(nil, &e)
+	m := &archive.Message{
+		Subject:  streamcfg.SubjectOf(c.bucket, r.Key),
+		Sequence: r.Revision,
+		Time:     r.Created,
+		Data:     message.BodyOf(&e),
+	}
+	rejected := func(sentinel error, format string, args ...any) error {
+		reason := fmt.Sprintf("revision %d ", r.Revision) + fmt.Sprintf(format, args...)
+		return &kv.KeyError{Op: "move", Bucket: c.bucket, Key: r.Key, Reason: reason, Err: sentinel}
+	}
+	if name, found := alteredHeader(&e, lines); found {
+		return nil, rejected(errors.ErrUnsupported, "has the header %q, which a server would interpret or change", name)
+	}
+	m.Header = message.WholeHeader(c.appendExpiry(lines, r))
+	if size := int64(len(m.Header) + len(m.Data)); size > c.limits.maxPayload {
+		return nil, rejected(kv.ErrValueTooLarge, "has %d bytes with its headers, and the server's max_payload is %d", size, c.limits.maxPayload)
+	}
+	if len(m.Header) > math.MaxUint16 || len(m.Subject) > maxSubject {
+		return nil, rejected(errors.ErrUnsupported, "has a key or headers that are too long for a server")
+	}
+	return m, nil
+}
+
+// alteredHeader finds a header of an entry that its header lines do not bring back, such as
+// Nats-TTL.
+func alteredHeader(e *kv.Entry, lines []byte) (name string, found bool) {
+	if len(e.Headers) == 0 {
+		return "", false
+	}
+	read := message.Message{Write: message.Write{Value: message.BodyOf(e)}}
+	read.Parse(broker.ParseHeaders(message.WholeHeader(lines)))
+	for _, name := range slices.Sorted(maps.Keys(e.Headers)) {
+		if !slices.Equal(e.Headers[name], read.Headers[name]) {
+			return name, true
+		}
+	}
+	return "", false
+}
+
+// ownTTL returns the TTL on the server of a revision with a deadline, or 0.
+func ownTTL(r *store.Record) time.Duration {
+	if r.Deadline == 0 || r.Deadline == mvcc.Exempt {
+		return 0
+	}
+	return message.ServerTTL(min(time.Duration(r.Deadline-r.Created), maxTTL))
+}
+
+// appendExpiry appends the header lines that make the server expire a revision, and that tell
+// copies its deadline.
+func (c *conversion) appendExpiry(lines []byte, r *store.Record) []byte {
+	ttl := ownTTL(r)
+	if key := c.expiring[r.Key]; r.Revision < key.newest {
+		ttl = message.TTLWithin(ttl, key.removed.Sub(time.Unix(0, r.Created)))
+	}
+	if ttl == 0 && r.Deadline == mvcc.Exempt {
+		return message.AppendLine(lines, message.TTLHeader, "never")
+	}
+	if ttl == 0 {
+		return lines
+	}
+	lines = message.AppendLine(lines, message.TTLHeader, ttl.String())
+	if r.Deadline != r.Created+int64(ttl) {
+		return message.AppendLine(lines, replica.DeadlineHeader, strconv.FormatInt(r.Deadline, 10))
+	}
+	if r.Operation.Kind() == store.Purge { // whole seconds identify a limit marker: see package message
+		return message.AppendLine(lines, message.ReasonHeader, "MaxAge")
+	}
+	return lines
+}

@@ -1,0 +1,326 @@
+package cluster
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/natskv/internal/jserr"
+	"github.com/revkv/kv/natskv/internal/replica"
+	"github.com/revkv/kv/natskv/internal/server"
+)
+
+// nats-server creates the stream of a restore with the first chunk, and keeps what it has received
+// if the restore fails. So the stream is restored as a draft without a history depth, which no
+// client accepts as a bucket. One update then commits it:
+//
+//	STREAM.RESTORE   chunk ... chunk   empty chunk   wait for a quorum   STREAM.UPDATE
+//
+// After a failure the draft is deleted. A server of natskv restores atomically, and needs no draft.
+
+// movingKey is the metadata that identifies a draft and the move that owns it.
+const movingKey = "revkv.moving"
+
+const (
+	maxChunk = 256 << 10
+
+	// responseTimeout limits the wait for each response of a restore, which cannot be repeated. The
+	// last one gets more time, because a server may only then process the backup.
+	responseTimeout = 30 * time.Second
+	slowestRestore  = 1 << 20 // bytes per second
+
+	// cleanupTimeout is how long a move continues after an interruption, to leave nothing behind.
+	cleanupTimeout = 10 * time.Second
+)
+
+// A restore is the transfer of one backup.
+type restore struct {
+	remote   *remote
+	backup   *streamBackup
+	progress *progress
+	id       string // of the draft; empty if there is none
+
+	requested  bool   // the server may have begun the restore
+	chunks     string // the subject of the chunks, once the server has begun
+	ended      bool   // the empty chunk was sent
+	committing bool   // the update was sent
+}
+
+// restore creates the stream of a backup, or leaves none.
+func (r *remote) restore(ctx context.Context, b *streamBackup, p *progress) error {
+	if err := r.beginSending(); err != nil {
+		return err
+	}
+	defer r.sending.Done()
+	t := &restore{remote: r, backup: b, progress: p}
+	if r.nc.ConnectedServerId() != server.ID {
+		t.id = rand.Text()
+	}
+	patient, cancel := r.outlast(ctx, cleanupTimeout)
+	defer cancel()
+	err := t.run(ctx, patient)
+	if err == nil || !t.requested {
+		return err
+	}
+	return t.abandon(patient, err)
+}
+
+// outlast returns a context that is done some time after ctx, or after the database has closed.
+func (r *remote) outlast(ctx context.Context, by time.Duration) (context.Context, context.CancelFunc) {
+	patient, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	go func() {
+		defer cancel()
+		select {
+		case <-ctx.Done():
+		case <-r.life.Done():
+		case <-patient.Done():
+		}
+		select {
+		case <-time.After(by):
+		case <-patient.Done():
+		}
+	}()
+	return patient, cancel
+}
+
+// run checks ctx between its steps, and waits with patient for the response to each.
+func (t *restore) run(ctx, patient context.Context) error {
+	if err := t.remote.interruption(ctx); err != nil {
+		return err
+	}
+	err := t.withReplicas(func(replicas int) error {
+		if err := t.begin(patient, replicas); err != nil {
+			return err
+		}
+		return t.upload(ctx, patient)
+	})
+	if err != nil {
+		return err
+	}
+	if t.id == "" {
+		return nil
+	}
+	if err := t.awaitQuorum(ctx); err != nil {
+		return err
+	}
+	t.committing = true
+	_, err = retry(patient, t.remote, "STREAM.UPDATE."+t.backup.stream.Name, func(ctx context.Context) (jetstream.Stream, error) {
+		return t.remote.js.UpdateStream(ctx, t.backup.stream)
+	})
+	return err
+}
+
+// withReplicas calls transfer with the replicas of the database's option, or else with those that
+// the bucket has recorded, or else with the default. A single server rejects replicas only when it
+// has received the backup, so it gets a second transfer.
+func (t *restore) withReplicas(transfer func(replicas int) error) error {
+	recorded := t.backup.stream.Replicas
+	if t.remote.Replicas != 0 || recorded <= 1 {
+		return t.remote.withReplicas(transfer)
+	}
+	err := transfer(recorded)
+	if !hasCode(err, jserr.CodeReplicasUnsupported) {
+		return withReplicasAdvice(err)
+	}
+	t.remote.Log.Warn("cluster: a single server cannot keep the replicas of a moved bucket", "bucket", t.backup.bucket, "replicas", recorded)
+	return transfer(1)
+}
+
+func withReplicasAdvice(err error) error {
+	if hasCode(err, codeNoPeers) {
+		return fmt.Errorf("%w; natskv.ClusterReplicas overrides the replicas that the bucket has recorded", err)
+	}
+	return err
+}
+
+func (t *restore) begin(ctx context.Context, replicas int) error {
+	t.backup.stream.Replicas = replicas
+	t.ended = false
+	request, err := json.Marshal(map[string]any{"config": t.draft(), "state": t.backup.state})
+	if err != nil {
+		return err
+	}
+	subject := replica.APIPrefix(t.remote.js.Options()) + ".STREAM.RESTORE." + t.backup.stream.Name
+	t.chunks, err = t.exchange(ctx, subject, request, responseTimeout)
+	t.requested = err == nil || errors.Is(err, errNoResponse)
+	if hasCode(err, jserr.CodeRestoreNameInUse) {
+		return &kv.BucketError{Op: opMove, Bucket: t.backup.bucket, Err: kv.ErrBucketExists}
+	}
+	return err
+}
+
+// draft returns the configuration with which the stream is restored.
+func (t *restore) draft() jetstream.StreamConfig {
+	const unlimited = -1
+	s := t.backup.stream
+	if t.id == "" {
+		return s
+	}
+	s.MaxMsgsPerSubject = unlimited
+	s.MaxMsgSize = unlimited // values can be older than the limit
+	s.Metadata = map[string]string{movingKey: t.id}
+	return s
+}
+
+// exchange sends a request once, and returns the subject that the response names, if any.
+func (t *restore) exchange(ctx context.Context, subject string, request []byte, timeout time.Duration) (next string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	known := t.remote.nc.LastError()
+	go func() { // a server reports a denial only to the connection
+		for t.remote.denial(known, subject) == nil && ctx.Err() == nil {
+			select {
+			case <-time.After(firstTimeout):
+			case <-ctx.Done():
+			}
+		}
+		cancel()
+	}()
+	reply, err := t.remote.nc.RequestWithContext(ctx, subject, request)
+	if err != nil {
+		if denied := t.remote.denial(known, subject); denied != nil {
+			return "", denied
+		}
+		return "", fmt.Errorf("%w: %v", errNoResponse, err)
+	}
+	if len(reply.Data) == 0 {
+		return "", nil
+	}
+	var response struct {
+		Error   *jetstream.APIError `json:"error"`
+		Subject string              `json:"deliver_subject"`
+	}
+	if err := json.Unmarshal(reply.Data, &response); err != nil {
+		return "", fmt.Errorf("%w: %v", errNoResponse, err)
+	}
+	if response.Error != nil {
+		return "", withInnerCode(response.Error)
+	}
+	return response.Subject, nil
+}
+
+// withInnerCode gives the error of a failed restore the code of its cause, with which its text ends.
+func withInnerCode(err *jetstream.APIError) error {
+	for _, code := range []jetstream.ErrorCode{jserr.CodeReplicasUnsupported, jserr.CodeRestoreNameInUse} {
+		if strings.HasSuffix(err.Description, fmt.Sprintf("(%d)", code)) {
+			err.ErrorCode = code
+		}
+	}
+	return err
+}
+
+// upload sends the file, and returns when the server has restored it.
+func (t *restore) upload(ctx, patient context.Context) error {
+	t.progress.begin(uploadPhase)
+	chunk := make([]byte, min(maxChunk, t.remote.nc.MaxPayload()/2))
+	for sent := int64(0); ; {
+		if err := t.remote.interruption(ctx); err != nil {
+			return err
+		}
+		if sent == t.backup.size {
+			return t.end(patient, responseTimeout+time.Duration(t.backup.state.Bytes/slowestRestore)*time.Second)
+		}
+		n, err := t.backup.file.ReadAt(chunk, sent)
+		if err != nil && err != io.EOF || n == 0 {
+			return err
+		}
+		if _, err := t.exchange(patient, t.chunks, chunk[:n], responseTimeout); err != nil {
+			return err
+		}
+		sent += int64(n)
+		t.progress.set(sent, t.backup.size)
+	}
+}
+
+func (t *restore) end(ctx context.Context, timeout time.Duration) error {
+	t.ended = true
+	_, err := t.exchange(ctx, t.chunks, nil, timeout)
+	return err
+}
+
+// awaitQuorum waits until a majority of the replicas has the messages. A restore reaches only the
+// leader.
+func (t *restore) awaitQuorum(ctx context.Context) error {
+	for {
+		info, err := t.remote.info(ctx, t.backup.bucket)
+		if err != nil {
+			return err
+		}
+		if info.Config.Metadata[movingKey] != t.id || info.State.LastSeq < t.backup.state.LastSeq {
+			return errors.New("the server has lost the restored messages")
+		}
+		if 2*currentReplicas(info.Cluster) > t.backup.stream.Replicas {
+			return nil
+		}
+		if err := t.remote.pause(ctx, retryPause); err != nil {
+			return err
+		}
+	}
+}
+
+func currentReplicas(c *jetstream.ClusterInfo) int {
+	if c == nil {
+		return 1
+	}
+	if c.Leader == "" && len(c.Replicas) > 0 {
+		return 0
+	}
+	current := 1
+	for _, peer := range c.Replicas {
+		if peer.Current && peer.Lag == 0 {
+			current++
+		}
+	}
+	return current
+}
+
+// abandon removes what a failed restore has created, and returns the error of the move.
+func (t *restore) abandon(ctx context.Context, cause error) error {
+	ctx, cancel := context.WithTimeout(ctx, cleanupTimeout)
+	defer cancel()
+	name := t.backup.bucket
+	if t.id == "" && t.ended && errors.Is(cause, errNoResponse) {
+		return outcomeUnknown(opMove, name, cause)
+	}
+	if t.id != "" && t.chunks != "" && !t.ended {
+		_ = t.end(ctx, 2*firstTimeout) // the server then stops without waiting for more chunks
+	}
+	info, err := t.lookUp(ctx)
+	isOther := err == nil && (t.id == "" || info.Config.Metadata[movingKey] != t.id)
+	isRejection := errors.As(cause, new(*jetstream.APIError))
+	switch {
+	case t.committing && !isRejection && (isOther || err != nil):
+		return outcomeUnknown(opMove, name, cause)
+	case isOther:
+		return &kv.BucketError{Op: opMove, Bucket: name, Err: kv.ErrBucketExists}
+	case t.id == "":
+		return cause
+	case err != nil && t.chunks == "", hasCode(cause, jserr.CodeRestoreNameInUse):
+		return cause // the name may belong to another client
+	}
+	// A cluster keeps the name of a failed restore reserved, even if it reports no stream.
+	err = t.remote.js.DeleteStream(ctx, t.backup.stream.Name)
+	if err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) {
+		return fmt.Errorf("%w; the incomplete stream may remain (%v): delete the bucket before the next attempt", cause, err)
+	}
+	return cause
+}
+
+// lookUp requests the stream info once. It also works after the database has closed.
+func (t *restore) lookUp(ctx context.Context) (*jetstream.StreamInfo, error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*firstTimeout)
+	defer cancel()
+	stream, err := t.remote.js.Stream(ctx, t.backup.stream.Name)
+	if err != nil {
+		return nil, err
+	}
+	return stream.CachedInfo(), nil
+}
