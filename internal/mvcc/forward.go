@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/revkv/kv/store"
+	"github.com/revkv/kv/internal/rule"
 )
 
 // This file forwards the writes of an engine that follows a log to its [Origin]. Every write is a
@@ -118,18 +118,19 @@ func (e *Engine) CommitAtOrigin(ctx context.Context, writes []Write) (first uint
 // writeAsBatch checks a write by the conditions of Commit, and adds it.
 func (tx *Tx) writeAsBatch(w Write) *Rejection {
 	switch earlier := tx.own.indexOf(w.Key); {
-	case w.If == IfKept:
-		isWanted := func(v *Version) bool { return v.Revision == w.Revision && v.Op == store.Put }
-		if w.Revision == 0 || !slices.ContainsFunc(tx.History(w.Key), isWanted) {
+	case w.If == rule.IfKept:
+		holds := func(v *Version) bool { return v.Revision != 0 && w.If.Holds(w.Revision, rule.Revision{Number: v.Revision, Op: v.Op}) }
+		if !slices.ContainsFunc(tx.History(w.Key), holds) {
 			return &Rejection{Reason: Conflict, Newest: revisionOf(tx.Newest(w.Key))}
 		}
-		w.If = Always
-	case w.If == IfNewest && earlier >= 0: // the condition predicts a revision of this batch
+		w.If = rule.Always
+	case w.If == rule.IfNewest && earlier >= 0: // the condition predicts a revision of this batch
 		tx.ReadAll()
-		if newest := tx.revision + 1 + uint64(earlier); w.Revision != newest {
-			return &Rejection{Reason: Conflict, Newest: newest}
+		newest := rule.Revision{Number: tx.revision + 1 + uint64(earlier), Op: tx.writes[earlier].Op}
+		if !w.If.Holds(w.Revision, newest) {
+			return &Rejection{Reason: Conflict, Newest: newest.Number}
 		}
-		w.If = Always
+		w.If = rule.Always
 	}
 	if r := tx.Check(&w); r != nil {
 		return r

@@ -9,6 +9,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv/internal/mvcc"
+	"github.com/revkv/kv/internal/rule"
 	"github.com/revkv/kv/natskv/internal/replica"
 	"github.com/revkv/kv/store"
 )
@@ -45,8 +46,9 @@ func (p *plan) message(i int, repeated bool) (*nats.Msg, error) {
 		return nil, err
 	}
 	// Without a rollup, the previous value of the key would return when this message expires.
-	removesHistory := w.Op == store.Purge || expires && p.settings.History > 1
-	if removesHistory && repeated && p.settings.History > 1 {
+	hasHistory := rule.KeepsHistory(int(p.settings.History))
+	removesHistory := w.Op == store.Purge || expires && hasHistory
+	if removesHistory && repeated && hasHistory {
 		return nil, p.unsupported("a purge or a TTL of key %q after another write of it in the same commit", w.Key)
 	}
 	if removesHistory && !repeated {

@@ -12,11 +12,12 @@ import (
 	"github.com/revkv/kv"
 )
 
-// This file interprets the headers with which owners write. Only the follower of an owner uses it.
+// This file interprets the headers with which owners write. Only the replicator of an owner uses it.
 
 const (
 	// DeadlineHeader has a deadline that Nats-TTL, in whole seconds, cannot express: in Unix
-	// nanoseconds or, after a "+", in nanoseconds after the message.
+	// nanoseconds or, after a "+", in nanoseconds after the message. With 0, the revision has no
+	// deadline of its own, whatever Nats-TTL says.
 	DeadlineHeader = "Revkv-Deadline"
 	// TurnHeader names the turn that a commit ends: see Owner.TurnEnded.
 	TurnHeader = "Revkv-Turn"
@@ -42,15 +43,15 @@ type turnEnd struct {
 	name     string
 }
 
-// takeProtocolHeaders consumes the protocol headers of a message, and returns its exact deadline
-// or 0.
-func (a *applier) takeProtocolHeaders(d *delivery) (deadline int64) {
+// takeProtocolHeaders consumes the protocol headers of a message, and returns its DeadlineHeader
+// if it has one.
+func (a *applier) takeProtocolHeaders(d *delivery) (deadline int64, ok bool) {
 	h := d.msg.Header
-	a.follower.receipts.missed(a.gaps.received, d.revision-1)
+	a.replicator.receipts.missed(a.gaps.received, d.revision-1)
 	if len(h) == 0 {
-		return 0
+		return 0, false
 	}
-	a.follower.receipts.delivered(d.revision, h)
+	a.replicator.receipts.delivered(d.revision, h)
 	if h.Get(jetstream.MsgRollup) == jetstream.MsgRollupSubject && h.Get(operationHeader) != operationPurge {
 		if a.rollups == nil {
 			a.rollups = map[uint64]bool{}
@@ -60,24 +61,24 @@ func (a *applier) takeProtocolHeaders(d *delivery) (deadline int64) {
 	if name := h.Get(TurnHeader); name != "" && a.served {
 		a.turns = append(a.turns, turnEnd{d.revision, name})
 	}
-	deadline = deadlineOf(h, d.created)
+	deadline, ok = deadlineOf(h, d.created)
 	for _, name := range protocolHeaders {
 		delete(h, name)
 	}
-	return deadline
+	return deadline, ok
 }
 
-// deadlineOf returns the DeadlineHeader of a message that was created at a time, or 0.
-func deadlineOf(h nats.Header, created int64) int64 {
+// deadlineOf returns the DeadlineHeader of a message that was created at a time, if that is valid.
+func deadlineOf(h nats.Header, created int64) (deadline int64, ok bool) {
 	text := h.Get(DeadlineHeader)
 	if text == "" {
-		return 0
+		return 0, false
 	}
-	deadline, _ := strconv.ParseInt(text, 10, 64) // 0 for any other text
-	if deadline > 0 && strings.HasPrefix(text, "+") {
+	deadline, err := strconv.ParseInt(text, 10, 64)
+	if strings.HasPrefix(text, "+") {
 		deadline += created
 	}
-	return max(deadline, 0)
+	return deadline, err == nil && deadline >= 0
 }
 
 // addRollups adds the revisions to a part that its rollups remove. Waiting for the next check could
@@ -112,7 +113,7 @@ func (p *protocol) endTurns(applied uint64, o Owner) {
 
 // noteExactness is called before the released revision becomes visible in the served copy.
 func (a *applier) noteExactness() {
-	inexact, released := &a.follower.inexact, a.gaps.released
+	inexact, released := &a.replicator.inexact, a.gaps.released
 	if released != a.gaps.exact {
 		inexact.Store(released)
 	} else if released > 0 && inexact.Load() >= released {
