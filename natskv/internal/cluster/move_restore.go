@@ -37,6 +37,9 @@ const (
 	responseTimeout = 30 * time.Second
 	slowestRestore  = 1 << 20 // bytes per second
 
+	// catchUpDelay is how long a replica may take to notice that it lacks the restored messages.
+	catchUpDelay = time.Second
+
 	// cleanupTimeout is how long a move continues after an interruption, to leave nothing behind.
 	cleanupTimeout = 10 * time.Second
 )
@@ -247,9 +250,9 @@ func (t *restore) end(ctx context.Context, timeout time.Duration) error {
 }
 
 // awaitQuorum waits until a majority of the replicas has the messages. A restore reaches only the
-// leader.
+// leader, which reports a replica as current until that has asked for them: see catchUpDelay.
 func (t *restore) awaitQuorum(ctx context.Context) error {
-	for {
+	for lagging := time.Now(); ; {
 		info, err := t.remote.info(ctx, t.backup.bucket)
 		if err != nil {
 			return err
@@ -257,10 +260,13 @@ func (t *restore) awaitQuorum(ctx context.Context) error {
 		if info.Config.Metadata[movingKey] != t.id || info.State.LastSeq < t.backup.state.LastSeq {
 			return errors.New("the server has lost the restored messages")
 		}
-		if 2*currentReplicas(info.Cluster) > t.backup.stream.Replicas {
+		replicas := t.backup.stream.Replicas
+		if 2*currentReplicas(info.Cluster) <= replicas {
+			lagging = time.Now()
+		} else if replicas == 1 || time.Since(lagging) >= catchUpDelay {
 			return nil
 		}
-		if err := t.remote.pause(ctx, retryPause); err != nil {
+		if err := t.remote.pause(ctx, catchUpDelay/10); err != nil {
 			return err
 		}
 	}
