@@ -36,13 +36,13 @@ func (e *Engine) Replace(from *Engine, watcherErr error) error {
 // collector.
 func (e *Engine) closeReplacedViews() {
 	vs := &e.views
+	e.firstViewOfLog.Store(vs.nextNumber) // first, so that a listing that stops early learns why
 	for _, v := range vs.all() {
 		vs.remove(v)
 		v.invalidate()
 		v.retained = nil
 	}
 	vs.lastVanished = 0
-	e.firstViewOfLog.Store(vs.nextNumber)
 }
 
 // IsReplaced reports whether [Engine.Replace] was called after the view was opened. If the view
@@ -67,17 +67,21 @@ func (x *index) takeOver(from *index) {
 	x.beginDrops()
 	defer x.endDrops()
 	x.published.Store(max(x.published.Load(), newest))
-	var gone []string
+	var gone []*Version
 	for hash, v := range x.table.all() {
 		if from.table.load(hash, v.Key) == nil {
-			gone = append(gone, v.Key)
+			gone = append(gone, v)
 		}
 	}
-	for _, key := range gone {
-		x.table.remove(hashOf(key), key)
+	for _, v := range gone {
+		x.table.remove(hashOf(v.Key), v)
 	}
 	for hash, v := range from.table.all() {
-		x.table.store(hash, v)
+		if old := x.table.load(hash, v.Key); old != nil {
+			x.table.replace(hash, old, v)
+		} else {
+			x.table.insert(hash, v)
+		}
 	}
 	x.published.Store(newest)
 
