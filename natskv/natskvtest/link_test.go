@@ -30,7 +30,7 @@ func TestLink(t *testing.T) {
 				c.lose(link)
 				_, err = b.PutString(t.Context(), "k", "lost")
 				require.ErrorIs(t, err, context.DeadlineExceeded)
-				time.Sleep(time.Hour) // the client gives up its connection, and fails to reconnect
+				time.Sleep(10 * time.Minute) // the client gives up its connection, and fails to reconnect
 				link.Restore()
 				time.Sleep(time.Second)
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"runtime"
 	"strconv"
 	"strings"
 	"sync"
@@ -14,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/stretchr/testify/assert"
@@ -426,4 +428,56 @@ func TestMoveToThreeServers(t *testing.T) {
 	stream, err := c.js.Stream(ctx, "KV_B")
 	require.NoError(t, err)
 	assert.Equal(t, 3, stream.CachedInfo().Config.Replicas)
+}
+
+// A missing permission is reported as such, and leaves nothing.
+func TestMoveReportsMissingPermission(t *testing.T) {
+	t.Parallel()
+	denied := []string{"$JS.API.STREAM.RESTORE.>", "$JS.SNAPSHOT.RESTORE.>", "$JS.API.STREAM.UPDATE.>"}
+	o := &server.Options{Port: server.RANDOM_PORT, JetStream: true}
+	for _, subject := range denied {
+		permissions := &server.Permissions{Publish: &server.SubjectPermission{Deny: []string{subject}}}
+		o.Users = append(o.Users, &server.User{Username: subject, Password: "p", Permissions: permissions})
+	}
+	s := startWith(t, o)
+	_, source := variedBucket(t, time.Hour)
+	for _, subject := range denied {
+		quiet := nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {})
+		js := jetStream(t, dial(t)(nats.Connect("", nats.InProcessServer(s), nats.UserInfo(subject, "p"), nats.Timeout(time.Minute), quiet)))
+		err := natskv.Move(t.Context(), clusterOn(t, js, oneReplica), source)
+		assert.ErrorIs(t, err, nats.ErrPermissionViolation, subject)
+		requireNoStreams(t, js)
+	}
+}
+
+// Move into a cluster holds neither the source's values nor the new bucket in memory.
+func TestMoveMemory(t *testing.T) {
+	const keys, size = 400, 100_000
+	dir, err := kv.Open(t.TempDir(), kv.SyncNever())
+	require.NoError(t, err)
+	defer dir.Close()
+	source, err := dir.CreateBucket(t.Context(), kv.Config{Bucket: "B"})
+	require.NoError(t, err)
+	for i := range keys {
+		_, err := source.Put(t.Context(), fmt.Sprint("k", i), bytes.Repeat([]byte("x"), size))
+		require.NoError(t, err)
+	}
+	target, err := kv.Open(t.TempDir(), kv.SyncNever()) // a nats-server would cache the messages
+	require.NoError(t, err)
+	defer target.Close()
+	cluster := clusterOn(t, jetStream(t, dial(t)(natskv.Connect(target))))
+	liveHeap := func() int64 {
+		runtime.GC()
+		var stats runtime.MemStats
+		runtime.ReadMemStats(&stats)
+		return int64(stats.HeapAlloc)
+	}
+	before, peak, reports := liveHeap(), int64(0), 0
+	require.NoError(t, natskv.Move(t.Context(), cluster, source, natskv.OnMoved(func(done, total int64) {
+		reports++
+		if reports%100 == 0 || done == total {
+			peak = max(peak, liveHeap())
+		}
+	})))
+	assert.Less(t, peak-before, int64(keys*size/2))
 }
