@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv"
@@ -36,6 +37,9 @@ const (
 	// last one gets more time, because a server may only then process the backup.
 	responseTimeout = 30 * time.Second
 	slowestRestore  = 1 << 20 // bytes per second
+
+	// stallTimeout is how long a server waits for the next chunk.
+	stallTimeout = 5 * time.Second
 
 	// catchUpDelay is how long a replica may take to notice that it lacks the restored messages.
 	catchUpDelay = time.Second
@@ -187,7 +191,7 @@ func (t *restore) exchange(ctx context.Context, subject string, request []byte, 
 		}
 		cancel()
 	}()
-	reply, err := t.remote.nc.RequestWithContext(ctx, subject, request)
+	reply, err := t.deliver(ctx, subject, request)
 	if err != nil {
 		if denied := t.remote.denial(known, subject); denied != nil {
 			return "", denied
@@ -208,6 +212,22 @@ func (t *restore) exchange(ctx context.Context, subject string, request []byte, 
 		return "", withInnerCode(response.Error)
 	}
 	return response.Subject, nil
+}
+
+// deliver sends a request, and repeats it for a while if nobody has received it. In a cluster, the
+// subject of the chunks can become known to the client before it does to the client's server.
+func (t *restore) deliver(ctx context.Context, subject string, request []byte) (*nats.Msg, error) {
+	for began := time.Now(); ; {
+		reply, err := t.remote.nc.RequestWithContext(ctx, subject, request)
+		if !errors.Is(err, nats.ErrNoResponders) || time.Since(began) > stallTimeout {
+			return reply, err
+		}
+		select {
+		case <-time.After(retryPause):
+		case <-ctx.Done():
+			return nil, err
+		}
+	}
 }
 
 // withInnerCode gives the error of a failed restore the code of its cause, with which its text ends.
