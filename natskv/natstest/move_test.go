@@ -91,7 +91,7 @@ func variedBucket(t testing.TB, ttl time.Duration) (*kv.DB, *kv.Bucket) {
 	v := []byte("v")
 	cfg := kv.Config{
 		History: 3, Description: "orders", Metadata: map[string]string{"team": "shop"}, MaxValueSize: 1000,
-		MaxBytes: 1 << 20, DeleteMarkerTTL: time.Hour,
+		MaxBytes: 1 << 20, DeleteMarkerTTL: time.Hour, Evict: true, Compression: true,
 	}
 	db, b := localBucket(t, cfg,
 		kv.PutOp("erased", v),

@@ -125,9 +125,16 @@ func (r *remote) checkFree(ctx context.Context, name string) error {
 	return &kv.BucketError{Op: opMove, Bucket: name, Err: kv.ErrBucketExists}
 }
 
+// nameReserved returns the error for a name that is in use, although there was no such bucket.
 func nameReserved(name string) error {
-	const reason = "another move to this name is running; if it was interrupted, delete the bucket and try again"
+	reason := "the name is taken, perhaps by another move; if that was interrupted, " + releaseAdvice(name)
 	return &kv.BucketError{Op: opMove, Bucket: name, Reason: reason, Err: kv.ErrBucketExists}
+}
+
+// releaseAdvice says how to remove the remains of a move. A cluster before version 2.15 holds the
+// name without reporting a stream, so DeleteBucket would find nothing.
+func releaseAdvice(name string) string {
+	return fmt.Sprintf("delete the bucket with DeleteKeyValue of the NATS client or \"kv del %s --force\"", name)
 }
 
 // movedStream returns the stream for a bucket that moves in. Its Replicas is the number that the

@@ -159,7 +159,7 @@ func (t *restore) begin(ctx context.Context, replicas int) error {
 	t.chunks, err = t.exchange(ctx, subject, request, responseTimeout)
 	t.requested = err == nil || errors.Is(err, errNoResponse)
 	if hasCode(err, jserr.CodeRestoreNameInUse) {
-		return &kv.BucketError{Op: opMove, Bucket: t.backup.bucket, Err: kv.ErrBucketExists}
+		return nameReserved(t.backup.bucket)
 	}
 	return err
 }
@@ -335,7 +335,7 @@ func (t *restore) abandon(ctx context.Context, cause error) error {
 	// A cluster keeps the name of a failed restore reserved, even if it reports no stream.
 	err = t.remote.js.DeleteStream(ctx, t.backup.stream.Name)
 	if err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) {
-		return fmt.Errorf("%w; the incomplete stream may remain (%v): delete the bucket before the next attempt", cause, err)
+		return fmt.Errorf("%w; the incomplete stream may remain (%v): %s", cause, err, releaseAdvice(name))
 	}
 	return cause
 }
