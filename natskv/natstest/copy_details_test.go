@@ -3,7 +3,6 @@ package natstest
 import (
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -73,7 +72,7 @@ func TestCopyKeepsHeadersAndTTLs(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			inServerBubble(t, func(t *testing.T) {
 				ctx := t.Context()
 				middle := open(t)
 				p, err := natskv.Copy(ctx, middle, bucketB(t, natskv.New(auditedBucket(t))), natskv.KeepTTLs())
@@ -112,7 +111,7 @@ func TestCopyKeepsHeadersAndTTLs(t *testing.T) {
 
 // A copy that cannot keep headers or TTLs succeeds, and counts them.
 func TestCopyCountsLosses(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	inServerBubble(t, func(t *testing.T) {
 		ctx := t.Context()
 		withoutTTLs := createB(t, connect(t), jetstream.KeyValueConfig{})
 		db := auditedBucket(t)

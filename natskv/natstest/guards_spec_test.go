@@ -4,8 +4,6 @@ import (
 	"context"
 	"slices"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/stretchr/testify/assert"
@@ -26,8 +24,7 @@ func (js withMemoryStorage) CreateStream(ctx context.Context, cfg jetstream.Stre
 // playedOnCluster returns a script with the results of OpenCluster on a server.
 func playedOnCluster(t *testing.T, s kvtest.Script, server func(testing.TB) jetstream.JetStream) string {
 	s.Steps = slices.Clone(s.Steps)
-	synctest.Test(t, func(t *testing.T) {
-		t.Cleanup(func() { time.Sleep(time.Minute) }) // the goroutines of the server end
+	inServerBubble(t, func(t *testing.T) {
 		js := withMemoryStorage{server(t)}
 		place, err := kvtest.OpenEngine(func() (*kv.DB, error) { return clusterOn(t, js), nil })
 		require.NoError(t, err)

@@ -19,6 +19,15 @@ import (
 
 // This file compares what natskv.OpenCluster relies on between our server and nats-server.
 
+// inServerBubble is synctest.Test for a test that starts a nats-server, whose goroutines can sleep
+// beyond its shutdown.
+func inServerBubble(t *testing.T, test func(*testing.T)) {
+	synctest.Test(t, func(t *testing.T) {
+		t.Cleanup(func() { time.Sleep(time.Minute) })
+		test(t)
+	})
+}
+
 // guardHeaders expands the short names of the headers in guardedCommits.
 var guardHeaders = strings.NewReplacer(
 	"rev=", "Nats-Expected-Last-Subject-Sequence:", "of=", "Nats-Expected-Last-Subject-Sequence-Subject:$KV.B.",
@@ -116,7 +125,7 @@ func (p *publisher) tail(from uint64) (lines []string) {
 // Each commit has the answer of a server, and leaves the same messages.
 func TestGuardedCommits(t *testing.T) {
 	for _, history := range []uint8{1, 5} {
-		synctest.Test(t, func(t *testing.T) {
+		inServerBubble(t, func(t *testing.T) {
 			theirs, ours := connect(t), overConnection(t)
 			outcome := func(js jetstream.JetStream, line string) []string {
 				p := newGuardedPublisher(t, js, history)
@@ -134,7 +143,7 @@ func TestGuardedCommits(t *testing.T) {
 
 // A probe finds a commit whose messages are overwritten, and never claims an ID itself.
 func TestProbeOfMessageID(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	inServerBubble(t, func(t *testing.T) {
 		theirs, ours := newGuardedPublisher(t, connect(t), 1), newGuardedPublisher(t, overConnection(t), 1)
 		for _, line := range []string{
 			"a id=1 rollup=probe", "a id=1; b", "a; b", "a id=1 rollup=probe", "a id=1; b",

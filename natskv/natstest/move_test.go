@@ -12,7 +12,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
@@ -43,7 +42,7 @@ func onEachServer(t *testing.T, test func(t *testing.T, js jetstream.JetStream))
 		"older format": func(t testing.TB) jetstream.JetStream { return olderServer{connect(t)} },
 		"connection":   overConnection,
 	} {
-		t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { test(t, open(t)) }) })
+		t.Run(name, func(t *testing.T) { inServerBubble(t, func(t *testing.T) { test(t, open(t)) }) })
 	}
 }
 
@@ -309,7 +308,7 @@ func TestMoveLosesRace(t *testing.T) {
 
 // If the mover dies, no client takes the remains for a bucket, and the error says how to go on.
 func TestMoverDies(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	inServerBubble(t, func(t *testing.T) {
 		ctx := t.Context()
 		s := start(t, t.TempDir())
 		js, dying := connectTo(t, s), connectTo(t, s)

@@ -256,6 +256,8 @@ func replicaTable() deadlines.Table {
 func TestNatskvIsComplete(t *testing.T) {
 	all := maps.Clone(localTable)
 	maps.Copy(all, replicaTable())
+	maps.Copy(all, moveTable)
+	maps.Copy(all, clusterTable)
 	all["Copy"] = direct.copyTable()["Copy"]
 	all.RequireRows(t, deadlines.Exported(t, "../.."))
 }

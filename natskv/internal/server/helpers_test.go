@@ -4,7 +4,6 @@ import "github.com/revkv/kv/natskv/internal/testutil"
 
 var (
 	configOf      = testutil.ConfigOf
-	databases     = testutil.Databases
 	openDirectory = testutil.OpenDirectory
 	inBubbles     = testutil.InBubbles
 	newBucket     = testutil.NewBucket
