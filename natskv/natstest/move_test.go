@@ -242,7 +242,7 @@ func TestMoveRejects(t *testing.T) {
 // incompressibleBucket returns a bucket whose backup has several chunks.
 func incompressibleBucket(t testing.TB) (*kv.DB, *kv.Bucket) {
 	random := rand.NewChaCha8([32]byte{})
-	ops := make([]kv.Op, 60)
+	ops := make([]kv.Op, 24)
 	for i := range ops {
 		value := make([]byte, 50_000)
 		_, _ = random.Read(value)
