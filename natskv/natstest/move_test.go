@@ -239,10 +239,11 @@ func TestMoveRejects(t *testing.T) {
 	})
 }
 
-// incompressibleBucket returns a bucket whose backup has several chunks.
+// incompressibleBucket returns a bucket whose backup has several chunks. A server creates the stream
+// when it has received a megabyte, which is before 90% of a move.
 func incompressibleBucket(t testing.TB) (*kv.DB, *kv.Bucket) {
 	random := rand.NewChaCha8([32]byte{})
-	ops := make([]kv.Op, 24)
+	ops := make([]kv.Op, 40)
 	for i := range ops {
 		value := make([]byte, 50_000)
 		_, _ = random.Read(value)
