@@ -21,5 +21,6 @@
 //	internal/bucketdir   the directory of a bucket, and its manifest
 //	internal/fsutil      crash-safe operations on small files, and classes of errors
 //	format               the encoding of the files
+//	internal/compression compressed values
 //	vfs                  the file system interface, and its fakes for tests
 package filestore

@@ -6,6 +6,7 @@
 //	lockfile.go   the contents of the lock file
 //	header.go     the header of a segment
 //	frame.go      frames: the records and tombstones of an append
+//	record.go     records, with plain and compressed values
 //	decoder.go    decoding numbers and lists
 //	index.go      the index at the end of a sealed segment
 //	scanner.go    reading frames, and telling a torn tail from corruption
@@ -21,7 +22,8 @@ const (
 	// Version is the base version of the format. Each file carries the lowest version that can
 	// represent its contents.
 	Version = 1
-	// NewestVersion is the version of files with extended records.
+	// NewestVersion is the version of files with extended records. The constant does not follow
+	// later versions: files with compressed records have version 3.
 	NewestVersion = 2
 	// MaxFrame is the maximum size of a frame in bytes: a batch with 1 GiB of values, and its keys.
 	MaxFrame = 5 << 28
@@ -30,10 +32,17 @@ const (
 	MaxEnd = 1 << 31
 )
 
+// compressedVersion is the version of files with compressed records, and the greatest one.
+const compressedVersion = 3
+
 // versionOf returns the version of a segment, or of a manifest that lists such a segment. An
-// extended segment can hold records with headers, and with keys that only a NATS server accepts.
-func versionOf(extended bool) int {
-	if extended {
+// extended segment can hold records with headers, and with keys that only a NATS server accepts. A
+// compressed segment can hold compressed records as well.
+func versionOf(extended, compressed bool) int {
+	switch {
+	case compressed:
+		return compressedVersion
+	case extended:
 		return NewestVersion
 	}
 	return Version

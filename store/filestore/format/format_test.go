@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv/store"
+	"github.com/revkv/kv/store/filestore/internal/compression"
 )
 
 // An appended is the records and tombstones of an append.
@@ -45,8 +46,9 @@ func encode(appends []appended, synced func(at int64) int64) *segment {
 		frame.Reset()
 		for i := range a.records {
 			rec := &a.records[i]
-			index.Add(EntryOf(rec, end()+frame.Len()))
-			frame.Record(rec)
+			e := EntryOf(rec, end()+frame.Len())
+			e.CompressedSize = addRecord(&frame, rec)
+			index.Add(e)
 		}
 		frame.Trim(a.trimmed)
 		for _, revision := range a.trimmed {
@@ -58,6 +60,18 @@ func encode(appends []appended, synced func(at int64) int64) *segment {
 	s.index = end()
 	s.data = append(s.data, index.Finish(testHeader.Salt, end(), unsynced())...)
 	return s
+}
+
+// addRecord adds a record to a frame. It compresses the value if the key begins with "z", and then
+// returns the length of the block.
+func addRecord(w *FrameWriter, rec *store.Record) (compressedSize int) {
+	block := compression.Encode(rec.Value)
+	if block == nil || !strings.HasPrefix(rec.Key, "z") {
+		w.Record(rec)
+		return 0
+	}
+	w.CompressedRecord(rec, block)
+	return len(block)
 }
 
 func always(at int64) int64 { return at }
@@ -130,7 +144,9 @@ func decodeIndex(data []byte, at int64) (d decoded, err error) {
 
 func readRecord(data []byte, e *Entry) (rec store.Record, err error) {
 	rec, err = ParseRecord(data[e.Offset:][:e.Size()], e.Revision)
-	if err == nil && !reflect.DeepEqual(*EntryOf(&rec, e.Offset), *e) {
+	found := EntryOf(&rec, e.Offset)
+	found.CompressedSize = e.CompressedSize // ParseRecord has compared the size of the record
+	if err == nil && !reflect.DeepEqual(found, e) {
 		err = store.ErrCorrupt
 	}
 	rec.Key = strings.Clone(rec.Key)
@@ -143,7 +159,7 @@ func put(revision uint64, key, value string) store.Record {
 
 // small is a few appends that use all fields.
 var small = []appended{
-	{records: []store.Record{put(1, "color", "red"), put(2, "size", "")}},
+	{records: []store.Record{put(1, "color", "red"), put(2, "size", ""), put(3, "zip", strings.Repeat("ab", 100))}},
 	{records: []store.Record{{Revision: 4, Operation: store.Delete, Key: "color", Value: []byte{}, Created: 5}}, trimmed: []uint64{1}},
 	{trimmed: []uint64{2, 4}},
 	{records: []store.Record{{Revision: 200, Operation: store.Purge, Key: "k", Value: []byte{}, Created: 7, Deadline: 6e9}, put(201, "k", "last")}},
@@ -159,7 +175,7 @@ func TestSegments(t *testing.T) {
 		for range rng.IntN(5) {
 			revision += 1 + rng.Uint64N(1<<rng.IntN(50))
 			random[i].records = append(random[i].records, store.Record{
-				Revision: revision, Operation: store.Operation(1 + rng.IntN(3)), Key: strings.Repeat("k", rng.IntN(200)),
+				Revision: revision, Operation: store.Operation(1 + rng.IntN(3)), Key: strings.Repeat([]string{"k", "z"}[rng.IntN(2)], rng.IntN(200)),
 				Value: make([]byte, rng.IntN(300)), Created: anyInt(), Deadline: anyInt(),
 			})
 		}

@@ -20,13 +20,14 @@ type Header struct {
 	Bucket string
 	Config []byte // when the segment was created
 
-	Extended bool // the segment can hold extended records
+	Extended   bool // the segment can hold extended records
+	Compressed bool // the segment can hold compressed records; implies Extended
 }
 
 // Encode returns the encoded header.
 func (h *Header) Encode() []byte {
 	buf := []byte(headerMagic)
-	buf = binary.LittleEndian.AppendUint32(buf, uint32(versionOf(h.Extended)))
+	buf = binary.LittleEndian.AppendUint32(buf, uint32(versionOf(h.Extended, h.Compressed)))
 	buf = binary.LittleEndian.AppendUint32(buf, h.Salt)
 	buf = binary.LittleEndian.AppendUint64(buf, h.Number)
 	buf = binary.LittleEndian.AppendUint32(buf, uint32(len(h.Bucket)))
@@ -46,10 +47,11 @@ func ReadHeader(r *Reader) (h Header, length int64, err error) {
 		return h, 0, r.Corrupt(0, "expected %q, found %q", headerMagic, fixed[:8])
 	}
 	version := binary.LittleEndian.Uint32(fixed[8:])
-	if err := checkVersion(r.Name, fmt.Sprint(version)); err != nil {
+	if err := checkVersion(r.Name, fmt.Sprint(version), compressedVersion); err != nil {
 		return h, 0, err
 	}
 	h.Extended = version > Version
+	h.Compressed = version == compressedVersion
 	h.Salt = binary.LittleEndian.Uint32(fixed[12:])
 	h.Number = binary.LittleEndian.Uint64(fixed[16:])
 	configAt := headerFixed + int64(binary.LittleEndian.Uint32(fixed[24:]))
@@ -75,7 +77,8 @@ func ReadHeader(r *Reader) (h Header, length int64, err error) {
 // does not match the entry s is corrupt.
 func CheckHeader(r *Reader, bucket string, s Segment) (h Header, length int64, err error) {
 	h, length, err = ReadHeader(r)
-	if err == nil && (h.Number != s.Number || h.Bucket != bucket || h.Salt != s.Salt || h.Extended != s.Extended) {
+	sameVersion := h.Extended == s.Extended && h.Compressed == s.Compressed
+	if err == nil && (h.Number != s.Number || h.Bucket != bucket || h.Salt != s.Salt || !sameVersion) {
 		err = r.Corrupt(0, "expected segment %d of bucket %q, found segment %d of bucket %q",
 			s.Number, bucket, h.Number, h.Bucket)
 	}

@@ -57,7 +57,11 @@ func (w *IndexWriter) Grow(n int64) { w.entries = slices.Grow(w.entries, int(n))
 
 // Add adds a record. Records must be added in the order of the segment.
 func (w *IndexWriter) Add(e *Entry) {
-	buf := append(w.entries, operation(&e.Record))
+	op := operation(&e.Record)
+	if e.isCompressed() {
+		op |= flagCompressed
+	}
+	buf := append(w.entries, op)
 	buf = binary.AppendUvarint(buf, e.Revision-w.last.revision)
 	buf = binary.AppendVarint(buf, e.Created-w.last.created)
 	if e.Deadline != 0 {
@@ -65,7 +69,10 @@ func (w *IndexWriter) Add(e *Entry) {
 	}
 	buf = binary.AppendUvarint(buf, uint64(e.Offset-w.last.end))
 	buf = binary.AppendUvarint(buf, uint64(len(e.Key)))
-	buf = binary.AppendUvarint(buf, uint64(e.ValueSize))
+	buf = binary.AppendUvarint(buf, uint64(e.storedSize()))
+	if e.isCompressed() {
+		buf = binary.AppendUvarint(buf, uint64(e.ValueSize))
+	}
 	w.entries = append(buf, e.Key...)
 	w.count++
 	w.last.set(e)
@@ -196,7 +203,7 @@ func (x *Index) Next() (e Entry, ok bool) {
 	}
 	x.Len--
 	op := x.byte()
-	e.Operation = store.Operation(op &^ flagDeadline)
+	e.Operation = store.Operation(op &^ formatFlags)
 	e.Revision = x.last.revision + x.uvarint()
 	e.Created = x.last.created + x.varint()
 	if op&flagDeadline != 0 {
@@ -208,13 +215,16 @@ func (x *Index) Next() (e Entry, ok bool) {
 	gap := x.uvarint() // between the previous record and this one
 	keyLen := x.uvarint()
 	valueLen := x.uvarint()
+	e.ValueSize = int(valueLen)
+	if op&flagCompressed != 0 && !e.markCompressed(x.uvarint()) {
+		x.fail()
+	}
 	e.Key = aliasString(x.bytes(keyLen))
 	if x.invalid || !e.valid() || e.Revision <= x.last.revision || gap > uint64(x.limit) || valueLen > MaxFrame {
 		x.fail()
 		return e, false
 	}
 	e.Offset = x.last.end + int64(gap)
-	e.ValueSize = int(valueLen)
 	x.last.set(&e)
 	if x.last.end > x.limit {
 		x.fail()

@@ -28,7 +28,7 @@ func Marker(process int) []byte { return OpenMarker(process, NoToken) }
 // OpenMarker returns the contents of a lock file with the process ID and the token of a writer. A
 // token has TokenLen letters and digits, and is unique to one Open.
 func OpenMarker(process int, token string) []byte {
-	return fmt.Appendf(nil, "%s%d\n"+markerText, firstLine, versionOf(false), TokenLen, token, process)
+	return fmt.Appendf(nil, "%s%d\n"+markerText, firstLine, Version, TokenLen, token, process)
 }
 
 // MarkerToken returns the token in a lock file, or "" if it has none.
@@ -47,6 +47,6 @@ func MarkerProcess(text []byte) (process int) {
 
 // CheckMarker checks the first line of a lock file. name is its path, for errors.
 func CheckMarker(name string, text []byte) error {
-	_, _, _, err := cutVersion(name, text)
+	_, _, _, err := cutVersion(name, text, NewestVersion)
 	return err
 }

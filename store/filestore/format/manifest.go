@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"hash/crc32"
 	"math"
-	"slices"
 	"strconv"
 	"strings"
 
@@ -29,7 +28,8 @@ type Segment struct {
 	Size   int64  `json:"size,omitempty"`  // of the file; 0 if the segment is active
 	Index  int64  `json:"index,omitempty"` // offset of the index; 0 if the segment is active
 
-	Extended bool `json:"extended,omitempty"` // the segment can hold extended records
+	Extended   bool `json:"extended,omitempty"`   // the segment can hold extended records
+	Compressed bool `json:"compressed,omitempty"` // it can hold compressed records; implies Extended
 }
 
 // MaxManifest is the maximum size of a manifest in bytes.
@@ -43,16 +43,20 @@ func (m *Manifest) Encode() ([]byte, error) {
 	}
 	body = append(body, '\n')
 	checksum := crc32.Checksum(body, castagnoli)
-	text := fmt.Appendf(nil, "%s%d %08x\n%s", firstLine, versionOf(m.extended()), checksum, body)
+	text := fmt.Appendf(nil, "%s%d %08x\n%s", firstLine, m.version(), checksum, body)
 	if len(text) > MaxManifest {
 		return nil, fmt.Errorf("the manifest of bucket %q has %d bytes, the limit is %d", m.Bucket, len(text), MaxManifest)
 	}
 	return text, nil
 }
 
-// extended reports whether any segment can hold extended records.
-func (m *Manifest) extended() bool {
-	return slices.ContainsFunc(m.Segments, func(s Segment) bool { return s.Extended })
+// version returns the greatest version of a segment.
+func (m *Manifest) version() int {
+	version := Version
+	for _, s := range m.Segments {
+		version = max(version, versionOf(s.Extended, s.Compressed))
+	}
+	return version
 }
 
 // ParseManifest decodes a manifest. name is the name of its file, for errors.
@@ -60,7 +64,7 @@ func ParseManifest(name string, text []byte) (*Manifest, error) {
 	corrupt := func(format string, args ...any) error {
 		return &store.CorruptError{File: name, Reason: fmt.Sprintf(format, args...)}
 	}
-	version, sum, body, err := cutVersion(name, text)
+	version, sum, body, err := cutVersion(name, text, compressedVersion)
 	if err != nil {
 		return nil, err
 	}
@@ -76,7 +80,7 @@ func ParseManifest(name string, text []byte) (*Manifest, error) {
 	if reason := m.defect(); reason != "" {
 		return nil, corrupt("%s", reason)
 	}
-	if want := versionOf(m.extended()); version != want {
+	if want := m.version(); version != want {
 		return nil, corrupt("expected version %d, found %d", want, version)
 	}
 	return m, nil
@@ -87,7 +91,7 @@ const firstLine = "revkv "
 
 // cutVersion checks the version in the first line of a text. It also returns the rest of that line,
 // and the lines after it.
-func cutVersion(name string, text []byte) (version int, rest string, body []byte, err error) {
+func cutVersion(name string, text []byte, newest uint64) (version int, rest string, body []byte, err error) {
 	line, body, complete := bytes.Cut(text, []byte("\n"))
 	digits, known := strings.CutPrefix(string(line), firstLine)
 	if !complete || !known {
@@ -95,17 +99,17 @@ func cutVersion(name string, text []byte) (version int, rest string, body []byte
 	}
 	digits, rest, _ = strings.Cut(digits, " ")
 	version, _ = strconv.Atoi(digits) // checkVersion returns the error
-	return version, rest, body, checkVersion(name, digits)
+	return version, rest, body, checkVersion(name, digits, newest)
 }
 
-// checkVersion returns an error unless the version of a file is supported.
-func checkVersion(name, version string) error {
+// checkVersion returns an error unless the version of a file is from 1 to newest.
+func checkVersion(name, version string, newest uint64) error {
 	n, err := strconv.ParseUint(version, 10, 32)
 	switch {
 	case err != nil || n == 0:
 		return &store.CorruptError{File: name, Reason: fmt.Sprintf("expected a version, found %.40q", version)}
-	case n > NewestVersion:
-		return &store.VersionError{File: name, Version: n, Newest: NewestVersion}
+	case n > newest:
+		return &store.VersionError{File: name, Version: n, Newest: newest}
 	}
 	return nil
 }
@@ -126,6 +130,8 @@ func (m *Manifest) defect() string {
 			return fmt.Sprintf("expected segments with different numbers, found %d", s.Number)
 		case !active && (s.Index < headerFixed || s.Index > MaxEnd || s.Size < s.Index+headLen):
 			return fmt.Sprintf("expected the size of segment %d, found %d and an index at %d", s.Number, s.Size, s.Index)
+		case s.Compressed && !s.Extended:
+			return fmt.Sprintf("expected compressed segment %d to be extended", s.Number)
 		}
 		seen[s.Number] = true
 	}

@@ -23,6 +23,8 @@ func TestManifest(t *testing.T) {
 	}{
 		"empty":                {Manifest{}, ""},
 		"all fields":           {Manifest{Config: []byte{0, 0xff}, Segments: []Segment{sealed, active}, Newest: store.MaxRevision}, ""},
+		"compressed":           {Manifest{Segments: []Segment{sealed, {Number: 2, Extended: true, Compressed: true}}}, ""},
+		"only compressed":      {Manifest{Segments: []Segment{{Number: 2, Compressed: true}}}, "to be extended"},
 		"long name":            {Manifest{Bucket: strings.Repeat("n", 252)}, ""},
 		"longer name":          {Manifest{Bucket: strings.Repeat("n", 253)}, "name"},
 		"path as name":         {Manifest{Bucket: "../b"}, "name"},
@@ -78,10 +80,11 @@ func TestVersions(t *testing.T) {
 		return err
 	}
 	for name, err := range map[string]error{
-		"header": readHeader(header(3)), "marker": marker("revkv 3\n"), "manifest": manifest("revkv 3 unknown\n"),
+		"header": readHeader(header(4)), "manifest": manifest("revkv 4 unknown\n"),
 	} {
-		require.Equal(t, &store.VersionError{File: "file", Version: 3, Newest: 2}, err, name)
+		require.Equal(t, &store.VersionError{File: "file", Version: 4, Newest: 3}, err, name)
 	}
+	require.Equal(t, &store.VersionError{File: "file", Version: 3, Newest: 2}, marker("revkv 3\n"))
 	for name, err := range map[string]error{
 		"header": readHeader(header(0)), "zero": marker("revkv 0\n"), "no number": marker("revkv x\n"), "no line": marker("revkv 1"),
 		"another file": marker("#!/bin/sh\n"), "empty": marker(""), "manifest without name": manifest("1 00000000\n"),
@@ -93,7 +96,8 @@ func TestVersions(t *testing.T) {
 
 // sealText adds the first line of a manifest to a body.
 func sealText(body []byte) []byte {
-	return append(fmt.Appendf(nil, "revkv 1 %08x\n", crc32.Checksum(body, castagnoli)), body...)
+	version := versionOf(bytes.Contains(body, []byte(`"extended":true`)), bytes.Contains(body, []byte(`"compressed":true`)))
+	return append(fmt.Appendf(nil, "revkv %d %08x\n", version, crc32.Checksum(body, castagnoli)), body...)
 }
 
 func TestMarker(t *testing.T) {
@@ -141,6 +145,7 @@ func FuzzManifest(f *testing.F) {
 	require.NoError(f, err)
 	_, body, _ := bytes.Cut(text, []byte("\n"))
 	f.Add(body)
+	f.Add(bytes.Replace(body, []byte(`"extended":true`), []byte(`"extended":true,"compressed":true`), 1))
 	f.Fuzz(func(t *testing.T, body []byte) {
 		m, err := ParseManifest("file", sealText(body))
 		if err != nil {

@@ -82,20 +82,27 @@ type TornTail struct {
 
 // A Record is the position of an intact record.
 type Record struct {
-	Revision uint64
-	offset   uint32
-	size     uint32
-	file     *file
+	Revision   uint64
+	Compressed bool // in its file
+	offset     uint32
+	size       uint32
+	file       *file
 }
 
 func recordOf(e *format.Entry, f *file) Record {
-	return Record{Revision: e.Revision, offset: uint32(e.Offset), size: uint32(e.Size()), file: f}
+	return Record{
+		Revision:   e.Revision,
+		Compressed: e.CompressedSize > 0,
+		offset:     uint32(e.Offset),
+		size:       uint32(e.Size()),
+		file:       f,
+	}
 }
 
 // Size returns the size of the record in its file.
 func (r Record) Size() int64 { return int64(r.size) }
 
-// Read reads the record. Its bucket must not be closed.
+// Read reads the record, and decompresses its value. Its bucket must not be closed.
 func (r Record) Read() (store.Record, error) {
 	return format.ReadRecord(r.file.name, r.file, int64(r.offset), r.Size(), r.Revision)
 }

@@ -1,0 +1,61 @@
+// Package compression compresses the values of records. A compressed value is one block in the S2
+// format, which begins with the length of the value.
+package compression
+
+import (
+	"encoding/binary"
+	"errors"
+
+	"github.com/klauspost/compress/s2"
+)
+
+const (
+	// minSaving is the number of bytes that a block must save, because the index of a segment holds
+	// a second length for it.
+	minSaving = binary.MaxVarintLen32 + 1
+	// minValue is the length below which S2 does not look for repetitions.
+	minValue = 32
+	// maxUnchecked is the greatest length that Decode allocates before it has checked the block.
+	maxUnchecked = 64 << 10
+)
+
+var errBlock = errors.New("expected a compressed value, found other bytes")
+
+// Encode returns the block of a value, or nil if the value takes less space without compression.
+func Encode(value []byte) []byte {
+	if len(value) < minValue {
+		return nil
+	}
+	block := s2.Encode(nil, value)
+	if len(value)-len(block) < minSaving {
+		return nil
+	}
+	return block
+}
+
+// Len returns the length of the value that a block states. Only [Check] and [Decode] verify it.
+func Len(block []byte) (int, error) {
+	n, err := s2.DecodedLen(block)
+	if err != nil {
+		return 0, errBlock
+	}
+	return n, nil
+}
+
+// Decode returns the value of a block. A wrong length causes no large allocation.
+func Decode(block []byte) ([]byte, error) {
+	n, err := Len(block)
+	if err != nil {
+		return nil, err
+	}
+	if n > maxUnchecked {
+		if err := Check(block); err != nil {
+			return nil, err
+		}
+	}
+	value, err := s2.Decode(nil, block)
+	if err != nil {
+		return nil, errBlock
+	}
+	return value, nil
+}
