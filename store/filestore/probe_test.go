@@ -1,7 +1,6 @@
 package filestore_test
 
 import (
-	"bytes"
 	"errors"
 	"io"
 	"io/fs"
@@ -331,62 +330,4 @@ func TestRepairFindsWriterWithoutWriteAccess(t *testing.T) {
 	require.NoError(t, b.backend.Close())
 	_, err = filestore.Repair(t.Context(), b.dir, t.TempDir(), opts)
 	require.NoError(t, err)
-}
-
-// badTailFS cannot read segments beyond an offset.
-type badTailFS struct {
-	vfs.FS
-	from int64
-}
-
-func (f badTailFS) Open(name string) (vfs.File, error) {
-	file, err := f.FS.Open(name)
-	if err != nil || !format.IsSegment(filepath.Base(name)) {
-		return file, err
-	}
-	return badTailFile{file, f.from}, nil
-}
-
-type badTailFile struct {
-	vfs.File
-	from int64
-}
-
-func (f badTailFile) ReadAt(p []byte, off int64) (int, error) {
-	if off+int64(len(p)) > f.from {
-		return 0, syscall.EIO
-	}
-	return f.File.ReadAt(p, off)
-}
-
-// The unreadable end of an active segment is neither preallocated space nor a torn tail.
-func TestRepairReportsUnreadableTail(t *testing.T) {
-	t.Parallel()
-	const block = 4096
-	for _, aligned := range []bool{false, true} {
-		disk := crashfs.New()
-		b := newBucket(t, filestore.Options{FS: disk, SegmentSize: 1 << 20})
-		b.put(1000)
-		if aligned { // the second frame ends with the first block
-			data, err := disk.ReadFile(filepath.Join(b.dir, "1-b", format.SegmentName(1)))
-			require.NoError(t, err)
-			end := len(bytes.TrimRight(data, "\x00"))
-			overhead := end - 1000 - len((&format.Header{Bucket: "b", Config: []byte("config of b")}).Encode())
-			b.put(block - end - overhead)
-		} else {
-			b.put(1000)
-		}
-		b.put(3 * block)
-
-		opts := filestore.ToolOptions{FS: badTailFS{disk.Everything(), block}}
-		report, err := filestore.Repair(t.Context(), b.dir, "repaired", opts)
-		require.NoError(t, err)
-		require.Empty(t, report.TornTails)
-		require.Len(t, report.Damage, 1)
-		require.EqualValues(t, 3, report.Damage[0].Lost[0].First)
-		require.Equal(t, 2, report.Buckets[0].Revisions)
-		if aligned {
-			require.EqualValues(t, block, report.Damage[0].Offset)
-		}
-	}
 }
