@@ -35,18 +35,26 @@ type place struct {
 	revision     uint64
 	offset, size int64
 	begin, end   int64
+	compressed   bool
 }
 
 func key(bucket string, revision uint64) string { return fmt.Sprint(bucket, " ", revision) }
 
 // newSound returns a directory as after a crash. One bucket has sealed and compacted segments,
 // another one an active segment.
-func newSound(t *testing.T) *sound {
+func newSound(t *testing.T) *sound { return newSoundWith(t, false) }
+
+// newSoundWith is like newSound. With compress, the longer values are compressed.
+func newSoundWith(t *testing.T, compress bool) *sound {
 	x := &sound{ever: map[string]store.Record{}}
 	synctest.Test(t, func(t *testing.T) {
 		disk := crashfs.New()
 		b := newBucket(t, filestore.Options{FS: disk})
+		b.compress(compress)
 		record := func(size int) store.Record {
+			if compress {
+				size += size / 2
+			}
 			rec := b.record(size)
 			x.ever[key("b", rec.Revision)] = rec
 			return rec
@@ -57,6 +65,7 @@ func newSound(t *testing.T) *sound {
 		}
 		b.reopen()
 		log := create(t, b.backend, "Log")
+		setCompression(log, compress)
 		for i := range uint64(4) {
 			batch := []store.Record{record(20), record(int(i)), record(30)}
 			for i, rec := range batch {
@@ -81,11 +90,12 @@ func newSound(t *testing.T) *sound {
 	x.want = mustRead(t, "db", filestore.Options{FS: x.disk.Everything()})
 	require.Len(t, x.want["b"].Records, 9)
 	require.Len(t, x.want["Log"].Records, 5, "12 records were appended")
+	require.Equal(t, compress, slices.ContainsFunc(x.places, func(p place) bool { return p.compressed }))
 	return x
 }
 
 // locate adds the positions of the records of a segment, and reports whether it has any.
-func (x *sound) locate(t *testing.T, file string) (any bool) {
+func (x *sound) locate(t testing.TB, file string) (any bool) {
 	data, err := x.disk.ReadFile(file)
 	require.NoError(t, err)
 	r := &format.Reader{Name: file, File: bytes.NewReader(data), Size: int64(len(data))}
@@ -103,7 +113,7 @@ func (x *sound) locate(t *testing.T, file string) (any bool) {
 		require.NoError(t, err)
 		any = true
 		for _, e := range frame.Entries {
-			x.places = append(x.places, place{h.Bucket, file, e.Revision, e.Offset, e.Size(), at, frames.At})
+			x.places = append(x.places, place{h.Bucket, file, e.Revision, e.Offset, e.Size(), at, frames.At, e.CompressedSize > 0})
 		}
 	}
 }
@@ -132,8 +142,21 @@ func (c *change) apply(t testing.TB, x *sound) *crashfs.FS {
 func TestDamage(t *testing.T) {
 	t.Parallel()
 	x := newSound(t)
+	// The progress file is only for readers of an open directory.
+	x.damageEach(t, func(file string) bool { return filepath.Base(file) != ".progress" })
+}
+
+// TestDamageWithCompression is like TestDamage, for the files that compression changes.
+func TestDamageWithCompression(t *testing.T) {
+	t.Parallel()
+	x := newSoundWith(t, true)
+	x.damageEach(t, func(file string) bool { return filepath.Dir(file) != "db" })
+}
+
+// damageEach damages the selected files, one change at a time.
+func (x *sound) damageEach(t *testing.T, selected func(file string) bool) {
 	for _, file := range x.files {
-		if filepath.Base(file) == ".progress" { // only for readers of an open directory
+		if !selected(file) {
 			continue
 		}
 		data, err := x.disk.ReadFile(file)

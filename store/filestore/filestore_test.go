@@ -88,6 +88,8 @@ type bucket struct {
 	backend *filestore.Backend
 	want    map[uint64]store.Record
 	newest  uint64
+
+	compression *bool // the setting of the log, or nil if it has none
 }
 
 // newBucket creates a bucket in a new directory. By default it is in memory and has the smallest
@@ -197,6 +199,9 @@ func (b *bucket) open() {
 	log, err := b.backend.Open("b")
 	require.NoError(b, err)
 	b.ValueReader = log.(store.ValueReader)
+	if b.compression != nil {
+		b.compress(*b.compression)
+	}
 	records, err := recordsOf(b)
 	require.NoError(b, err)
 	require.Equal(b, slices.Sorted(maps.Keys(b.want)), revisionsOf(records))
@@ -296,6 +301,7 @@ func total(sizes map[string]int64) (sum int64) {
 
 // TestRandom appends, trims, pins, reads and reopens at random. The segments are very small, so
 // they are sealed and compacted often. Verify, Repair and Open must agree about the result.
+// Some runs turn compression on and off.
 func TestRandom(t *testing.T) {
 	for name, policy := range policies {
 		for i, garbage := range []float64{0.02, filestore.DefaultGarbage, 0.9} {
@@ -306,6 +312,9 @@ func TestRandom(t *testing.T) {
 					r := &randomRun{newBucket(t, filestore.Options{FS: disk, Sync: policy, Garbage: garbage}), rand.New(rand.NewPCG(uint64(i), 2)), nil}
 					for range 1000 {
 						r.step()
+						if i == 1 && r.rng.IntN(100) == 0 {
+							r.compress(r.rng.IntN(2) == 0)
+						}
 					}
 					r.check()
 					checkTools(t, disk.Everything())

@@ -13,8 +13,8 @@ const (
 	// minSaving is the number of bytes that a block must save, because the index of a segment holds
 	// a second length for it.
 	minSaving = binary.MaxVarintLen32 + 1
-	// minValue is the length below which S2 does not look for repetitions.
-	minValue = 32
+	// MinValue is the length below which S2 does not look for repetitions.
+	MinValue = 32
 	// maxUnchecked is the greatest length that Decode allocates before it has checked the block.
 	maxUnchecked = 64 << 10
 )
@@ -23,7 +23,7 @@ var errBlock = errors.New("expected a compressed value, found other bytes")
 
 // Encode returns the block of a value, or nil if the value takes less space without compression.
 func Encode(value []byte) []byte {
-	if len(value) < minValue {
+	if len(value) < MinValue {
 		return nil
 	}
 	block := s2.Encode(nil, value)

@@ -48,7 +48,7 @@ func TestValuesSurvive(t *testing.T) {
 }
 
 func TestValuesThatDoNotShrinkStayUncompressed(t *testing.T) {
-	for _, value := range [][]byte{nil, []byte("short"), noise(minValue), noise(100 << 10)} {
+	for _, value := range [][]byte{nil, []byte("short"), noise(MinValue), noise(100 << 10)} {
 		require.Nil(t, Encode(value))
 	}
 }

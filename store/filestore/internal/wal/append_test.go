@@ -17,7 +17,7 @@ func TestAppenderRotates(t *testing.T) {
 		a := newAppender(set, newCompaction(set, func() error { return nil }))
 		const records = 100
 		for revision := uint64(1); revision <= records; revision++ {
-			require.NoError(t, a.append(recordsOf(revision), nil))
+			require.NoError(t, a.append(recordsOf(revision), nil, nil))
 			_, err := set.readers.Value(revision)
 			require.ErrorIs(t, err, store.ErrNotFound, "before it is published")
 			require.True(t, a.publish())
@@ -25,7 +25,7 @@ func TestAppenderRotates(t *testing.T) {
 			synctest.Wait()
 		}
 		require.False(t, a.publish())
-		require.ErrorIs(t, a.append(recordsOf(records), nil), store.ErrOrder)
+		require.ErrorIs(t, a.append(recordsOf(records), nil, nil), store.ErrOrder)
 
 		m, err := bucketdir.ReadManifest(set.env.FS, set.dir.path)
 		require.NoError(t, err)

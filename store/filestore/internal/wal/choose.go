@@ -87,15 +87,15 @@ func (p *planner) chooseForTombstones() *segment {
 // withNeighbors returns the segment at index i and its neighbors that are worth rewriting. A step
 // needs space for its copy until it commits, so the neighbors fill at most half a segment.
 func (p *planner) withNeighbors(i int) []*segment {
-	budget := p.segmentSize/2 - p.sealed[i].compactedSize()
-	fits := func(seg *segment) bool { return p.isWorthRewriting(seg) && seg.compactedSize() <= budget }
+	budget := p.segmentSize/2 - p.sealed[i].expandedSize()
+	fits := func(seg *segment) bool { return p.isWorthRewriting(seg) && seg.expandedSize() <= budget }
 	from, to := i, i+1
 	for to < len(p.sealed) && fits(p.sealed[to]) {
-		budget -= p.sealed[to].compactedSize()
+		budget -= p.sealed[to].expandedSize()
 		to++
 	}
 	for from > 0 && fits(p.sealed[from-1]) {
-		budget -= p.sealed[from-1].compactedSize()
+		budget -= p.sealed[from-1].expandedSize()
 		from--
 	}
 	return p.sealed[from:to:to]
@@ -110,11 +110,11 @@ func (p *planner) chooseSmallSegments() []*segment {
 		to := from
 		for ; to < len(p.sealed); to++ {
 			seg := p.sealed[to]
-			if seg.corrupt != nil || total+seg.compactedSize() > limit {
+			if seg.corrupt != nil || total+seg.expandedSize() > limit {
 				break
 			}
-			total += seg.compactedSize()
-			largest = max(largest, seg.compactedSize())
+			total += seg.expandedSize()
+			largest = max(largest, seg.expandedSize())
 		}
 		if to-from >= minMerge && largest <= total/2 {
 			return p.sealed[from:to:to]

@@ -207,6 +207,7 @@ func (d *directory) createSegment() (*segment, error) {
 	end := int64(len(encoded))
 	seg := &segment{Header: header, fsys: d.env.FS, name: name, file: file, start: end, end: end, size: end}
 	seg.usage = &d.usage
+	seg.fullyCompressed = true
 	seg.ref()
 	if err := seg.writeAt(encoded, 0); err != nil {
 		seg.remove()

@@ -69,7 +69,8 @@ func (a *appender) rotateIfGarbage() bool {
 	}
 	a.dir.mu.Lock()
 	defer a.dir.mu.Unlock()
-	err := a.env.Reserve.Use(func() error { return a.rotate(seg.Extended) })
+	next := seg.successorVersion(a.set.form())
+	err := a.env.Reserve.Use(func() error { return a.rotate(next) })
 	return err == nil
 }
 

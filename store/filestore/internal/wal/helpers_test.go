@@ -41,7 +41,7 @@ func sealedSegment(t *testing.T, d *directory, revisions []uint64, trimmed ...ui
 	var w segmentWriter
 	w.index.Reset()
 	w.pending.setTrimmed(trimmed, store.MaxRevision)
-	require.NoError(t, w.write(d.env, seg, recordsOf(revisions...)))
+	require.NoError(t, w.write(d.env, seg, recordsOf(revisions...), nil))
 	seg.startAfter(revisions[0] - 1)
 	for _, loc := range w.pending.locations {
 		seg.add(loc)

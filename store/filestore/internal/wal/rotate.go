@@ -24,18 +24,18 @@ const (
 // rotation fails, the active segment grows beyond its limit and a later append retries. An error
 // therefore means that there is no segment to append to.
 //
-// An extended append needs an extended segment. Its successors are extended too, until the log is
-// closed.
-func (a *appender) rotateIfNeeded(size int64, extended bool) error {
+// An append that needs a higher version than that of the active segment starts a new one.
+func (a *appender) rotateIfNeeded(size int64, needed version) error {
 	if a.set.active != nil && a.set.active.poisoned.Load() {
 		a.freezeIfPoisoned()
 	}
 	seg := a.set.active
 	if seg == nil {
-		return a.startSegment(extended)
+		return a.startSegment(needed)
 	}
-	formatFits := seg.Extended || !extended
-	if formatFits && (seg.isEmpty() || seg.end+size <= a.set.rotateAt) {
+	formatFits := seg.version() >= needed
+	end := seg.expandedEnd() + size
+	if formatFits && (seg.isEmpty() || end <= a.set.rotateAt) {
 		return nil
 	}
 	if err := seg.checkInPlace(); err != nil {
@@ -44,35 +44,36 @@ func (a *appender) rotateIfNeeded(size int64, extended bool) error {
 	a.compaction.throttle()
 	a.dir.mu.Lock()
 	defer a.dir.mu.Unlock()
-	err := a.rotate(extended || seg.Extended)
+	err := a.rotate(max(needed, seg.successorVersion(a.set.form())))
 	if err == nil {
 		return nil
 	}
-	canGrow := formatFits && !seg.poisoned.Load() && seg.end+size <= format.MaxEnd
+	canGrow := formatFits && !seg.poisoned.Load() && end <= format.MaxEnd
 	if !canGrow || a.dir.fatalError() != nil {
 		return err
 	}
 	a.env.Logger.Warn("cannot create a segment, will retry", "dir", a.dir.path, "error", err)
 	a.set.mu.Lock()
 	defer a.set.mu.Unlock()
-	a.set.rotateAt = seg.end + size + a.set.rotateAt/checksPerSegment
+	a.set.rotateAt = end + a.set.rotateAt/checksPerSegment
 	return nil
 }
 
 // startSegment gives a log without an active segment a new one. It may use the reserve, because
 // otherwise nothing could be deleted on a full disk.
-func (a *appender) startSegment(extended bool) error {
+func (a *appender) startSegment(v version) error {
 	if err := a.compaction.awaitFrozenCopy(); err != nil {
 		return err
 	}
 	a.compaction.throttle()
 	a.dir.mu.Lock()
 	defer a.dir.mu.Unlock()
-	return a.env.Reserve.Use(func() error { return a.rotate(extended) })
+	return a.env.Reserve.Use(func() error { return a.rotate(v) })
 }
 
-// rotate seals the active segment, if any, and activates the next one. a.dir.mu is held.
-func (a *appender) rotate(extended bool) error {
+// rotate seals the active segment, if any, and activates the next one with version v. a.dir.mu is
+// held.
+func (a *appender) rotate(v version) error {
 	next := a.dir.next
 	if next == nil {
 		var err error
@@ -83,8 +84,8 @@ func (a *appender) rotate(extended bool) error {
 	}
 	a.dir.next = nil
 	a.dir.nextPrepared.Store(false)
-	if extended {
-		err := next.markExtended()
+	if v > next.version() {
+		err := next.raiseVersion(v)
 		if err == nil {
 			err = next.file.Sync()
 		}
@@ -125,7 +126,7 @@ func (a *appender) sealActive(next *segment) error {
 		writeIndex = func() error { return seg.writeIndex(index) }
 	}
 	if next != nil {
-		m.Segments = append(m.Segments, format.Segment{Number: next.Number, Salt: next.Salt, Extended: next.Extended})
+		m.Segments = append(m.Segments, next.activeEntry())
 		next.startAfter(a.set.newest)
 	}
 	if err := a.dir.writeManifest(&m, writeIndex); err != nil {
@@ -176,8 +177,11 @@ func (a *appender) sealEarly() error {
 	if err := a.dir.checkOwned(); err != nil {
 		return err
 	}
-	extended := a.set.active.Extended
-	if err := a.env.Reserve.Use(func() error { return a.rotate(extended) }); err != nil {
+	next := versionBase // compaction may be about to remove the last compressed value
+	if a.set.active.version() == versionExtended {
+		next = versionExtended
+	}
+	if err := a.env.Reserve.Use(func() error { return a.rotate(next) }); err != nil {
 		return err
 	}
 	a.set.active.closeDescriptor() // the log may be idle
@@ -190,7 +194,7 @@ func (a *appender) sealEarly() error {
 // doubled.
 func (a *appender) schedulePrepare() {
 	size := a.set.active.end
-	halfFull := size > a.set.rotateAt/2
+	halfFull := a.set.active.expandedEnd() > a.set.rotateAt/2
 	if size >= a.accountAt {
 		a.accountAt = 2 * size
 	} else if !halfFull || a.dir.nextPrepared.Load() {
@@ -221,7 +225,7 @@ func (a *appender) prepare() {
 		return // rotate retries, and reports the error
 	}
 	a.set.mu.Lock()
-	expected := int64(len(a.set.active.locations)) * a.set.rotateAt / a.set.active.end
+	expected := int64(len(a.set.active.locations)) * a.set.rotateAt / a.set.active.expandedEnd()
 	a.set.mu.Unlock()
 	next.locations = make([]location, 0, expected+expected/8)
 	a.dir.next = next
@@ -238,7 +242,8 @@ func (a *appender) sealForSweep() error {
 	}
 	a.freezeIfPoisoned()
 	a.releaseBuffers()
-	if a.set.active == nil || !a.set.active.hasDeadRecords() && !a.trimsSealed {
+	seg := a.set.active
+	if seg == nil || !seg.hasDeadRecords() && !a.trimsSealed && !seg.mayDifferFrom(a.set.form()) {
 		return nil
 	}
 	return a.sealEarly()

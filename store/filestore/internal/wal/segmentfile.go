@@ -42,17 +42,6 @@ func (s *segment) preallocate(end int64) {
 	}
 }
 
-// markExtended rewrites the header of a segment that no manifest lists, so that it can hold
-// extended records. After an error the caller removes the segment.
-func (s *segment) markExtended() error {
-	if s.Extended {
-		return nil
-	}
-	s.Extended = true
-	_, err := s.file.WriteAt(s.Encode(), 0)
-	return err
-}
-
 // writeIndex appends the index to the frames, and makes the file durable.
 func (s *segment) writeIndex(index []byte) error {
 	if err := s.writeAt(index, s.end); err != nil {

@@ -19,9 +19,10 @@ type segmentSet struct {
 	// I/O, except by loadIndexes. Changing the segments needs dir.mu too, so either lock keeps them.
 	mu sync.Mutex
 	segmentList
-	rotateAt int64 // the size at which the active segment is sealed; only the writer changes it
+	rotateAt int64 // the expandedEnd at which the active segment is sealed; set by the writer
 
-	indexesPending atomic.Bool // loadIndexes has not succeeded yet
+	indexesPending atomic.Bool  // loadIndexes has not succeeded yet
+	setting        atomic.Int32 // a form
 }
 
 func newSegmentSet(dir *directory) *segmentSet {
@@ -30,11 +31,11 @@ func newSegmentSet(dir *directory) *segmentSet {
 	return s
 }
 
-// segmentSize returns the size at which a segment of this log is sealed. s.mu is held.
+// segmentSize returns the expanded size at which a segment of this log is sealed. s.mu is held.
 func (s *segmentSet) segmentSize() int64 {
 	var total int64
 	for _, seg := range s.sealed {
-		total += seg.size
+		total += seg.size + seg.saved.total
 	}
 	size := max(total/segmentsPerLog, s.env.SegmentSize/segmentSizeRange)
 	size = min(size, s.env.SegmentSize)

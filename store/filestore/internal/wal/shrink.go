@@ -54,7 +54,7 @@ func (a *appender) releaseWhileBusy() {
 	if a.activeIsGarbage() {
 		a.set.mu.Lock()
 		defer a.set.mu.Unlock()
-		a.set.rotateAt = a.set.active.end // the next append rotates
+		a.set.rotateAt = a.set.active.expandedEnd() // the next append rotates
 	}
 }
 

@@ -8,8 +8,9 @@ import (
 )
 
 // A sweep is an explicit compaction. It removes all records that were trimmed before it began,
-// however few they are. Its segments are chosen once, so it ends under continuous appends. The
-// steps are those of background compaction. segmentSet.mu guards a sweep.
+// however few they are, and converts all values to the setting of compression. Its segments are
+// chosen once, so it ends under continuous appends. The steps are those of background compaction.
+// segmentSet.mu guards a sweep.
 type sweep struct {
 	planned  bool
 	segments []*segment // left to rewrite, oldest first, so that later ones can drop their tombstones
@@ -40,8 +41,8 @@ func (l *Log) Compact(ctx context.Context) error {
 	return sealErr
 }
 
-// Seal seals the active segment if it has trimmed records or tombstones, so that Sweep can rewrite
-// it. Only one goroutine at a time calls Append, Publish or Seal.
+// Seal seals the active segment if it has trimmed records, tombstones or values to convert, so that
+// Sweep can rewrite it. Only one goroutine at a time calls Append, Publish or Seal.
 func (l *Log) Seal() error {
 	l.Publish()
 	l.appender.lock()
@@ -49,15 +50,18 @@ func (l *Log) Seal() error {
 	return l.appender.sealForSweep()
 }
 
-// Sweep rewrites the sealed segments that contain trimmed records, and removes the old files unless
-// a pin or a snapshot holds them. If a segment cannot be read, Sweep rewrites the others and
-// returns the error of the read.
+// Sweep rewrites the sealed segments that contain trimmed records or values to convert, and removes
+// the old files unless a pin or a snapshot holds them. If a segment cannot be read, or its values do
+// not fit on the disk without compression, Sweep rewrites the others and returns that error.
 func (l *Log) Sweep(ctx context.Context) error {
 	if err := l.set.loadIndexes(); err != nil {
 		return err
 	}
 	if l.env.ReadOnly {
 		return store.ErrReadOnly
+	}
+	if err := l.set.findFullyCompressed(ctx); err != nil {
+		return err
 	}
 	sweepErr := l.compaction.sweep(ctx)
 	if err := l.readers.awaitReleases(ctx); err != nil {
@@ -158,12 +162,18 @@ func (c *compaction) markAndPlan() {
 // plan chooses the segments of a sweep. c.set.mu is held.
 func (c *compaction) plan(s *sweep) {
 	for _, seg := range c.set.sealed {
-		if seg.hasDeadRecords() || seg.tombstoneBytes > seg.size/tombstoneShare || seg == c.set.frozen {
+		if c.isDirty(seg) || seg.mayDifferFrom(c.set.form()) {
 			seg.corrupt = nil // the cause of a failed read may be gone
 			s.segments = append(s.segments, seg)
 		}
 	}
 	s.planned = true
+}
+
+// isDirty reports whether a sweep rewrites a segment even if it has no values to convert. c.set.mu
+// is held.
+func (c *compaction) isDirty(seg *segment) bool {
+	return seg.hasDeadRecords() || seg.tombstoneBytes > seg.size/tombstoneShare || seg == c.set.frozen
 }
 
 // advance drops the leading segments that were rewritten or cannot be read.

@@ -21,6 +21,9 @@ type pendingAppend struct {
 	locations []location
 	trimmed   []uint64
 	created   int64 // the timestamp of its last record; 0 if it has no records
+
+	saved           savings
+	fullyCompressed bool // see segment
 }
 
 // setTrimmed keeps the revisions of trim from 1 to newest, sorted and without duplicates.
@@ -38,8 +41,9 @@ func (p *pendingAppend) setTrimmed(trim []uint64, newest uint64) {
 }
 
 // write writes an append to seg, and syncs it if the policy says so. It is then pending. A failed
-// append was not acknowledged, so the log can continue if the rollback succeeds.
-func (w *segmentWriter) write(env *Env, seg *segment, recs []store.Record) error {
+// append was not acknowledged, so the log can continue if the rollback succeeds. blocks is the
+// result of Log.compress.
+func (w *segmentWriter) write(env *Env, seg *segment, recs []store.Record, blocks [][]byte) error {
 	if env.syncsEachAppend() {
 		release, err := seg.holdDescriptor()
 		if err != nil {
@@ -52,7 +56,7 @@ func (w *segmentWriter) write(env *Env, seg *segment, recs []store.Record) error
 			return err
 		}
 	}
-	frame := w.encode(seg, recs)
+	frame := w.encode(seg, recs, blocks)
 	end := seg.end + int64(len(frame))
 	if seg.needsPreallocation(end) {
 		// Extending the file would hide that another process has truncated it.
@@ -73,20 +77,31 @@ func (w *segmentWriter) write(env *Env, seg *segment, recs []store.Record) error
 	}
 	w.pending.end = end
 	w.pending.created = 0
+	w.pending.saved = savings{}
+	w.pending.fullyCompressed = len(blocks) == len(recs)
 	for i := range recs {
-		w.index.Add(format.EntryOf(&recs[i], int64(w.pending.locations[i].offset)))
+		e := format.EntryOf(&recs[i], int64(w.pending.locations[i].offset))
+		if blocks != nil {
+			e.CompressedSize = len(blocks[i])
+			w.pending.saved.add(e)
+		}
+		w.index.Add(e)
 		w.pending.created = recs[i].Created
 	}
 	return nil
 }
 
 // encode returns the frame of an append, and sets the pending locations of its records.
-func (w *segmentWriter) encode(seg *segment, recs []store.Record) []byte {
+func (w *segmentWriter) encode(seg *segment, recs []store.Record, blocks [][]byte) []byte {
 	w.frame.Reset()
 	w.pending.locations = w.pending.locations[:0]
 	for i := range recs {
 		start := w.frame.Len()
-		w.frame.Record(&recs[i])
+		if blocks != nil && blocks[i] != nil {
+			w.frame.CompressedRecord(&recs[i], blocks[i])
+		} else {
+			w.frame.Record(&recs[i])
+		}
 		w.pending.locations = append(w.pending.locations, location{
 			revision: recs[i].Revision,
 			offset:   uint32(seg.end + start),

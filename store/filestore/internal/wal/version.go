@@ -1,0 +1,71 @@
+package wal
+
+import (
+	"slices"
+
+	"github.com/revkv/kv/store"
+)
+
+// A version is the format version of a segment. Each can hold the records of the lower ones.
+type version int
+
+const (
+	versionBase       version = iota + 1
+	versionExtended           // headers and foreign keys
+	versionCompressed         // compressed values
+)
+
+// versionFor returns the version that a record needs.
+func versionFor(rec *store.Record, compressed bool) version {
+	switch {
+	case compressed:
+		return versionCompressed
+	case rec.Operation != rec.Operation.Kind():
+		return versionExtended
+	}
+	return versionBase
+}
+
+// versionForAppend returns the version that an append needs. blocks is the result of Log.compress.
+func versionForAppend(recs []store.Record, blocks [][]byte) version {
+	if slices.ContainsFunc(blocks, func(block []byte) bool { return block != nil }) {
+		return versionCompressed
+	}
+	needed := versionBase
+	for i := range recs {
+		needed = max(needed, versionFor(&recs[i], false))
+	}
+	return needed
+}
+
+func (s *segment) version() version {
+	switch {
+	case s.Compressed:
+		return versionCompressed
+	case s.Extended:
+		return versionExtended
+	}
+	return versionBase
+}
+
+// raiseVersion rewrites the header of a segment that no manifest lists, unless its version is at
+// least v. After an error the caller removes the segment.
+func (s *segment) raiseVersion(v version) error {
+	if s.version() >= v {
+		return nil
+	}
+	s.Extended = v >= versionExtended
+	s.Compressed = v >= versionCompressed
+	_, err := s.file.WriteAt(s.Encode(), 0)
+	return err
+}
+
+// successorVersion returns the version with which the segment after s starts. It anticipates
+// records like those of s, each of which would otherwise start yet another segment. Compression is
+// anticipated only as long as it is used.
+func (s *segment) successorVersion(f form) version {
+	if s.Compressed && (f == formRaw || s.saved.total == 0) {
+		return versionBase
+	}
+	return s.version()
+}
