@@ -5,8 +5,10 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -26,11 +28,15 @@ var update = flag.Bool("update", false, "rewrite the directories of the newest v
 // The directories in testdata were written by the release that introduced a version of the format. The file
 // next to each one has the exports of its buckets. All later releases must read the same data.
 const (
-	newestGolden = "testdata/v2"
-	goldenBackup = newestGolden + "/backup.tar"
+	newestGolden = "testdata/v3"
+	goldenBackup = "/backup.tar"
 )
 
-var golden = []string{"testdata/v1/closed", "testdata/v1/crashed", newestGolden + "/closed", newestGolden + "/crashed"}
+var golden = []string{
+	"testdata/v1/closed", "testdata/v1/crashed",
+	"testdata/v2/closed", "testdata/v2/crashed",
+	newestGolden + "/closed", newestGolden + "/crashed",
+}
 
 func TestGolden(t *testing.T) {
 	if *update {
@@ -63,16 +69,17 @@ func TestGolden(t *testing.T) {
 	}
 }
 
-// A backup of the newest version can be restored by all later releases.
+// A backup can be restored by all later releases.
 func TestGoldenBackup(t *testing.T) {
-	file, err := os.Open(goldenBackup)
-	require.NoError(t, err)
-	defer func() { require.NoError(t, file.Close()) }()
-	dir := t.TempDir()
-	require.NoError(t, kv.Restore(t.Context(), file, dir))
-	want, err := os.ReadFile(newestGolden + "/closed.jsonl")
-	require.NoError(t, err)
-	require.Equal(t, string(want), exported(t, must(kv.OpenReadOnly(dir))))
+	for _, version := range []string{"testdata/v2", newestGolden} {
+		backup, err := os.ReadFile(version + goldenBackup)
+		require.NoError(t, err)
+		dir := t.TempDir()
+		require.NoError(t, kv.Restore(t.Context(), bytes.NewReader(backup), dir))
+		want, err := os.ReadFile(version + "/closed.jsonl")
+		require.NoError(t, err)
+		require.Equal(t, string(want), exported(t, must(kv.OpenReadOnly(dir))))
+	}
 }
 
 // exported exports all buckets of a database and closes it.
@@ -126,7 +133,7 @@ func writeGoldenBackup(t *testing.T) {
 	db := must(kv.OpenReadOnly(newestGolden + "/closed"))
 	var backup bytes.Buffer
 	require.NoError(t, db.Backup(t.Context(), &backup))
-	require.NoError(t, os.WriteFile(goldenBackup, backup.Bytes(), 0o666))
+	require.NoError(t, os.WriteFile(newestGolden+goldenBackup, backup.Bytes(), 0o666))
 	require.NoError(t, db.Close())
 }
 
@@ -192,7 +199,27 @@ func fillGolden(t *testing.T, disk *crashfs.FS) {
 	must(leases.PutString(ctx, "older", "newer"))
 	sessions := must(db.CreateBucket(ctx, kv.Config{Bucket: "sessions", TTL: time.Hour}))
 	must(sessions.PutString(ctx, "expired", "since 2000"))
+	fillCompressed(t, db)
 	require.NoError(t, db.Close())
+}
+
+// fillCompressed creates a bucket whose values need every kind of element of S2.
+func fillCompressed(t *testing.T, db *kv.DB) {
+	ctx := t.Context()
+	b := must(db.CreateBucket(ctx, kv.Config{Bucket: "compressed", History: 2}))
+	text := strings.Repeat(`{"item":"lamp","count":1},`, 4)
+	must(b.PutString(ctx, "before", text))
+	must(db.UpdateBucket(ctx, kv.Config{Bucket: "compressed", History: 2, Compression: true}))
+	noise := make([]byte, 300)
+	must(rand.NewChaCha8([32]byte{}).Read(noise))
+	must(b.Put(ctx, "noise", noise))
+	must(b.Put(ctx, "far", slices.Concat(noise, make([]byte, 70_000), noise)))
+	for _, n := range []int{40, 200, 3000} {
+		must(b.Put(ctx, fmt.Sprint("run.", n), slices.Concat(noise[:70], make([]byte, n), noise[:70])))
+	}
+	must(b.PutString(ctx, "short", "raw"))
+	must(b.PutString(ctx, "user:1", text, kv.AnyKey(), kv.KeyTTL(centuries), kv.Headers(map[string][]string{"trace": {text}})))
+	must(b.Delete(ctx, "short", kv.Headers(map[string][]string{"reason": {text}})))
 }
 
 // crashGolden returns the state after a crash during an append, an import and the removal of a
@@ -209,6 +236,7 @@ func crashGolden(t *testing.T, disk *crashfs.FS) (crashed *crashfs.FS) {
 	for i := range 5 {
 		must(orders.PutString(ctx, fmt.Sprint("order.", i), "after the last opening"))
 	}
+	must(must(db.Bucket(ctx, "compressed")).PutString(ctx, "active", strings.Repeat("in an active segment ", 5)))
 	var text bytes.Buffer
 	require.NoError(t, orders.Export(ctx, &text))
 	header := must(text.ReadString('\n'))
