@@ -17,10 +17,10 @@ import (
 )
 
 // TestCopies runs random operations on a database that is replaced by a copy at each reopen. The
-// copies must answer like the model.
+// copies must answer like the model. Every second run has compression.
 func TestCopies(t *testing.T) {
 	const copyEvery = 20 // operations
-	methods := map[string]opener{
+	methods := map[string]func(t testing.TB, compress bool) kvtest.Place{
 		"export and import":  copyByExport,
 		"backup and restore": copyByBackup,
 		"repair":             copyByRepair,
@@ -29,12 +29,13 @@ func TestCopies(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			for i := range max(*runs/10, 1) {
 				seed := *seed + uint64(i)
-				ops := randomOps(seed, 100, Profile{})
+				compress := i%2 == 1
+				ops := randomOps(seed, 100, Profile{Values: i % 2 * largeValues})
 				reopen := kvtest.Op{Do: "reopen", For: time.Duration(i%3) * time.Second}
 				for at := copyEvery; at < len(ops); at += copyEvery {
 					ops = slices.Insert(ops, at, reopen)
 				}
-				requireLikeModel(t, seed, open, ops)
+				requireLikeModel(t, seed, func(t testing.TB) kvtest.Place { return open(t, compress) }, ops)
 			}
 		})
 	}
@@ -42,7 +43,7 @@ func TestCopies(t *testing.T) {
 
 // A copier saves its database before each reopen.
 type copier struct {
-	*kvtest.Engine
+	filePlace
 	save func(db *kv.DB)
 }
 
@@ -50,11 +51,11 @@ func (p copier) Do(op kvtest.Op) string {
 	if op.Do == "reopen" {
 		p.save(p.DB())
 	}
-	return p.Engine.Do(op)
+	return p.filePlace.Do(op)
 }
 
 // copyByExport exports all buckets, and imports them into each kind of store in turn.
-func copyByExport(t testing.TB) kvtest.Place {
+func copyByExport(t testing.TB, compress bool) kvtest.Place {
 	var exports []*bytes.Buffer
 	save := func(db *kv.DB) {
 		names, err := db.BucketNames(t.Context())
@@ -84,11 +85,11 @@ func copyByExport(t testing.TB) kvtest.Place {
 		}
 		return db, nil
 	}
-	return copier{Engine: openEngine(t, open), save: save}
+	return copier{filePlace{openEngine(t, open), compress}, save}
 }
 
 // copyByBackup restores a backup on a new disk.
-func copyByBackup(t testing.TB) kvtest.Place {
+func copyByBackup(t testing.TB, compress bool) kvtest.Place {
 	var archive bytes.Buffer
 	save := func(db *kv.DB) { require.NoError(t, db.Backup(t.Context(), &archive)) }
 	open := func() (*kv.DB, error) {
@@ -99,14 +100,14 @@ func copyByBackup(t testing.TB) kvtest.Place {
 		}
 		return kv.Open("db", kv.FileSystem(disk), kv.SegmentSize(minSegmentSize))
 	}
-	return copier{Engine: openEngine(t, open), save: save}
+	return copier{filePlace{openEngine(t, open), compress}, save}
 }
 
 // copyByRepair repairs the intact directory into a new one.
-func copyByRepair(t testing.TB) kvtest.Place {
+func copyByRepair(t testing.TB, compress bool) kvtest.Place {
 	disk := crashfs.New()
 	generation := 0
-	return openEngine(t, func() (*kv.DB, error) {
+	open := func() (*kv.DB, error) {
 		previous := fmt.Sprint("db", generation)
 		generation++
 		dir := fmt.Sprint("db", generation)
@@ -116,5 +117,6 @@ func copyByRepair(t testing.TB) kvtest.Place {
 			require.NoError(t, report.Err())
 		}
 		return kv.Open(dir, kv.FileSystem(disk), kv.SegmentSize(minSegmentSize))
-	})
+	}
+	return filePlace{openEngine(t, open), compress}
 }

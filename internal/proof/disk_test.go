@@ -23,6 +23,8 @@ type syncPolicy struct {
 	weak   bool          // a power cut may lose the newest writes of each bucket
 	every  time.Duration // if not 0, writes that are older than this are durable
 	mapped bool          // files claim to be mapped, so that the store preallocates segments
+
+	compress bool // see filePlace
 }
 
 const syncInterval = 2 * time.Second
@@ -32,13 +34,17 @@ var syncPolicies = map[string]syncPolicy{
 	"every":  {option: kv.SyncEvery(syncInterval), weak: true, every: syncInterval},
 	"never":  {option: kv.SyncNever(), weak: true},
 	"mapped": {option: kv.SyncEvery(syncInterval), weak: true, every: syncInterval, mapped: true},
+
+	// Compression does not depend on the policy, so a strong and a weak one suffice.
+	"always compressed": {option: kv.SyncAlways(), compress: true},
+	"mapped compressed": {option: kv.SyncEvery(syncInterval), weak: true, every: syncInterval, mapped: true, compress: true},
 }
 
 // bubbleStart is the time at which every testing/synctest bubble begins.
 var bubbleStart = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
 
 // open opens a database with the policy. The caller closes it.
-func (p *syncPolicy) open(disk *crashfs.FS) (*kvtest.Engine, error) {
+func (p *syncPolicy) open(disk *crashfs.FS) (*filePlace, error) {
 	var fsys vfs.FS = disk
 	if p.mapped {
 		fsys = mappedFS{disk}
@@ -50,7 +56,7 @@ func (p *syncPolicy) open(disk *crashfs.FS) (*kvtest.Engine, error) {
 		return nil, err
 	}
 	place.Start = bubbleStart
-	return place, nil
+	return &filePlace{place, p.compress}, nil
 }
 
 // A mappedFS is a file system whose files only claim to be mapped. That is sufficient, because a
@@ -110,7 +116,7 @@ type diskRun struct {
 	recording
 	policy            syncPolicy
 	disk              *crashfs.FS
-	place             *kvtest.Engine
+	place             *filePlace
 	overlapCompaction bool // steps do not wait for compaction
 
 	mu     sync.Mutex // guards the fields below

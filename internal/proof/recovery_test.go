@@ -112,7 +112,7 @@ func (c *crash) checkContents(disk *crashfs.FS, powerCut bool) error {
 // checkRecovery is like checkContents, but continues to write. It then checks a second crash:
 // during Open, after Open, and after the writes.
 func (c *crash) checkRecovery(disk *crashfs.FS, powerCut bool, rng *rand.Rand) (err error) {
-	var p *kvtest.Engine
+	var p *filePlace
 	capture := func(crashfs.Call) []crashImage { return crashImages(disk, rng) }
 	duringOpen := sampleCalls(disk, 1, rng, capture, func() { p, err = c.policy.open(disk) })
 	if err != nil {

@@ -223,7 +223,10 @@ func archiveOf(t testing.TB, members ...member) []byte {
 func smallBackup(t testing.TB) ([]byte, map[string]state) {
 	t.Helper()
 	b := newBucket(t, filestore.Options{Sync: filestore.SyncNever()})
-	b.overwrite(2, 2, 250)
+	b.compress(true)
+	b.put(250)
+	b.compress(false)
+	b.put(250)
 	return backup(t, b.backend), mustRead(t, "db", filestore.Options{FS: b.opts.FS, ReadOnly: true})
 }
 

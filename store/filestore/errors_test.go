@@ -159,6 +159,7 @@ func TestEachCallFails(t *testing.T) {
 		fail func(disk *crashfs.FS, n int)
 	}{
 		{"once", filestore.SyncAlways(), func(disk *crashfs.FS, n int) { disk.Fail(n, syscall.EIO) }},
+		{"compressed", filestore.SyncAlways(), func(disk *crashfs.FS, n int) { disk.Fail(n, syscall.EIO) }},
 		{"short", filestore.SyncAlways(), func(disk *crashfs.FS, n int) { disk.FailShort(n, 50, syscall.ENOSPC) }},
 		{"forever", filestore.SyncAlways(), func(disk *crashfs.FS, n int) { disk.FailFrom(n, syscall.EIO) }},
 		{"unsynced", filestore.SyncNever(), func(disk *crashfs.FS, n int) { disk.Fail(n, syscall.EIO) }},
@@ -166,7 +167,7 @@ func TestEachCallFails(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			for n := 1 + i%stride(7); ; n += stride(7) {
-				r := &faultyRun{rng: rand.New(rand.NewPCG(1, uint64(n)))}
+				r := &faultyRun{rng: rand.New(rand.NewPCG(1, uint64(n))), compressed: c.name == "compressed"}
 				synctest.Test(t, func(t *testing.T) { r.run(t, c.sync, func(disk *crashfs.FS) { c.fail(disk, disk.Calls()+n) }) })
 				if r.calls < n {
 					break
@@ -183,6 +184,8 @@ type faultyRun struct {
 	calls  int                       // since the fault was set
 	states []map[uint64]store.Record // after each append
 	acked  int                       // index of the last acknowledged state
+
+	compressed bool // compression is turned on before the fault
 }
 
 func (r *faultyRun) run(t *testing.T, sync filestore.SyncPolicy, fault func(disk *crashfs.FS)) {
@@ -191,6 +194,7 @@ func (r *faultyRun) run(t *testing.T, sync filestore.SyncPolicy, fault func(disk
 	r.bucket = newBucket(t, filestore.Options{FS: disk, Sync: sync})
 	r.overwrite(5, 5, 100)
 	r.reopen()
+	r.compress(r.compressed)
 	fault(disk)
 	r.calls = -disk.Calls()
 	r.states = append(r.states, maps.Clone(r.want))

@@ -194,6 +194,8 @@ func checkSize(b *bucket) {
 			require.NoError(b, b.backend.Configure("b", make([]byte, rng.IntN(500))))
 		case 4:
 			b.reopen()
+		case 5:
+			b.compress(rng.IntN(2) == 0)
 		default:
 			b.replace(rng, 10, 300)
 		}
