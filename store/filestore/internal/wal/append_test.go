@@ -3,6 +3,7 @@ package wal
 import (
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -37,4 +38,26 @@ func TestAppenderRotates(t *testing.T) {
 			require.Equal(t, valueOf(revision), value)
 		}
 	})
+}
+
+// Otherwise a live reader could get a manifest without an overwritten record, and a position before
+// its successor.
+func TestPositionMovesBeforeCompactionSeesTombstones(t *testing.T) {
+	set := newTestSet(t)
+	set.env.SyncInterval = 0
+	a := newAppender(set, newCompaction(set, func() error { return nil }))
+	require.NoError(t, a.append(recordsOf(1), nil, nil))
+	end := a.writer.pending.end
+
+	set.mu.Lock() // publish needs it to apply tombstones
+	published := make(chan bool, 1)
+	go func() { published <- a.publish() }()
+	require.Eventually(t, func() bool {
+		publisher := &set.dir.publisher
+		publisher.mu.Lock()
+		defer publisher.mu.Unlock()
+		return publisher.end == end
+	}, time.Minute, time.Millisecond)
+	set.mu.Unlock()
+	require.True(t, <-published)
 }

@@ -54,6 +54,13 @@ func (p *progressPublisher) moveTo(active *segment, synced bool) {
 	}
 }
 
+// commit sets the end of the synced frames of the active segment, for the next announcement.
+func (p *progressPublisher) commit(end int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.end = end
+}
+
 // announceManifest tells readers that the manifest was replaced.
 func (p *progressPublisher) announceManifest() {
 	if p.file == nil {
