@@ -21,6 +21,7 @@ import (
 
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore"
+	"github.com/revkv/kv/store/filestore/format"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 
@@ -120,8 +121,15 @@ func TestBackupOfOneMoment(t *testing.T) {
 				copied := crashfs.New()
 				require.NoError(t, restore(t, copied, archive.Bytes()))
 				require.Equal(t, want, mustRead(t, "db", filestore.Options{FS: copied}))
+				// Depending on the order of its steps, compaction can keep a segment for its tombstones.
+				m := must(format.ParseManifest("manifest", must(disk.ReadFile("db/1-b/"+format.ManifestName))))
+				for _, listed := range m.Segments {
+					delete(before, filepath.Join("db", "1-b", format.SegmentName(listed.Number)))
+				}
+				maps.DeleteFunc(before, func(file string, _ int64) bool { return !strings.Contains(file, "1-b") })
+				require.NotEmpty(t, before)
 				for file := range before {
-					require.False(t, strings.Contains(file, "1-b") && segments(t, disk, "db")[file] > 0, "%s is not needed any more", file)
+					require.NotContains(t, segments(t, disk, "db"), file, "it is not needed any more")
 				}
 			}
 			b.reopen()
