@@ -21,6 +21,7 @@ import (
 
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore"
+	"github.com/revkv/kv/store/filestore/format"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 
@@ -120,8 +121,15 @@ func TestBackupOfOneMoment(t *testing.T) {
 				copied := crashfs.New()
 				require.NoError(t, restore(t, copied, archive.Bytes()))
 				require.Equal(t, want, mustRead(t, "db", filestore.Options{FS: copied}))
+				// Depending on the order of its steps, compaction can keep a segment for its tombstones.
+				m := must(format.ParseManifest("manifest", must(disk.ReadFile("db/1-b/"+format.ManifestName))))
+				for _, listed := range m.Segments {
+					delete(before, filepath.Join("db", "1-b", format.SegmentName(listed.Number)))
+				}
+				maps.DeleteFunc(before, func(file string, _ int64) bool { return !strings.Contains(file, "1-b") })
+				require.NotEmpty(t, before)
 				for file := range before {
-					require.False(t, strings.Contains(file, "1-b") && segments(t, disk, "db")[file] > 0, "%s is not needed any more", file)
+					require.NotContains(t, segments(t, disk, "db"), file, "it is not needed any more")
 				}
 			}
 			b.reopen()
@@ -223,7 +231,10 @@ func archiveOf(t testing.TB, members ...member) []byte {
 func smallBackup(t testing.TB) ([]byte, map[string]state) {
 	t.Helper()
 	b := newBucket(t, filestore.Options{Sync: filestore.SyncNever()})
-	b.overwrite(2, 2, 250)
+	b.compress(true)
+	b.put(250)
+	b.compress(false)
+	b.put(250)
 	return backup(t, b.backend), mustRead(t, "db", filestore.Options{FS: b.opts.FS, ReadOnly: true})
 }
 

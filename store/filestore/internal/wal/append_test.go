@@ -3,6 +3,7 @@ package wal
 import (
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -17,7 +18,7 @@ func TestAppenderRotates(t *testing.T) {
 		a := newAppender(set, newCompaction(set, func() error { return nil }))
 		const records = 100
 		for revision := uint64(1); revision <= records; revision++ {
-			require.NoError(t, a.append(recordsOf(revision), nil))
+			require.NoError(t, a.append(recordsOf(revision), nil, nil))
 			_, err := set.readers.Value(revision)
 			require.ErrorIs(t, err, store.ErrNotFound, "before it is published")
 			require.True(t, a.publish())
@@ -25,7 +26,7 @@ func TestAppenderRotates(t *testing.T) {
 			synctest.Wait()
 		}
 		require.False(t, a.publish())
-		require.ErrorIs(t, a.append(recordsOf(records), nil), store.ErrOrder)
+		require.ErrorIs(t, a.append(recordsOf(records), nil, nil), store.ErrOrder)
 
 		m, err := bucketdir.ReadManifest(set.env.FS, set.dir.path)
 		require.NoError(t, err)
@@ -37,4 +38,26 @@ func TestAppenderRotates(t *testing.T) {
 			require.Equal(t, valueOf(revision), value)
 		}
 	})
+}
+
+// Otherwise a live reader could get a manifest without an overwritten record, and a position before
+// its successor.
+func TestPositionMovesBeforeCompactionSeesTombstones(t *testing.T) {
+	set := newTestSet(t)
+	set.env.SyncInterval = 0
+	a := newAppender(set, newCompaction(set, func() error { return nil }))
+	require.NoError(t, a.append(recordsOf(1), nil, nil))
+	end := a.writer.pending.end
+
+	set.mu.Lock() // publish needs it to apply tombstones
+	published := make(chan bool, 1)
+	go func() { published <- a.publish() }()
+	require.Eventually(t, func() bool {
+		publisher := &set.dir.publisher
+		publisher.mu.Lock()
+		defer publisher.mu.Unlock()
+		return publisher.end == end
+	}, time.Minute, time.Millisecond)
+	set.mu.Unlock()
+	require.True(t, <-published)
 }
