@@ -1,0 +1,167 @@
+package cluster
+
+import (
+	"flag"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/natskv/natstest/internal/loopback"
+)
+
+var rounds = flag.Int("rounds", 1, "how often TestHistories injects each fault")
+
+// outage is how long a fault lasts that no client can work around. It exceeds the time for which a
+// commit awaits its response.
+const outage = 1500 * time.Millisecond
+
+// A fault disturbs a run, and returns when the servers and links work again.
+type fault struct {
+	name   string
+	inject func(*run)
+	slow   bool // it needs -long
+}
+
+var faults = []fault{
+	{name: "step-downs", inject: stepDowns},
+	{name: "slow-member", inject: slowMember},
+	{name: "killed-leader", inject: killLeader},
+	{name: "isolated-leader", inject: isolateLeader},
+	{name: "lost-messages", inject: loseMessages},
+	{name: "isolated-member", inject: isolateMember, slow: true},
+	{name: "one-way-leader", inject: deafenLeader, slow: true},
+	{name: "restart", inject: restartUnanswered, slow: true},
+}
+
+// TestHistories records the calls of four databases and a plain client during each fault, and checks
+// them. With -short it injects only the first fault, for the race detector.
+func TestHistories(t *testing.T) {
+	t.Parallel()
+	c := startServers(t, 3)
+	for round := range uint64(*rounds) {
+		seed := *seed + round
+		for i, f := range faults {
+			if f.slow && !*long || i > 0 && testing.Short() {
+				continue
+			}
+			passed := t.Run(fmt.Sprintf("%s/seed=%d", f.name, seed), func(t *testing.T) {
+				cfg := kv.Config{Bucket: fmt.Sprint(f.name, seed)}
+				if seed%3 == 2 {
+					cfg.History = 4
+				}
+				r := startRun(t, c, cfg, seed*uint64(len(faults))+uint64(i))
+				r.awaitProgress(r.sites...)
+				f.inject(r)
+				r.awaitProgress(r.sites...)
+				r.check()
+				c.deleteBucket(t, cfg.Bucket)
+			})
+			if !passed {
+				return // the fault may still be in effect
+			}
+		}
+	}
+}
+
+// sitesWithout returns the sites that are bound to another server than the given one.
+func (r *run) sitesWithout(server int) []*site {
+	return slices.Delete(slices.Clone(r.sites[:len(r.Nodes)]), server, server+1)
+}
+
+// member returns a server that does not lead the bucket.
+func (r *run) member() int {
+	return (r.leader(r.t, r.bucket) + 1 + r.random.IntN(len(r.Nodes)-1)) % len(r.Nodes)
+}
+
+// heal ends a partition. The held traffic of each link arrives late, or is lost with its connection.
+func (r *run) heal(links []*loopback.Link) {
+	for _, link := range links {
+		if r.random.IntN(2) == 0 {
+			link.Release()
+		} else {
+			link.Sever()
+		}
+	}
+}
+
+func stepDowns(r *run) {
+	for range 2 {
+		r.stepDown(r.bucket)
+		r.awaitProgress(r.sites...)
+	}
+}
+
+// slowMember makes one server lag, which still serves consumers and direct gets.
+func slowMember(r *run) {
+	const latency = 25 * time.Millisecond
+	member := r.member()
+	for _, link := range r.Routes(r.Nodes[member]) {
+		link.Delay(latency)
+	}
+	r.awaitProgress(r.sites...)
+	r.spreadLatencies()
+}
+
+func killLeader(r *run) {
+	leader := r.leader(r.t, r.bucket)
+	r.Nodes[leader].Kill()
+	r.awaitProgress(r.sitesWithout(leader)...)
+	require.NoError(r.t, r.Nodes[leader].Start(patient(r.t)))
+}
+
+// isolate cuts a server off from the others, until these have made progress. Its clients still reach it.
+func (r *run) isolate(server int, directions ...loopback.Direction) {
+	routes := r.Routes(r.Nodes[server])
+	for _, link := range routes {
+		link.Hold(directions...)
+	}
+	r.awaitProgress(r.sitesWithout(server)...)
+	r.heal(routes)
+}
+
+// isolateLeader leaves a deposed leader that still considers itself the leader.
+func isolateLeader(r *run) { r.isolate(r.leader(r.t, r.bucket), loopback.Requests, loopback.Responses) }
+
+func isolateMember(r *run) { r.isolate(r.member(), loopback.Requests, loopback.Responses) }
+
+// deafenLeader holds one direction of each route of the leader.
+func deafenLeader(r *run) {
+	routes := r.Routes(r.Nodes[r.leader(r.t, r.bucket)])
+	for _, link := range routes {
+		link.Hold(loopback.Direction(r.random.IntN(2)))
+	}
+	time.Sleep(4 * outage)
+	r.heal(routes)
+}
+
+// loseMessages interrupts the requests or the responses of each database that has a link.
+func loseMessages(r *run) {
+	for round := range 2 {
+		var links []*loopback.Link
+		for i, s := range r.sites[:len(r.Nodes)] {
+			s.link.Hold(loopback.Direction((round + i) % 2))
+			links = append(links, s.link)
+		}
+		time.Sleep(outage)
+		r.heal(links)
+		r.awaitProgress(r.sites...)
+	}
+}
+
+// restartUnanswered loses responses, and then restarts all servers. They forget the IDs of the
+// unanswered commits that other clients have overwritten.
+func restartUnanswered(r *run) {
+	bound, roaming := r.sites[:len(r.Nodes)], r.sites[len(r.Nodes)]
+	for _, s := range bound {
+		s.link.Hold(loopback.Responses)
+	}
+	r.awaitProgress(roaming)
+	r.restart(r.t)
+	for _, s := range bound {
+		s.link.Sever()
+	}
+}

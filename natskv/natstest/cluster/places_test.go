@@ -1,0 +1,87 @@
+package cluster
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats-server/v2/server/ats"
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/kvtest"
+)
+
+// The specification and the model run in two places. A server in a synctest bubble has an exact
+// clock, so it runs everything. Three server processes run what does not depend on time.
+
+// newEngine returns a place whose operation reopen makes new copies.
+func newEngine(t testing.TB, js jetstream.JetStream) *kvtest.Engine {
+	e, err := kvtest.OpenEngine(func() (*kv.DB, error) { return open(t, js), nil })
+	require.NoError(t, err)
+	return e
+}
+
+// inBubble returns a place on a new server in this process. It is called in a synctest bubble.
+func inBubble(t testing.TB) *kvtest.Engine { return newEngine(t, connectInBubble(t, startInBubble(t))) }
+
+func startInBubble(t testing.TB) *server.Server {
+	time.Sleep(time.Until(time.Unix(0, ats.AccessTime()))) // a bubble begins in the year 2000
+	s, err := server.NewServer(&server.Options{JetStream: true, StoreDir: t.TempDir(), DontListen: true, NoLog: true, NoSigs: true})
+	require.NoError(t, err)
+	s.Start()
+	t.Cleanup(func() {
+		s.Shutdown()
+		s.WaitForShutdown()
+	})
+	require.True(t, s.ReadyForConnections(patience), "the server does not start")
+	return s
+}
+
+func connectInBubble(t testing.TB, s *server.Server) jetstream.JetStream {
+	nc, err := nats.Connect("", nats.InProcessServer(s))
+	require.NoError(t, err)
+	t.Cleanup(nc.Close)
+	js, err := jetstream.New(nc)
+	require.NoError(t, err)
+	return memoryStreams{js}
+}
+
+// memoryStreams creates streams in memory, because files expire by the clock outside the bubble.
+type memoryStreams struct{ jetstream.JetStream }
+
+func (js memoryStreams) CreateStream(ctx context.Context, cfg jetstream.StreamConfig) (jetstream.Stream, error) {
+	cfg.Storage = jetstream.MemoryStorage
+	return js.JetStream.CreateStream(ctx, cfg)
+}
+
+// emptyPlace deletes all buckets, and returns a place.
+func (c *network) emptyPlace(t testing.TB) *kvtest.Engine {
+	var names []string
+	eventually(t, func(ctx context.Context) error {
+		names = nil
+		streams := c.js.StreamNames(ctx)
+		for name := range streams.Name() {
+			names = append(names, strings.TrimPrefix(name, "KV_"))
+		}
+		return streams.Err()
+	})
+	for _, name := range names {
+		c.deleteBucket(t, name)
+	}
+	return newEngine(t, c.js)
+}
+
+// dependsOnTime reports whether the result of an operation, or of later ones, depends on the clock.
+func dependsOnTime(op kvtest.Op) bool {
+	for _, write := range op.Batch {
+		if dependsOnTime(write) {
+			return true
+		}
+	}
+	return op.For > 0 || op.TTL > 0 || op.MarkerTTL > 0 || op.Details
+}
