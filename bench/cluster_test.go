@@ -1,0 +1,295 @@
+package bench
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"net/url"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/natskv"
+)
+
+// In these benchmarks, "kv" is natskv.OpenCluster, and "nats-server" is the plain client. Each has a
+// bucket of its own on the same three servers, and is connected to the bucket's leader over TCP.
+
+const (
+	clusterSize = 3
+	clusterKeys = 1000
+)
+
+// A cluster is servers in this process, with a client of the first one.
+type cluster struct {
+	servers []*server.Server
+	js      jetstream.JetStream
+}
+
+func startCluster(b *testing.B) *cluster {
+	// The first server needs a route before any other one has a port, so it gets one that leads nowhere.
+	nowhere, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(b, err)
+	b.Cleanup(func() { _ = nowhere.Close() })
+	c := new(cluster)
+	for route := nowhere.Addr(); len(c.servers) < clusterSize; route = c.servers[0].ClusterAddr() {
+		s, err := server.NewServer(&server.Options{
+			ServerName: fmt.Sprint("n", len(c.servers)), Host: "127.0.0.1", Port: server.RANDOM_PORT,
+			JetStream: true, StoreDir: b.TempDir(), NoLog: true, NoSigs: true,
+			Cluster: server.ClusterOpts{Name: "bench", Host: "127.0.0.1", Port: server.RANDOM_PORT},
+			Routes:  []*url.URL{{Scheme: "nats", Host: route.String()}},
+		})
+		require.NoError(b, err)
+		s.Start()
+		b.Cleanup(func() {
+			s.Shutdown()
+			s.WaitForShutdown()
+		})
+		require.True(b, s.ReadyForConnections(serverTimeout), "nats-server does not start")
+		c.servers = append(c.servers, s)
+	}
+	leadsAll := func(s *server.Server) bool { return len(s.JetStreamClusterPeers()) == clusterSize }
+	awaitCluster(b, "the servers form a cluster", func() bool { return slices.ContainsFunc(c.servers, leadsAll) })
+	conn, err := nats.Connect(c.servers[0].ClientURL(), nats.Timeout(serverTimeout))
+	require.NoError(b, err)
+	b.Cleanup(conn.Close)
+	c.js, err = jetstream.New(conn, jetstream.WithDefaultTimeout(serverTimeout))
+	require.NoError(b, err)
+	return c
+}
+
+func awaitCluster(b *testing.B, what string, holds func() bool) {
+	require.Eventually(b, holds, 3*serverTimeout, 50*time.Millisecond, what)
+}
+
+func (c *cluster) open(b *testing.B) *kv.DB {
+	db, err := natskv.OpenCluster(b.Context(), c.js)
+	require.NoError(b, err)
+	return db
+}
+
+// create creates a bucket that the first server leads, and fills it with version 0 of the data.
+func (c *cluster) create(b *testing.B, name string, data *dataset) {
+	db := c.open(b)
+	bucket, err := db.CreateBucket(b.Context(), kv.Config{Bucket: name})
+	require.NoError(b, err)
+	loadBucket(b, bucket, data)
+	require.NoError(b, db.Close())
+	awaitCluster(b, "the first server leads", func() bool {
+		if c.servers[0].JetStreamIsStreamLeader(server.DEFAULT_GLOBAL_ACCOUNT, "KV_"+name) {
+			return true
+		}
+		request := []byte(`{"placement":{"preferred":"n0"}}`)
+		_, _ = c.js.Conn().Request("$JS.API.STREAM.LEADER.STEPDOWN.KV_"+name, request, time.Second) // checked above
+		return false
+	})
+	awaitCluster(b, "the leader accepts writes", func() bool {
+		ctx, cancel := context.WithTimeout(b.Context(), time.Second)
+		defer cancel()
+		_, err := c.js.Publish(ctx, "$KV."+name+"."+data.keys[0], data.value(0, 0))
+		return err == nil
+	})
+}
+
+func loadBucket(b *testing.B, bucket *kv.Bucket, data *dataset) {
+	_, err := bucket.Load(b.Context(), func(yield func(string, []byte) bool) {
+		for i, key := range data.keys {
+			if !yield(key, data.value(i, 0)) {
+				return
+			}
+		}
+	})
+	require.NoError(b, err)
+}
+
+// clusterCalls are the calls of one engine.
+type clusterCalls struct {
+	get  func(key string) ([]byte, error)
+	put  func(key string, value []byte) error
+	swap func(key, other string) error // exchanges two values
+}
+
+func bucketCalls(ctx context.Context, bucket *kv.Bucket) clusterCalls {
+	return clusterCalls{
+		get: func(key string) ([]byte, error) {
+			e, err := bucket.Get(ctx, key)
+			return e.Value, err
+		},
+		put: func(key string, value []byte) error {
+			_, err := bucket.Put(ctx, key, value)
+			return err
+		},
+		swap: func(key, other string) error {
+			_, err := bucket.Transact(ctx, func(tx *kv.Tx) error {
+				first, err := tx.Get(key)
+				if err != nil {
+					return err
+				}
+				second, err := tx.Get(other)
+				if err != nil {
+					return err
+				}
+				if err := tx.Put(key, second.Value); err != nil {
+					return err
+				}
+				return tx.Put(other, first.Value)
+			})
+			return err
+		},
+	}
+}
+
+// plainCalls has no transactions: its swap is two reads and two conditional writes, and is not atomic.
+func plainCalls(ctx context.Context, bucket jetstream.KeyValue) clusterCalls {
+	return clusterCalls{
+		get: func(key string) ([]byte, error) {
+			e, err := bucket.Get(ctx, key)
+			if err != nil {
+				return nil, err
+			}
+			return e.Value(), nil
+		},
+		put: func(key string, value []byte) error {
+			_, err := bucket.Put(ctx, key, value)
+			return err
+		},
+		swap: func(key, other string) error {
+			first, err := bucket.Get(ctx, key)
+			if err != nil {
+				return err
+			}
+			second, err := bucket.Get(ctx, other)
+			if err != nil {
+				return err
+			}
+			if _, err := bucket.Update(ctx, key, second.Value(), first.Revision()); err != nil {
+				return err
+			}
+			_, err = bucket.Update(ctx, other, first.Value(), second.Revision())
+			return err
+		},
+	}
+}
+
+// calls returns the calls of an engine on a new bucket with the data.
+func (c *cluster) calls(b *testing.B, engine string, data *dataset) clusterCalls {
+	ctx := b.Context()
+	if engine == "memory" {
+		bucket, err := kv.New().CreateBucket(ctx, kv.Config{Bucket: engine})
+		require.NoError(b, err)
+		loadBucket(b, bucket, data)
+		return bucketCalls(ctx, bucket)
+	}
+	c.create(b, engine, data)
+	b.Cleanup(func() { require.NoError(b, c.js.DeleteKeyValue(context.Background(), engine)) }) // for -count
+	if engine == "nats-server" {
+		bucket, err := c.js.KeyValue(ctx, engine)
+		require.NoError(b, err)
+		return plainCalls(ctx, bucket)
+	}
+	db := c.open(b)
+	b.Cleanup(func() { require.NoError(b, db.Close()) })
+	bucket, err := db.Bucket(ctx, engine)
+	require.NoError(b, err)
+	return bucketCalls(ctx, bucket)
+}
+
+// requireValues waits until each key has its value. Any server may answer a plain client, so its
+// reads can lag.
+func requireValues(b *testing.B, calls clusterCalls, keys []string, values [][]byte) {
+	for i, key := range keys {
+		hasValue := func() bool {
+			value, err := calls.get(key)
+			return err == nil && slices.Equal(value, values[i])
+		}
+		if !hasValue() {
+			awaitCluster(b, key+" has its value", hasValue)
+		}
+	}
+}
+
+// benchmarkCluster measures an operation, which keeps the expected values up to date.
+func benchmarkCluster(b *testing.B, engines []string, op func(calls clusterCalls, data *dataset, values [][]byte, n int) error) {
+	c, data := startCluster(b), newDataset(clusterKeys)
+	each(b, engines, func(b *testing.B, engine string) {
+		calls := c.calls(b, engine, data)
+		values := make([][]byte, clusterKeys)
+		for i := range values {
+			values[i] = data.value(i, 0)
+		}
+		requireValues(b, calls, data.keys, values)
+		for n := 0; b.Loop(); n++ {
+			if err := op(calls, data, values, n); err != nil {
+				b.Fatal(err)
+			}
+		}
+		requireValues(b, calls, data.keys, values)
+	})
+}
+
+func BenchmarkClusterGet(b *testing.B) {
+	benchmarkCluster(b, []string{"kv", "memory", "nats-server"}, func(calls clusterCalls, data *dataset, _ [][]byte, n int) error {
+		_, err := calls.get(data.key(n%clusterKeys, 0))
+		return err
+	})
+}
+
+func BenchmarkClusterPut(b *testing.B) {
+	benchmarkCluster(b, []string{"kv", "nats-server"}, func(calls clusterCalls, data *dataset, values [][]byte, n int) error {
+		i := n % clusterKeys
+		values[i] = data.value(i, uint32(n+1))
+		return calls.put(data.keys[i], values[i])
+	})
+}
+
+func BenchmarkClusterTransact(b *testing.B) {
+	benchmarkCluster(b, []string{"kv", "nats-server"}, func(calls clusterCalls, data *dataset, values [][]byte, n int) error {
+		i := 2 * n % clusterKeys
+		values[i], values[i+1] = values[i+1], values[i]
+		return calls.swap(data.keys[i], data.keys[i+1])
+	})
+}
+
+func BenchmarkClusterOpen(b *testing.B) {
+	c, data := startCluster(b), newDataset(size(100_000))
+	c.create(b, bucketName, data)
+	count := map[string]func(*testing.B) int{"kv": c.countCopied, "nats-server": c.countWatched}
+	each(b, []string{"kv", "nats-server"}, func(b *testing.B, engine string) {
+		for b.Loop() {
+			require.Equal(b, len(data.keys), count[engine](b))
+		}
+	})
+}
+
+// countCopied opens the bucket in a new database, and returns the number of its entries.
+func (c *cluster) countCopied(b *testing.B) int {
+	db := c.open(b)
+	bucket, err := db.Bucket(b.Context(), bucketName)
+	require.NoError(b, err)
+	status, err := bucket.Status(b.Context())
+	require.NoError(b, err)
+	require.NoError(b, db.Close())
+	return int(status.Values)
+}
+
+// countWatched receives the initial entries of a plain watcher, and returns their number.
+func (c *cluster) countWatched(b *testing.B) (n int) {
+	bucket, err := c.js.KeyValue(b.Context(), bucketName)
+	require.NoError(b, err)
+	w, err := bucket.WatchAll(b.Context())
+	require.NoError(b, err)
+	for e := range w.Updates() {
+		if e == nil {
+			break
+		}
+		n++
+	}
+	require.NoError(b, w.Stop())
+	return n
+}
