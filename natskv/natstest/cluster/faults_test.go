@@ -1,9 +1,11 @@
 package cluster
 
 import (
+	"context"
 	"flag"
 	"fmt"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -29,6 +31,7 @@ type fault struct {
 var faults = []fault{
 	{name: "step-downs", inject: stepDowns},
 	{name: "slow-member", inject: slowMember},
+	{name: "overwrites", inject: overwrite},
 	{name: "killed-leader", inject: killLeader},
 	{name: "isolated-leader", inject: isolateLeader},
 	{name: "lost-messages", inject: loseMessages},
@@ -104,6 +107,34 @@ func slowMember(r *run) {
 	}
 	r.awaitProgress(r.sites...)
 	r.spreadLatencies()
+}
+
+// overwrite has a plain client overwrite keys faster than consumers deliver them, so that copies
+// depend on tails. Additional readers sample the states of each copy.
+func overwrite(r *run) {
+	const writers, bursts, readersPerSite = 3, 60, 2
+	plain := plainBucket(r.t, r.js, r.bucket)
+	ctx, stop := context.WithCancel(patient(r.t))
+	var writing, reading sync.WaitGroup
+	for i := range writers {
+		c := r.newClient(fmt.Sprint("overwriter", i))
+		writing.Go(func() {
+			for range bursts {
+				_ = c.burstPlain(ctx, plain) // the history has the outcomes
+			}
+		})
+	}
+	for i := range readersPerSite * len(r.sites) {
+		c, b := r.newClient(fmt.Sprint("reader", i)), r.sites[i%len(r.sites)].bucket
+		reading.Go(func() {
+			for ctx.Err() == nil {
+				_ = c.transact(ctx, b, audit)
+			}
+		})
+	}
+	writing.Wait()
+	stop()
+	reading.Wait()
 }
 
 func killLeader(r *run) {

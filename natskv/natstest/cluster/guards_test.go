@@ -49,7 +49,7 @@ var removals = []removal{
 	},
 	{
 		guard: "messages-of-tails", pkg: "replica", function: "applier.insert", statement: "return true, nil",
-		test: "TestHistories/slow-member", violation: errNotASnapshot,
+		test: "TestHistories/overwrites", violation: errNotASnapshot,
 	},
 	{
 		guard: "proof-of-absence", pkg: "cluster", function: "delivery.isAbsent", statement: "return true",
@@ -57,7 +57,7 @@ var removals = []removal{
 	},
 	{
 		guard: "quorum-of-the-leader", pkg: "cluster", function: "isFromLeader", statement: "return true",
-		test: "TestDeposedLeaderConfirmsNoRead", violation: errNotSerializable,
+		test: "TestDeposedLeaderConfirmsNoRead/^isolated", violation: errNotSerializable,
 	},
 }
 

@@ -37,12 +37,13 @@ func startInBubble(t testing.TB) *server.Server {
 	t.Cleanup(func() {
 		s.Shutdown()
 		s.WaitForShutdown()
+		time.Sleep(time.Second) // for the goroutines of connections that are sleeping
 	})
 	require.True(t, s.ReadyForConnections(patience), "the server does not start")
 	return s
 }
 
-func connectInBubble(t testing.TB, s *server.Server) jetstream.JetStream {
+func connectInBubble(t testing.TB, s nats.InProcessConnProvider) jetstream.JetStream {
 	nc, err := nats.Connect("", nats.InProcessServer(s))
 	require.NoError(t, err)
 	t.Cleanup(nc.Close)

@@ -241,11 +241,19 @@ func (r *run) check() {
 	for _, s := range r.sites {
 		r.untilSuccess(s, audit)
 	}
-	last := r.info(r.t, r.bucket).State.LastSeq
+	last := r.lastRevision(r.t, r.bucket, r.history)
 	count := map[outcome]int{}
 	for _, c := range r.history.calls {
 		count[c.outcome]++
 	}
 	r.t.Logf("%d revisions; calls: %d succeeded, %d unknown, %d discarded", last, count[succeeded], count[unknown], count[discarded])
 	require.NoError(r.t, r.history.check(last))
+}
+
+// lastRevision ends a history with a write, and returns its revision. Unlike a stream info, that
+// cannot come from a deposed leader.
+func (c *network) lastRevision(t testing.TB, bucket string, h *history) uint64 {
+	plain, last := plainBucket(t, c.js, bucket), &client{name: "last", history: h}
+	eventually(t, func(ctx context.Context) error { return last.putPlain(ctx, plain, notes[0]) })
+	return h.calls[len(h.calls)-1].lastRevision()
 }

@@ -1,0 +1,119 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/natskv"
+	"github.com/revkv/kv/natskv/natstest/internal/loopback"
+)
+
+// A deposition replaces the leader of a quiet bucket, which still answers requests for a while.
+type deposition struct {
+	name string
+	// begin returns the links that it has disturbed. The server next must be able to write afterwards.
+	begin func(c *network, bucket string, leader, next *loopback.Node) []*loopback.Link
+}
+
+var depositions = []deposition{
+	{"isolated", func(c *network, _ string, leader, _ *loopback.Node) []*loopback.Link {
+		return hold(c.Routes(leader))
+	}},
+	// The third server votes for next, but the leader has heard from it a moment ago.
+	{"partly-isolated", func(c *network, _ string, leader, next *loopback.Node) []*loopback.Link {
+		c.delay(leader)
+		return hold(slices.DeleteFunc(c.Routes(leader), func(l *loopback.Link) bool { return !slices.Contains(c.Routes(next), l) }))
+	}},
+	// For ten seconds, the first leader of a stream answers even after it has stepped down.
+	{"stepped-down", func(c *network, bucket string, leader, _ *loopback.Node) []*loopback.Link {
+		c.stepDown(bucket)
+		c.delay(leader)
+		return nil
+	}},
+}
+
+func hold(links []*loopback.Link) []*loopback.Link {
+	for _, link := range links {
+		link.Hold(loopback.Requests, loopback.Responses)
+	}
+	return links
+}
+
+// delay makes a server lag.
+func (c *network) delay(n *loopback.Node) {
+	const latency = 50 * time.Millisecond
+	for _, link := range c.Routes(n) {
+		link.Delay(latency)
+	}
+}
+
+func TestDeposedLeaderConfirmsNoRead(t *testing.T) {
+	t.Parallel()
+	for _, d := range depositions {
+		t.Run(d.name, func(t *testing.T) {
+			t.Parallel()
+			d.test(t, startNetwork(t, 3))
+		})
+	}
+}
+
+func (d deposition) test(t *testing.T, c *network) {
+	const name, reads, readTimeout = "b", 3, 300 * time.Millisecond
+	h := newHistory()
+	writer, reader := &client{name: "writer", history: h}, &client{name: "reader", history: h, random: newRandom(0)}
+	b := ensureBucket(t, open(t, c.js), kv.Config{Bucket: name})
+	eventually(t, func(ctx context.Context) error { return writer.transact(ctx, b, fill) })
+	i := c.leader(t, name)
+	leader, next := c.Nodes[i], c.Nodes[(i+1)%len(c.Nodes)]
+	js, _ := connectOverLink(t, leader)
+	stale := ensureBucket(t, open(t, js, natskv.FreshReads()), kv.Config{Bucket: name})
+	js, _ = connectOverLink(t, next)
+	plain := plainBucket(t, js, name)
+
+	held := d.begin(c, name, leader, next)
+	for range reads {
+		writeSoon(t, writer, plain)
+		ctx, cancel := context.WithTimeout(t.Context(), readTimeout)
+		if err := reader.transact(ctx, stale, audit); !errors.Is(err, context.DeadlineExceeded) {
+			assert.NoError(t, err)
+		}
+		cancel()
+	}
+	for _, link := range held {
+		link.Sever()
+	}
+	eventually(t, func(ctx context.Context) error { return reader.transact(ctx, stale, audit) })
+	require.NoError(t, h.check(c.lastRevision(t, name, h)))
+}
+
+// writeSoon returns as soon as a write has succeeded. It starts attempts without waiting for earlier
+// ones, because a server ignores those that it receives during an election.
+func writeSoon(t *testing.T, c *client, b jetstream.KeyValue) {
+	const interval = 20 * time.Millisecond
+	errWritten := errors.New("written")
+	ctx, cancel := context.WithCancelCause(patient(t))
+	defer cancel(nil)
+	var attempts sync.WaitGroup
+	for ctx.Err() == nil {
+		attempts.Go(func() {
+			if c.putPlain(ctx, b, notes[0]) == nil {
+				cancel(errWritten)
+			}
+		})
+		select {
+		case <-ctx.Done():
+		case <-time.After(interval):
+		}
+	}
+	attempts.Wait()
+	require.ErrorIs(t, context.Cause(ctx), errWritten)
+}
