@@ -287,9 +287,11 @@ func (c *client) endPlain(call *call, revision uint64, err error) {
 }
 
 // plainTimeout is short, because a plain client does not notice that its request is lost.
-const plainTimeout = time.Second
+const plainTimeout = 2 * time.Second
 
 func (c *client) putPlain(ctx context.Context, b jetstream.KeyValue, key string) error {
+	ctx, cancel := context.WithTimeout(ctx, plainTimeout)
+	defer cancel()
 	call := c.history.begin(c.name)
 	call.writes = []version{{key: key, value: c.value(0)}}
 	revision, err := b.PutString(ctx, key, call.writes[0].value)
@@ -316,8 +318,6 @@ func (c *client) touchPlain(ctx context.Context, b jetstream.KeyValue) error {
 
 // burstPlain overwrites each note twice at once, so that consumers skip revisions.
 func (c *client) burstPlain(ctx context.Context, b jetstream.KeyValue) error {
-	ctx, cancel := context.WithTimeout(ctx, plainTimeout)
-	defer cancel()
 	keys := slices.Concat(notes, notes)
 	errs := make([]error, len(keys))
 	var running sync.WaitGroup

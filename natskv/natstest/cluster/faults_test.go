@@ -112,15 +112,16 @@ func slowMember(r *run) {
 // overwrite has a plain client overwrite keys faster than consumers deliver them, so that copies
 // depend on tails. Additional readers sample the states of each copy.
 func overwrite(r *run) {
-	const writers, bursts, readersPerSite = 3, 60, 2
+	const writers, writes, readersPerSite = 12, 60, 2
+	r.setLatency(0)
 	plain := plainBucket(r.t, r.js, r.bucket)
 	ctx, stop := context.WithCancel(patient(r.t))
 	var writing, reading sync.WaitGroup
 	for i := range writers {
 		c := r.newClient(fmt.Sprint("overwriter", i))
 		writing.Go(func() {
-			for range bursts {
-				_ = c.burstPlain(ctx, plain) // the history has the outcomes
+			for range writes {
+				_ = c.putPlain(ctx, plain, c.pick(notes)) // the history has the outcome
 			}
 		})
 	}

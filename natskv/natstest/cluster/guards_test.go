@@ -48,8 +48,9 @@ var removals = []removal{
 		test:      "TestHistories/slow-member", violation: errNotSerializable,
 	},
 	{
-		guard: "messages-of-tails", pkg: "replica", function: "applier.insert", statement: "return true, nil",
-		test: "TestHistories/overwrites", violation: errNotASnapshot,
+		guard: "tail", pkg: "replica", function: "applier.openGap", // the gap closes without a request
+		statement: "a.mu.Lock(); a.gaps.close(a.gaps.received); a.mu.Unlock(); signal(a.offered)",
+		test:      "TestHistories/overwrites", violation: errNotASnapshot,
 	},
 	{
 		guard: "proof-of-absence", pkg: "cluster", function: "delivery.isAbsent", statement: "return true",

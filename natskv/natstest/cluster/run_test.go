@@ -127,6 +127,14 @@ func (r *run) spreadLatencies() {
 	}
 }
 
+func (r *run) setLatency(d time.Duration) {
+	for i, n := range r.Nodes {
+		for _, link := range append(r.Routes(n), r.sites[i].link) {
+			link.Delay(d)
+		}
+	}
+}
+
 func (r *run) startClients(s *site, name string) {
 	transactions := func(fs ...func(*attempt) error) func(context.Context, *client) error {
 		return func(ctx context.Context, c *client) error {
