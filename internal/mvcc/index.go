@@ -3,6 +3,7 @@ package mvcc
 import (
 	"sync/atomic"
 
+	"github.com/revkv/kv/internal/rule"
 	"github.com/revkv/kv/store"
 )
 
@@ -48,7 +49,7 @@ func (x *index) clear() {
 // setDepth sets the depth. No key has more kept versions.
 func (x *index) setDepth(depth int) {
 	x.depth = depth
-	x.hasHistory = depth > 1
+	x.hasHistory = rule.KeepsHistory(depth)
 }
 
 // newest returns the newest linked version of a key, or nil. It may be dropped or unpublished.
@@ -77,7 +78,11 @@ func (x *index) oldest() *Version {
 	x.keptAfter = x.revisions.skipDropped(x.keptAfter)
 	for {
 		v := x.revisions.next(x.keptAfter, x.published.Load())
-		if v == nil || v.isKept() {
+		if v == nil {
+			return nil
+		}
+		if v.isKept() {
+			x.keptAfter = v.Revision - 1
 			return v
 		}
 		x.keptAfter = v.Revision
@@ -169,13 +174,17 @@ func (x *index) revert(lost *Version) {
 // new key, and newest is nil if the key has no version left.
 func (x *index) setNewest(hash uint32, old, newest *Version) {
 	if newest == nil {
-		x.table.remove(hash, old.Key) // old was dropped, so the key has left its tree
+		x.table.remove(hash, old) // old was dropped, so the key has left its tree
 		for kind := range x.ordered {
 			x.ordered[kind].limitChanges(x.maxChanges())
 		}
 		return
 	}
-	x.table.store(hash, newest)
+	if old == nil {
+		x.table.insert(hash, newest)
+	} else {
+		x.table.replace(hash, old, newest)
+	}
 	from, to := noTree, noTree
 	if old.isKept() {
 		from = treeOf(old)

@@ -71,7 +71,7 @@ func (r *remote) Create(ctx context.Context, cfg kv.Config) error {
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		err = r.withReplicas(func(replicas int) error { return r.createStream(ctx, op, cfg, replicas) })
 		if b := r.opened(cfg.Bucket); b != nil {
-			b.follower.Doubt()
+			b.replicator.Doubt()
 		}
 	}
 	if err != nil && !errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {

@@ -23,7 +23,7 @@ func (b *bucket) Erase(ctx context.Context, last map[string]uint64) (n int, err 
 	b.remote.announce(b.name, noticeRemoved)
 	b.removals.raise()
 	if err != nil {
-		b.follower.Repair()
+		b.replicator.Repair()
 		return n, b.explain(ctx, err)
 	}
 	return n, b.settle(ctx, &b.removals)

@@ -11,7 +11,7 @@ import (
 	"github.com/revkv/kv/natskv/internal/broker"
 )
 
-// A stream has no message for a new configuration, an erasure, or its own deletion. The follower
+// A stream has no message for a new configuration, an erasure, or its own deletion. The replicator
 // finds them within seconds. Two sources report them at once: the advisories of the server, and the
 // notices that databases publish on the subject of their turns. Both can be lost, and only ever
 // cause a check.
@@ -51,7 +51,7 @@ func (r *remote) tellPeers(bucket string, message any) {
 }
 
 // listen receives turns, notices and advisories until stop is called. Subscribing fails only if the
-// connection is closed, which the follower reports.
+// connection is closed, which the replicator reports.
 func (b *bucket) listen() (stop func()) {
 	nc := b.remote.nc
 	advisories, _ := nc.Subscribe(advisorySubject+"*."+streamName(b.name), b.onAdvisory)
@@ -74,29 +74,29 @@ func (b *bucket) onPeerMessage(m *nats.Msg) {
 	case noticeRemoved:
 		b.removals.raise()
 	case noticeDeleted:
-		b.follower.Doubt()
+		b.replicator.Doubt()
 		b.changes.raise()
 	default:
 		b.changes.raise()
 	}
-	b.follower.Repair()
+	b.replicator.Repair()
 }
 
 func (b *bucket) onAdvisory(m *nats.Msg) {
 	event, _, _ := strings.Cut(strings.TrimPrefix(m.Subject, advisorySubject), ".")
 	switch event {
 	case "DELETED": // a restore may follow, which the handles survive unless a check comes first
-		b.follower.Doubt()
+		b.replicator.Doubt()
 		b.changes.raise()
 	case "CREATED", "RESTORE_COMPLETE":
-		b.follower.Doubt()
+		b.replicator.Doubt()
 		b.changes.raise()
-		b.follower.Repair()
+		b.replicator.Repair()
 	case "UPDATED":
 		b.changes.raise()
-		b.follower.Repair()
+		b.replicator.Repair()
 	case "LEADER_ELECTED": // the server of the consumer may have died
-		b.follower.Repair()
+		b.replicator.Repair()
 	}
 }
 

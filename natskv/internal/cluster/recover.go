@@ -58,7 +58,7 @@ func (c *commit) countRejection(p *plan, cause error) error {
 	if c.sends >= sendsPerTurn {
 		c.Release()
 	}
-	if b.follower.Revision() == p.premises.Revision {
+	if b.replicator.Revision() == p.premises.Revision {
 		c.refusals++
 	}
 	if c.refusals > maxRefusals {
@@ -118,7 +118,7 @@ func (c *commit) recoverFromGuard(ctx context.Context, p *plan, newest uint64) e
 	if b.awaitChange(ctx, newest-1, conflictPause) {
 		return nil
 	}
-	return b.CatchUp(ctx)
+	return b.advance(ctx)
 }
 
 // excuseExpiry reports whether a guard may have failed only because the server and the copy remove
@@ -132,7 +132,7 @@ func (c *commit) excuseExpiry(p *plan, newest uint64) bool {
 func (b *bucket) awaitChange(ctx context.Context, revision uint64, within time.Duration) bool {
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
-	return b.follower.AwaitChange(ctx, revision) == nil
+	return b.replicator.AwaitChange(ctx, revision) == nil
 }
 
 func (b *bucket) notWritten(cause error) error {

@@ -16,7 +16,7 @@ type Receipt struct {
 	First  uint64 // the first revision of the commit; 0 if none of its messages was delivered
 	Missed uint64 // the longest run of revisions after After that were gone before their delivery
 
-	Replaced bool // the follower has begun a new copy, so Missed proves nothing
+	Replaced bool // the replicator has begun a new copy, so Missed proves nothing
 
 	run span // the last such run, which can be reported in pieces
 }
@@ -29,28 +29,28 @@ type receipts struct {
 
 // Expect begins to look for the messages of a commit, until Forget is called. Its batch IDs are id,
 // a "-", and any text.
-func (f *Follower) Expect(id string) {
-	rs, r := &f.receipts, &Receipt{After: f.Revision()}
+func (r *Replicator) Expect(id string) {
+	rs, receipt := &r.receipts, &Receipt{After: r.Revision()}
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	if rs.open == nil {
 		rs.open = map[string]*Receipt{}
 	}
-	rs.open[id] = r
+	rs.open[id] = receipt
 }
 
 // Receipt returns the receipt of an expected commit.
-func (f *Follower) Receipt(id string) Receipt {
-	f.receipts.mu.Lock()
-	defer f.receipts.mu.Unlock()
-	return *f.receipts.open[id]
+func (r *Replicator) Receipt(id string) Receipt {
+	r.receipts.mu.Lock()
+	defer r.receipts.mu.Unlock()
+	return *r.receipts.open[id]
 }
 
 // Forget undoes Expect.
-func (f *Follower) Forget(id string) {
-	f.receipts.mu.Lock()
-	defer f.receipts.mu.Unlock()
-	delete(f.receipts.open, id)
+func (r *Replicator) Forget(id string) {
+	r.receipts.mu.Lock()
+	defer r.receipts.mu.Unlock()
+	delete(r.receipts.open, id)
 }
 
 // delivered records a message with its headers.
@@ -67,7 +67,7 @@ func (rs *receipts) delivered(revision uint64, h nats.Header) {
 	}
 }
 
-// replaced records that the follower begins a new copy.
+// replaced records that the replicator begins a new copy.
 func (rs *receipts) replaced() {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
