@@ -101,10 +101,7 @@ func stepDowns(r *run) {
 // slowMember makes one server lag, which still serves consumers and direct gets.
 func slowMember(r *run) {
 	const latency = 25 * time.Millisecond
-	member := r.member()
-	for _, link := range r.Routes(r.Nodes[member]) {
-		link.Delay(latency)
-	}
+	r.delay(r.Nodes[r.member()], latency)
 	r.awaitProgress(r.sites...)
 	r.spreadLatencies()
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -30,13 +31,13 @@ var depositions = []deposition{
 	}},
 	// The third server votes for next, but the leader has heard from it a moment ago.
 	{"partly-isolated", func(c *network, _ string, leader, next *loopback.Node) []*loopback.Link {
-		c.delay(leader)
+		c.delay(leader, 50*time.Millisecond)
 		return hold(slices.DeleteFunc(c.Routes(leader), func(l *loopback.Link) bool { return !slices.Contains(c.Routes(next), l) }))
 	}},
 	// For ten seconds, the first leader of a stream answers even after it has stepped down.
 	{"stepped-down", func(c *network, bucket string, leader, _ *loopback.Node) []*loopback.Link {
 		c.stepDown(bucket)
-		c.delay(leader)
+		c.delay(leader, 50*time.Millisecond)
 		return nil
 	}},
 }
@@ -49,8 +50,7 @@ func hold(links []*loopback.Link) []*loopback.Link {
 }
 
 // delay makes a server lag.
-func (c *network) delay(n *loopback.Node) {
-	const latency = 50 * time.Millisecond
+func (c *network) delay(n *loopback.Node, latency time.Duration) {
 	for _, link := range c.Routes(n) {
 		link.Delay(latency)
 	}
@@ -116,4 +116,42 @@ func writeSoon(t *testing.T, c *client, b jetstream.KeyValue) {
 	}
 	attempts.Wait()
 	require.ErrorIs(t, context.Cause(ctx), errWritten)
+}
+
+// While two servers consider themselves the leader, both receive a commit. The deposed one can reject
+// it before the other one has stored it. A subscriber plays the deposed leader.
+func TestRejectionByDeposedLeader(t *testing.T) {
+	t.Parallel()
+	rejections := map[string]string{
+		"key-in-flight":    `{"error":{"code":400,"err_code":10164,"description":"wrong last sequence"}}`,
+		"stale-revision":   `{"error":{"code":400,"err_code":10071,"description":"wrong last sequence: 1"}}`,
+		"incomplete-batch": `{"error":{"code":400,"err_code":10176,"description":"atomic publish batch is incomplete"}}`,
+	}
+	commits := map[string]func(*attempt) error{
+		"key-guards":   interruption{}.commit,
+		"stream-guard": func(a *attempt) error { a.list(seats); return interruption{blind: true}.commit(a) },
+		"no-guard":     interruption{blind: true}.commit,
+	}
+	c := startNetwork(t, 3)
+	c.delay(c.Nodes[0], 5*time.Millisecond) // a commit takes longer than the rejection
+	c.delay(c.Nodes[1], 5*time.Millisecond)
+	for rejection, response := range rejections {
+		for guards, commit := range commits {
+			name := rejection + "-" + guards
+			t.Run(name, func(t *testing.T) {
+				b, h := ensureBucket(t, open(t, c.js), kv.Config{Bucket: name}), newHistory()
+				writer := &client{name: "writer", history: h}
+				eventually(t, func(ctx context.Context) error { return writer.transact(ctx, b, fill) })
+				var once sync.Once
+				_, err := c.js.Conn().Subscribe("$KV."+name+".>", func(m *nats.Msg) {
+					if m.Reply != "" {
+						once.Do(func() { _ = m.Respond([]byte(response)) }) // it fails only after the test
+					}
+				})
+				require.NoError(t, err)
+				assert.NoError(t, writer.transact(patient(t), b, commit))
+				require.NoError(t, h.check(c.lastRevision(t, name, h)))
+			})
+		}
+	}
 }
