@@ -273,17 +273,14 @@ func (c *client) getFresh(ctx context.Context, b *kv.Bucket) error {
 	return err
 }
 
-// endPlain records a write of the plain client, which promises nothing unless a guard has failed.
+// endPlain records a write of the plain client. Its errors promise nothing: even a rejection can come
+// from a deposed leader, while the new one stores the write.
 func (c *client) endPlain(call *call, revision uint64, err error) {
-	api, answered := errors.AsType[*jetstream.APIError](err)
-	switch {
-	case err == nil:
-		c.history.end(call, succeeded, revision)
-	case answered && api.ErrorCode == jetstream.JSErrCodeStreamWrongLastSequence:
-		c.history.end(call, discarded, 0)
-	default:
+	if err != nil {
 		c.history.end(call, unknown, 0)
+		return
 	}
+	c.history.end(call, succeeded, revision)
 }
 
 // plainTimeout is short, because a plain client does not notice that its request is lost.
