@@ -6,6 +6,8 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"os/signal"
+	"syscall"
 
 	"github.com/nats-io/nats-server/v2/server"
 )
@@ -54,18 +56,19 @@ func serve(config string) error {
 	return err
 }
 
+// supervise runs a program. It also kills it on the signals that a terminal or a timeout sends to the
+// whole process group, because a server that hangs does not act on them.
 func supervise(program string, args []string) error {
-	cmd := exec.Command(program, args...)
-	cmd.Env = append(os.Environ(), roleVariable+"=")
-	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
-	if err := cmd.Start(); err != nil {
-		return err
-	}
+	ctx, kill := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT)
+	defer kill()
 	go func() {
 		_, _ = io.Copy(io.Discard, os.Stdin) // an error also means that the parent is gone
-		_ = cmd.Process.Kill()
+		kill()
 	}()
-	return cmd.Wait()
+	cmd := exec.CommandContext(ctx, program, args...)
+	cmd.Env = append(os.Environ(), roleVariable+"=")
+	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
+	return cmd.Run()
 }
 
 // child returns the command of a child process. When ctx is done, it exits without any cleanup.
