@@ -21,6 +21,9 @@ var rounds = flag.Int("rounds", 1, "how often TestHistories injects each fault")
 // commit awaits its response.
 const outage = 1500 * time.Millisecond
 
+// electionTimeout exceeds the longest silence after which a server calls an election.
+const electionTimeout = 10 * time.Second
+
 // A fault disturbs a run, and returns when the servers and links work again.
 type fault struct {
 	name   string
@@ -37,6 +40,7 @@ var faults = []fault{
 	{name: "lost-messages", inject: loseMessages},
 	{name: "isolated-member", inject: isolateMember, slow: true},
 	{name: "one-way-leader", inject: deafenLeader, slow: true},
+	{name: "partial-partition", inject: separateLeaderAndMember, slow: true},
 	{name: "restart", inject: restartUnanswered, slow: true},
 }
 
@@ -143,19 +147,24 @@ func killLeader(r *run) {
 }
 
 // isolate cuts a server off from the others, until these have made progress. Its clients still reach it.
-func (r *run) isolate(server int, directions ...loopback.Direction) {
-	routes := r.Routes(r.Nodes[server])
-	for _, link := range routes {
-		link.Hold(directions...)
-	}
+func (r *run) isolate(server int) {
+	routes := hold(r.Routes(r.Nodes[server]))
 	r.awaitProgress(r.sitesWithout(server)...)
 	r.heal(routes)
 }
 
 // isolateLeader leaves a deposed leader that still considers itself the leader.
-func isolateLeader(r *run) { r.isolate(r.leader(r.t, r.bucket), loopback.Requests, loopback.Responses) }
+func isolateLeader(r *run) { r.isolate(r.leader(r.t, r.bucket)) }
 
-func isolateMember(r *run) { r.isolate(r.member(), loopback.Requests, loopback.Responses) }
+func isolateMember(r *run) { r.isolate(r.member()) }
+
+// separateLeaderAndMember makes a member call elections that the leader hears of only through the
+// third server.
+func separateLeaderAndMember(r *run) {
+	routes := hold(r.routesBetween(r.Nodes[r.leader(r.t, r.bucket)], r.Nodes[r.member()]))
+	time.Sleep(electionTimeout)
+	r.heal(routes)
+}
 
 // deafenLeader holds one direction of each route of the leader.
 func deafenLeader(r *run) {
@@ -163,7 +172,7 @@ func deafenLeader(r *run) {
 	for _, link := range routes {
 		link.Hold(loopback.Direction(r.random.IntN(2)))
 	}
-	time.Sleep(4 * outage)
+	time.Sleep(electionTimeout)
 	r.heal(routes)
 }
 

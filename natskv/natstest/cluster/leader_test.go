@@ -3,7 +3,6 @@ package cluster
 import (
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -32,7 +31,7 @@ var depositions = []deposition{
 	// The third server votes for next, but the leader has heard from it a moment ago.
 	{"partly-isolated", func(c *network, _ string, leader, next *loopback.Node) []*loopback.Link {
 		c.delay(leader, 50*time.Millisecond)
-		return hold(slices.DeleteFunc(c.Routes(leader), func(l *loopback.Link) bool { return !slices.Contains(c.Routes(next), l) }))
+		return hold(c.routesBetween(leader, next))
 	}},
 	// For ten seconds, the first leader of a stream answers even after it has stepped down.
 	{"stepped-down", func(c *network, bucket string, leader, _ *loopback.Node) []*loopback.Link {
@@ -40,20 +39,6 @@ var depositions = []deposition{
 		c.delay(leader, 50*time.Millisecond)
 		return nil
 	}},
-}
-
-func hold(links []*loopback.Link) []*loopback.Link {
-	for _, link := range links {
-		link.Hold(loopback.Requests, loopback.Responses)
-	}
-	return links
-}
-
-// delay makes a server lag.
-func (c *network) delay(n *loopback.Node, latency time.Duration) {
-	for _, link := range c.Routes(n) {
-		link.Delay(latency)
-	}
 }
 
 func TestDeposedLeaderConfirmsNoRead(t *testing.T) {

@@ -189,3 +189,22 @@ func (c *network) deleteBucket(t testing.TB, bucket string) {
 		return nil
 	})
 }
+
+// hold holds both directions of some links, and returns them.
+func hold(links []*loopback.Link) []*loopback.Link {
+	for _, link := range links {
+		link.Hold(loopback.Requests, loopback.Responses)
+	}
+	return links
+}
+
+// delay makes a server lag.
+func (c *network) delay(n *loopback.Node, latency time.Duration) {
+	for _, link := range c.Routes(n) {
+		link.Delay(latency)
+	}
+}
+
+func (c *network) routesBetween(a, b *loopback.Node) []*loopback.Link {
+	return slices.DeleteFunc(c.Routes(a), func(l *loopback.Link) bool { return !slices.Contains(c.Routes(b), l) })
+}
