@@ -141,7 +141,7 @@ func buildWithSwitches(t *testing.T) string {
 func TestGuardsAreWhereExpected(t *testing.T) { require.NotEmpty(t, changedSources(t)) }
 
 func TestRemovedGuardsAreNoticed(t *testing.T) {
-	const maxRuns = 20 // most guards are missed in the first run
+	const maxRuns = 20 // usually the first or second run notices
 	if !*removeGuards {
 		t.Skip("needs -guards")
 	}

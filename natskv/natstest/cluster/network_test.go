@@ -31,6 +31,10 @@ func TestMain(m *testing.M) {
 	loopback.Main()
 	_ = flag.Set("test.parallel", "4") // the tests mostly wait for elections and timeouts
 	ats.Register()                     // the clock that servers share must not start in a bubble
+	flag.Parse()
+	if testing.Short() {
+		*runs /= 10
+	}
 	os.Exit(m.Run())
 }
 
