@@ -1,0 +1,142 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/natskv"
+	"github.com/revkv/kv/natskv/natstest/internal/loopback"
+)
+
+// A deposition replaces the leader of a quiet bucket, which still answers requests for a while.
+type deposition struct {
+	name string
+	// begin returns the links that it has disturbed. The server next must be able to write afterwards.
+	begin func(c *network, bucket string, leader, next *loopback.Node) []*loopback.Link
+}
+
+var depositions = []deposition{
+	{"isolated", func(c *network, _ string, leader, _ *loopback.Node) []*loopback.Link {
+		return hold(c.Routes(leader))
+	}},
+	// The third server votes for next, but the leader has heard from it a moment ago.
+	{"partly-isolated", func(c *network, _ string, leader, next *loopback.Node) []*loopback.Link {
+		c.delay(leader, 50*time.Millisecond)
+		return hold(c.routesBetween(leader, next))
+	}},
+	// For ten seconds, the first leader of a stream answers even after it has stepped down.
+	{"stepped-down", func(c *network, bucket string, leader, _ *loopback.Node) []*loopback.Link {
+		c.stepDown(bucket)
+		c.delay(leader, 50*time.Millisecond)
+		return nil
+	}},
+}
+
+func TestDeposedLeaderConfirmsNoRead(t *testing.T) {
+	t.Parallel()
+	for _, d := range depositions {
+		t.Run(d.name, func(t *testing.T) {
+			t.Parallel()
+			d.test(t, startNetwork(t, 3))
+		})
+	}
+}
+
+func (d deposition) test(t *testing.T, c *network) {
+	const name, reads, readTimeout = "b", 3, 300 * time.Millisecond
+	h := newHistory()
+	writer, reader := &client{name: "writer", history: h}, &client{name: "reader", history: h, random: newRandom(0)}
+	b := ensureBucket(t, open(t, c.js), kv.Config{Bucket: name})
+	eventually(t, func(ctx context.Context) error { return writer.transact(ctx, b, fill) })
+	i := c.leader(t, name)
+	leader, next := c.Nodes[i], c.Nodes[(i+1)%len(c.Nodes)]
+	js, _ := connectOverLink(t, leader)
+	stale := ensureBucket(t, open(t, js, natskv.FreshReads()), kv.Config{Bucket: name})
+	js, _ = connectOverLink(t, next)
+	plain := plainBucket(t, js, name)
+
+	held := d.begin(c, name, leader, next)
+	for range reads {
+		writeSoon(t, writer, plain)
+		ctx, cancel := context.WithTimeout(t.Context(), readTimeout)
+		if err := reader.transact(ctx, stale, audit); !errors.Is(err, context.DeadlineExceeded) {
+			assert.NoError(t, err)
+		}
+		cancel()
+	}
+	for _, link := range held {
+		link.Sever()
+	}
+	eventually(t, func(ctx context.Context) error { return reader.transact(ctx, stale, audit) })
+	require.NoError(t, h.check(c.lastRevision(t, name, h)))
+}
+
+// writeSoon returns as soon as a write has succeeded. It starts attempts without waiting for earlier
+// ones, because a server ignores those that it receives during an election.
+func writeSoon(t *testing.T, c *client, b jetstream.KeyValue) {
+	const interval = 20 * time.Millisecond
+	errWritten := errors.New("written")
+	ctx, cancel := context.WithCancelCause(patient(t))
+	defer cancel(nil)
+	var attempts sync.WaitGroup
+	for ctx.Err() == nil {
+		attempts.Go(func() {
+			if c.putPlain(ctx, b, notes[0]) == nil {
+				cancel(errWritten)
+			}
+		})
+		select {
+		case <-ctx.Done():
+		case <-time.After(interval):
+		}
+	}
+	attempts.Wait()
+	require.ErrorIs(t, context.Cause(ctx), errWritten)
+}
+
+// While two servers consider themselves the leader, both receive a commit. The deposed one can reject
+// it before the other one has stored it. A subscriber plays the deposed leader.
+func TestRejectionByDeposedLeader(t *testing.T) {
+	t.Parallel()
+	rejections := map[string]string{
+		"key-in-flight":    `{"error":{"code":400,"err_code":10164,"description":"wrong last sequence"}}`,
+		"stale-revision":   `{"error":{"code":400,"err_code":10071,"description":"wrong last sequence: 1"}}`,
+		"incomplete-batch": `{"error":{"code":400,"err_code":10176,"description":"atomic publish batch is incomplete"}}`,
+	}
+	commits := map[string]func(*attempt) error{
+		"key-guards":   interruption{}.commit,
+		"stream-guard": func(a *attempt) error { a.list(seats); return interruption{blind: true}.commit(a) },
+		"no-guard":     interruption{blind: true}.commit,
+	}
+	c := startNetwork(t, 3)
+	c.delay(c.Nodes[0], 5*time.Millisecond) // a commit takes longer than the rejection
+	c.delay(c.Nodes[1], 5*time.Millisecond)
+	for rejection, response := range rejections {
+		for guards, commit := range commits {
+			name := rejection + "-" + guards
+			t.Run(name, func(t *testing.T) {
+				b, h := ensureBucket(t, open(t, c.js), kv.Config{Bucket: name}), newHistory()
+				writer := &client{name: "writer", history: h}
+				eventually(t, func(ctx context.Context) error { return writer.transact(ctx, b, fill) })
+				var once sync.Once
+				_, err := c.js.Conn().Subscribe("$KV."+name+".>", func(m *nats.Msg) {
+					if m.Reply != "" {
+						once.Do(func() { _ = m.Respond([]byte(response)) }) // it fails only after the test
+					}
+				})
+				require.NoError(t, err)
+				assert.NoError(t, writer.transact(patient(t), b, commit))
+				require.NoError(t, h.check(c.lastRevision(t, name, h)))
+			})
+		}
+	}
+}
