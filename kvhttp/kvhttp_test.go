@@ -215,6 +215,8 @@ func TestEventsOfErasedKeys(t *testing.T) {
 func TestStatusOfWrappedErrors(t *testing.T) {
 	require.Equal(t, 200, kvhttp.Status(nil))
 	require.Equal(t, 500, kvhttp.Status(errors.New("other")))
+	require.Equal(t, 500, kvhttp.Status(errors.ErrUnsupported), "as from a hook or a file system")
+	require.Equal(t, 501, kvhttp.Status(fmt.Errorf("wrapped: %w", &kv.BucketError{Err: errors.ErrUnsupported})))
 	require.Equal(t, 503, kvhttp.Status(fmt.Errorf("wrapped: %w", context.Canceled)))
 }
 

@@ -18,6 +18,7 @@ import (
 //	409  the revision is trimmed from the history, or is in the future
 //	412  the key exists, or is at another revision
 //	413  the value or the bucket would be too large
+//	501  the bucket is on a cluster, which does not support the write
 //	503  the disk is full, the database is closed or read-only, or the request was cancelled
 //	500  any other error
 func Status(err error) int {
@@ -29,6 +30,9 @@ func Status(err error) int {
 	}
 	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
 		return http.StatusRequestEntityTooLarge
+	}
+	if e, ok := errors.AsType[*kv.BucketError](err); ok && e.Err == errors.ErrUnsupported {
+		return http.StatusNotImplemented
 	}
 	is := func(targets ...error) bool {
 		return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
