@@ -18,11 +18,19 @@ func (b *budget) readyAt() time.Time { return b.fullAt.Add(-b.spacing) }
 // spend takes a token.
 func (b *budget) spend() { b.fullAt = later(b.fullAt, time.Now()).Add(b.spacing) }
 
-// pace waits until the budget allows a request, or a caller is waiting.
+// pace waits until the budget allows a request, or a caller or a batch is waiting.
 func (s *session) pace(ctx context.Context) error {
 	for !s.urgent && time.Now().Before(s.budget.readyAt()) {
+		due := s.budget.readyAt()
+		var progress <-chan struct{}
+		if s.applier != nil && s.layout.partial {
+			progress = s.applier.progress
+			due = s.withBatchDue(due, s.applier.position())
+		}
 		select {
-		case <-time.After(time.Until(s.budget.readyAt())):
+		case <-time.After(time.Until(due)):
+			s.urgent = due.Before(s.budget.readyAt())
+		case <-progress:
 		case <-s.demand:
 			s.urgent = s.isDemanded()
 		case <-ctx.Done():
