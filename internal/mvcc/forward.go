@@ -54,7 +54,7 @@ func (t *forwardedTx) attempt(ctx context.Context, f func(*Tx) error) (last uint
 		return t.committer.Commit(ctx, newProposal(tx))
 	}
 	t.committer.Release()
-	if ctx.Err() == nil {
+	if failure == nil || ctx.Err() == nil {
 		if err := t.confirm(ctx, tx); err != nil {
 			return 0, err
 		}

@@ -68,6 +68,9 @@ func (p *plan) setValue(m *nats.Msg, w *mvcc.Write) error {
 		if strings.HasPrefix(name, "Nats-") || strings.HasPrefix(name, "Revkv-") || name == operationHeader {
 			return p.unsupported("the header %q is reserved on a cluster", name)
 		}
+		if strings.ContainsFunc(name, isInvalidInHeaderName) {
+			return p.unsupported("the name of the header %q has a character that the NATS client rejects", name)
+		}
 		if slices.ContainsFunc(values, func(v string) bool { return v != textproto.TrimString(v) }) {
 			return p.unsupported("a value of the header %q begins or ends with white space, which NATS removes", name)
 		}
@@ -80,6 +83,11 @@ func (p *plan) setValue(m *nats.Msg, w *mvcc.Write) error {
 		m.Header.Set(operationHeader, "PURGE")
 	}
 	return nil
+}
+
+// isInvalidInHeaderName reports whether a character cannot be in a token of HTTP.
+func isInvalidInHeaderName(r rune) bool {
+	return r <= ' ' || r > '~' || strings.ContainsRune(`"(),/:;<=>?@[\]{}`, r)
 }
 
 // setExpiry gives a message the TTL or the deadline of a write, and reports whether it has one. A

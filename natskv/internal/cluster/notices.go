@@ -115,6 +115,8 @@ type doubt struct{ raised, settled atomic.Uint64 }
 
 func (d *doubt) raise() { d.raised.Add(1) }
 
+func (d *doubt) isOpen() bool { return d.settled.Load() < d.raised.Load() }
+
 // settle waits for a check if a doubt was raised since the last one.
 func (b *bucket) settle(ctx context.Context, d *doubt) error {
 	raised, settled := d.raised.Load(), d.settled.Load()

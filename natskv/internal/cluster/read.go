@@ -12,20 +12,24 @@ import (
 
 func (b *bucket) IsExact(revision uint64) bool { return b.replicator.IsExact(revision) }
 
+func (b *bucket) IsBehind() bool { return b.owed.Load() != 0 }
+
 // BeforeRead waits until the copy has the writes of this database or, with FreshReads, of all.
 func (b *bucket) BeforeRead(ctx context.Context) error {
 	owed := b.owed.Load()
 	if owed == 0 && !b.remote.FreshReads || seam.IsReplicator(ctx) {
 		return nil
 	}
+	var err error
 	if b.remote.FreshReads {
-		return b.CatchUp(ctx)
+		err = b.CatchUp(ctx)
+	} else {
+		err = b.explain(ctx, b.replicator.Reach(ctx, owed))
 	}
-	err := b.replicator.Reach(ctx, owed)
 	if err == nil {
 		b.owed.CompareAndSwap(owed, 0)
 	}
-	return b.explain(ctx, err)
+	return err
 }
 
 // await waits until the copy has a write. If that takes too long, the next read waits instead.
@@ -41,18 +45,33 @@ func (b *bucket) await(ctx context.Context, key string, revision uint64) {
 }
 
 // CatchUp asks the leader for its last revision, and waits for it.
-func (b *bucket) CatchUp(ctx context.Context) error { return b.reach(ctx, b.leaderInfo) }
+func (b *bucket) CatchUp(ctx context.Context) error {
+	_, err := b.reach(ctx, b.leaderInfo)
+	return err
+}
 
 // advance is CatchUp before a guarded commit, which is safe even if a deposed leader has responded.
-func (b *bucket) advance(ctx context.Context) error { return b.reach(ctx, b.info) }
+func (b *bucket) advance(ctx context.Context) error {
+	_, err := b.reach(ctx, b.info)
+	return err
+}
 
-// reach requests a stream info, and waits until the copy reflects it.
-func (b *bucket) reach(ctx context.Context, request func(context.Context) (*jetstream.StreamInfo, error)) error {
+// mayLackRemovals reports whether there is a reason to believe that the copy holds revisions that
+// were removed before its newest write.
+func (b *bucket) mayLackRemovals() bool { return b.removals.isOpen() || b.settings.Load().evicts() }
+
+// reach requests a stream info, waits until the copy reflects it, and returns its last revision.
+func (b *bucket) reach(ctx context.Context, request func(context.Context) (*jetstream.StreamInfo, error)) (last uint64, err error) {
 	before := b.replicator.Revision()
 	info, err := request(ctx)
 	if err != nil {
-		return err
+		return 0, err
 	}
+	return info.State.LastSeq, b.awaitInfo(ctx, info, before)
+}
+
+// awaitInfo waits until the copy, which had reached a revision before the request, reflects an info.
+func (b *bucket) awaitInfo(ctx context.Context, info *jetstream.StreamInfo, before uint64) error {
 	if b.isOfAnotherStream(info, before) {
 		return b.verify(ctx)
 	}

@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/revkv/kv"
 	"github.com/revkv/kv/natskv/internal/jserr"
 )
 
@@ -16,7 +18,11 @@ import (
 // overwritten messages. So a commit is sent again, or given up, only if the copy proves that it is
 // not stored. Otherwise its outcome is unknown.
 
-var errOverwritten = errors.New("the server has not responded, and all keys of the commit were overwritten since")
+// Why an outcome is unknown.
+var (
+	errOverwritten = errors.New("the server has not responded, and all keys of the commit may have been overwritten or removed since")
+	errExpired     = errors.New("the server has not responded, and a value that the transaction had read has expired since")
+)
 
 // errUnresolved means that another round of resolve may find the outcome.
 var errUnresolved = errors.New("unresolved")
@@ -24,6 +30,9 @@ var errUnresolved = errors.New("unresolved")
 // resolve finds the outcome of a commit without a response.
 func (d *delivery) resolve(ctx context.Context) (last uint64, err error) {
 	b := d.bucket
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(b.remote.life, cancel)() // Close waits for this call before it stops the replicator
 	for {
 		if first := d.receipt().First; first != 0 {
 			return d.lastRevision(first), nil
@@ -44,7 +53,10 @@ func (d *delivery) resolve(ctx context.Context) (last uint64, err error) {
 // stopped returns why the outcome can no longer be found, or nil.
 func (d *delivery) stopped(ctx context.Context) error {
 	b := d.bucket
-	if err := b.remote.interruption(ctx); err != nil {
+	if b.remote.isClosed() {
+		return kv.ErrClosed
+	}
+	if err := ctx.Err(); err != nil {
 		return err
 	}
 	return b.replicator.Err()
@@ -60,7 +72,7 @@ func (d *delivery) inquire(ctx context.Context) (last uint64, err error) {
 	if err != nil {
 		return 0, errUnresolved
 	}
-	if err := b.CatchUp(ctx); err != nil {
+	if err := d.catchUp(ctx); err != nil {
 		return 0, d.unknown(err)
 	}
 	exact := b.IsExact(b.replicator.Revision())
@@ -74,8 +86,19 @@ func (d *delivery) inquire(ctx context.Context) (last uint64, err error) {
 		return 0, d.unknown(errOverwritten)
 	case d.refusal != nil && d.guardIsBehind():
 		return 0, d.refusal
+	case !d.guardIsBehind() && d.proposal.HasExpired(): // a stream guard would still hold
+		return 0, d.unknown(errExpired)
 	}
 	return d.resend()
+}
+
+// catchUp gives the copy what isAbsent needs: all writes and, if it must rely on the history of a
+// key, all removals.
+func (d *delivery) catchUp(ctx context.Context) error {
+	if err := d.bucket.CatchUp(ctx); err != nil || !d.mayBeMissed() {
+		return err
+	}
+	return d.bucket.refresh(ctx)
 }
 
 // probe returns the first revision of the commit if the server remembers its ID. A server checks the
@@ -122,18 +145,27 @@ func (d *delivery) resend() (last uint64, err error) {
 // isAbsent reports whether the commit cannot be among the revisions that the feed has missed: they
 // are too few, or the copy has the history of one of its keys since before it was sent.
 func (d *delivery) isAbsent(exact bool) bool {
-	r := d.receipt()
-	if r.Missed < uint64(len(d.messages)) {
+	if !d.mayBeMissed() {
 		return true
 	}
+	after := d.receipt().After
 	return exact && slices.ContainsFunc(d.lastingKeys(), func(key string) bool {
 		revisions := d.bucket.copy.Load().KeyRevisions(key)
-		return len(revisions) == 0 && !d.mayBeErased() || len(revisions) > 0 && revisions[0] <= r.After
+		return len(revisions) == 0 && !d.mayBeErased() || len(revisions) > 0 && revisions[0] <= after
 	})
 }
 
-// mayBeErased reports whether a database has announced a removal since the commit was sent.
-func (d *delivery) mayBeErased() bool { return d.bucket.removals.raised.Load() != d.removals }
+// mayBeMissed reports whether the feed has missed as many consecutive revisions as the commit has.
+func (d *delivery) mayBeMissed() bool { return d.receipt().Missed >= uint64(len(d.messages)) }
+
+// mayBeErased reports whether a key without revisions fails to prove that the commit is absent.
+// Not every removal is announced, so it also fails once the server has likely forgotten the ID.
+func (d *delivery) mayBeErased() bool {
+	b, stream := d.bucket, &d.settings.stream
+	isAnnounced := b.removals.raised.Load() != d.removals
+	mayHaveRestarted := stream.Replicas <= 1 && b.remote.nc.ConnectedServerId() != d.server
+	return isAnnounced || mayHaveRestarted || time.Since(d.began) >= stream.Duplicates
+}
 
 // guardIsBehind reports whether a guard of the whole stream has failed for good. It also fails
 // because of messages in flight, which can be lost.
