@@ -26,6 +26,8 @@ func TestMain(m *testing.M) {
 		"tell":   tellMain,
 		"pester": pesterMain,
 		"until":  untilMain,
+
+		"documented": documentedMain,
 	})
 }
 

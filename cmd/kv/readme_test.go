@@ -16,7 +16,7 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/ui"
 )
 
-var update = flag.Bool("update", false, "update the output in the README and the reference")
+var update = flag.Bool("update", false, "update the output of the console sessions in the documents")
 
 // referencePage is the page of the manual that describes all commands.
 const referencePage = "../../docs/cli.md"
@@ -24,9 +24,16 @@ const referencePage = "../../docs/cli.md"
 // sessions matches the console sessions in a page.
 var sessions = regexp.MustCompile("(?s)(```console\n)(.*?)(```)")
 
-func TestReadme(t *testing.T) { checkSessions(t, "README.md") }
+// connects matches a command that uses the network. It belongs in an sh block: see documentedMain.
+var connects = regexp.MustCompile(` (-s|--server|--context|serve|ui)\b`)
 
-func TestReference(t *testing.T) { checkSessions(t, referencePage) }
+func TestSessions(t *testing.T) {
+	for page, text := range documents(t) {
+		if sessions.MatchString(text) {
+			t.Run(page, func(t *testing.T) { checkSessions(t, filepath.Join(repository, page)) })
+		}
+	}
+}
 
 // checkSessions runs each session of a page in a new directory, and compares the output.
 func checkSessions(t *testing.T, name string) {
@@ -62,6 +69,7 @@ func record(t *testing.T, session string) string {
 		if !ok {
 			continue
 		}
+		require.NotRegexp(t, connects, command)
 		both.WriteString(line)
 		screen := &ui.Screen{In: io.TeeReader(strings.NewReader("y\n"), &both), InTerminal: true, Out: bufio.NewWriter(&both), Err: &both}
 		run(t.Context(), words(command), screen)
