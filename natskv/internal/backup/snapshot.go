@@ -29,7 +29,7 @@ func OpenSnapshot(ctx context.Context, b *kv.Bucket) (*Snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
-	lines, stop := piped(func(w io.Writer) error { return b.Export(ctx, w) })
+	lines, stop := Piped(func(w io.Writer) error { return b.Export(ctx, w) })
 	s := &Snapshot{state: info.State, lines: jsonl.NewReader(lines, kv.MaxValueLength), Close: func() { _ = stop() }}
 	s.state.LastSeq, err = s.lines.Header(&s.config)
 	if err != nil {
@@ -65,17 +65,10 @@ func (s *Snapshot) Write(w io.Writer, allTTLs bool) (Usage, error) {
 }
 
 func (s *Snapshot) entryOf(r *store.Record, allTTLs bool) kv.Entry {
-	e := kv.Entry{
-		Bucket:    s.config.Bucket,
-		Key:       r.Key,
-		Revision:  r.Revision,
-		Created:   time.Unix(0, r.Created),
-		Operation: kv.Operation(r.Operation.Kind()),
-	}
-	e.Headers, e.Value = r.Split()
+	e := message.EntryOf(s.config.Bucket, r)
 	expiresFirst := s.config.TTL == 0 || r.Deadline-r.Created < int64(s.config.TTL)
-	if r.Deadline != 0 && (allTTLs || expiresFirst) {
-		e.Expires = time.Unix(0, r.Deadline)
+	if !allTTLs && !expiresFirst {
+		e.Expires = time.Time{}
 	}
 	return e
 }
@@ -118,10 +111,6 @@ type Usage struct {
 // add accounts for an entry and returns its message. The entry may lack its value. Its Expires must
 // be zero unless it has its own TTL.
 func (u *Usage) add(e *kv.Entry) *archive.Message {
-	const (
-		recordOverhead   = 30
-		headerLengthSize = 4
-	)
 	lines := message.AppendStoredLines(nil, e)
 	if !e.Expires.IsZero() {
 		u.hasTTL = true
@@ -134,13 +123,10 @@ func (u *Usage) add(e *kv.Entry) *archive.Message {
 		Header:   message.WholeHeader(lines),
 		Data:     message.BodyOf(e),
 	}
-	size := len(m.Header) + max(e.Size, len(m.Data))
+	unread := max(e.Size-len(m.Data), 0)
 	u.messages++
-	u.maxMessageSize = max(u.maxMessageSize, size)
-	u.Bytes += uint64(recordOverhead + len(m.Subject) + size)
-	if len(m.Header) > 0 {
-		u.Bytes += headerLengthSize
-	}
+	u.maxMessageSize = max(u.maxMessageSize, len(m.Header)+len(m.Data)+unread)
+	u.Bytes += uint64(m.StoredSize() + unread)
 	return m
 }
 
@@ -150,8 +136,7 @@ func appendExpiry(lines []byte, e *kv.Entry) []byte {
 	if e.Operation == kv.Purge && ttl%time.Second == 0 { // see explicitPurgeOffset in package message
 		lines = message.AppendLine(lines, message.ReasonHeader, "MaxAge")
 	}
-	rounded := max((ttl + time.Second - 1).Truncate(time.Second), time.Second)
-	return message.AppendLine(lines, message.TTLHeader, rounded.String())
+	return message.AppendLine(lines, message.TTLHeader, message.ServerTTL(ttl).String())
 }
 
 // Fits reports whether the usage is within the limits of a stream.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore/format"
+	"github.com/revkv/kv/store/filestore/internal/fsutil"
 )
 
 // The methods of this file let the engine expire the records of a bucket that is not in use,
@@ -22,16 +23,16 @@ func (l *Log) SealedNewest() (newest uint64, ok bool) {
 // records. The record has no value, and is valid during the call. EachSealed holds one index in
 // memory at a time, and delays no other call except Close, by the time to read one index.
 func (l *Log) EachSealed(visit func(*store.Record)) error {
-	if !l.beginWork() {
+	if !l.work.enter() {
 		return store.ErrClosed
 	}
-	defer l.work.Done()
-	l.mu.RLock()
-	segments := l.segments
+	defer l.work.leave()
+	l.set.mu.Lock()
+	segments := l.set.sealed
 	for _, seg := range segments {
 		seg.ref()
 	}
-	l.mu.RUnlock()
+	l.set.mu.Unlock()
 	defer func() {
 		for _, seg := range segments {
 			seg.unrefQuietly()
@@ -46,12 +47,12 @@ func (l *Log) EachSealed(visit func(*store.Record)) error {
 }
 
 func (l *Log) eachOfSegment(seg *segment, visit func(*store.Record)) (err error) {
-	if l.closed.Load() {
+	if l.work.isClosed() {
 		return store.ErrClosed
 	}
-	l.mu.RLock() // loadIndexes can run concurrently
+	l.set.mu.Lock() // loadIndexes can run concurrently
 	index, reader, end := seg.frozenIndex, seg.reader(), seg.end
-	l.mu.RUnlock()
+	l.set.mu.Unlock()
 	if index == nil {
 		index, err = format.ReadIndex(reader, seg.Salt, end)
 		if err != nil {
@@ -68,9 +69,9 @@ func (l *Log) eachOfSegment(seg *segment, visit func(*store.Record)) (err error)
 // SetConfigAtClose replaces the configuration if Close has to write a manifest anyway, which is so
 // after an append. It costs no I/O. No append may follow.
 func (l *Log) SetConfigAtClose(config []byte) {
-	l.manifestMu.Lock()
-	defer l.manifestMu.Unlock()
-	if l.active == nil {
+	l.directory.mu.Lock()
+	defer l.directory.mu.Unlock()
+	if l.set.active == nil {
 		return
 	}
 	m := *l.manifest
@@ -78,10 +79,30 @@ func (l *Log) SetConfigAtClose(config []byte) {
 	l.manifest = &m
 }
 
+// WillResume precedes a Close that only releases memory. The next log of the directory then takes
+// over with Resume.
+func (l *Log) WillResume() { l.resumes = true }
+
+// Resumes reports whether WillResume was called.
+func (l *Log) Resumes() bool { return l.resumes }
+
+// Resume is Recover for a log that takes over from a closed one. That was readable, so this one is
+// too, even if the disk accepts no writes.
+func (l *Log) Resume(closed *Log) {
+	err := l.Recover(closed.durable)
+	switch {
+	case err == nil:
+	case closed.durable: // only garbage was left to remove
+		l.durable = true
+	default:
+		_ = l.stopIfFatal(fsutil.Fatal(err))
+	}
+}
+
 // Superseded is called on a closed log after its directory was loaded again, so that the reserve
 // does not count the files twice.
-func (l *Log) Superseded() {
-	l.manifestMu.Lock()
-	defer l.manifestMu.Unlock()
-	l.accountSize(0)
+func (d *directory) Superseded() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.account(0, 0)
 }
