@@ -42,7 +42,10 @@ func TestManualNamesTests(t *testing.T) {
 			tests += readFile(t, name)
 		}
 	}
-	named := regexp.MustCompile("`(Test\\w+)`").FindAllStringSubmatch(readPage(t, "natskv.md"), -1)
+	_, section, _ := strings.Cut(readPage(t, "../CONTRIBUTING.md"), "\n### Compatibility with NATS\n")
+	section, _, found := strings.Cut(section, "\n#")
+	require.True(t, found)
+	named := regexp.MustCompile("`(Test\\w+)`").FindAllStringSubmatch(readPage(t, "natskv.md")+section, -1)
 	require.NotEmpty(t, named)
 	for _, name := range named {
 		assert.True(t, strings.Contains(tests, "\nfunc "+name[1]+"("), "there is no %s", name[1])

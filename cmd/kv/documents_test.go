@@ -233,6 +233,7 @@ func documentedMain() {
 	server := os.Getenv(envTestServer)
 	if os.Getenv(envServer) != "" {
 		check(os.Setenv(envServer, server))
+		os.Args = slices.Insert(os.Args, 1, "--timeout="+patience.String())
 	}
 	os.Args = append(os.Args[:1], withTestAddresses(os.Args[1:], server)...)
 	main()
