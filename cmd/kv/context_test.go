@@ -163,7 +163,7 @@ func TestFlagsOfNATS(t *testing.T) {
 		require.Contains(t, dir.kv("add", newBucketName(), "--max-bucket-size", size).err, want)
 	}
 	require.Empty(t, dir.kv("add", "B", "--max-value-size", "1KiB", "--storage", "file", "--timeout", "1m").err)
-	require.Contains(t, dir.kv("add", "C", "--storage", "memory").err, "apply once the bucket moves to a server")
+	require.Contains(t, dir.kv("add", "C", "--storage", "memory").err, "--storage applies once the bucket moves to a server")
 
 	server := newServer(t)
 	server.kv(strings.Fields("add B --storage m --compress --tags a --tags b --source C --republish-destination x.>")...)
