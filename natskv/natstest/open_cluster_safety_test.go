@@ -27,9 +27,9 @@ import (
 // A lossyLink is a distant link that loses the requests of some kinds.
 type lossyLink struct {
 	distantLink
-	writes    atomic.Bool // also those that only ask for the outcome of another
-	commits   atomic.Int32
-	consumers atomic.Bool
+	writes    atomic.Bool  // also those that only ask for the outcome of another
+	commits   atomic.Int32 // how many of the next writes
+	consumers atomic.Bool  // the requests that create one
 }
 
 // lossy returns a database behind a lossyLink, and its bucket b.
@@ -194,7 +194,7 @@ func TestClusterCommitsNoListingOfRemovedKeys(t *testing.T) {
 	for name, remove := range map[string]func(c *clusterTest, other *kv.Bucket){
 		"evicted": func(c *clusterTest, other *kv.Bucket) { c.put(other, "filler", large) },
 		"erased": func(c *clusterTest, other *kv.Bucket) {
-			require.NoError(c, errOf(other.Erase(c.ctx, "job.1", 1)))
+			assert.NoError(c, errOf(other.Erase(c.ctx, "job.1", 1)))
 			c.put(other, "filler", "")
 		},
 	} {
