@@ -58,11 +58,14 @@ func (c *commit) countRejection(p *plan, cause error) error {
 	if c.sends >= sendsPerTurn {
 		c.Release()
 	}
-	if b.replicator.Revision() == p.premises.Revision {
+	switch {
+	case b.replicator.Revision() != p.premises.Revision:
+	case hasCode(cause, jetstream.JSErrCodeStreamWrongLastSequenceConstant): // endless on an isolated leader
+		c.lockouts++
+	default:
 		c.refusals++
 	}
-	isLocked := hasCode(cause, jetstream.JSErrCodeStreamWrongLastSequenceConstant) // as on an isolated leader
-	if c.refusals > maxRefusals && !isLocked {
+	if c.refusals > maxRefusals {
 		return b.notWritten(cause)
 	}
 	if !c.whole || !hasCode(cause, jetstream.JSErrCodeStreamWrongLastSequence) {
@@ -86,7 +89,7 @@ func (c *commit) recoverFrom(ctx context.Context, p *plan, api *jetstream.APIErr
 		return c.recoverFromGuard(ctx, p, newest)
 	case jetstream.JSErrCodeStreamWrongLastSequenceConstant:
 		longest := inFlightPause
-		if c.refusals > maxRefusals {
+		if c.lockouts > maxRefusals {
 			longest = overloadPause
 		}
 		b.awaitChange(ctx, p.premises.Revision, time.Millisecond+rand.N(longest))
