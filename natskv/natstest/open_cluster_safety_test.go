@@ -81,6 +81,7 @@ func TestClusterDoesNotRepeatWriteThatLeftNoTrace(t *testing.T) {
 						}
 						return data
 					}}
+					isolateTimers(c)
 					nc := link.connect(c.T, nats.MaxReconnects(-1), nats.ReconnectWait(time.Second))
 					b := c.ensure(c.openWith(jetStream(c, nc)), kv.Config{})
 					c.put(b, "lasting", "")
