@@ -100,13 +100,16 @@ func (b *bucket) onAdvisory(m *nats.Msg) {
 	}
 }
 
-// noteReconnect raises a doubt if notices may have been missed since the last call.
-func (b *bucket) noteReconnect() {
-	if n := b.remote.nc.Stats().Reconnects; n != b.reconnects.Load() {
+// noteReconnect raises a doubt if notices may have been missed since the last call, and returns the
+// number of reconnects.
+func (b *bucket) noteReconnect() uint64 {
+	n := b.remote.nc.Stats().Reconnects
+	if n != b.reconnects.Load() {
 		b.replicator.Doubt()
 		b.changes.raise()
 		b.reconnects.Store(n)
 	}
+	return n
 }
 
 // A doubt counts the reasons to believe that the copy lacks a change, and how many of them a check

@@ -95,6 +95,7 @@ func (d *delivery) inquire(ctx context.Context) (last uint64, err error) {
 // catchUp gives the copy what isAbsent needs: all writes and, if it must rely on the history of a
 // key, all removals.
 func (d *delivery) catchUp(ctx context.Context) error {
+	d.checked = d.bucket.noteReconnect()
 	if err := d.bucket.CatchUp(ctx); err != nil || !d.mayBeMissed() {
 		return err
 	}
