@@ -23,11 +23,11 @@ type Status struct {
 	Keys     int    // keys with a value
 	Markers  int    // deleted keys with a marker that is kept
 	Values   int    // kept revisions, markers included
-	Bytes    int64  // keys and values of all kept revisions, as limited by MaxBytes
+	Bytes    int64  // keys, values and headers of all kept revisions, as limited by MaxBytes
 	Oldest   uint64 // the oldest kept revision, or 0
 	Newest   uint64 // the newest revision ever written, kept or not, or 0
 	Watchers int    // open watchers
-	DiskSize int64  // bytes of its files, or 0 in memory
+	DiskSize int64  // bytes of its files, or 0 in memory and on a cluster
 
 	// Created is when the bucket was created. It is zero if the store does not know.
 	Created time.Time
