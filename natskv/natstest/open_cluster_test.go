@@ -294,6 +294,7 @@ func TestClusterServerEvicts(t *testing.T) {
 			time.Sleep(roundTrip)
 		}
 		require.NoError(c, errOf(b.Transact(c.ctx, moveFirst)))
+		require.ErrorIs(c, errOf(b.Put(c.ctx, "oversized", make([]byte, cfg.MaxBytes))), kv.ErrBucketFull)
 		time.Sleep(3 * time.Second)
 		status, err := b.Status(c.ctx)
 		require.NoError(c, err)

@@ -137,8 +137,7 @@ func releaseAdvice(name string) string {
 	return fmt.Sprintf("delete the bucket with DeleteKeyValue of the NATS client or \"kv del %s --force\"", name)
 }
 
-// movedStream returns the stream for a bucket that moves in. Its Replicas is the number that the
-// bucket has recorded, or 1.
+// movedStream returns the stream for a bucket that moves in. The caller sets its Replicas.
 func movedStream(cfg kv.Config) (jetstream.StreamConfig, error) {
 	recorded := streamcfg.ServerConfig(&cfg)
 	if cfg.Metadata[maxValueKey] != "" || cfg.Metadata[deleteTTLKey] != "" {
@@ -169,9 +168,6 @@ func recordingConfig(s jetstream.StreamConfig) (kv.Config, error) {
 	}
 	s.AllowAtomicPublish = false
 	s.AllowMsgTTL = false
-	if s.Replicas == defaultReplicas {
-		s.Replicas = 1
-	}
 	s.Metadata = cfg.Metadata
 	local, err := streamcfg.RestoredConfig(&s)
 	cfg.Metadata = local.Metadata

@@ -103,7 +103,7 @@ func (t *restore) run(ctx, patient context.Context) error {
 	if err := t.remote.interruption(ctx); err != nil {
 		return err
 	}
-	err := t.withReplicas(func(replicas int) error {
+	err := t.remote.withReplicas(func(replicas int) error {
 		if err := t.begin(patient, replicas); err != nil {
 			return err
 		}
@@ -122,29 +122,6 @@ func (t *restore) run(ctx, patient context.Context) error {
 	_, err = retry(patient, t.remote, "STREAM.UPDATE."+t.backup.stream.Name, func(ctx context.Context) (jetstream.Stream, error) {
 		return t.remote.js.UpdateStream(ctx, t.backup.stream)
 	})
-	return err
-}
-
-// withReplicas calls transfer with the replicas of the database's option, or else with those that
-// the bucket has recorded, or else with the default. A single server rejects replicas only when it
-// has received the backup, so it gets a second transfer.
-func (t *restore) withReplicas(transfer func(replicas int) error) error {
-	recorded := t.backup.stream.Replicas
-	if t.remote.Replicas != 0 || recorded <= 1 {
-		return t.remote.withReplicas(transfer)
-	}
-	err := transfer(recorded)
-	if !hasCode(err, jserr.CodeReplicasUnsupported) {
-		return withReplicasAdvice(err)
-	}
-	t.remote.Log.Warn("cluster: a single server cannot keep the replicas of a moved bucket", "bucket", t.backup.bucket, "replicas", recorded)
-	return transfer(1)
-}
-
-func withReplicasAdvice(err error) error {
-	if hasCode(err, codeNoPeers) {
-		return fmt.Errorf("%w; natskv.ClusterReplicas overrides the replicas that the bucket has recorded", err)
-	}
 	return err
 }
 

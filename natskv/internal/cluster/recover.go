@@ -11,7 +11,6 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/internal/mvcc"
 	"github.com/revkv/kv/natskv/internal/jserr"
 	"github.com/revkv/kv/natskv/internal/replica"
 )
@@ -106,10 +105,19 @@ func (c *commit) recoverFrom(ctx context.Context, p *plan, api *jetstream.APIErr
 		return p.tooLarge(p.largest(), int64(p.settings.stream.MaxMsgSize))
 	case jserr.CodeStoreFailed:
 		if strings.Contains(api.Description, "maximum bytes") {
-			return &mvcc.Rejection{Index: len(p.writes) - 1, Reason: mvcc.Full, Limit: p.settings.MaxBytes}
+			return c.explainFull(ctx, p)
 		}
 	}
 	return b.notWritten(api)
+}
+
+// explainFull returns the error for a commit that the server has rejected because of MaxBytes.
+func (c *commit) explainFull(ctx context.Context, p *plan) error {
+	size := p.settings.MaxBytes // if the server does not tell
+	if info, err := c.bucket.info(ctx); err == nil {
+		size = int64(info.State.Bytes)
+	}
+	return p.full(size + p.storedSize())
 }
 
 // recoverFromGuard updates the copy after a guard has failed, because the key or the stream has
