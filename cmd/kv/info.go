@@ -21,7 +21,10 @@ func (a *app) info(c *command) {
 	c.run = func([]string) error { return a.read(a.showInfo) }
 }
 
-func (a *app) showInfo(b backend.Bucket) error {
+func (a *app) showInfo(b backend.Bucket) error { return a.showInfoAt(b, a.where()) }
+
+// showInfoAt is showInfo for a bucket in a given directory or on a given server.
+func (a *app) showInfoAt(b backend.Bucket, where string) error {
 	st, err := b.Status(a.ctx)
 	if err != nil {
 		return err
@@ -37,10 +40,10 @@ func (a *app) showInfo(b backend.Bucket) error {
 	row := func(name string, value any) { a.ui.Printf("%*s: %v\n", names, name, value) }
 	cfg := st.Config
 	a.ui.Printf("Information for Key-Value Store Bucket %s created %s\n\n", cfg.Bucket, timeOr("at an unknown time", st.Created))
-	if a.onServer() {
-		row("Server", a.where())
+	if _, onServer := b.(*backend.Remote); onServer {
+		row("Server", where)
 	} else {
-		row("Directory", a.where())
+		row("Directory", where)
 	}
 	if replica != nil {
 		row("Replica", "read-only copy of a bucket on a server")

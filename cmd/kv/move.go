@@ -97,7 +97,7 @@ func (a *app) moveToDirectory(dir string) error {
 			return err
 		}
 		a.noteDifferences("the move changes", settings.Differences(streamSettings(moved.Config())))
-		return a.showInfo(backend.Local{Bucket: moved})
+		return a.showInfoAt(backend.Local{Bucket: moved}, dir)
 	})
 }
 

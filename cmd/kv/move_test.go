@@ -30,7 +30,7 @@ func TestMoveInAndOut(t *testing.T) {
 			server, origin, back := server.in(t), withEntries(t), newDirectory(t)
 			origin.kv("edit", "B", "--delete-marker-ttl", "5h", "--max-value-size", "5000", "--ttl", "200h")
 			assert.Contains(t, server.kv("import", "B", "--from-dir", origin.dir).err, "the setting allow_atomic from none to true")
-			server.kv("export", "B", "--to-dir", back.dir)
+			assert.Contains(t, server.kv("export", "B", "--to-dir", back.dir).out, "Directory: "+back.dir)
 			want := strings.Replace(origin.kv("export", "B").out, `"headers":{"Nats-Msg-Id":["7"]},`, "", 1)
 			assert.Equal(t, want, back.kv("export", "B").out)
 

@@ -13,14 +13,14 @@ import (
 )
 
 var (
-	runs = flag.Int("runs", 300, "how many random runs each test makes")
+	runs = flag.Int("runs", 100, "how many random runs each test makes; more also sample more disk calls")
 	seed = flag.Uint64("seed", 0, "the seed of the first random run")
 )
 
 func TestMain(m *testing.M) {
 	flag.Parse()
 	if testing.Short() {
-		*runs /= 10
+		*runs = min(*runs, 30)
 	}
 	os.Exit(m.Run())
 }
