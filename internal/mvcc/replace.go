@@ -13,6 +13,7 @@ func (e *Engine) Replace(from *Engine, watcherErr error) error {
 	}
 	from.lock()
 	defer from.unlock()
+	e.firstViewOfLog.Store(e.views.nextNumber) // first, so that listings report it no later than watchers
 	for w := range e.watchers.open {
 		w.stop(watcherErr)
 	}
@@ -36,7 +37,6 @@ func (e *Engine) Replace(from *Engine, watcherErr error) error {
 // collector.
 func (e *Engine) closeReplacedViews() {
 	vs := &e.views
-	e.firstViewOfLog.Store(vs.nextNumber) // first, so that a listing that stops early learns why
 	for _, v := range vs.all() {
 		vs.remove(v)
 		v.invalidate()
