@@ -396,11 +396,13 @@ func TestClusterDistrustsRejection(t *testing.T) {
 				}
 			})))
 			deposed.Store(true)
-			last, err := b.Transact(c.ctx, f)
-			require.NoError(c, err)
-			assert.False(c, deposed.Load())
-			assert.Equal(c, before+writes, last)
-			assert.Equal(c, last, c.stream().CachedInfo().State.LastSeq)
+			for commits := uint64(1); deposed.Load(); commits++ { // reject misses an acknowledgement in two pieces
+				require.Less(c, commits, uint64(20))
+				last, err := b.Transact(c.ctx, f)
+				require.NoError(c, err)
+				assert.Equal(c, before+commits*writes, last)
+				assert.Equal(c, last, c.stream().CachedInfo().State.LastSeq)
+			}
 		})
 	}
 }
