@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"strconv"
@@ -263,6 +264,19 @@ func TestClusterResumedCopyFindsErasure(t *testing.T) {
 		require.NoError(c, errOf(b.Erase(c.ctx, "erased", 1)))
 		assert.ErrorIs(c, errOf(b.Watch(c.ctx, ">", kv.Resume(position))), kv.ErrPositionLost)
 		assert.Equal(c, map[string]string{"kept": "2"}, c.resumeCopy(c.bucket(kv.Config{}), position, held))
+	})
+}
+
+func TestClusterDoesNotWarnOfLateAdvisory(t *testing.T) {
+	onCluster(t, func(c *clusterTest) {
+		var log bytes.Buffer
+		db := c.open(natskv.LogCluster(slog.New(slog.NewTextHandler(&log, nil))))
+		b := c.ensure(db, kv.Config{})
+		require.NoError(c, c.plain.Conn().Publish("$JS.EVENT.ADVISORY.STREAM.CREATED.KV_b", nil))
+		time.Sleep(time.Second)
+		c.put(b, "k", "")
+		require.NoError(c, db.Close())
+		assert.NotContains(c, log.String(), "WARN")
 	})
 }
 
