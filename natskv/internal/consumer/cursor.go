@@ -8,6 +8,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/rule"
 	"github.com/revkv/kv/natskv/internal/jserr"
 	"github.com/revkv/kv/natskv/internal/message"
 	"github.com/revkv/kv/natskv/internal/natsgo"
@@ -111,7 +112,7 @@ func (c *Consumer) start(ctx context.Context) error {
 		return err
 	}
 	// As nats-server does, report a position right before the first entry only if it has to search.
-	searches := c.config.DeliverPolicy == jetstream.DeliverLastPerSubjectPolicy && status.Config.History > 1
+	searches := c.config.DeliverPolicy == jetstream.DeliverLastPerSubjectPolicy && rule.KeepsHistory(int(status.Config.History))
 	if searches && len(c.cursor.ahead) > 0 {
 		c.Last = c.cursor.ahead[0].Revision - 1
 	}
@@ -338,7 +339,7 @@ func (c *Consumer) recount(after uint64) {
 		return
 	}
 	switch {
-	case after >= cur.snapshot.newest || c.set.bucket.Config().History == 1:
+	case after >= cur.snapshot.newest || !rule.KeepsHistory(int(c.set.bucket.Config().History)):
 		cur.pending = c.countRevisions(after)
 	case state == cur.snapshot && len(cur.ahead) > 0:
 		cur.pending = uint64(cur.watch.Engine.Remaining() + len(cur.ahead))

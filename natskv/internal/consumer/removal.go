@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/rule"
 	"github.com/revkv/kv/natskv/internal/broker"
 	"github.com/revkv/kv/natskv/internal/jserr"
 	"github.com/revkv/kv/natskv/internal/message"
@@ -168,7 +169,7 @@ func lookUp(b *kv.Bucket, key string, revision uint64) (kept bool, expires time.
 	if err != nil || newest.Revision == revision {
 		return true, newest.Expires
 	}
-	if b.Config().History == 1 { // saves a scan (BenchmarkConsumer)
+	if !rule.KeepsHistory(int(b.Config().History)) { // saves a scan (BenchmarkConsumer)
 		return false, time.Time{}
 	}
 	e, err := message.EntryAt(context.Background(), b, key, revision, kv.MetaOnly())
