@@ -5,8 +5,9 @@ import (
 	"unsafe"
 )
 
-// apply carries out a change, and resets it. It is the only way in which versions enter or leave
-// the log and the index, and its order is what makes a crash safe:
+// apply carries out a change, and resets it. Unless all versions are replaced or released at once,
+// it is the only way in which they enter or leave the log and the index. Its order is what makes a
+// crash safe:
 //
 //  1. What the change invalidates is saved: positions, and the losses of expiry.
 //  2. The log gets the new records and the tombstones, in one atomic append.

@@ -16,9 +16,9 @@ import (
 //  3. advances its snapshot to the present, provided that all earlier reads still hold.
 //
 // So the attempt commits whichever keys its function reads, as long as its lease lasts. The
-// exceptions are the changes that do not wait: expiry, erasure, a new configuration, and the writes
-// of older claims (see package reservation). If one of them has invalidated a read, the snapshot
-// stays as it is. The function still sees a consistent state, and the commit fails.
+// exceptions are the changes that do not wait: expiry, erasure, eviction, a new configuration, and
+// the writes of older claims (see package reservation). If one of them has invalidated a read, the
+// snapshot stays as it is. The function still sees a consistent state, and the commit fails.
 
 // A lease limits the time for which one call of a function holds a claim.
 type lease struct {
