@@ -274,14 +274,26 @@ func testCancelledMove(t *testing.T, js jetstream.JetStream, opts ...natskv.Clus
 	local, source := incompressibleBucket(t)
 	cluster := clusterOn(t, js, opts...)
 	for _, percent := range []int64{10, 50, 71, 90, 99} {
-		ctx, cancel := context.WithCancel(t.Context())
-		err := natskv.Move(ctx, cluster, source, at(percent, cancel))
-		cancel()
+		err := withAllPeers(t, func() error {
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			return natskv.Move(ctx, cluster, source, at(percent, cancel))
+		})
 		require.Equal(t, context.Canceled, err, percent)
 		requireNoStreams(t, js)
 	}
-	require.NoError(t, natskv.Move(t.Context(), cluster, source))
+	require.NoError(t, withAllPeers(t, func() error { return natskv.Move(t.Context(), cluster, source) }))
 	assert.Equal(t, linesOf(t, local, "B"), linesOf(t, cluster, "B"))
+}
+
+// withAllPeers repeats a call while the servers of a new cluster take one of them for offline.
+func withAllPeers(t *testing.T, call func() error) (err error) {
+	const codeNoPeers = 10005
+	eventually(t, "all peers are online", func() bool {
+		err = call()
+		return !errors.Is(err, &jetstream.APIError{ErrorCode: codeNoPeers})
+	})
+	return err
 }
 
 // A bucket that appears during a move is neither overwritten nor deleted.
