@@ -241,6 +241,28 @@ func writeToCache(t *testing.T, b *kv.Bucket, rng *rand.Rand) {
 	}
 }
 
+// A reader that misses an evicted key finds the write that has evicted it, or a later one.
+func TestEvictionIsAtomicForReaders(t *testing.T) {
+	const writes = 20_000
+	ctx, b := t.Context(), newBucket(t, kv.New(), cacheOf(1))
+	fillCache(t, b, "1")
+	var writer sync.WaitGroup
+	defer writer.Wait()
+	writer.Go(func() {
+		for revision := 2; revision <= writes; revision++ {
+			assert.NoError(t, errOf(b.Put(ctx, fmt.Sprint(revision), []byte("value"))))
+		}
+	})
+	for revision := uint64(1); revision < writes; {
+		if _, err := b.Get(ctx, fmt.Sprint(revision)); err == nil {
+			continue
+		}
+		_, err := b.RevisionOf(b.Position(revision + 1))
+		require.NoError(t, err, "%d is gone before the next write", revision)
+		revision++
+	}
+}
+
 // A transaction is retried if an earlier commit evicts what it has read, also within one group.
 func TestEvictionConflictsWithTransactions(t *testing.T) {
 	for name, read := range map[string]func(*kv.Tx) bool{

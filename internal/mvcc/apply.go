@@ -83,10 +83,11 @@ func (e *Engine) publish(c *change) {
 		e.clock.lastCreated = c.added[len(c.added)-1].Created
 	}
 	e.index.beginDrops()
-	for _, v := range c.lost {
-		e.lose(v, c)
+	if len(c.lost) > 0 {
+		e.publishWithRemovals(c)
+	} else {
+		e.index.published.Store(c.newest)
 	}
-	e.index.published.Store(c.newest)
 	for _, v := range c.dropped {
 		if v.isKept() {
 			e.drop(v)
@@ -99,6 +100,19 @@ func (e *Engine) publish(c *change) {
 	if c.evictedUpTo > 0 { // also if the key was never linked
 		e.gaps.NoteRemoval()
 	}
+}
+
+// publishWithRemovals drops the lost versions of a change, and advances the published revision. A
+// reader that misses a key in between waits for the writes, so it sees both or neither.
+func (e *Engine) publishWithRemovals(c *change) {
+	if len(c.added) > 0 {
+		e.index.evictions.begin()
+		defer e.index.evictions.end()
+	}
+	for _, v := range c.lost {
+		e.lose(v, c)
+	}
+	e.index.published.Store(c.newest)
 }
 
 // link makes v the newest version of its key. It is not visible yet.

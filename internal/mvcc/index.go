@@ -26,6 +26,7 @@ type index struct {
 	published atomic.Uint64 // the newest revision that readers see
 	flags     atomic.Uint32 // the union of the flags of all versions that were ever added
 	drops     seqlock       // held while versions are dropped, if hasHistory
+	evictions seqlock       // held from the removals of a change until its writes are published
 
 	counts     Counts
 	depth      int    // how many versions a key keeps
@@ -66,7 +67,9 @@ func (x *index) visibleHashed(hash uint32, key string) *Version {
 		if v := newest.at(published); v.isKept() {
 			return v
 		}
-		// A concurrent commit may have unlinked the version that at looked for. Then retry.
+		// A concurrent commit may have unlinked the version that at looked for, or evicted the key for
+		// a write that is not visible yet. Then retry.
+		x.evictions.await()
 		if x.published.Load() == published && x.table.load(hash, key) == newest {
 			return nil
 		}
