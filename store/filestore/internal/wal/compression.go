@@ -53,6 +53,9 @@ func (s *segment) expandedSize() int64 {
 // mayDifferFrom reports whether a rewrite in a form may change the values or the version of the
 // segment.
 func (s *segment) mayDifferFrom(f form) bool {
+	if s.Compressed && s.saved.total == 0 { // the append that has started it has failed
+		return true
+	}
 	return f == formRaw && s.Compressed || f == formCompressed && !s.fullyCompressed
 }
 

@@ -19,18 +19,18 @@ const (
 // An append with values gets only the space that compaction frees, and must also leave enough to
 // refill the reserve. An append without values expires, deletes or trims records, so it may borrow
 // from the reserve.
-func (a *appender) makeSpace(hasValues bool) bool {
+func (a *appender) makeSpace(hasValues bool, needed version) bool {
 	reserve := a.env.Reserve
 	if reserve == nil || a.set.hasFrozen() { // the attempt to copy it has used the reserve already
 		return false
 	}
 	if hasValues {
-		return a.compactForSpace(fullDiskRatio)
+		return a.compactForSpace(fullDiskRatio, needed)
 	}
 	if reserve.Lend() {
 		return true
 	}
-	if a.compactForSpace(fullDiskRatioMarkers) {
+	if a.compactForSpace(fullDiskRatioMarkers, needed) {
 		return true
 	}
 	return reserve.LendLast()
@@ -38,8 +38,8 @@ func (a *appender) makeSpace(hasValues bool) bool {
 
 // compactForSpace rewrites the segments whose share of garbage exceeds ratio, and reports whether
 // it has made progress.
-func (a *appender) compactForSpace(ratio float64) bool {
-	rotated := a.rotateIfGarbage()
+func (a *appender) compactForSpace(ratio float64, needed version) bool {
+	rotated := a.rotateIfGarbage(needed)
 	compacted := a.compaction.runUrgently(ratio)
 	return rotated || compacted
 }
@@ -62,14 +62,14 @@ func (c *compaction) runUrgently(ratio float64) bool {
 
 // rotateIfGarbage seals the active segment if it has enough garbage, because compaction rewrites
 // only sealed segments. It reports whether it has.
-func (a *appender) rotateIfGarbage() bool {
+func (a *appender) rotateIfGarbage(needed version) bool {
 	seg := a.set.active
 	if seg == nil || seg.poisoned.Load() || float64(seg.deadBytes()) <= fullDiskRatio*float64(seg.end) {
 		return false
 	}
 	a.dir.mu.Lock()
 	defer a.dir.mu.Unlock()
-	next := seg.successorVersion(a.set.form())
+	next := max(needed, seg.successorVersion())
 	err := a.env.Reserve.Use(func() error { return a.rotate(next) })
 	return err == nil
 }

@@ -44,7 +44,7 @@ func (a *appender) rotateIfNeeded(size int64, needed version) error {
 	a.compaction.throttle()
 	a.dir.mu.Lock()
 	defer a.dir.mu.Unlock()
-	err := a.rotate(max(needed, seg.successorVersion(a.set.form())))
+	err := a.rotate(max(needed, seg.successorVersion()))
 	if err == nil {
 		return nil
 	}
@@ -177,10 +177,7 @@ func (a *appender) sealEarly() error {
 	if err := a.dir.checkOwned(); err != nil {
 		return err
 	}
-	next := versionBase // compaction may be about to remove the last compressed value
-	if a.set.active.version() == versionExtended {
-		next = versionExtended
-	}
+	next := a.set.active.successorVersion()
 	if err := a.env.Reserve.Use(func() error { return a.rotate(next) }); err != nil {
 		return err
 	}

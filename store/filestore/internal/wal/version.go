@@ -60,11 +60,11 @@ func (s *segment) raiseVersion(v version) error {
 	return err
 }
 
-// successorVersion returns the version with which the segment after s starts. It anticipates
-// records like those of s, each of which would otherwise start yet another segment. Compression is
-// anticipated only as long as it is used.
-func (s *segment) successorVersion(f form) version {
-	if s.Compressed && (f == formRaw || s.saved.total == 0) {
+// successorVersion returns the least version of the segment after s. It anticipates headers, which
+// would otherwise start yet another segment, but never compression: earlier releases must be able
+// to open every file without compressed values.
+func (s *segment) successorVersion() version {
+	if s.Compressed {
 		return versionBase
 	}
 	return s.version()
