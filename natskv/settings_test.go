@@ -159,3 +159,36 @@ func TestReplicaOfCompressedBucket(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, earlier, engineConfig(t, db))
 }
+
+// A replica of an earlier release keeps the format of its files when it has to copy again.
+func TestNewCopyKeepsRecordedCompression(t *testing.T) {
+	ctx := t.Context()
+	_, js := connect(t, kv.New())
+	origin, err := js.CreateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: "B", Compression: true})
+	require.NoError(t, err)
+	_, err = origin.PutString(ctx, "k", "v")
+	require.NoError(t, err)
+	db := kv.New()
+	follow := func() {
+		r, err := natskv.OpenReplica(ctx, db, js, "B")
+		require.NoError(t, err)
+		require.NoError(t, r.Refresh(ctx))
+		require.NoError(t, r.Close())
+	}
+	follow()
+
+	earlier := engineConfig(t, db)
+	earlier.Compression = false
+	earlier.Metadata = map[string]string{"natskv.compression": "s2"}
+	writer, err := db.OpenReplica(ctx, "B")
+	require.NoError(t, err)
+	require.NoError(t, writer.Configure(earlier))
+	require.NoError(t, writer.Close())
+
+	// Recreating the stream is the simplest cause of a new copy.
+	require.NoError(t, js.DeleteKeyValue(ctx, "B"))
+	_, err = js.CreateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: "B", Compression: true})
+	require.NoError(t, err)
+	follow()
+	require.False(t, engineConfig(t, db).Compression)
+}
