@@ -11,12 +11,15 @@ import (
 // these it is a sync.Mutex. A goroutine that needs the latch for long announces that with LockLong.
 // Only such a hold is long enough to matter to a context, and only then do waiters watch theirs.
 type Latch struct {
-	mu       sync.Mutex
-	heldLong bool // guarded by mu
+	long atomic.Pointer[chan struct{}] // closed when the announced hold ends; nil if there is none
+	_    [cacheLine]byte               // lets Wait read long without disturbing holders (BenchmarkWatch)
 
-	long     atomic.Pointer[chan struct{}] // closed when the announced hold ends; nil if there is none
-	sleepers atomic.Int32                  // calls of LockContext that may be blocked on mu
+	mu       sync.Mutex
+	heldLong bool         // guarded by mu
+	sleepers atomic.Int32 // calls of LockContext that may be blocked on mu
 }
+
+const cacheLine = 64
 
 // Lock locks l, however long that takes.
 func (l *Latch) Lock() { l.mu.Lock() }

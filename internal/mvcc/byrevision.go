@@ -1,6 +1,7 @@
 package mvcc
 
 import (
+	"iter"
 	"sort"
 	"sync/atomic"
 
@@ -35,6 +36,15 @@ type block struct {
 	hashes *[blockSize]atomic.Uint32 // 0 if the revision has no version
 }
 
+// hash returns the element of hashes for a revision. An implicit nil check would load the first
+// element, which is a cache miss of its own (BenchmarkPut).
+func (b *block) hash(revision uint64) *atomic.Uint32 {
+	if b.hashes == nil {
+		panic("mvcc: block without hashes")
+	}
+	return &b.hashes[revision%blockSize]
+}
+
 func (r *revisionIndex) all() []block {
 	if all := r.blocks.Load(); all != nil {
 		return *all
@@ -62,7 +72,7 @@ func (r *revisionIndex) add(revision uint64, hash uint32) {
 		r.empty++
 	}
 	b := &blocks[len(blocks)-1]
-	b.hashes[revision%blockSize].Store(hash)
+	b.hash(revision).Store(hash)
 	if b.linked == 0 {
 		r.empty--
 	}
@@ -76,7 +86,7 @@ func (r *revisionIndex) drop(revision uint64) { r.blockOf(revision).kept-- }
 // remove removes a revision whose version is unlinked.
 func (r *revisionIndex) remove(revision uint64) {
 	b := r.blockOf(revision)
-	b.hashes[revision%blockSize].Store(0)
+	b.hash(revision).Store(0)
 	b.linked--
 	if b.linked > 0 {
 		return
@@ -100,7 +110,7 @@ func (r *revisionIndex) remove(revision uint64) {
 func (r *revisionIndex) keptAfter(revision uint64) (n int) {
 	nextBlock := revision/blockSize + 1
 	last := nextBlock*blockSize - 1
-	for v := r.next(revision, last); v != nil; v = r.next(v.Revision, last) {
+	for v := range r.between(revision, last) {
 		if v.isKept() {
 			n++
 		}
@@ -152,6 +162,15 @@ func (r *revisionIndex) next(after, last uint64) *Version {
 	return nil
 }
 
+// between yields the linked versions with after < revision <= last.
+func (r *revisionIndex) between(after, last uint64) iter.Seq[*Version] {
+	return func(yield func(*Version) bool) {
+		for v := r.next(after, last); v != nil && yield(v); {
+			v = r.next(v.Revision, last)
+		}
+	}
+}
+
 // nextBatch is next for several versions. It fills a prefix of buffer with the linked versions with
 // after < revision <= upTo, where upTo is greater than after and at most last. The batch can be
 // empty before last is reached.
@@ -190,7 +209,7 @@ func (r *revisionIndex) prefetchSlots(hashes []atomic.Uint32) {
 func (r *revisionIndex) prefetch(revision uint64) {
 	blocks := r.all()
 	if i := searchBlocks(blocks, revision/blockSize); i < len(blocks) {
-		prefetch.Value(&blocks[i].hashes[revision%blockSize])
+		prefetch.Value(blocks[i].hash(revision))
 	}
 }
 

@@ -26,17 +26,13 @@ func deleteKey(t *testing.T, e *Engine, key string) {
 	require.NoError(t, err)
 }
 
-// visitedKeys returns the keys that the walk of an erasure passes. Between is called before each
-// batch.
+// visitedKeys returns the keys that an erasure visits. Between is called before its first batch.
 func visitedKeys(t *testing.T, e *Engine, x *erasure, between func()) (keys []string) {
-	walk, err := e.chooseWalk(t.Context(), x)
-	require.NoError(t, err)
-	for !walk.done() {
-		between()
-		walk.visit(func(v *Version) bool {
-			keys = append(keys, v.Key)
-			return false
-		})
+	require.NoError(t, e.collectKeys(t.Context(), x))
+	between()
+	x.addWrittenKeys(&e.index)
+	for len(x.keys) > 0 {
+		x.keys.plan(&e.index, new(change), func(v *Version) { keys = append(keys, v.Key) })
 	}
 	return keys
 }
@@ -76,19 +72,22 @@ func TestErasurePassesFewKeys(t *testing.T) {
 }
 
 func TestErasureFindsKeysThatAreWrittenBeforeItsLock(t *testing.T) {
-	e := withTrees(inMemory(Config{Depth: 1}))
-	put(t, e, "a.1", 0)
-	put(t, e, "a.2", 0)
-	x := &erasure{pattern: patternOf(t, "a.*"), last: math.MaxUint64}
-	keys := visitedKeys(t, e, x, func() {
-		put(t, e, "a.0", 0)
-		put(t, e, "b.0", 0)
-		deleteKey(t, e, "a.2")
-	})
-	require.Equal(t, []string{"a.0", "a.1", "a.2"}, keys)
+	for _, e := range []*Engine{inMemory(Config{Depth: 1}), withTrees(inMemory(Config{Depth: 1}))} {
+		put(t, e, "a.1", 0)
+		put(t, e, "a.2", 0)
+		x := &erasure{pattern: patternOf(t, "a.*"), last: math.MaxUint64}
+		keys := visitedKeys(t, e, x, func() {
+			for range 2 * maxVisited { // only the kept versions count towards that limit
+				put(t, e, "b.0", 0)
+			}
+			put(t, e, "a.0", 0)
+			deleteKey(t, e, "a.2")
+		})
+		require.ElementsMatch(t, []string{"a.0", "a.1", "a.2"}, keys)
+	}
 }
 
-// All walks agree with the definition, also over several batches and with retained versions.
+// All sources of keys agree with the definition, also over several batches and with retained versions.
 func TestEraseInBatches(t *testing.T) {
 	const writes = 12_000
 	for _, text := range []string{">", "0.>", "*.*", "*.7"} {

@@ -122,9 +122,7 @@ func (tx *Tx) writeAsBatch(w Write) *Rejection {
 	}
 	switch earlier := tx.own.indexOf(w.Key); {
 	case w.If == rule.IfKept:
-		holds := func(v *Version) bool {
-			return v.Revision != 0 && w.If.Holds(w.Revision, rule.Revision{Number: v.Revision, Op: v.Op})
-		}
+		holds := func(v *Version) bool { return v.Revision != 0 && w.If.Holds(w.Revision, v.ForRule()) }
 		if !slices.ContainsFunc(tx.History(w.Key), holds) {
 			return &Rejection{Reason: Conflict, Newest: revisionOf(tx.Newest(w.Key))}
 		}

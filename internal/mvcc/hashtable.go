@@ -185,18 +185,17 @@ func (t *hashTable) rebuild(hash uint32) *shard {
 	return p
 }
 
-// all yields the hash and the newest version of each key that is in the table during the whole
-// iteration.
-func (t *hashTable) all() iter.Seq2[uint32, *Version] {
-	return func(yield func(uint32, *Version) bool) {
+// all yields the newest version of each key that is in the table during the whole iteration. With
+// a concurrent writer, it yields one that was the newest at some time since it began.
+func (t *hashTable) all() iter.Seq[*Version] {
+	return func(yield func(*Version) bool) {
 		for i := range t.shards {
 			p := t.shards[i].Load()
 			if p == nil {
 				continue
 			}
 			for j := range p.slots {
-				s := &p.slots[j]
-				if v := s.newest.Load(); v != nil && v != tombstone && !yield(s.hash, v) {
+				if v := p.slots[j].newest.Load(); v != nil && v != tombstone && !yield(v) {
 					return
 				}
 			}

@@ -26,6 +26,7 @@ type index struct {
 	published atomic.Uint64 // the newest revision that readers see
 	flags     atomic.Uint32 // the union of the flags of all versions that were ever added
 	drops     seqlock       // held while versions are dropped, if hasHistory
+	removing  seqlock       // held while a key is removed without a revision
 	evictions seqlock       // held from the removals of a change until its writes are published
 
 	counts     Counts
@@ -210,41 +211,3 @@ func (x *index) noteChange(kind treeKind, key string) {
 
 // maxChanges returns by how many changes a tree may lag.
 func (x *index) maxChanges() int { return max(x.table.count, maxBatch) }
-
-// A cursor is a position in the hash table, for calls that change many keys in batches. The zero
-// cursor is the beginning.
-type cursor struct {
-	shardIndex int
-	shard      *shard // that shard when slot was set
-	slot       int
-}
-
-// done reports whether the cursor is at the end.
-func (c *cursor) done() bool { return c.shardIndex == tableShards }
-
-// maxVisitedSlots limits the time of one call of visit.
-const maxVisitedSlots = 8 * maxBatch
-
-// visit calls f with the newest version of each key from a cursor on, until f has enough or a batch
-// is complete. Keys that are added between two calls may be left out. One call visits all keys of a
-// small index.
-func (x *index) visit(c *cursor, f func(newest *Version) (enough bool)) {
-	for visited := 0; !c.done(); c.shardIndex++ {
-		if p := x.table.shards[c.shardIndex].Load(); p != c.shard { // the next shard, or it was rebuilt
-			c.shard = p
-			c.slot = 0
-		}
-		for c.shard != nil && c.slot < len(c.shard.slots) {
-			if visited == maxVisitedSlots {
-				return
-			}
-			v := c.shard.slots[c.slot].newest.Load()
-			c.slot++
-			visited++
-			if v != tombstone && v.isKept() && f(v) {
-				return
-			}
-		}
-	}
-	c.shard = nil
-}

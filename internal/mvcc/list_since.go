@@ -38,8 +38,7 @@ func (v *View) scanSince(revision uint64, r *Range, yield func(*Version) bool) {
 
 // writtenSince returns the versions of scanSince, which it finds by revision.
 func (v *View) writtenSince(revision uint64, r *Range) (found []*Version) {
-	revisions := &v.engine.index.revisions
-	for x := revisions.next(revision, v.revision); x != nil; x = revisions.next(x.Revision, v.revision) {
+	for x := range v.engine.index.revisions.between(revision, v.revision) {
 		if v.visible(x.log.newest.Load()) == x && r.contains(x.Key) {
 			found = append(found, x)
 		}

@@ -227,7 +227,7 @@ func (v *View) allItems(kind treeKind, counts Counts) []item {
 	}
 	items := make([]item, 0, size)
 	if counts.Values > 2*counts.Keys {
-		for _, head := range v.engine.index.table.all() {
+		for head := range v.engine.index.table.all() {
 			if treeOf(v.upTo(head, v.revision)) == kind {
 				items = append(items, item{head.Key, head.log})
 			}

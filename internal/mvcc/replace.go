@@ -52,7 +52,7 @@ func (v *View) IsReplaced() bool { return v.number < v.engine.firstViewOfLog.Loa
 // lastInCommon returns the greatest revision that stands for the same write in two indexes, or 0.
 func (x *index) lastInCommon(other *index) (last uint64) {
 	newest := min(x.published.Load(), other.published.Load())
-	for v := x.revisions.next(0, newest); v != nil; v = x.revisions.next(v.Revision, newest) {
+	for v := range x.revisions.between(0, newest) {
 		if same := other.revisions.at(v.Revision); same != nil && same.Created == v.Created {
 			last = v.Revision
 		}
@@ -68,15 +68,16 @@ func (x *index) takeOver(from *index) {
 	defer x.endDrops()
 	x.published.Store(max(x.published.Load(), newest))
 	var gone []*Version
-	for hash, v := range x.table.all() {
-		if from.table.load(hash, v.Key) == nil {
+	for v := range x.table.all() {
+		if from.newest(v.Key) == nil {
 			gone = append(gone, v)
 		}
 	}
 	for _, v := range gone {
 		x.table.remove(hashOf(v.Key), v)
 	}
-	for hash, v := range from.table.all() {
+	for v := range from.table.all() {
+		hash := hashOf(v.Key)
 		if old := x.table.load(hash, v.Key); old != nil {
 			x.table.replace(hash, old, v)
 		} else {
@@ -87,7 +88,7 @@ func (x *index) takeOver(from *index) {
 
 	x.revisions.clear()
 	x.revisions.empty = 0
-	for v := from.revisions.next(0, newest); v != nil; v = from.revisions.next(v.Revision, newest) {
+	for v := range from.revisions.between(0, newest) {
 		x.revisions.add(v.Revision, hashOf(v.Key))
 	}
 	for kind := range x.ordered {

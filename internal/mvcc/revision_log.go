@@ -95,6 +95,9 @@ func (v *Version) at(revision uint64) *Version {
 	return v
 }
 
+// hasOlder reports whether an older version of the key is linked.
+func (v *Version) hasOlder() bool { return v.older.Load() != nil }
+
 // oldestKept returns the oldest kept version of a key whose newest version, v, is kept. It never
 // walks the dropped versions at the end of the log, because views can retain many.
 func (v *Version) oldestKept() *Version {

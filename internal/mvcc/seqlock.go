@@ -6,25 +6,11 @@ import (
 )
 
 // A seqlock lets lock-free readers detect a concurrent change: its counter is odd during one.
-// Writers hold Engine.mu, and may nest begin and end.
-type seqlock struct {
-	counter atomic.Uint64
-	nesting int
-}
+// Writers hold Engine.mu.
+type seqlock struct{ counter atomic.Uint64 }
 
-func (s *seqlock) begin() {
-	s.nesting++
-	if s.nesting == 1 {
-		s.counter.Add(1)
-	}
-}
-
-func (s *seqlock) end() {
-	s.nesting--
-	if s.nesting == 0 {
-		s.counter.Add(1)
-	}
-}
+func (s *seqlock) begin() { s.counter.Add(1) }
+func (s *seqlock) end()   { s.counter.Add(1) }
 
 // read returns the argument for unchanged.
 func (s *seqlock) read() uint64 { return s.counter.Load() }

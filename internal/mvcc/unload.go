@@ -32,15 +32,14 @@ func (e *Engine) Deadlines() Deadlines {
 	d := Deadlines{First: never, Many: never, FirstMarker: never}
 	type expiring struct{ at, bytes int64 }
 	var list []expiring
-	leavesMarkers := e.config.Load().MarkerTTL > 0
-	for _, newest := range e.index.table.all() {
+	for newest := range e.index.table.all() {
 		for v := newest; v != nil; v = v.older.Load() {
 			at := e.Expires(v)
 			if at == 0 || !v.isKept() {
 				continue
 			}
 			list = append(list, expiring{at, v.bytes()})
-			if leavesMarkers && v == newest && v.Op != store.Purge {
+			if v == newest && e.config.Load().leavesMarker(v) {
 				d.FirstMarker = min(d.FirstMarker, at)
 			}
 		}
@@ -68,10 +67,7 @@ func (e *Engine) HasHadDeadlines() bool {
 // Due returns when a record expires, or [Never]. It returns now if the record was written with a
 // wrong clock, because only Read knows the corrections.
 func (c *Config) Due(r *store.Record, now int64) int64 {
-	at := c.expires(r.Created)
-	if r.Deadline != 0 {
-		at = min(at, r.Deadline)
-	}
+	at := c.expires(r.Created, r.Deadline)
 	if at != never && r.Created > after(now, maxStep) {
 		return now
 	}

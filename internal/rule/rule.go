@@ -21,7 +21,8 @@ import (
 // that the key has before it. They are the oldest ones. A key keeps its newest revisions up to the
 // history depth, markers included, and none that is older than a purge marker.
 //
-// This is the only statement of trimming: the next four functions are derived from it.
+// This is the only statement of trimming: the next four functions are derived from it. It must
+// leave a key at most 255 revisions, which the engine counts in a byte.
 func Trimmed(depth int, op store.Operation, revisions int) int {
 	if op == store.Purge {
 		return revisions
