@@ -64,7 +64,7 @@ type observer struct {
 
 // run returns nil if yield stops the sequence.
 func (o *observer) run(ctx context.Context, yield func(string, error) bool) error {
-	changes := follow(ctx, o.client, false)
+	changes := watchKey(ctx, o.client, false)
 	defer changes.stop(ctx)
 	for {
 		e, err := o.next(ctx, changes)
@@ -89,7 +89,7 @@ func (o *observer) run(ctx context.Context, yield func(string, error) bool) erro
 
 // next waits for an entry of the watcher, and reads the key if none arrives. It returns a nil entry
 // if the key has no value.
-func (o *observer) next(ctx context.Context, changes *follower) (jetstream.KeyValueEntry, error) {
+func (o *observer) next(ctx context.Context, changes *keyWatch) (jetstream.KeyValueEntry, error) {
 	pause := changes.pollInterval()
 	if !o.known || o.holder.ID != "" {
 		pause = min(pause, heldPollInterval)

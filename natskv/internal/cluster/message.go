@@ -49,7 +49,7 @@ func (p *plan) message(i int, repeated bool) (*nats.Msg, error) {
 	}
 	// Without a rollup, the previous value of the key would return when this message expires.
 	hasHistory := rule.KeepsHistory(int(p.settings.History))
-	removesHistory := w.Op == store.Purge || expires && hasHistory
+	removesHistory := rule.EndsHistory(w.Op) || expires && hasHistory
 	if removesHistory && repeated && hasHistory {
 		return nil, p.unsupported("a purge or a TTL of key %q after another write of it in the same commit", w.Key)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/rule"
 	"github.com/revkv/kv/natskv/internal/broker"
 	"github.com/revkv/kv/natskv/internal/jserr"
 	"github.com/revkv/kv/natskv/internal/streamcfg"
@@ -207,7 +208,7 @@ func (m *Message) Check(ctx context.Context, b *kv.Bucket, cfg *kv.Config) error
 		return jserr.ErrTTLDisabled
 	case m.neverExpires && cfg.TTL > 0: // the bucket's TTL applies to every entry
 		return jserr.BadRequest("bad request: %s is %q", TTLHeader, "never")
-	case m.Operation == kv.Purge && m.Rollup == "" && cfg.History > 1:
+	case m.Operation == kv.Purge && m.Rollup == "" && rule.KeepsHistory(int(cfg.History)):
 		return jserr.New(500, jserr.CodeRollup, "a purge without "+rollupHeader+" is not supported: it would keep older entries")
 	}
 	return m.Write.check(ctx, b, cfg)

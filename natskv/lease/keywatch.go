@@ -22,9 +22,9 @@ const (
 	entryBacklog = 64
 )
 
-// A follower watches a key in the background, and replaces a watcher that fails. A server does not
+// A keyWatch watches a key in the background, and replaces a watcher that fails. A server does not
 // respond to a client that may not create consumers, so no caller depends on the watcher.
-type follower struct {
+type keyWatch struct {
 	// entries receives the entries of the watcher. A nil entry means that the watcher has caught
 	// up or failed, and that earlier changes may have been missed.
 	entries  chan jetstream.KeyValueEntry
@@ -33,30 +33,30 @@ type follower struct {
 	done     chan struct{}
 }
 
-// follow starts a follower for the key of c.
-func follow(ctx context.Context, c *client, updatesOnly bool) *follower {
-	f := &follower{entries: make(chan jetstream.KeyValueEntry, entryBacklog), done: make(chan struct{})}
-	ctx, f.cancel = context.WithCancel(ctx)
+// watchKey starts a keyWatch for the key of c.
+func watchKey(ctx context.Context, c *client, updatesOnly bool) *keyWatch {
+	k := &keyWatch{entries: make(chan jetstream.KeyValueEntry, entryBacklog), done: make(chan struct{})}
+	ctx, k.cancel = context.WithCancel(ctx)
 	go func() {
-		defer close(f.done)
+		defer close(k.done)
 		for backoff := maxRetryInterval; ; backoff = min(2*backoff, maxWatchBackoff) {
-			err := f.watch(ctx, c, updatesOnly)
+			err := k.watch(ctx, c, updatesOnly)
 			if ctx.Err() != nil || errors.Is(err, errors.ErrUnsupported) {
-				f.send(ctx, nil)
+				k.send(ctx, nil)
 				return
 			}
 			c.warn("lease: watch failed", err)
-			f.send(ctx, nil)
+			k.send(ctx, nil)
 			if !sleepUntil(ctx, time.Now().Add(backoff)) {
 				return
 			}
 		}
 	}()
-	return f
+	return k
 }
 
 // watch forwards the entries of one watcher, and returns the reason why that has stopped.
-func (f *follower) watch(ctx context.Context, c *client, updatesOnly bool) error {
+func (k *keyWatch) watch(ctx context.Context, c *client, updatesOnly bool) error {
 	var opts []jetstream.WatchOpt
 	if updatesOnly {
 		opts = append(opts, jetstream.UpdatesOnly(), jetstream.MetaOnly())
@@ -78,10 +78,10 @@ func (f *follower) watch(ctx context.Context, c *client, updatesOnly bool) error
 		return err
 	}
 
-	f.watching.Store(true)
-	defer f.watching.Store(false)
+	k.watching.Store(true)
+	defer k.watching.Store(false)
 	if updatesOnly {
-		f.send(ctx, nil)
+		k.send(ctx, nil)
 	}
 	for {
 		select {
@@ -89,40 +89,40 @@ func (f *follower) watch(ctx context.Context, c *client, updatesOnly bool) error
 			if !ok {
 				return errors.New("the watcher has stopped")
 			}
-			f.send(ctx, e)
+			k.send(ctx, e)
 		case <-ctx.Done():
 			return ctx.Err()
 		}
 	}
 }
 
-func (f *follower) send(ctx context.Context, e jetstream.KeyValueEntry) {
+func (k *keyWatch) send(ctx context.Context, e jetstream.KeyValueEntry) {
 	select {
-	case f.entries <- e:
+	case k.entries <- e:
 	case <-ctx.Done():
 	}
 }
 
 // discardEntries drops the entries that have already arrived.
-func (f *follower) discardEntries() {
-	for range len(f.entries) {
-		<-f.entries
+func (k *keyWatch) discardEntries() {
+	for range len(k.entries) {
+		<-k.entries
 	}
 }
 
-// pollInterval returns how long a caller may rely on the follower without reading the key.
-func (f *follower) pollInterval() time.Duration {
-	if f.watching.Load() {
+// pollInterval returns how long a caller may rely on the keyWatch without reading the key.
+func (k *keyWatch) pollInterval() time.Duration {
+	if k.watching.Load() {
 		return watchedPollInterval
 	}
 	return unwatchedPollInterval
 }
 
-// stop stops the follower. It waits for that only briefly, because the connection may be dead.
-func (f *follower) stop(ctx context.Context) {
-	f.cancel()
+// stop stops the keyWatch. It waits for that only briefly, because the connection may be dead.
+func (k *keyWatch) stop(ctx context.Context) {
+	k.cancel()
 	select {
-	case <-f.done:
+	case <-k.done:
 	case <-time.After(stopTimeout):
 	case <-ctx.Done():
 	}
