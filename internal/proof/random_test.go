@@ -8,12 +8,13 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/kvtest"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 
 var (
-	runs = flag.Int("runs", 100, "how many random runs each test makes; more also sample more disk calls")
+	runs = flag.Int("runs", testsize.Pick(30, 100), "how many random runs each test makes; more also sample more disk calls")
 	seed = flag.Uint64("seed", 0, "the seed of the first random run")
 )
 

@@ -12,11 +12,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/testsize"
 )
 
 // This file contains the load of TestResources.
 
-var burstKeys = flag.Int("burst", 10_000, "how many keys each burst of TestResources writes")
+var burstKeys = flag.Int("burst", testsize.Pick(2000, 10_000), "how many keys each burst of TestResources writes")
 
 const (
 	loadTick         = 10 * time.Millisecond // between the writes of a writer

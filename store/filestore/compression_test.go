@@ -100,7 +100,8 @@ func TestOnlyCompressedRecordsNeedVersion3(t *testing.T) {
 	})
 }
 
-// Values of both kinds in turn must not start a segment each.
+// Values of both kinds in turn must not start a segment each. A rotation can start two: one for an
+// uncompressed value, and one for the compressed value after it.
 func TestMixedValuesFillTheirSegments(t *testing.T) {
 	onCrashFS(t, filestore.Options{SegmentSize: 8 * 20_000}, func(b *bucket, disk *crashfs.FS) {
 		b.compress(true)
@@ -109,7 +110,7 @@ func TestMixedValuesFillTheirSegments(t *testing.T) {
 			b.putNoise(1000)
 		}
 		require.NoError(b, b.backend.Close())
-		require.LessOrEqual(b, len(segments(b, disk, "db")), 6)
+		require.LessOrEqual(b, len(segments(b, disk, "db")), 2*5)
 	})
 }
 
@@ -332,4 +333,47 @@ func requireConverted(b *bucket, disk *crashfs.FS) {
 	} else {
 		require.Equal(b, census{raw: len(b.want), versions: []byte{1}}, got)
 	}
+}
+
+// requireVersion3IsNeeded checks that each listed segment of version 3 has a compressed record.
+func requireVersion3IsNeeded(t testing.TB, disk *crashfs.FS) {
+	t.Helper()
+	const dir = "db/1-b/"
+	m := must(format.ParseManifest("manifest", must(disk.ReadFile(dir+format.ManifestName))))
+	for _, listed := range m.Segments {
+		x := &sound{disk: disk}
+		x.locate(t, dir+format.SegmentName(listed.Number))
+		needed := false
+		for _, p := range x.places {
+			needed = needed || p.compressed
+		}
+		require.Equal(t, needed, listed.Compressed, "segment %d", listed.Number)
+	}
+}
+
+// fillWithNoise writes one compressed record, and incompressible ones until a second segment starts.
+func fillWithNoise(b *bucket) {
+	b.compress(true)
+	b.put(1000)
+	for range 30 {
+		b.putNoise(1000)
+	}
+}
+
+func TestVersion3IsNotInherited(t *testing.T) {
+	onCrashFS(t, filestore.Options{SegmentSize: 8 * 20_000}, func(b *bucket, disk *crashfs.FS) {
+		fillWithNoise(b)
+		require.NoError(b, b.backend.Close())
+		requireVersion3IsNeeded(b, disk)
+	})
+}
+
+func TestVersion3GoesWithItsLastRecord(t *testing.T) {
+	onCrashFS(t, filestore.Options{SegmentSize: 8 * 20_000}, func(b *bucket, disk *crashfs.FS) {
+		fillWithNoise(b)
+		require.NoError(b, b.try(nil, 1))
+		b.compact()
+		require.NoError(b, b.backend.Close())
+		require.Equal(b, census{raw: 30, versions: []byte{1}}, takeCensus(b, disk, "db"))
+	})
 }

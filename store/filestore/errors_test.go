@@ -100,7 +100,7 @@ func TestTroubleThatPasses(t *testing.T) {
 	}
 	fullDisk := func(disk *crashfs.FS) { disk.SetCapacity(total(segments(t, disk, "db")) + 1000) }
 	for name, trouble := range map[string]func(*crashfs.FS){"descriptors": noDescriptors, "space": fullDisk} {
-		for policy, sync := range policies {
+		for policy, sync := range costlyPolicies {
 			t.Run(name+"/"+policy, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					disk := crashfs.New()

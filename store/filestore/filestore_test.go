@@ -15,6 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore"
 	"github.com/revkv/kv/store/filestore/vfs"
@@ -39,9 +40,12 @@ var policies = map[string]filestore.SyncPolicy{
 	"never":  filestore.SyncNever(),
 }
 
+// costlyPolicies are those of the tests that take seconds for each.
+var costlyPolicies = testsize.Pick(map[string]filestore.SyncPolicy{"always": policies["always"]}, policies)
+
 func TestConformance(t *testing.T) {
 	t.Parallel()
-	for name, policy := range policies {
+	for name, policy := range costlyPolicies {
 		t.Run(name, func(t *testing.T) {
 			storetest.Run(t, func(t testing.TB) storetest.Place {
 				dir := t.TempDir()

@@ -104,7 +104,7 @@ func TestDescriptorsOfManyBuckets(t *testing.T) {
 	t.Parallel()
 	bulky(t)
 	needsMapping(t)
-	for name, sync := range policies {
+	for name, sync := range costlyPolicies {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				b := newBucket(t, filestore.Options{FS: vfs.OS{}, Sync: sync})

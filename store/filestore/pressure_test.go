@@ -40,7 +40,7 @@ func TestExpiryOnFullDisk(t *testing.T) {
 	t.Parallel()
 	bulky(t)
 	for name, limit := range fullDisks {
-		for policy, sync := range policies {
+		for policy, sync := range costlyPolicies {
 			for when, restart := range map[string]func(*bucket, *crashfs.FS) *crashfs.FS{
 				"running": func(_ *bucket, disk *crashfs.FS) *crashfs.FS { return disk },
 				"killed": func(b *bucket, disk *crashfs.FS) *crashfs.FS {
@@ -90,7 +90,7 @@ func isFull(err error) bool {
 func TestSteadyState(t *testing.T) {
 	t.Parallel()
 	bulky(t)
-	for policy, sync := range policies {
+	for policy, sync := range costlyPolicies {
 		t.Run(policy, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				disk := crashfs.New()

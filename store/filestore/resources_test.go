@@ -162,7 +162,7 @@ func TestPinBeforeChangesAreApplied(t *testing.T) {
 
 // Size is the sum of the files in the bucket's directory, for the writer and for readers.
 func TestSizeAgreesWithDirectory(t *testing.T) {
-	for name, policy := range policies {
+	for name, policy := range costlyPolicies {
 		for fsName, fsys := range map[string]vfs.FS{"simulated": crashfs.New(), "mapped": unsynced{}} {
 			t.Run(name+"/"+fsName, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
