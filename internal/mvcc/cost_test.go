@@ -71,6 +71,19 @@ func TestErasurePassesFewKeys(t *testing.T) {
 	}
 }
 
+func TestErasureOfFewOldVersionsPassesNoOthers(t *testing.T) {
+	e := inMemory(Config{Depth: 1})
+	put(t, e, "old", 0)
+	for range 10 * maxBatch {
+		put(t, e, "hot", 0)
+	}
+	x := &erasure{pattern: subject.All, last: e.Published()}
+	for i := range 100 {
+		put(t, e, fmt.Sprint("new.", i), 0)
+	}
+	require.Equal(t, []string{"old", "hot"}, visitedKeys(t, e, x, func() {}))
+}
+
 func TestErasureFindsKeysThatAreWrittenBeforeItsLock(t *testing.T) {
 	for _, e := range []*Engine{inMemory(Config{Depth: 1}), withTrees(inMemory(Config{Depth: 1}))} {
 		put(t, e, "a.1", 0)
@@ -87,7 +100,7 @@ func TestErasureFindsKeysThatAreWrittenBeforeItsLock(t *testing.T) {
 	}
 }
 
-// All sources of keys agree with the definition, also over several batches and with retained versions.
+// All sources of keys agree with the definition, also over several batches and with open views.
 func TestEraseInBatches(t *testing.T) {
 	const writes = 12_000
 	for _, text := range []string{">", "0.>", "*.*", "*.7"} {

@@ -351,7 +351,7 @@ func requireVersion3IsNeeded(t testing.TB, disk *crashfs.FS) {
 	}
 }
 
-// fillWithNoise writes one compressed record, and incompressible ones until a second segment starts.
+// fillWithNoise writes one compressed record, and incompressible ones until a rotation.
 func fillWithNoise(b *bucket) {
 	b.compress(true)
 	b.put(1000)
