@@ -75,7 +75,8 @@ func TestLoweringTheLimitEvicts(t *testing.T) {
 	})
 }
 
-// A crash between the save of a limit and the evictions leaves them to the next opening.
+// A crash between the save of a limit and the evictions leaves them to the next writer. Until then,
+// a reader sees what the log has.
 func TestLoweringTheLimitSurvivesACrash(t *testing.T) {
 	disk := crashfs.New()
 	db, b := openCache(t, disk, cacheOf(5))
@@ -84,10 +85,22 @@ func TestLoweringTheLimitSurvivesACrash(t *testing.T) {
 	disk.Before(func(crashfs.Call) { images = append(images, disk.Strict()) })
 	require.NoError(t, errOf(db.UpdateBucket(t.Context(), cacheOf(1))))
 	disk.Before(nil)
+	interrupted := 0
 	for _, image := range images {
+		reader, err := kv.OpenReadOnly("db", kv.FileSystem(image))
+		require.NoError(t, err)
+		read := keysWithValue(t, bucket(t, reader, "B"))
+		require.NoError(t, reader.Close())
+
 		b := bucket(t, openOn(t, image), "B")
-		require.Len(t, keysWithValue(t, b), min(3, int(b.Config().MaxBytes/10)))
+		found := keysWithValue(t, b)
+		require.Len(t, found, min(3, int(b.Config().MaxBytes/10)))
+		if !slices.Equal(read, found) {
+			require.Equal(t, []string{"a", "b", "c"}, read)
+			interrupted++
+		}
 	}
+	require.NotZero(t, interrupted)
 }
 
 func TestLoadIntoASmallCache(t *testing.T) {
