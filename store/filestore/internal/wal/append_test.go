@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore/internal/bucketdir"
+	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 
 func TestAppenderRotates(t *testing.T) {
@@ -60,4 +62,44 @@ func TestPositionMovesBeforeCompactionSeesTombstones(t *testing.T) {
 	}, time.Minute, time.Millisecond)
 	set.mu.Unlock()
 	require.True(t, <-published)
+}
+
+// On XFS, truncating a file can be the first call to report that its pages could not be written.
+// The sync after the removal of the index then fails too, but no append is in doubt.
+func TestFullDiskWhileSealingStopsNoWrites(t *testing.T) {
+	for _, failedTruncates := range []int{1, 2} { // the second leaves the removal to the next append
+		synctest.Test(t, func(t *testing.T) {
+			set := newTestSet(t)
+			set.env.SegmentSize = 4 << 10
+			set.env.SyncInterval = 0 // so that segments are preallocated, and truncated when they are sealed
+			a := newAppender(set, newCompaction(set, func() error { return nil }))
+			disk := set.env.FS.(*crashfs.FS)
+			truncates, syncs := failedTruncates, 1 // that are left to fail
+			segment := ""
+			disk.Before(func(c crashfs.Call) {
+				switch {
+				case c.Kind == crashfs.Truncate && truncates > 0:
+					truncates--
+					segment = c.Name
+					disk.Fail(c.N, syscall.ENOSPC)
+				case c.Kind == crashfs.Sync && truncates == 0 && syncs > 0 && c.Name == segment:
+					syncs--
+					disk.Fail(c.N, syscall.ENOSPC)
+				}
+			})
+			const records = 100
+			for revision := uint64(1); revision <= records; revision++ {
+				require.NoError(t, a.append(recordsOf(revision), nil, nil))
+				require.True(t, a.publish())
+				a.mu.Unlock()
+				synctest.Wait()
+			}
+			require.Zero(t, syncs)
+			for revision := uint64(1); revision <= records; revision++ {
+				value, err := set.readers.Value(revision)
+				require.NoError(t, err)
+				require.Equal(t, valueOf(revision), value)
+			}
+		})
+	}
 }

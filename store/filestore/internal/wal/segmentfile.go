@@ -112,6 +112,7 @@ func (s *segment) rollBack(cause error) error {
 	if errors.Is(cause, vfs.ErrMoved) || errors.Is(cause, vfs.ErrUnopened) { // nothing to remove
 		return cause
 	}
+	s.appendInDoubt = true
 	return errors.Join(cause, s.truncate())
 }
 
@@ -144,8 +145,12 @@ func (s *segment) truncate() error {
 	s.syncMu.Lock()
 	defer s.syncMu.Unlock()
 	if err := s.recordSyncResult(s.file.Sync()); err != nil {
-		return fsutil.Fatal(err)
+		if s.appendInDoubt {
+			return fsutil.Fatal(err)
+		}
+		return err // an index that reappears does no harm
 	}
+	s.appendInDoubt = false
 	if s.syncErr == nil {
 		synced = s.end
 	}
