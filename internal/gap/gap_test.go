@@ -82,7 +82,7 @@ func TestProvisionalGaps(t *testing.T) {
 
 	require.NoError(t, c.tracker.Record(t.Context(), c.tracker.Recorded(), c.save))
 	erase(5)
-	require.EqualValues(t, AllRevisions, c.saved.Gone, "another save had replaced the provisional Gaps")
+	require.Equal(t, uint64(AllRevisions), c.saved.Gone, "another save had replaced the provisional Gaps")
 
 	require.NoError(t, c.tracker.Settle(c.save))
 	require.EqualValues(t, 5, c.saved.Gone)
