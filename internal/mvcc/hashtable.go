@@ -12,7 +12,8 @@ import (
 // point reads and writes. Readers take no lock. Engine.mu serializes writers.
 //
 // It is divided into shards that grow one at a time, so an insertion never copies the whole table.
-// A removed key leaves a tombstone. A full shard is replaced by one without tombstones.
+// A removed key leaves a tombstone if a search may have to pass its slot. New keys reuse tombstones,
+// so a bucket whose keys come and go rarely copies a shard (BenchmarkEvict).
 type hashTable struct {
 	shards [tableShards]atomic.Pointer[shard]
 	count  int // of keys
@@ -36,15 +37,11 @@ type shard struct {
 // A slot reaches its key only through the version. A pointer to the key would make the table half
 // as large again, and the garbage collector slower (BenchmarkPut).
 type slot struct {
-	hash   uint32                  // of the key
+	hash   uint32                  // of the key; a concurrent reader may get that of a later key
 	newest atomic.Pointer[Version] // nil if the slot is free
 }
 
-// fill assigns a free slot to a key.
-func (s *slot) fill(hash uint32, newest *Version) {
-	s.hash = hash
-	s.newest.Store(newest) // last, because readers load it first
-}
+func (s *slot) hasHash(hash uint32) bool { return atomic.LoadUint32(&s.hash) == hash }
 
 var (
 	seed      = maphash.MakeSeed()
@@ -78,7 +75,7 @@ func (t *hashTable) load(hash uint32, key string) *Version {
 	}
 	for i := hash; ; i++ {
 		s := p.slot(i)
-		if v := s.newest.Load(); v == nil || s.hash == hash && v != tombstone && v.Key == key {
+		if v := s.newest.Load(); v == nil || s.hasHash(hash) && v != tombstone && v.Key == key {
 			return v
 		}
 	}
@@ -96,7 +93,7 @@ func (t *hashTable) at(hash uint32, revision uint64) *Version {
 		if v == nil {
 			return nil
 		}
-		if s.hash == hash {
+		if s.hasHash(hash) {
 			if v := v.at(revision); v != nil && v.Revision == revision {
 				return v
 			}
@@ -121,16 +118,26 @@ func (t *hashTable) first(hash uint32) *Version {
 	}
 	for i := hash; ; i++ {
 		s := p.slot(i)
-		if v := s.newest.Load(); v == nil || s.hash == hash {
+		if v := s.newest.Load(); v == nil || s.hasHash(hash) {
 			return v
 		}
 	}
 }
 
-// slotOf returns the slot that holds a version, or the first free one for nil.
-func (p *shard) slotOf(hash uint32, v *Version) *slot {
+// find returns the position of the slot that holds a version.
+func (p *shard) find(hash uint32, v *Version) uint32 {
 	for i := hash; ; i++ {
-		if s := p.slot(i); s.newest.Load() == v {
+		if p.slot(i).newest.Load() == v {
+			return i
+		}
+	}
+}
+
+// vacancy returns the first slot for a hash that is free or has a tombstone.
+func (p *shard) vacancy(hash uint32) *slot {
+	for i := hash; ; i++ {
+		s := p.slot(i)
+		if v := s.newest.Load(); v == nil || v == tombstone {
 			return s
 		}
 	}
@@ -142,25 +149,44 @@ func (t *hashTable) insert(hash uint32, v *Version) {
 	if p == nil || p.used >= len(p.slots)*7/8 {
 		p = t.rebuild(hash)
 	}
-	p.slotOf(hash, nil).fill(hash, v)
-	p.used++
+	s := p.vacancy(hash)
+	if s.newest.Load() == nil {
+		p.used++
+	}
+	atomic.StoreUint32(&s.hash, hash)
+	s.newest.Store(v) // last, because readers load it first
 	p.live++
 	t.count++
 }
 
 // replace makes v the newest version of its key in place of old.
 func (t *hashTable) replace(hash uint32, old, v *Version) {
-	t.shardOf(hash).Load().slotOf(hash, old).newest.Store(v)
+	p := t.shardOf(hash).Load()
+	p.slot(p.find(hash, old)).newest.Store(v)
 }
 
 // remove removes a key, given its newest version.
 func (t *hashTable) remove(hash uint32, newest *Version) {
-	t.replace(hash, newest, tombstone)
 	p := t.shardOf(hash).Load()
+	p.vacate(p.find(hash, newest))
 	t.count--
 	p.live--
 	if p.live < len(p.slots)/8 {
 		t.rebuild(hash)
+	}
+}
+
+// vacate removes the key at a position. If the next slot is free, no search needs to pass this one,
+// nor the tombstones before it.
+func (p *shard) vacate(i uint32) {
+	if p.slot(i+1).newest.Load() != nil {
+		p.slot(i).newest.Store(tombstone)
+		return
+	}
+	for more := true; more; i-- {
+		p.slot(i).newest.Store(nil)
+		p.used--
+		more = p.slot(i-1).newest.Load() == tombstone
 	}
 }
 
@@ -178,7 +204,9 @@ func (t *hashTable) rebuild(hash uint32) *shard {
 	for i := range old.slots {
 		from := &old.slots[i]
 		if v := from.newest.Load(); v != nil && v != tombstone {
-			p.slotOf(from.hash, nil).fill(from.hash, v)
+			to := p.vacancy(from.hash)
+			to.hash = from.hash
+			to.newest.Store(v)
 		}
 	}
 	t.shardOf(hash).Store(p)
