@@ -1,0 +1,43 @@
+package mvcc
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv/store"
+)
+
+func TestJournalOwesTombstonesUntilAnAppendSucceeds(t *testing.T) {
+	p := plan(1, "expired", "a")
+	var j journal
+	j.trimLater([]*Version{p.index.newest("expired")})
+	p.write(store.Put, "a")
+	p.finish(p.index.published.Load())
+
+	for _, appendErr := range []error{errors.New("disk full"), nil} {
+		require.Equal(t, 1, j.owes())
+		records, trim := j.encode(&p.change, &p.index, 0)
+		require.Equal(t, []store.Record{{Revision: 3, Operation: store.Put, Key: "a"}}, records)
+		require.Equal(t, []uint64{1, 2}, trim)
+		j.appended(records, trim, appendErr)
+		require.Equal(t, appendErr != nil, j.retryAt != never, "whether the timer retries")
+	}
+	require.Zero(t, j.owes())
+}
+
+// A followed log can have reached a revision of which nothing is kept.
+func TestJournalRecordsTheNewestRevision(t *testing.T) {
+	const created = 77
+	p := plan(1, "newest")
+	p.write(store.Put, "newest_")
+	p.added[0].Created = created
+	p.newest = 9
+	p.finish(p.index.published.Load())
+
+	records, trim := new(journal).encode(&p.change, &p.index, 0)
+	require.Len(t, records, 2)
+	require.Equal(t, store.Record{Revision: 9, Operation: store.Purge, Key: "newest__", Created: created}, records[1])
+	require.Equal(t, []uint64{9}, trim)
+}
