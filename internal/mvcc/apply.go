@@ -82,7 +82,10 @@ func (e *Engine) publish(c *change) {
 	if len(c.added) > 0 {
 		e.clock.lastCreated = c.added[len(c.added)-1].Created
 	}
-	e.index.beginDrops()
+	if e.config.Load().hasHistory { // a reader of a history sees all drops or none
+		e.index.drops.begin()
+		defer e.index.drops.end()
+	}
 	if len(c.lost) > 0 {
 		e.publishWithRemovals(c)
 	} else {
@@ -93,7 +96,6 @@ func (e *Engine) publish(c *change) {
 			e.drop(v)
 		}
 	}
-	e.index.endDrops()
 	if c.removes && !c.deferred { // transactions detect expiry by its deadlines
 		e.views.firstAfterRemoval = e.views.nextNumber
 	}

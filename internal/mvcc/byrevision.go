@@ -83,14 +83,19 @@ func (r *revisionIndex) add(revision uint64, hash uint32) {
 // drop notes that the version of a revision was dropped.
 func (r *revisionIndex) drop(revision uint64) { r.blockOf(revision).kept-- }
 
-// remove removes a revision whose version is unlinked.
-func (r *revisionIndex) remove(revision uint64) {
+// remove removes a revision whose version is unlinked, and returns the hash of its key.
+func (r *revisionIndex) remove(revision uint64) (hash uint32) {
 	b := r.blockOf(revision)
-	b.hash(revision).Store(0)
+	hash = b.hash(revision).Swap(0)
 	b.linked--
-	if b.linked > 0 {
-		return
+	if b.linked == 0 {
+		r.noteEmpty()
 	}
+	return hash
+}
+
+// noteEmpty counts a block that has lost its last version, and removes such blocks if there are many.
+func (r *revisionIndex) noteEmpty() {
 	r.empty++
 	blocks := r.all()
 	if r.empty <= len(blocks)/8 { // copying the list for each block would take quadratic time

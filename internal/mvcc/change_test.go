@@ -22,7 +22,7 @@ type planning struct {
 func plan(depth int, keys ...string) *planning {
 	p := new(planning)
 	p.index.init()
-	p.index.setDepth(depth)
+	p.index.depth = depth
 	for _, key := range keys {
 		v := p.version(key, store.Put)
 		v.older.Store(p.index.newest(key))

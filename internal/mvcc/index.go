@@ -3,7 +3,6 @@ package mvcc
 import (
 	"sync/atomic"
 
-	"github.com/revkv/kv/internal/rule"
 	"github.com/revkv/kv/store"
 )
 
@@ -25,14 +24,13 @@ type index struct {
 
 	published atomic.Uint64 // the newest revision that readers see
 	flags     atomic.Uint32 // the union of the flags of all versions that were ever added
-	drops     seqlock       // held while versions are dropped, if hasHistory
+	drops     seqlock       // held while versions are dropped, if Config.hasHistory
 	removing  seqlock       // held while a key is removed without a revision
 	evictions seqlock       // held from the removals of a change until its writes are published
 
-	counts     Counts
-	depth      int    // how many versions a key keeps
-	hasHistory bool   // a key can have several kept versions
-	keptAfter  uint64 // all kept versions have a greater revision
+	counts    Counts
+	depth     int    // how many versions a key keeps
+	keptAfter uint64 // all kept versions have a greater revision
 
 	erasureScans int // see maxErasureScans
 }
@@ -46,12 +44,6 @@ func (x *index) clear() {
 	for kind := range x.ordered {
 		x.ordered[kind].reset()
 	}
-}
-
-// setDepth sets the depth. No key has more kept versions.
-func (x *index) setDepth(depth int) {
-	x.depth = depth
-	x.hasHistory = rule.KeepsHistory(depth)
 }
 
 // newest returns the newest linked version of a key, or nil. It may be dropped or unpublished.
@@ -79,7 +71,6 @@ func (x *index) visibleHashed(hash uint32, key string) *Version {
 
 // oldest returns the kept version with the smallest revision, or nil.
 func (x *index) oldest() *Version {
-	x.keptAfter = x.revisions.skipDropped(x.keptAfter)
 	for {
 		v := x.revisions.next(x.keptAfter, x.published.Load())
 		if v == nil {
@@ -89,7 +80,7 @@ func (x *index) oldest() *Version {
 			x.keptAfter = v.Revision - 1
 			return v
 		}
-		x.keptAfter = v.Revision
+		x.keptAfter = x.revisions.skipDropped(v.Revision)
 	}
 }
 
@@ -114,19 +105,6 @@ func (x *index) link(hash uint32, v, previous *Version) {
 	x.revisions.add(v.Revision, hash)
 }
 
-// beginDrops and endDrops enclose drops that a reader of a history must see all or none of.
-func (x *index) beginDrops() {
-	if x.hasHistory {
-		x.drops.begin()
-	}
-}
-
-func (x *index) endDrops() {
-	if x.hasHistory {
-		x.drops.end()
-	}
-}
-
 // drop hides v from new readers, and from views with a number from firstView on. It stays linked.
 func (x *index) drop(v, newest *Version, firstView uint64) {
 	newest.kept--
@@ -143,6 +121,9 @@ func (x *index) drop(v, newest *Version, firstView uint64) {
 	}
 	v.dropped.Store(firstView)
 	x.revisions.drop(v.Revision)
+	if v.Revision == x.keptAfter+1 {
+		x.keptAfter++
+	}
 }
 
 // unlink removes a dropped version from the index.
@@ -150,9 +131,9 @@ func (x *index) unlink(v *Version) {
 	if v.ring == nil { // revert has unlinked it
 		return
 	}
-	x.revisions.remove(v.Revision)
+	hash := x.revisions.remove(v.Revision)
 	if wasNewest := v.log.unlink(v); wasNewest {
-		x.setNewest(hashOf(v.Key), v, v.older.Load())
+		x.setNewest(hash, v, v.older.Load())
 	}
 }
 

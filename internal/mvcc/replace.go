@@ -64,8 +64,8 @@ func (x *index) lastInCommon(other *index) (last uint64) {
 // have, and the published revision covers the versions of both until the old ones are gone.
 func (x *index) takeOver(from *index) {
 	newest := from.published.Load()
-	x.beginDrops()
-	defer x.endDrops()
+	x.drops.begin()
+	defer x.drops.end()
 	x.published.Store(max(x.published.Load(), newest))
 	var gone []*Version
 	for v := range x.table.all() {

@@ -88,9 +88,8 @@ func (e *Engine) Unload() (trimmed bool) {
 	e.limitMarkers = nil
 
 	newest, counts := e.index.published.Load(), e.index.counts // for FinalGaps
-	e.index = index{counts: counts}
+	e.index = index{counts: counts, depth: e.index.depth}
 	e.index.init()
-	e.index.setDepth(e.config.Load().Depth)
 	e.index.published.Store(newest)
 	return trimmed
 }
