@@ -152,9 +152,9 @@ func TestOverwrites(t *testing.T) {
 	o.Note("session", 50, 70)
 	o.Note("setting", 50, 0)
 	require.EqualValues(t, 70, o.OlderUntil("session", 1))
-	require.EqualValues(t, never, o.OlderUntil("setting", 1))
+	require.Equal(t, int64(never), o.OlderUntil("setting", 1))
 
 	c.saved, _ = c.tracker.Final(9, 0)
 	require.EqualValues(t, 70, c.reopen(9).Overwrites.OlderUntil("session", 1))
-	require.EqualValues(t, never, c.reopen(10).Overwrites.OlderUntil("session", 1), "a later write is unknown")
+	require.Equal(t, int64(never), c.reopen(10).Overwrites.OlderUntil("session", 1), "a later write is unknown")
 }
