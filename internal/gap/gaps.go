@@ -11,8 +11,8 @@ package gap
 
 import "slices"
 
-// Gaps records which keys may have had older versions than the kept ones. A key with fewer
-// versions than the depth has lost none, unless the depth was once smaller or Erase has dropped
+// Gaps records which keys may have had older versions than the kept ones. A key whose kept
+// writes cannot have trimmed any has lost none, unless the depth was once smaller or Erase has dropped
 // some. Both are rare, so the engine records them for the whole bucket, at no cost to other writes.
 // It is stored with the configuration of the bucket. A Gaps is immutable.
 //
