@@ -17,6 +17,8 @@ type Latch struct {
 	mu       sync.Mutex
 	heldLong bool         // guarded by mu
 	sleepers atomic.Int32 // calls of LockContext that may be blocked on mu
+
+	_ [cacheLine]byte // keeps goroutines that spin on mu off what the holder changes (BenchmarkUpdate)
 }
 
 const cacheLine = 64
