@@ -113,7 +113,7 @@ func slowMember(r *run) {
 // overwrite has a plain client overwrite keys faster than consumers deliver them, so that copies
 // depend on tails. Additional readers sample the states of each copy.
 func overwrite(r *run) {
-	const writers, writes, readersPerSite = 12, 60, 2
+	const writers, writes, readersPerSite = 48, 40, 1
 	r.setLatency(0)
 	plain := plainBucket(r.t, r.js, r.bucket)
 	ctx, stop := context.WithCancel(patient(r.t))

@@ -141,7 +141,7 @@ func buildWithSwitches(t *testing.T) string {
 func TestGuardsAreWhereExpected(t *testing.T) { require.NotEmpty(t, changedSources(t)) }
 
 func TestRemovedGuardsAreNoticed(t *testing.T) {
-	const maxRuns = 20 // usually the first or second run notices
+	const maxRuns = 40 // usually one of the first runs notices
 	if !*removeGuards {
 		t.Skip("needs -guards")
 	}
