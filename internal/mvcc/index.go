@@ -32,7 +32,8 @@ type index struct {
 	depth     int    // how many versions a key keeps
 	keptAfter uint64 // all kept versions have a greater revision
 
-	erasureScans int // see maxErasureScans
+	spareLogs    []revisionLog // see newLog
+	erasureScans int           // see maxErasureScans
 }
 
 func (x *index) init() { x.revisions.table = &x.table }
@@ -99,10 +100,23 @@ func (x *index) link(hash uint32, v, previous *Version) {
 	if previous != nil {
 		previous.log.push(v)
 	} else {
-		new(revisionLog).push(v)
+		x.newLog().push(v)
 	}
 	x.setNewest(hash, previous, v)
 	x.revisions.add(v.Revision, hash)
+}
+
+// logsPerAllocation fill a cache line. More would waste memory if few of their keys remain.
+const logsPerAllocation = 8
+
+// newLog returns an empty revision log (BenchmarkCreate).
+func (x *index) newLog() *revisionLog {
+	if len(x.spareLogs) == 0 {
+		x.spareLogs = make([]revisionLog, logsPerAllocation)
+	}
+	log := &x.spareLogs[0]
+	x.spareLogs = x.spareLogs[1:]
+	return log
 }
 
 // drop hides v from new readers, and from views with a number from firstView on. It stays linked.
