@@ -35,6 +35,7 @@ type effects struct {
 	evictedUpTo uint64 // all versions up to this revision are dropped: see evict.go
 
 	incomplete bool // it lacks revisions or values, so a watcher that must not skip any stops
+	overwrites bool // an added version may follow another of its key
 	removes    bool // a version is dropped other than by trimming, so a key may lose its newest
 	announced  bool // followers learn of the removals in another way: see removal.go
 	deferred   bool // the next opening would make the same change, so it needs no append of its own
@@ -88,6 +89,15 @@ func (c *change) last(key string) *Version {
 	return c.byKey[key]
 }
 
+// lastOverwrite returns the last version that the change adds to the key of v, or nil. If it adds
+// only new keys, the result is nil without a read of that key, which is a cache miss (BenchmarkEvict).
+func (c *change) lastOverwrite(v *Version) *Version {
+	if !c.overwrites {
+		return nil
+	}
+	return c.last(v.Key)
+}
+
 // head returns the newest version of a key in the change or else in the index, or nil. It may be
 // dropped.
 func (c *change) head(x *index, hash uint32, key string) *Version {
@@ -117,7 +127,7 @@ func (c *change) keeps(v *Version) bool {
 	if !c.exists(v) {
 		return false
 	}
-	last := c.last(v.Key)
+	last := c.lastOverwrite(v)
 	if last == nil {
 		return true
 	}
@@ -140,6 +150,7 @@ func (c *change) add(a addition, head *Version, depth int) {
 	a.kept = uint8(older - trimmed + 1)
 	if head != nil {
 		a.older.Store(head)
+		c.overwrites = true
 	}
 	c.added = append(c.added, a)
 	c.growth += a.bytes()
@@ -236,13 +247,13 @@ func (c *change) finish(published uint64) {
 
 // separateLost moves the linked versions that no new one supersedes from c.dropped to c.lost.
 func (c *change) separateLost() {
-	if len(c.added) == 0 {
+	if !slices.ContainsFunc(c.dropped, c.supersedes) { // BenchmarkEvict
 		c.lost, c.dropped = c.dropped, c.lost
 		return
 	}
 	superseded := c.dropped[:0]
 	for _, v := range c.dropped {
-		if v.isPlanned() || c.links(v.Key) {
+		if c.supersedes(v) {
 			superseded = append(superseded, v)
 		} else {
 			c.lost = append(c.lost, v)
@@ -252,12 +263,13 @@ func (c *change) separateLost() {
 	c.dropped = superseded
 }
 
-// links reports whether a finished change links a version of a key.
-func (c *change) links(key string) bool {
-	for v := c.last(key); v != nil && v.isPlanned(); v = v.older.Load() {
+// supersedes reports whether a dropped version is planned, or the finished change links another
+// version of its key.
+func (c *change) supersedes(dropped *Version) bool {
+	for v := c.lastOverwrite(dropped); v != nil && v.isPlanned(); v = v.older.Load() {
 		if v.isKept() {
 			return true
 		}
 	}
-	return false
+	return dropped.isPlanned()
 }
