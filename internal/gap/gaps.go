@@ -11,10 +11,10 @@ package gap
 
 import "slices"
 
-// Gaps records which keys may have had older versions than the kept ones. A key whose kept
-// writes cannot have trimmed any has lost none, unless the depth was once smaller or Erase has dropped
-// some. Both are rare, so the engine records them for the whole bucket, at no cost to other writes.
-// It is stored with the configuration of the bucket. A Gaps is immutable.
+// Gaps records which keys may have had older versions than the kept ones. If the kept writes of a
+// key cannot have trimmed a version, it has lost none, unless the depth was once smaller or Erase
+// has dropped some. Both are rare, so the engine records them for the whole bucket, at no cost to
+// other writes. It is stored with the configuration of the bucket. A Gaps is immutable.
 //
 //	depth 1   1 put a   2 put a   3 put b   a has revision 2, and b has 3
 //	depth 5   4 put c                       Depth is [0 3 3 3 3]: c is complete, a and b may not be

@@ -42,6 +42,7 @@ func (x *index) init() { x.revisions.table = &x.table }
 func (x *index) clear() {
 	x.table.clear()
 	x.revisions.clear()
+	x.spareLogs = nil // its array also has logs in use
 	for kind := range x.ordered {
 		x.ordered[kind].reset()
 	}

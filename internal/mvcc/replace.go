@@ -98,4 +98,5 @@ func (x *index) takeOver(from *index) {
 	x.flags.Or(from.flags.Load())
 	x.counts = from.counts
 	x.keptAfter = 0
+	x.spareLogs = nil
 }

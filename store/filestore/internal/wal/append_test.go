@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"sync"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -76,7 +77,10 @@ func TestFullDiskWhileSealingStopsNoWrites(t *testing.T) {
 			disk := set.env.FS.(*crashfs.FS)
 			truncates, syncs := failedTruncates, 1 // that are left to fail
 			segment := ""
+			var mu sync.Mutex // the index and the manifest are written concurrently
 			disk.Before(func(c crashfs.Call) {
+				mu.Lock()
+				defer mu.Unlock()
 				switch {
 				case c.Kind == crashfs.Truncate && truncates > 0:
 					truncates--
