@@ -41,11 +41,12 @@ func keysOf(group string, n int) (keys []string) {
 
 // A client makes calls and records them.
 type client struct {
-	name      string
-	history   *history
-	random    *rand.Rand
-	values    atomic.Int64 // how many it has made
-	successes atomic.Int64 // of its workload
+	name        string
+	history     *history
+	random      *rand.Rand
+	values      atomic.Int64 // how many it has made
+	successes   atomic.Int64 // of its workload
+	lastFailure atomic.Value // its time and error
 }
 
 func newRandom(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, seed)) }

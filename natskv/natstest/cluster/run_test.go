@@ -194,8 +194,10 @@ func (r *run) loop(c *client, work func(context.Context, *client) error) {
 				timeout = time.Duration(c.random.Int64N(int64(hastyTimeout)))
 			}
 			ctx, cancel := context.WithTimeout(context.Background(), timeout)
-			if work(ctx, c) == nil {
+			if err := work(ctx, c); err == nil {
 				c.successes.Add(1)
+			} else if timeout == callTimeout {
+				c.lastFailure.Store(fmt.Sprint(time.Now().Format(time.TimeOnly), " ", err))
 			}
 			cancel()
 		}
@@ -228,6 +230,13 @@ func (r *run) awaitProgress(sites ...*site) {
 			goals[c] = c.successes.Load() + callsPerPhase
 		}
 	}
+	defer func() {
+		for c, goal := range goals {
+			if missing := goal - c.successes.Load(); missing > 0 {
+				r.t.Logf("%s lacks %d calls; its last failure: %v", c.name, missing, c.lastFailure.Load())
+			}
+		}
+	}()
 	for c, goal := range goals {
 		await(r.t, c.name+" makes progress", func() bool { return c.successes.Load() >= goal })
 	}
