@@ -11,28 +11,31 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestLostRequestTimesOutDuringDeliveries(t *testing.T) {
-	const timeout, interval = time.Second, 10 * time.Millisecond
-	const perSecond = int(time.Second / interval)
+// A request times out unless its response can be queued behind the messages that arrive.
+func TestRequestTimeoutDuringDeliveries(t *testing.T) {
+	const timeout, interval, queued = time.Second, 7 * time.Millisecond, 10 * time.Second
 	for name, c := range map[string]struct {
-		pending func(delivery int) int
-		after   time.Duration
+		maxPending int
+		lag, ahead time.Duration // of the messages, and of the server's clock
+		want       time.Duration
 	}{
-		"no backlog":         {func(int) int { return 0 }, timeout},
-		"continuous writers": {func(n int) int { return n % 3 }, 2 * timeout},
-		"a long backlog":     {func(n int) int { return max(10*perSecond-n, 0) }, 10*time.Second + timeout},
+		"no backlog":         {maxPending: 0, lag: queued, want: timeout},
+		"continuous writers": {maxPending: 2, ahead: -time.Hour, want: timeout},
+		"a slow link":        {maxPending: 2, lag: queued, ahead: time.Hour, want: queued + timeout},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			l := newLink(new(nats.Conn), "b", timeout)
 			began := time.Now()
+			l.noteClock(began.Add(c.ahead), began)
 			_, err := request(t.Context(), l, opStreamInfo, func(ctx context.Context) (any, error) {
 				for n := 0; sleep(ctx, interval) == nil; n++ {
-					l.noteDelivery(fmt.Sprint(ackPrefix, "KV_b.c.1.1.1.1.", c.pending(n)), time.Now())
+					created := time.Now().Add(c.ahead - c.lag).UnixNano()
+					l.noteDelivery(fmt.Sprintf("%sKV_b.c.1.1.1.%d.%d", ackPrefix, created, n%(c.maxPending+1)), time.Now())
 				}
 				return nil, ctx.Err()
 			})
 			require.ErrorIs(t, err, errNoResponse, name)
-			require.InDelta(t, c.after, time.Since(began), float64(2*watchdogInterval), name)
+			require.Equal(t, c.want+watchdogInterval, time.Since(began), name)
 		})
 	}
 }
