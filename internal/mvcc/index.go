@@ -42,7 +42,7 @@ func (x *index) init() { x.revisions.table = &x.table }
 func (x *index) clear() {
 	x.table.clear()
 	x.revisions.clear()
-	x.spareLogs = nil // its array also has logs in use
+	x.spareLogs = nil // their array would keep old versions alive
 	for kind := range x.ordered {
 		x.ordered[kind].reset()
 	}

@@ -46,7 +46,7 @@ type client struct {
 	random      *rand.Rand
 	values      atomic.Int64 // how many it has made
 	successes   atomic.Int64 // of its workload
-	lastFailure atomic.Value // its time and error
+	lastFailure atomic.Value // the time and error of the last call that failed without haste
 }
 
 func newRandom(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, seed)) }

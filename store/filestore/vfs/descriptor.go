@@ -13,7 +13,8 @@ func openAboveStderr(name string, flag int) (*os.File, error) {
 
 // occupyStandardStreams opens the null device for each of standard input, output and error that
 // the program has closed. Otherwise the next file would get that descriptor, and a panic would
-// print to the file. An os.File would take five more system calls (BenchmarkNeighbour).
+// print to the file. These descriptors stay open. An os.File would take five more system calls
+// (BenchmarkNeighbour).
 func occupyStandardStreams() {
 	const stderr = 2
 	for {
