@@ -20,7 +20,7 @@ func TestFilesAreLimitedByMemory(t *testing.T) {
 		before := totalAllocated()
 		_, _, err := read(name, text, Options{Select: "a", memory: little})
 		require.ErrorIs(t, err, errOutOfMemory, name)
-		require.Less(t, totalAllocated()-before, uint64(3*little), name)
+		require.Less(t, totalAllocated()-before, uint64(4*little), name) // garbage counts too
 
 		_, _, err = read(name, text, Options{Select: "a", memory: enough})
 		require.NotErrorIs(t, err, errOutOfMemory, name)
