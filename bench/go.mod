@@ -9,7 +9,7 @@ require (
 	github.com/hashicorp/go-memdb v1.3.5
 	github.com/nats-io/nats-server/v2 v2.15.3
 	github.com/nats-io/nats.go v1.56.0
-	github.com/revkv/kv v0.0.0-20261226184341-317932f2d122
+	github.com/revkv/kv v0.0.0-20261226191648-25b475b0518c
 	github.com/revkv/kv/natskv v0.0.0-20261226184341-e95c4c00d02d
 	github.com/tidwall/buntdb v1.3.0
 	go.etcd.io/bbolt v1.5.0
