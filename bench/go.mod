@@ -10,7 +10,7 @@ require (
 	github.com/nats-io/nats-server/v2 v2.15.3
 	github.com/nats-io/nats.go v1.56.0
 	github.com/revkv/kv v0.0.0-20261226191648-25b475b0518c
-	github.com/revkv/kv/natskv v0.0.0-20261226184341-e95c4c00d02d
+	github.com/revkv/kv/natskv v0.0.0-20261226191648-c8a73eaf4ed3
 	github.com/tidwall/buntdb v1.3.0
 	go.etcd.io/bbolt v1.5.0
 )
