@@ -114,8 +114,20 @@ func (c *coldBucket) scan() {
 func (c *coldBucket) export() { require.NoError(c, c.bucket.Export(c.Context(), io.Discard)) }
 func (c *coldBucket) backup() { require.NoError(c, c.db.Backup(c.Context(), io.Discard)) }
 
+// ignoresAdvice reports whether madvise accepts even an invalid advice, as it does under qemu.
+func ignoresAdvice(t *testing.T) bool {
+	const invalid = -1
+	page, err := unix.Mmap(-1, 0, os.Getpagesize(), unix.PROT_READ, unix.MAP_PRIVATE|unix.MAP_ANON)
+	require.NoError(t, err)
+	defer func() { require.NoError(t, unix.Munmap(page)) }()
+	return unix.Madvise(page, invalid) == nil
+}
+
 // A point read loads little more than its value. Whatever reads everything waits for few pages.
 func TestColdReads(t *testing.T) {
+	if ignoresAdvice(t) {
+		t.Skip("the system ignores madvise")
+	}
 	const totalSize = 8 << 20
 	page := int64(os.Getpagesize())
 	for _, valueSize := range []int{128, 4 << 10, 100 << 10} {

@@ -199,6 +199,10 @@ func checkSize(b *bucket) {
 		default:
 			b.replace(rng, 10, 300)
 		}
+		if runtime.GOOS == "windows" { // a removed file may be listed until the reader has closed it
+			synctest.Wait()
+			catchUp(b, tail)
+		}
 		time.Sleep(time.Second) // a live reader lists the directory that often
 		synctest.Wait()
 		want := b.directorySize()
