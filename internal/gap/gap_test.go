@@ -116,9 +116,7 @@ func TestManyLosses(t *testing.T) {
 	c := newCatalog()
 	for i := range uint64(keys) {
 		c.tracker.AddLoss(fmt.Sprint("user.", i), Loss{From: i, To: i + 1, Until: never}, 0)
-		if c.tracker.HasUnsavedLosses() {
-			c.tracker.SaveLosses(c.save)
-		}
+		c.tracker.SaveLosses(c.save)
 	}
 	require.LessOrEqual(t, c.saves, maxLossSaves)
 	require.LessOrEqual(t, len(c.tracker.Losses(0)), maxLosses)
@@ -138,7 +136,7 @@ func TestFailedSaveOfLossesIsRetried(t *testing.T) {
 	c.tracker.AddLoss("a", Loss{To: 2, Until: never}, 0)
 	c.err = errors.New("no space")
 	c.tracker.SaveLosses(c.save)
-	require.True(t, c.tracker.HasUnsavedLosses())
+	require.False(t, isLost(c.reopen(2), "a", 1, 0))
 	c.err = nil
 	c.tracker.SaveLosses(c.save)
 	require.True(t, isLost(c.reopen(2), "a", 1, 0))

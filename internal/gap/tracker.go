@@ -117,12 +117,12 @@ func (t *Tracker) AddLoss(key string, l Loss, now int64) {
 // Losses returns a copy of the losses that have not ended by a time.
 func (t *Tracker) Losses(now int64) []Loss { return withoutEnded(slices.Clone(t.losses), now) }
 
-// HasUnsavedLosses reports whether SaveLosses must precede the next append: no tombstone may be
-// durable before the loss that it causes is.
-func (t *Tracker) HasUnsavedLosses() bool { return t.unsaved }
-
-// SaveLosses saves the recorded Gaps with the losses. After a failure they remain unsaved.
+// SaveLosses saves the recorded Gaps if they lack a loss. It precedes each append, because no
+// tombstone may be durable before the loss that it causes is. After a failure the next call retries.
 func (t *Tracker) SaveLosses(save Save) {
+	if !t.unsaved {
+		return
+	}
 	old := t.savedLosses.Load()
 	t.lossSaves++
 	if t.lossSaves < maxLossSaves {

@@ -58,7 +58,7 @@ func (e *Engine) log(c *change) error {
 			_ = j.health.Fail(errPanicked)
 		}
 	}()
-	e.saveLosses()
+	e.gaps.SaveLosses(e.saveGaps) // even if that fails, the append proceeds: it may free space
 	err := e.unlocked(func() error {
 		e.positions.BeforeAppend(firstRevision(records))
 		return j.log.Append(records, trim)
@@ -183,7 +183,6 @@ func (e *Engine) announce(c *change) {
 			e.retract(a.Version)
 		}
 	}
-	e.watchers.removeLagged()
 	if idle := e.watchers.takeIdleViews(e.index.counts); len(idle) > 0 {
 		go e.closeViews(idle...) // in batches, between writes
 	}

@@ -14,9 +14,7 @@ func (e *Engine) Replace(from *Engine, watcherErr error) error {
 	from.lock()
 	defer from.unlock()
 	e.firstViewOfLog.Store(e.views.nextNumber) // first, so that listings report it no later than watchers
-	for w := range e.watchers.open {
-		w.stop(watcherErr)
-	}
+	e.watchers.stopAll(watcherErr)
 	e.closeReplacedViews()
 	e.positions.Reuse(e.index.lastInCommon(&from.index), e.Published())
 	e.index.takeOver(&from.index)

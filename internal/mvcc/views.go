@@ -11,7 +11,8 @@ import (
 // The views that see a dropped version were opened one after the other. One of them retains it,
 // and hands it to another when it is closed. If that were always the oldest, closing n views in
 // their order would move each version n times. So each view has a random priority, and the one with
-// the highest retains the version: it moves about ln n times, in whatever order views are closed.
+// the highest retains the version: it moves about ln n times, in whatever order views are closed
+// (BenchmarkCost, BenchmarkPutDuringListings).
 //
 // The views form a treap: a search tree by number in which a parent has a higher priority than its
 // children. So the first view that a search finds has the highest priority.
