@@ -39,7 +39,7 @@ func (h *Header) Encode() []byte {
 
 // ReadHeader reads the header of a segment and returns its length.
 func ReadHeader(r *Reader) (h Header, length int64, err error) {
-	fixed, err := r.Bytes(0, headerFixed)
+	fixed, err := r.read(0, headerFixed, headerReadAhead)
 	if err != nil {
 		return h, 0, err
 	}

@@ -9,8 +9,13 @@ import (
 	"github.com/revkv/kv/store"
 )
 
-// readAhead is the minimum number of bytes that a Reader reads at a time.
-const readAhead = 1 << 18
+const (
+	// readAhead is the minimum number of bytes that a Reader reads at a time.
+	readAhead = 1 << 18
+	// headerReadAhead replaces it for a header, because opening a segment reads none of the frames
+	// that follow (BenchmarkNeighbour).
+	headerReadAhead = 1 << 12
+)
 
 // A Reader reads a file, mostly sequentially. It never allocates more than the size of the file.
 type Reader struct {
@@ -24,7 +29,10 @@ type Reader struct {
 
 // Bytes returns n bytes at an offset. They are valid until the next call. If the file is too short,
 // the error matches store.ErrCorrupt.
-func (r *Reader) Bytes(at, n int64) ([]byte, error) {
+func (r *Reader) Bytes(at, n int64) ([]byte, error) { return r.read(at, n, readAhead) }
+
+// read is Bytes, but reads at least minRead bytes if it has to read the file.
+func (r *Reader) read(at, n, minRead int64) ([]byte, error) {
 	if at < 0 || n < 0 || at > r.Size || n > r.Size-at {
 		return nil, r.Corrupt(at, "expected %d bytes, found the end of the file at byte %d", n, r.Size)
 	}
@@ -32,7 +40,7 @@ func (r *Reader) Bytes(at, n int64) ([]byte, error) {
 		return nil, fmt.Errorf("read %s at byte %d: %d bytes are too many on a 32-bit system", r.Name, at, n)
 	}
 	if at < r.at || at+n > r.at+int64(len(r.buf)) {
-		if err := r.fill(at, n); err != nil {
+		if err := r.fill(at, n, minRead); err != nil {
 			return nil, err
 		}
 	}
@@ -46,9 +54,9 @@ func (r *Reader) Take(at, n int64) ([]byte, error) {
 	return b, err
 }
 
-// fill reads at least n bytes into the buffer.
-func (r *Reader) fill(at, n int64) error {
-	ahead := min(max(n, readAhead), r.Size-at)
+// fill reads at least n bytes into the buffer, and minRead if the file has them.
+func (r *Reader) fill(at, n, minRead int64) error {
+	ahead := min(max(n, minRead), r.Size-at)
 	if int64(cap(r.buf)) < ahead {
 		r.buf = make([]byte, ahead)
 	}

@@ -5,6 +5,8 @@ import (
 	"syscall"
 )
 
+const stderr = 2
+
 // openAboveStderr opens a file with a descriptor greater than that of standard error.
 func openAboveStderr(name string, flag int) (*os.File, error) {
 	occupyStandardStreams()
@@ -13,11 +15,9 @@ func openAboveStderr(name string, flag int) (*os.File, error) {
 
 // occupyStandardStreams opens the null device for each of standard input, output and error that
 // the program has closed. Otherwise the next file would get that descriptor, and a panic would
-// print to the file. These descriptors stay open. An os.File would take five more system calls
-// (BenchmarkNeighbour).
+// print to the file. These descriptors stay open.
 func occupyStandardStreams() {
-	const stderr = 2
-	for {
+	for lacksStandardStream() {
 		fd, err := syscall.Open(os.DevNull, syscall.O_RDWR|syscall.O_CLOEXEC, 0)
 		if err != nil {
 			// Some chroots have no devices, but all have a root. Writing to it is an error.
