@@ -119,3 +119,20 @@ func BenchmarkStorm(b *testing.B) {
 		}
 	})
 }
+
+// BenchmarkErase writes a key and erases it, in a directory that is not synced.
+func BenchmarkErase(b *testing.B) {
+	b.Run("engine=kv", func(b *testing.B) {
+		db, err := kv.Open(b.TempDir(), kv.SyncNever())
+		require.NoError(b, err)
+		bucket := bucketOf(b, db, "sessions")
+		for b.Loop() {
+			revision, err := bucket.PutString(b.Context(), "token", "secret")
+			require.NoError(b, err)
+			n, err := bucket.Erase(b.Context(), "token", revision)
+			require.NoError(b, err)
+			require.Equal(b, 1, n)
+		}
+		require.NoError(b, db.Close())
+	})
+}

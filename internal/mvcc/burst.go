@@ -18,7 +18,7 @@ import (
 //	saved       exact  exact  exact  exact  provisional    ...one pause later: exact
 //
 // Sync, a backup and Shutdown settle too. Only an opening after a crash and the readers in other
-// processes see the provisional state.
+// processes see the provisional state. BenchmarkErase measures the gain.
 
 const (
 	// burstPause is the time without an erasure that ends a burst.

@@ -274,7 +274,7 @@ func applyItems(t *tree, items []item) {
 			}
 		}
 	}
-	if len(items) <= maxBatch { // too few to share leaves of a large tree
+	if len(items) <= maxBatch { // too few to share leaves of a large tree (BenchmarkMerge)
 		apply(items)
 		return
 	}
