@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// maxRefusals is how often an attempt may be rejected although the copy has not advanced.
+	// maxRefusals is how often an attempt may be rejected for a cause that other writes do not explain.
 	maxRefusals = 200
 
 	// maxDisturbances is how many stream guards of a database must fail in a row before a transaction
@@ -27,6 +27,10 @@ const (
 	inFlightPause = 4 * time.Millisecond   // a write or a guard of the same key that is in flight
 	overloadPause = 100 * time.Millisecond // too many batches or requests
 	conflictPause = 200 * time.Millisecond // a revision that has not arrived
+
+	// overloadStep lengthens overloadPause with each refusal. All pauses then take about 30 s, and
+	// outlast the 10 s for which a server keeps abandoned batches open.
+	overloadStep = time.Millisecond
 )
 
 // recover removes the cause for which a commit was not stored, or returns the error of the commit.
@@ -57,8 +61,10 @@ func (c *commit) countRejection(p *plan, cause error) error {
 	if c.sends >= sendsPerTurn {
 		c.Release()
 	}
+	isContention := hasCode(cause, jetstream.JSErrCodeStreamWrongLastSequence,
+		jetstream.JSErrCodeStreamWrongLastSequenceConstant, codeTooManyRequests)
 	switch {
-	case b.replicator.Revision() != p.premises.Revision:
+	case isContention && b.replicator.Revision() != p.premises.Revision:
 	case hasCode(cause, jetstream.JSErrCodeStreamWrongLastSequenceConstant): // endless on an isolated leader
 		c.lockouts++
 	default:
@@ -94,7 +100,7 @@ func (c *commit) recoverFrom(ctx context.Context, p *plan, api *jetstream.APIErr
 		b.awaitChange(ctx, p.premises.Revision, time.Millisecond+rand.N(longest))
 		return nil
 	case jserr.CodeBatchIncomplete, jserr.CodeTooManyBatches, codeTooManyRequests, codeUnavailable, codeNotLeader:
-		return b.remote.pause(ctx, rand.N(overloadPause))
+		return b.remote.pause(ctx, rand.N(overloadPause)+time.Duration(c.refusals)*overloadStep)
 	case jserr.CodeBatchDisabled:
 		return b.require(ctx, batches)
 	case jserr.CodeTTLDisabled:

@@ -72,8 +72,36 @@ func (d *delivery) askLeader(ctx context.Context) (first uint64, err error) {
 		if first = max(first, d.receipt().First); first != 0 || err == nil {
 			return first, nil
 		}
+		if isLasting(err) {
+			return d.askCopy(ctx, err)
+		}
 		if err := b.remote.pause(ctx, retryPause); err != nil {
 			return 0, err
 		}
 	}
+}
+
+// isLasting reports whether the server will reject further probes as it has rejected one. It checks
+// seals and limits before it looks at the ID.
+func isLasting(err error) bool {
+	_, rejected := errors.AsType[*jetstream.APIError](err)
+	return rejected && !hasCode(err, codeIDInFlight, codeTooManyRequests, codeUnavailable, codeNotLeader, codeStreamOffline)
+}
+
+// askCopy stands in for a probe that has a lasting rejection. The commit is absent if all its sends
+// have a response, the last one had the same rejection, and the copy has seen all writes since the
+// first. If the copy can prove neither outcome, askCopy returns the rejection.
+func (d *delivery) askCopy(ctx context.Context, rejection error) (first uint64, err error) {
+	if err := d.bucket.CatchUp(ctx); err != nil {
+		return 0, err
+	}
+	receipt := d.receipt()
+	if receipt.First != 0 {
+		return receipt.First, nil
+	}
+	isRepeated := d.rejection != nil && hasCode(rejection, d.rejection.ErrorCode)
+	if !isRepeated || d.unanswered || receipt.Replaced || d.mayBeMissed() {
+		return 0, rejection
+	}
+	return 0, nil
 }

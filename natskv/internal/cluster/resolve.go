@@ -66,6 +66,11 @@ func (d *delivery) stopped(ctx context.Context) error {
 func (d *delivery) inquire(ctx context.Context) (last uint64, err error) {
 	b := d.bucket
 	first, err := d.probe(ctx)
+	if isLasting(err) {
+		if first, err = d.askCopy(ctx, err); err != nil {
+			return 0, d.unknown(err)
+		}
+	}
 	if first != 0 {
 		return d.lastRevision(first), nil
 	}
