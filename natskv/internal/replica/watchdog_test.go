@@ -19,7 +19,8 @@ func TestRequestTimeoutDuringDeliveries(t *testing.T) {
 		lag, ahead time.Duration // of the messages, and of the server's clock
 		want       time.Duration
 	}{
-		"no backlog":         {maxPending: 0, lag: queued, want: timeout},
+		"one writer":         {maxPending: 0, want: timeout},
+		"large values":       {maxPending: 0, lag: queued, want: queued + timeout},
 		"continuous writers": {maxPending: 2, ahead: -time.Hour, want: timeout},
 		"a slow link":        {maxPending: 2, lag: queued, ahead: time.Hour, want: queued + timeout},
 	} {
