@@ -18,15 +18,17 @@ type Counts struct {
 // by key, and by revision. Readers take no lock. Engine.mu serializes writers, and guards the
 // fields that are not safe for concurrent use.
 type index struct {
-	ordered   [treeKinds]orderedKeys // the revision logs in key order
-	table     hashTable              // from a key to its newest version
-	revisions revisionIndex          // from a revision to its version
+	table     hashTable     // from a key to its newest version
+	revisions revisionIndex // from a revision to its version
 
-	published atomic.Uint64 // the newest revision that readers see
 	flags     atomic.Uint32 // the union of the flags of all versions that were ever added
-	drops     seqlock       // held while versions are dropped, if Config.hasHistory
 	removing  seqlock       // held while a key is removed without a revision
 	evictions seqlock       // held from the removals of a change until its writes are published
+	drops     seqlock       // held while versions are dropped, if Config.hasHistory
+	published atomic.Uint64 // the newest revision that readers see
+
+	// Readers without a lock load none of the rest, which writes change.
+	ordered [treeKinds]orderedKeys // the revision logs in key order
 
 	counts    Counts
 	depth     int    // how many versions a key keeps
