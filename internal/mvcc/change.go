@@ -139,21 +139,25 @@ func (c *change) keeps(v *Version) bool {
 	return false
 }
 
-// add adds a version after the head of its key, and drops the versions that it trims.
-func (c *change) add(a addition, head *Version, depth int) {
+// add adds a version after the head of its key, and drops the versions that it trims. The caller
+// completes the addition in place, which is faster than copying one (BenchmarkWatch).
+func (c *change) add(v, head *Version, depth int) *addition {
 	older := 0
 	if head.isKept() {
 		older = int(head.kept)
 	}
-	trimmed := rule.Trimmed(depth, a.Op, older)
+	trimmed := rule.Trimmed(depth, v.Op, older)
 	c.dropOldest(head, trimmed)
-	a.kept = uint8(older - trimmed + 1)
+	v.kept = uint8(older - trimmed + 1)
 	if head != nil {
-		a.older.Store(head)
+		v.older.Store(head)
 		c.overwrites = true
 	}
-	c.added = append(c.added, a)
-	c.growth += a.bytes()
+	c.growth += v.bytes()
+	c.added = append(c.added, addition{})
+	a := &c.added[len(c.added)-1]
+	a.Version = v
+	return a
 }
 
 // dropOldest drops the n oldest kept versions of a key, given its head. For a linked head that does

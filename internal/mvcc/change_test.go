@@ -39,7 +39,7 @@ func (p *planning) version(key string, op store.Operation) *Version {
 
 func (p *planning) write(op store.Operation, keys ...string) {
 	for _, key := range keys {
-		p.add(addition{Version: p.version(key, op)}, p.headOf(key), p.index.depth)
+		p.add(p.version(key, op), p.headOf(key), p.index.depth)
 	}
 }
 
