@@ -118,7 +118,7 @@ func (t *Tracker) AddLoss(key string, l Loss, now int64) {
 func (t *Tracker) Losses(now int64) []Loss { return withoutEnded(slices.Clone(t.losses), now) }
 
 // SaveLosses saves the recorded Gaps if they lack a loss. It precedes each append, because no
-// tombstone may be durable before the loss that it causes is. After a failure the next call retries.
+// tombstone may be durable before the loss that it causes is. A failed save is retried.
 func (t *Tracker) SaveLosses(save Save) {
 	if !t.unsaved {
 		return

@@ -199,7 +199,7 @@ func checkSize(b *bucket) {
 		default:
 			b.replace(rng, 10, 300)
 		}
-		if runtime.GOOS == "windows" { // a removed file may be listed until the reader has closed it
+		if runtime.GOOS == "windows" { // may list a removed file until the reader has closed it
 			synctest.Wait()
 			catchUp(b, tail)
 		}

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// maxRefusals is how often an attempt may be rejected for a cause that other writes do not explain.
+	// maxRefusals is how often an attempt may be rejected other than because of other writes.
 	maxRefusals = 200
 
 	// maxDisturbances is how many stream guards of a database must fail in a row before a transaction

@@ -72,7 +72,7 @@ func (d *delivery) askLeader(ctx context.Context) (first uint64, err error) {
 		if first = max(first, d.receipt().First); first != 0 || err == nil {
 			return first, nil
 		}
-		if isLasting(err) {
+		if d.isLasting(err) {
 			return d.askCopy(ctx, err)
 		}
 		if err := b.remote.pause(ctx, retryPause); err != nil {
@@ -81,16 +81,21 @@ func (d *delivery) askLeader(ctx context.Context) (first uint64, err error) {
 	}
 }
 
-// isLasting reports whether the server will reject further probes as it has rejected one. It checks
-// seals and limits before it looks at the ID.
-func isLasting(err error) bool {
+// isLasting reports whether further probes will be rejected like one that has failed.
+func (d *delivery) isLasting(err error) bool {
+	if d.isReplicated() && hasCode(err, codeNoResources) { // that server steps down
+		return false
+	}
 	_, rejected := errors.AsType[*jetstream.APIError](err)
 	return rejected && !hasCode(err, codeIDInFlight, codeTooManyRequests, codeUnavailable, codeNotLeader, codeStreamOffline)
 }
 
+func (d *delivery) isReplicated() bool { return d.settings.stream.Replicas > 1 }
+
 // askCopy stands in for a probe that has a lasting rejection. The commit is absent if all its sends
-// have a response, the last one had the same rejection, and the copy has seen all writes since the
-// first. If the copy can prove neither outcome, askCopy returns the rejection.
+// have a response, the last one had the same rejection, no other leader can have accepted it, and
+// the copy has seen all writes since the first send. If the copy can prove neither outcome, askCopy
+// returns the rejection.
 func (d *delivery) askCopy(ctx context.Context, rejection error) (first uint64, err error) {
 	if err := d.bucket.CatchUp(ctx); err != nil {
 		return 0, err
@@ -100,7 +105,8 @@ func (d *delivery) askCopy(ctx context.Context, rejection error) (first uint64, 
 		return receipt.First, nil
 	}
 	isRepeated := d.rejection != nil && hasCode(rejection, d.rejection.ErrorCode)
-	if !isRepeated || d.unanswered || receipt.Replaced || d.mayBeMissed() {
+	isShared := !d.isReplicated() || hasCode(rejection, codeSealed) // servers can differ in their usage
+	if !isRepeated || !isShared || d.unanswered || receipt.Replaced || d.mayBeMissed() {
 		return 0, rejection
 	}
 	return 0, nil

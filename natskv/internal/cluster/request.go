@@ -30,7 +30,9 @@ const (
 	codeNoPeers         jetstream.ErrorCode = 10005
 	codeUnavailable     jetstream.ErrorCode = 10008
 	codeNotLeader       jetstream.ErrorCode = 10009
+	codeNoResources     jetstream.ErrorCode = 10023
 	codeTooLarge        jetstream.ErrorCode = 10054
+	codeSealed          jetstream.ErrorCode = 10109
 	codeStreamOffline   jetstream.ErrorCode = 10118
 	codeIDInFlight      jetstream.ErrorCode = 10158
 	codeTooManyRequests jetstream.ErrorCode = 10167

@@ -66,7 +66,7 @@ func (d *delivery) stopped(ctx context.Context) error {
 func (d *delivery) inquire(ctx context.Context) (last uint64, err error) {
 	b := d.bucket
 	first, err := d.probe(ctx)
-	if isLasting(err) {
+	if d.isLasting(err) {
 		if first, err = d.askCopy(ctx, err); err != nil {
 			return 0, d.unknown(err)
 		}
@@ -108,7 +108,7 @@ func (d *delivery) catchUp(ctx context.Context) error {
 }
 
 // probe returns the first revision of the commit if the server remembers its ID. A server checks the
-// ID before it rejects the message.
+// ID before the rollup, but after seals and limits.
 func (d *delivery) probe(ctx context.Context) (first uint64, err error) {
 	if !d.bucket.remote.nc.IsConnected() {
 		return 0, errDisconnected

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -139,4 +140,45 @@ func TestRejectionByDeposedLeader(t *testing.T) {
 			})
 		}
 	}
+}
+
+// A server checks seals and limits before it looks for the ID of a commit, so it rejects probes too.
+func TestRejectedProbes(t *testing.T) {
+	t.Parallel()
+	const (
+		noResources  = `{"error":{"code":503,"err_code":10023}}`
+		accountLimit = `{"error":{"code":400,"err_code":10002}}`
+		unknownID    = `{"error":{"code":500,"err_code":10111}}`
+	)
+	c := startNetwork(t, 3)
+	reconfigured := func(t *testing.T, name string, change func(*jetstream.StreamConfig)) *kv.Bucket {
+		b := ensureBucket(t, open(t, c.js), kv.Config{Bucket: name})
+		config := c.info(t, name).Config
+		change(&config)
+		eventually(t, func(ctx context.Context) error { return errorOf(c.js.UpdateStream(ctx, config)) })
+		return b
+	}
+	// put writes while a subscriber plays the servers. It repeats its last response.
+	put := func(t *testing.T, name string, responses ...string) (received int, err error) {
+		b := reconfigured(t, name, func(config *jetstream.StreamConfig) { config.Subjects = []string{"$KV." + name + ".other"} })
+		var count atomic.Int32
+		_, err = c.js.Conn().Subscribe("$KV."+name+".k", func(m *nats.Msg) {
+			_ = m.Respond([]byte(responses[min(int(count.Add(1)), len(responses))-1]))
+		})
+		require.NoError(t, err)
+		ctx := patient(t)
+		_, err = b.Put(ctx, "k", nil)
+		require.NoError(t, ctx.Err())
+		return int(count.Load()), err
+	}
+
+	t.Run("a full leader has a successor", func(t *testing.T) {
+		received, err := put(t, "full", noResources, noResources, unknownID)
+		require.Error(t, err)
+		require.GreaterOrEqual(t, received, 3)
+	})
+	t.Run("leaders can disagree on an account", func(t *testing.T) {
+		_, err := put(t, "account", accountLimit)
+		require.ErrorIs(t, err, kv.ErrOutcomeUnknown)
+	})
 }
