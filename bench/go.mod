@@ -10,7 +10,7 @@ require (
 	github.com/nats-io/nats-server/v2 v2.15.3
 	github.com/nats-io/nats.go v1.56.0
 	github.com/revkv/kv v0.0.0-20261226213041-f16ca030a229
-	github.com/revkv/kv/natskv v0.0.0-20261226191648-c8a73eaf4ed3
+	github.com/revkv/kv/natskv v0.0.0-20261226225401-d044f61730de
 	github.com/tidwall/buntdb v1.3.0
 	go.etcd.io/bbolt v1.5.0
 )
