@@ -123,6 +123,42 @@ func TestClusterGivesUpRejectedWriteInBusyBucket(t *testing.T) {
 	})
 }
 
+// The first send of a write is lost, so it may still arrive.
+func TestClusterGivesUpRejectedWriteAfterLoss(t *testing.T) {
+	t.Run("no stream", func(t *testing.T) {
+		onCluster(t, func(c *clusterTest) {
+			l, _, b := c.lossy(kv.Config{})
+			c.reconfigure(func(cfg *jetstream.StreamConfig) { cfg.Subjects = []string{"$KV.b.other"} })
+			l.commits.Store(1)
+			assert.ErrorIs(c, c.promptly(putTo(b)), kv.ErrOutcomeUnknown)
+		})
+	})
+	t.Run("incomplete batch", func(t *testing.T) {
+		onCluster(t, func(c *clusterTest) {
+			l, _, b := c.lossy(kv.Config{})
+			c.put(b, "k", "") // an account without usage passes the check of the first message
+			limitAccount(c, c.server, 1<<18)
+			l.commits.Store(2)
+			err := c.promptly(func(ctx context.Context) error {
+				return errOf(b.Apply(ctx, kv.PutOp("x", make([]byte, 1<<18)), kv.PutOp("y", nil)))
+			})
+			assert.ErrorIs(c, err, kv.ErrOutcomeUnknown)
+			assert.ErrorContains(c, err, "incomplete")
+		})
+	})
+}
+
+// The write precedes the news of the limit.
+func TestClusterReportsLoweredMessageSize(t *testing.T) {
+	onCluster(t, func(c *clusterTest) {
+		b := c.distant(kv.Config{})
+		c.reconfigure(func(cfg *jetstream.StreamConfig) { cfg.MaxMsgSize = 1000 })
+		_, err := b.Put(c.ctx, "k", make([]byte, 2000))
+		assert.ErrorIs(c, err, kv.ErrValueTooLarge)
+		assert.ErrorContains(c, err, "the limit is 1000")
+	})
+}
+
 // extendBatches adds a message to as many open batches as a stream allows. The server drops them
 // 10 s after their last message.
 func (c *clusterTest) extendBatches(sequence int) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"strings"
 	"time"
@@ -31,7 +32,15 @@ const (
 	// overloadStep lengthens overloadPause with each refusal. All pauses then take about 30 s, and
 	// outlast the 10 s for which a server keeps abandoned batches open.
 	overloadStep = time.Millisecond
+
+	// maxHeaderSize is a server's limit for the headers of a message.
+	maxHeaderSize = math.MaxUint16
 )
+
+// overloadDelay returns the pause after a number of refusals by an overloaded server.
+func overloadDelay(refusals int) time.Duration {
+	return rand.N(overloadPause) + time.Duration(refusals)*overloadStep
+}
 
 // recover removes the cause for which a commit was not stored, or returns the error of the commit.
 func (c *commit) recover(ctx context.Context, p *plan, cause error) error {
@@ -100,21 +109,33 @@ func (c *commit) recoverFrom(ctx context.Context, p *plan, api *jetstream.APIErr
 		b.awaitChange(ctx, p.premises.Revision, time.Millisecond+rand.N(longest))
 		return nil
 	case jserr.CodeBatchIncomplete, jserr.CodeTooManyBatches, codeTooManyRequests, codeUnavailable, codeNotLeader:
-		return b.remote.pause(ctx, rand.N(overloadPause)+time.Duration(c.refusals)*overloadStep)
+		return b.remote.pause(ctx, overloadDelay(c.refusals))
 	case jserr.CodeBatchDisabled:
 		return b.require(ctx, batches)
 	case jserr.CodeTTLDisabled:
 		return b.require(ctx, keyTTLs)
 	case jserr.CodeBatchTooLarge:
 		return unsupported(opWrite, b.name, "%d writes in one commit: %s", len(p.writes), api.Description)
-	case codeTooLarge, jserr.CodeHeaderTooLarge:
-		return p.tooLarge(p.largest(), int64(p.settings.stream.MaxMsgSize))
+	case jserr.CodeHeaderTooLarge:
+		return p.tooLarge(p.largest(), maxHeaderSize)
+	case codeTooLarge:
+		if limit := c.messageLimit(ctx, p); limit > 0 {
+			return p.tooLarge(p.largest(), limit)
+		}
 	case jserr.CodeStoreFailed:
 		if strings.Contains(api.Description, "maximum bytes") {
 			return c.explainFull(ctx, p)
 		}
 	}
 	return b.notWritten(api)
+}
+
+// messageLimit returns MaxMsgSize of the stream, which may have changed since the plan was made.
+func (c *commit) messageLimit(ctx context.Context, p *plan) int64 {
+	if info, err := c.bucket.info(ctx); err == nil {
+		return int64(info.Config.MaxMsgSize)
+	}
+	return int64(p.settings.stream.MaxMsgSize)
 }
 
 // explainFull returns the error for a commit that the server has rejected because of MaxBytes.

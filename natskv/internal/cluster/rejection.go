@@ -83,6 +83,9 @@ func (d *delivery) askLeader(ctx context.Context) (first uint64, err error) {
 
 // isLasting reports whether further probes will be rejected like one that has failed.
 func (d *delivery) isLasting(err error) bool {
+	if errors.Is(err, errNoStream) { // the subjects of the stream no longer include the key
+		return d.futile > maxRefusals
+	}
 	if d.isReplicated() && hasCode(err, codeNoResources) { // that server steps down
 		return false
 	}
@@ -105,9 +108,15 @@ func (d *delivery) askCopy(ctx context.Context, rejection error) (first uint64, 
 		return receipt.First, nil
 	}
 	isRepeated := d.rejection != nil && hasCode(rejection, d.rejection.ErrorCode)
-	isShared := !d.isReplicated() || hasCode(rejection, codeSealed) // servers can differ in their usage
-	if !isRepeated || !isShared || d.unanswered || receipt.Replaced || d.mayBeMissed() {
+	if !isRepeated || !d.isShared(rejection) || d.unanswered || receipt.Replaced || d.mayBeMissed() {
 		return 0, rejection
 	}
 	return 0, nil
+}
+
+// isShared reports whether every leader has rejected every send like that. They share the
+// configuration of the stream, but can differ in their usage, and an earlier send may have preceded
+// a change of the configuration.
+func (d *delivery) isShared(rejection error) bool {
+	return !d.isReplicated() || d.sent == 1 && hasCode(rejection, codeSealed, codeTooLarge)
 }

@@ -94,7 +94,7 @@ func (d *delivery) inquire(ctx context.Context) (last uint64, err error) {
 	case !d.guardIsBehind() && d.proposal.HasExpired(): // a stream guard would still hold
 		return 0, d.unknown(errExpired)
 	}
-	return d.resend()
+	return d.resend(ctx)
 }
 
 // catchUp gives the copy what isAbsent needs: all writes and, if it must rely on the history of a
@@ -122,6 +122,12 @@ func (d *delivery) probe(ctx context.Context) (first uint64, err error) {
 	if hasCode(err, jserr.CodeRollup) {
 		return 0, nil
 	}
+	if errors.Is(err, errNoStream) {
+		if _, err := d.bucket.leaderInfo(ctx); err != nil { // an election does not count
+			return 0, err
+		}
+		d.futile++
+	}
 	return first, err
 }
 
@@ -133,15 +139,21 @@ func newProbe(subject string) *nats.Msg {
 }
 
 // resend sends a commit again that is not stored, but may still be in flight.
-func (d *delivery) resend() (last uint64, err error) {
+func (d *delivery) resend(ctx context.Context) (last uint64, err error) {
 	last, err = d.send()
 	switch {
 	case err == nil:
 		return last, nil
 	case hasCode(err, jetstream.JSErrCodeStreamWrongLastSequence):
 		d.refusal = err
+	case hasCode(err, jserr.CodeBatchIncomplete, jserr.CodeTooManyBatches):
+		d.futile++
+		if d.futile > maxRefusals {
+			return 0, d.unknown(err)
+		}
+		_ = d.bucket.remote.pause(ctx, overloadDelay(d.futile)) // stopped reports an interruption
 	case hasCode(err, jetstream.JSErrCodeStreamWrongLastSequenceConstant, codeIDInFlight, codeTooManyRequests,
-		jserr.CodeBatchDuplicateID, jserr.CodeBatchIncomplete, jserr.CodeTooManyBatches):
+		jserr.CodeBatchDuplicateID):
 	case !errors.Is(err, errNoResponse) && !errors.Is(err, errNoStream) && !errors.Is(err, errDisconnected):
 		return 0, d.unknown(err)
 	}

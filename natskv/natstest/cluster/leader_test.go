@@ -171,11 +171,27 @@ func TestRejectedProbes(t *testing.T) {
 		require.NoError(t, ctx.Err())
 		return int(count.Load()), err
 	}
+	// rejects retries, because a late response makes the outcome unknown.
+	rejects := func(t *testing.T, b *kv.Bucket, want error) {
+		ctx, err := patient(t), kv.ErrOutcomeUnknown
+		for errors.Is(err, kv.ErrOutcomeUnknown) && ctx.Err() == nil {
+			_, err = b.Put(ctx, "k", make([]byte, 30))
+		}
+		require.ErrorIs(t, err, want)
+	}
 
 	t.Run("a full leader has a successor", func(t *testing.T) {
 		received, err := put(t, "full", noResources, noResources, unknownID)
 		require.Error(t, err)
 		require.GreaterOrEqual(t, received, 3)
+	})
+	t.Run("leaders agree on a seal", func(t *testing.T) {
+		b := reconfigured(t, "sealed", func(config *jetstream.StreamConfig) { config.Sealed = true })
+		rejects(t, b, kv.ErrNotWritten)
+	})
+	t.Run("leaders agree on a size", func(t *testing.T) {
+		b := reconfigured(t, "small", func(config *jetstream.StreamConfig) { config.MaxMsgSize = 64 })
+		rejects(t, b, kv.ErrValueTooLarge)
 	})
 	t.Run("leaders can disagree on an account", func(t *testing.T) {
 		_, err := put(t, "account", accountLimit)
