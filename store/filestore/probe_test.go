@@ -95,16 +95,16 @@ func (f flakyFile) ReadAt(p []byte, off int64) (int, error) {
 	return f.File.ReadAt(p, off)
 }
 
-// A follower reads bucket "b" through a Tail, as package kv does.
-type follower struct {
+// A tailReader reads bucket "b" through a Tail, as package kv does.
+type tailReader struct {
 	*filestore.Tail
 	fsys   *flakyFS
 	newest uint64
 }
 
-func follow(t *testing.T, fsys vfs.FS, dir string) *follower {
+func openTailReader(t *testing.T, fsys vfs.FS, dir string) *tailReader {
 	t.Helper()
-	f := &follower{fsys: &flakyFS{FS: fsys}}
+	f := &tailReader{fsys: &flakyFS{FS: fsys}}
 	live, err := filestore.OpenLive(dir, filestore.Options{FS: f.fsys})
 	require.NoError(t, err)
 	f.Tail, err = live.Open("b")
@@ -117,7 +117,7 @@ func follow(t *testing.T, fsys vfs.FS, dir string) *follower {
 	return f
 }
 
-func (f *follower) update() error {
+func (f *tailReader) update() error {
 	if !f.Changed() {
 		return nil
 	}
@@ -131,8 +131,8 @@ func (f *follower) update() error {
 
 // checkEachFailure makes each call of an update fail, alone and with all later ones. The update must
 // return that error or end at revision want, and the next update must end there. setUp returns a
-// follower that lags.
-func checkEachFailure(t *testing.T, setUp func(t *testing.T) (f *follower, want uint64)) {
+// reader that lags.
+func checkEachFailure(t *testing.T, setUp func(t *testing.T) (f *tailReader, want uint64)) {
 	for _, count := range []int{1, 1000} {
 		for n := 1; ; n++ {
 			f, want := setUp(t)
@@ -176,11 +176,11 @@ func TestTailHidesUncommittedAppend(t *testing.T) {
 	t.Parallel()
 	for name, warm := range map[string]bool{"first update": false, "later update": true} {
 		t.Run(name, func(t *testing.T) {
-			checkEachFailure(t, func(t *testing.T) (*follower, uint64) {
+			checkEachFailure(t, func(t *testing.T) (*tailReader, uint64) {
 				disk := crashfs.New()
 				b := newBucket(t, filestore.Options{FS: disk, SegmentSize: 1 << 20})
 				b.put(10)
-				f := follow(t, disk, b.dir)
+				f := openTailReader(t, disk, b.dir)
 				if warm {
 					require.NoError(t, f.update())
 				}
@@ -195,7 +195,7 @@ func TestTailHidesUncommittedAppend(t *testing.T) {
 // After a power cut the progress file is older than the acknowledged appends.
 func TestTailFindsAppendsAfterStalePosition(t *testing.T) {
 	t.Parallel()
-	checkEachFailure(t, func(t *testing.T) (*follower, uint64) {
+	checkEachFailure(t, func(t *testing.T) (*tailReader, uint64) {
 		disk := crashfs.New()
 		b := newBucket(t, filestore.Options{FS: disk, SegmentSize: 1 << 20})
 		b.put(10)
@@ -205,17 +205,17 @@ func TestTailFindsAppendsAfterStalePosition(t *testing.T) {
 		b.put(10)
 		image := disk.Everything()
 		image.WriteFile(name, stale)
-		return follow(t, image, b.dir), 2
+		return openTailReader(t, image, b.dir), 2
 	})
 }
 
 func TestTailFindsUnsyncedAppend(t *testing.T) {
 	t.Parallel()
-	checkEachFailure(t, func(t *testing.T) (*follower, uint64) {
+	checkEachFailure(t, func(t *testing.T) (*tailReader, uint64) {
 		disk := crashfs.New()
 		b := newBucket(t, filestore.Options{FS: disk, Sync: filestore.SyncNever(), SegmentSize: 1 << 20})
 		b.put(10)
-		f := follow(t, disk, b.dir)
+		f := openTailReader(t, disk, b.dir)
 		require.NoError(t, f.update())
 		b.put(10)
 		return f, 2
@@ -225,12 +225,12 @@ func TestTailFindsUnsyncedAppend(t *testing.T) {
 // A new writer has replaced the segment, so the Tail compares the records.
 func TestTailSurvivesFailedComparison(t *testing.T) {
 	t.Parallel()
-	checkEachFailure(t, func(t *testing.T) (*follower, uint64) {
+	checkEachFailure(t, func(t *testing.T) (*tailReader, uint64) {
 		disk := crashfs.New()
 		b := newBucket(t, filestore.Options{FS: disk, SegmentSize: 1 << 20})
 		b.put(10)
 		b.opts.FS = disk.Everything()
-		f := follow(t, b.opts.FS, b.dir)
+		f := openTailReader(t, b.opts.FS, b.dir)
 		require.NoError(t, f.update())
 		require.NoError(t, b.backend.Close())
 		b.open()
@@ -252,7 +252,7 @@ func TestWriterRetriesProgressFile(t *testing.T) {
 	b := newBucket(t, filestore.Options{FS: disk, SegmentSize: 1 << 20})
 	b.put(10)
 	stallAppend(t, b, disk)
-	f := follow(t, disk, b.dir)
+	f := openTailReader(t, disk, b.dir)
 	require.NoError(t, f.update())
 	require.EqualValues(t, 1, f.newest)
 }

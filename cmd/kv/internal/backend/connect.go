@@ -18,9 +18,9 @@ import (
 
 const (
 	requestTimeout = 5 * time.Second        // the default of ConnectOptions.Timeout
-	retryInterval  = 250 * time.Millisecond // between attempts of a follower to reconnect
-	pingInterval   = 5 * time.Second        // of a follower; two missed pings end a connection
-	maxReconnects  = 3                      // of a command that is not a follower
+	retryInterval  = 250 * time.Millisecond // between attempts to reconnect, with Follow
+	pingInterval   = 5 * time.Second        // with Follow; two missed pings end a connection
+	maxReconnects  = 3                      // without Follow
 )
 
 // ConnectOptions say how to reach a NATS server. URL or Context is required. Every other field
