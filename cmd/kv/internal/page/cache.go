@@ -8,6 +8,8 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
+	"github.com/revkv/kv/internal/rule"
+	"github.com/revkv/kv/store"
 )
 
 const (
@@ -88,7 +90,7 @@ func (b *cachedBucket) add(e kv.Entry) {
 	if len(list) > 0 && list[len(list)-1].Revision >= e.Revision {
 		return
 	}
-	if e.Operation == kv.Purge {
+	if rule.EndsHistory(store.Operation(e.Operation)) {
 		list = nil
 	}
 	if len(list) == cachedRevisions {
