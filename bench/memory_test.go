@@ -28,6 +28,17 @@ func benchmarkMemory(b *testing.B, peers []string, work func(*trial, *worker) er
 	})
 }
 
+// BenchmarkSmall overwrites the keys of a bucket that fits into the CPU cache, so no cache miss hides the instructions.
+func BenchmarkSmall(b *testing.B) {
+	data := newDataset(4000)
+	each(b, []string{"kv", "map", "buntdb"}, func(b *testing.B, engine string) {
+		t := open(b, engine, options{}, data)
+		for _, n := range []int{1, 8} {
+			run(b, fmt.Sprintf("goroutines=%d", n), n, t, (*trial).puts)
+		}
+	})
+}
+
 // bySize measures kv and its peers with 200,000 keys, and kv and the map with a million.
 func bySize(b *testing.B, peers []string, f func(b *testing.B, engine string, data *dataset, goroutines []int)) {
 	goroutines := []int{1, 2, 8}

@@ -48,7 +48,7 @@ func (e *Engine) log(c *change) error {
 		e.limitMarkers = nil
 		return err
 	}
-	records, trim := j.encode(c, &e.index, e.clock.lastCreated)
+	records, trim := j.encode(c, &e.index, e.index.lastCreated)
 	if len(records) == 0 && len(trim) == 0 {
 		j.retryAt = never
 		return nil
@@ -81,7 +81,7 @@ func (e *Engine) publish(c *change) {
 		}
 	}
 	if len(c.added) > 0 {
-		e.clock.lastCreated = c.added[len(c.added)-1].Created
+		e.index.lastCreated = c.added[len(c.added)-1].Created
 	}
 	if e.config.Load().hasHistory { // a reader of a history sees all drops or none
 		e.index.drops.begin()
@@ -130,7 +130,7 @@ func (e *Engine) link(hash uint32, v *Version) {
 	e.reservations.NoteChange(v.Key)
 }
 
-// drop hides a version from new readers.
+// drop hides a version from new readers, and unlinks it unless an open view sees it.
 func (e *Engine) drop(v *Version) {
 	newest := v.log.newest.Load()
 	e.index.drop(v, newest, e.views.nextNumber)
@@ -140,12 +140,9 @@ func (e *Engine) drop(v *Version) {
 	e.reservations.NoteChange(v.Key)
 	e.expiry.remove(v)
 	e.watchers.droppedBytes += v.bytes() + versionSize
-	e.reclaim(v)
-}
-
-// reclaim unlinks a dropped version, or leaves that to an open view that sees it.
-func (e *Engine) reclaim(v *Version) {
-	if !e.views.retain(v) {
+	if e.views.retain(v) {
+		e.index.revisions.retain(v.Revision)
+	} else {
 		e.index.unlink(v)
 	}
 }
@@ -208,16 +205,17 @@ func (e *Engine) inherit(v *Version, since uint64) {
 // maxReusedBytes is the size of the largest array that reuse keeps.
 const maxReusedBytes = 48 << 10
 
-// reuse empties a slice, and keeps its array if that is small.
-func reuse[T any](list []T) []T {
+// reuse empties a slice, and keeps its array if that is small. It assigns only the length then,
+// which needs no write barrier (BenchmarkSmall).
+func reuse[T any](list *[]T) {
 	var element T
-	if uintptr(cap(list))*unsafe.Sizeof(element) > maxReusedBytes {
-		return nil
+	switch {
+	case uintptr(cap(*list))*unsafe.Sizeof(element) > maxReusedBytes:
+		*list = nil
+	case len(*list) == 1: // faster than clear
+		(*list)[0] = element
+	case len(*list) > 1:
+		clear(*list)
 	}
-	if len(list) == 1 { // faster than clear (BenchmarkPut)
-		list[0] = element
-	} else if len(list) > 1 {
-		clear(list)
-	}
-	return list[:0]
+	*list = (*list)[:0]
 }

@@ -30,11 +30,13 @@ const blockSize = 256
 // A block covers consecutive revisions. It is small, so that a search of the blocks stays in the
 // CPU cache (BenchmarkPut). Readers without Engine.mu must not copy it.
 type block struct {
-	number uint64                    // its first revision divided by blockSize
-	linked int32                     // how many revisions have a version; guarded by Engine.mu
-	kept   int32                     // how many of these are kept; guarded by Engine.mu
-	hashes *[blockSize]atomic.Uint32 // 0 if the revision has no version
+	number   uint64                    // its first revision divided by blockSize
+	linked   int32                     // how many revisions have a version; guarded by Engine.mu
+	retained int32                     // how many of these are dropped; guarded by Engine.mu
+	hashes   *[blockSize]atomic.Uint32 // 0 if the revision has no version
 }
+
+func (b *block) kept() int { return int(b.linked - b.retained) }
 
 // hash returns the element of hashes for a revision. An implicit nil check would load the first
 // element, which is a cache miss of its own (BenchmarkPut).
@@ -77,11 +79,13 @@ func (r *revisionIndex) add(revision uint64, hash uint32) {
 		r.empty--
 	}
 	b.linked++
-	b.kept++
 }
 
-// drop notes that the version of a revision was dropped.
-func (r *revisionIndex) drop(revision uint64) { r.blockOf(revision).kept-- }
+// retain notes that the version of a revision is dropped, but stays linked for a view.
+func (r *revisionIndex) retain(revision uint64) { r.blockOf(revision).retained++ }
+
+// release undoes retain.
+func (r *revisionIndex) release(revision uint64) { r.blockOf(revision).retained-- }
 
 // remove removes a revision whose version is unlinked, and returns the hash of its key.
 func (r *revisionIndex) remove(revision uint64) (hash uint32) {
@@ -122,7 +126,7 @@ func (r *revisionIndex) keptAfter(revision uint64) (n int) {
 	}
 	blocks := r.all()
 	for _, b := range blocks[searchBlocks(blocks, nextBlock):] {
-		n += int(b.kept)
+		n += b.kept()
 	}
 	return n
 }
@@ -133,7 +137,7 @@ func (r *revisionIndex) skipDropped(revision uint64) uint64 {
 	blocks := r.all()
 	for _, b := range blocks[searchBlocks(blocks, (revision+1)/blockSize):] {
 		revision = max(revision+1, b.number*blockSize) - 1
-		if b.kept > 0 {
+		if b.kept() > 0 {
 			break
 		}
 	}

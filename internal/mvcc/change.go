@@ -52,10 +52,10 @@ type addition struct {
 
 // reset empties the change, and keeps its memory if that is small.
 func (c *change) reset() {
-	c.added = reuse(c.added)
-	c.dropped = reuse(c.dropped)
+	reuse(&c.added)
+	reuse(&c.dropped)
 	if c.removes {
-		c.lost = reuse(c.lost)
+		reuse(&c.lost)
 	}
 	c.effects = effects{}
 	if c.added == nil { // the map is as large as the array was
@@ -142,6 +142,10 @@ func (c *change) keeps(v *Version) bool {
 // add adds a version after the head of its key, and drops the versions that it trims. The caller
 // completes the addition in place, which is faster than copying one (BenchmarkWatch).
 func (c *change) add(v, head *Version, depth int) *addition {
+	if head != nil {
+		v.older.Store(head) // first, because an atomic store waits for all earlier ones
+		c.overwrites = true
+	}
 	older := 0
 	if head.isKept() {
 		older = int(head.kept)
@@ -149,12 +153,11 @@ func (c *change) add(v, head *Version, depth int) *addition {
 	trimmed := rule.Trimmed(depth, v.Op, older)
 	c.dropOldest(head, trimmed)
 	v.kept = uint8(older - trimmed + 1)
-	if head != nil {
-		v.older.Store(head)
-		c.overwrites = true
-	}
 	c.growth += v.bytes()
-	c.added = append(c.added, addition{})
+	if len(c.added) == cap(c.added) {
+		c.added = slices.Grow(c.added, 1)
+	}
+	c.added = c.added[:len(c.added)+1] // unlike append, it does not clear the element again
 	a := &c.added[len(c.added)-1]
 	a.Version = v
 	return a

@@ -30,9 +30,10 @@ type index struct {
 	// Readers without a lock load none of the rest, which writes change.
 	ordered [treeKinds]orderedKeys // the revision logs in key order
 
-	counts    Counts
-	depth     int    // how many versions a key keeps
-	keptAfter uint64 // all kept versions have a greater revision
+	lastCreated int64 // the greatest Version.Created; shares a cache line with counts (BenchmarkSmall)
+	counts      Counts
+	depth       int    // how many versions a key keeps
+	keptAfter   uint64 // all kept versions have a greater revision
 
 	spareLogs    []revisionLog // see newLog
 	erasureScans int           // see maxErasureScans
@@ -137,17 +138,22 @@ func (x *index) drop(v, newest *Version, firstView uint64) {
 		x.noteChange(treeOf(v), v.Key)
 	}
 	v.dropped.Store(firstView)
-	x.revisions.drop(v.Revision)
 	if v.Revision == x.keptAfter+1 {
 		x.keptAfter++
 	}
 }
 
-// unlink removes a dropped version from the index.
-func (x *index) unlink(v *Version) {
-	if v.ring == nil { // revert has unlinked it
+// release unlinks a version that views have retained.
+func (x *index) release(v *Version) {
+	if v.ring == nil { // revert has released it
 		return
 	}
+	x.revisions.release(v.Revision)
+	x.unlink(v)
+}
+
+// unlink removes a dropped version from the index.
+func (x *index) unlink(v *Version) {
 	hash := x.revisions.remove(v.Revision)
 	if wasNewest := v.log.unlink(v); wasNewest {
 		x.setNewest(hash, v, v.older.Load())
@@ -159,8 +165,8 @@ func (x *index) unlink(v *Version) {
 func (x *index) revert(lost *Version) {
 	newest := x.newest(lost.Key)
 	for !newest.isKept() {
-		x.unlink(newest)
-		newest.ring = nil // the view that retains it calls unlink again
+		x.release(newest)
+		newest.ring = nil // the view that retains it calls release again
 		newest = x.newest(lost.Key)
 	}
 	newest.kept = lost.kept

@@ -23,7 +23,6 @@ func (e *Engine) Replace(from *Engine, watcherErr error) error {
 		e.expiry.add(v)
 		return true
 	})
-	e.clock.lastCreated = from.clock.lastCreated
 	e.clock.ahead.Store(from.clock.ahead.Load())
 	e.setConfig(*from.config.Load(), e.config.Load().TTL)
 	e.expiry.retimedUpTo.Store(0)
@@ -94,6 +93,7 @@ func (x *index) takeOver(from *index) {
 		x.ordered[kind].first++ // so that a merge in progress does not install its tree
 	}
 	x.flags.Or(from.flags.Load())
+	x.lastCreated = from.lastCreated
 	x.counts = from.counts
 	x.keptAfter = 0
 	x.spareLogs = nil

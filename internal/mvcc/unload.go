@@ -88,7 +88,7 @@ func (e *Engine) Unload() (trimmed bool) {
 	e.limitMarkers = nil
 
 	newest, counts := e.index.published.Load(), e.index.counts // for FinalGaps
-	e.index = index{counts: counts, depth: e.index.depth}
+	e.index = index{lastCreated: e.index.lastCreated, counts: counts, depth: e.index.depth}
 	e.index.init()
 	e.index.published.Store(newest)
 	return trimmed
@@ -109,6 +109,7 @@ func (e *Engine) ReplaceLog(log store.Log) error {
 	}
 	j.setLog(log)
 	e.index.published.Store(0)
+	e.index.lastCreated = 0
 	e.index.counts = Counts{}
 	e.positions.Init(j.attachments, j.mode())
 	e.clock = wallClock{openedAt: time.Now()}
