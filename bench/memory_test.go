@@ -28,7 +28,8 @@ func benchmarkMemory(b *testing.B, peers []string, work func(*trial, *worker) er
 	})
 }
 
-// BenchmarkSmall overwrites the keys of a bucket that fits into the CPU cache, so no cache miss hides the instructions.
+// BenchmarkSmall overwrites the keys of a bucket that fits into the CPU cache, so no cache miss
+// hides the instructions.
 func BenchmarkSmall(b *testing.B) {
 	data := newDataset(4000)
 	each(b, []string{"kv", "map", "buntdb"}, func(b *testing.B, engine string) {

@@ -123,7 +123,7 @@ func (d *delivery) probe(ctx context.Context) (first uint64, err error) {
 		return 0, nil
 	}
 	if errors.Is(err, errNoStream) {
-		if _, err := d.bucket.leaderInfo(ctx); err != nil { // an election does not count
+		if _, err := d.bucket.leaderInfo(ctx); err != nil { // waits, so an election counts once
 			return 0, err
 		}
 		d.futile++

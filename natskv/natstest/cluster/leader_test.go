@@ -186,7 +186,11 @@ func TestRejectedProbes(t *testing.T) {
 		require.GreaterOrEqual(t, received, 3)
 	})
 	t.Run("leaders agree on a seal", func(t *testing.T) {
-		b := reconfigured(t, "sealed", func(config *jetstream.StreamConfig) { config.Sealed = true })
+		b := reconfigured(t, "sealed", func(config *jetstream.StreamConfig) {
+			config.Sealed = true
+			config.DenyPurge = true // as the server does, or it would reject a retry
+			config.AllowRollup = false
+		})
 		rejects(t, b, kv.ErrNotWritten)
 	})
 	t.Run("leaders agree on a size", func(t *testing.T) {
