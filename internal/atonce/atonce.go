@@ -14,17 +14,15 @@ const limit = 10
 // one.
 func Do(n int, do func(i int)) {
 	var next atomic.Int64
-	var workers sync.WaitGroup
-	for range min(n, limit) {
-		workers.Go(func() {
-			for {
-				i := int(next.Add(1)) - 1
-				if i >= n {
-					return
-				}
-				do(i)
-			}
-		})
+	work := func() {
+		for i := int(next.Add(1)) - 1; i < n; i = int(next.Add(1)) - 1 {
+			do(i)
+		}
 	}
-	workers.Wait()
+	var others sync.WaitGroup
+	defer others.Wait()
+	for range min(n, limit) - 1 {
+		others.Go(work)
+	}
+	work() // a single call needs no goroutine (BenchmarkNeighbour)
 }
