@@ -10,7 +10,7 @@ import (
 // crash safe:
 //
 //  1. What the change invalidates is saved: positions, and the losses of expiry. An erasure has
-//     saved its gaps already, because unlike these they can fail it: see [Engine.eraseBatch].
+//     saved its gaps already, because it must fail if that save does: see [Engine.eraseBatch].
 //  2. The log gets the new records and the tombstones, in one atomic append.
 //  3. The index follows. So it has only versions that are in the log.
 //  4. The watchers are notified.

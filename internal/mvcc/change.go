@@ -157,7 +157,7 @@ func (c *change) add(v, head *Version, depth int) *addition {
 	if len(c.added) == cap(c.added) {
 		c.added = slices.Grow(c.added, 1)
 	}
-	c.added = c.added[:len(c.added)+1] // unlike append, it does not clear the element again
+	c.added = c.added[:len(c.added)+1] // already zero: reset and rollBack clear it
 	a := &c.added[len(c.added)-1]
 	a.Version = v
 	return a

@@ -30,7 +30,7 @@ type index struct {
 	// Readers without a lock load none of the rest, which writes change.
 	ordered [treeKinds]orderedKeys // the revision logs in key order
 
-	lastCreated int64 // the greatest Version.Created; shares a cache line with counts (BenchmarkSmall)
+	lastCreated int64 // the greatest Version.Created; next to counts (BenchmarkSmall)
 	counts      Counts
 	depth       int    // how many versions a key keeps
 	keptAfter   uint64 // all kept versions have a greater revision
