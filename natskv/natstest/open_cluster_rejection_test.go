@@ -2,7 +2,10 @@ package natstest
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"math"
+	"strings"
 	"testing"
 	"time"
 
@@ -156,6 +159,34 @@ func TestClusterReportsLoweredMessageSize(t *testing.T) {
 		_, err := b.Put(c.ctx, "k", make([]byte, 2000))
 		assert.ErrorIs(c, err, kv.ErrValueTooLarge)
 		assert.ErrorContains(c, err, "the limit is 1000")
+	})
+}
+
+// The error names the write that exceeds a limit of the server, and the size that the limit counts.
+func TestClusterNamesOversizedWrite(t *testing.T) {
+	rejects := func(c *clusterTest, b *kv.Bucket, limit int64, ops ...kv.Op) {
+		_, err := b.Apply(c.ctx, ops...)
+		size, ok := errors.AsType[*kv.SizeError](err)
+		require.True(c, ok, err)
+		assert.Equal(c, "oversized", size.Key)
+		assert.Equal(c, limit, size.Limit)
+		assert.Greater(c, size.Size, limit)
+	}
+	t.Run("headers", func(t *testing.T) {
+		onCluster(t, func(c *clusterTest) {
+			headers := kv.Headers(map[string][]string{"Note": {strings.Repeat("h", 70_000)}})
+			plain, oversized := kv.PutOp("plain", make([]byte, 100_000)), kv.PutOp("oversized", nil, headers)
+			b := c.bucket(kv.Config{})
+			rejects(c, b, math.MaxUint16, plain, oversized)
+			rejects(c, b, math.MaxUint16, plain, oversized, plain)
+		})
+	})
+	t.Run("value and added headers", func(t *testing.T) {
+		onCluster(t, func(c *clusterTest) {
+			b := c.distant(kv.Config{})
+			c.reconfigure(func(cfg *jetstream.StreamConfig) { cfg.MaxMsgSize = 1000 })
+			rejects(c, b, 1000, kv.PutOp("oversized", make([]byte, 999)))
+		})
 	})
 }
 

@@ -38,7 +38,7 @@ func (p *plan) message(i int, repeated bool) (*nats.Msg, error) {
 		return nil, p.unsupported("a key of %d bytes, the limit on a cluster is %d", len(w.Key), maxSubject-len(p.bucket.prefix))
 	}
 	if limit := p.bucket.remote.nc.MaxPayload() - protocolBytes - int64(len(w.Key)); int64(len(w.Value)) > limit {
-		return nil, p.tooLarge(i, limit)
+		return nil, &mvcc.Rejection{Index: i, Reason: mvcc.TooLarge, Size: int64(len(w.Value)), Limit: limit}
 	}
 	if err := p.setValue(m, w); err != nil {
 		return nil, err

@@ -117,10 +117,10 @@ func (c *commit) recoverFrom(ctx context.Context, p *plan, api *jetstream.APIErr
 	case jserr.CodeBatchTooLarge:
 		return unsupported(opWrite, b.name, "%d writes in one commit: %s", len(p.writes), api.Description)
 	case jserr.CodeHeaderTooLarge:
-		return p.tooLarge(p.largest(), maxHeaderSize)
+		return p.oversized(headerSize, maxHeaderSize)
 	case codeTooLarge:
 		if limit := c.messageLimit(ctx, p); limit > 0 {
-			return p.tooLarge(p.largest(), limit)
+			return p.oversized(payloadSize, limit)
 		}
 	case jserr.CodeStoreFailed:
 		if strings.Contains(api.Description, "maximum bytes") {
