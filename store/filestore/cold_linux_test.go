@@ -111,6 +111,19 @@ func (c *coldBucket) scan() {
 	}
 }
 
+// watch receives all entries, while point reads interrupt the sequence of its reads.
+func (c *coldBucket) watch() {
+	w, err := c.bucket.Watch(c.Context(), ">")
+	require.NoError(c, err)
+	defer w.Stop()
+	for range c.keys {
+		_, err := w.Next(c.Context())
+		require.NoError(c, err)
+		_, err = c.bucket.Get(c.Context(), coldKey(0))
+		require.NoError(c, err)
+	}
+}
+
 func (c *coldBucket) export() { require.NoError(c, c.bucket.Export(c.Context(), io.Discard)) }
 func (c *coldBucket) backup() { require.NoError(c, c.db.Backup(c.Context(), io.Discard)) }
 
@@ -146,7 +159,9 @@ func TestColdReads(t *testing.T) {
 			defer db.Close()
 			live.bucket, err = db.Bucket(t.Context(), "B")
 			require.NoError(t, err)
-			for name, work := range map[string]func(){"scan": c.scan, "live": live.scan, "export": c.export, "backup": c.backup} {
+			for name, work := range map[string]func(){
+				"scan": c.scan, "live": live.scan, "watch": c.watch, "export": c.export, "backup": c.backup,
+			} {
 				c.evict()
 				_, faults := c.measure(work)
 				require.Less(t, faults, totalSize/page/2, name)
