@@ -171,7 +171,8 @@ func TestRejectedProbes(t *testing.T) {
 		require.NoError(t, ctx.Err())
 		return int(count.Load()), err
 	}
-	// rejects retries, because a late response makes the outcome unknown.
+	// rejects requires that a write fails with want. It retries while a late response leaves the
+	// outcome unknown.
 	rejects := func(t *testing.T, b *kv.Bucket, want error) {
 		ctx, err := patient(t), kv.ErrOutcomeUnknown
 		for errors.Is(err, kv.ErrOutcomeUnknown) && ctx.Err() == nil {
