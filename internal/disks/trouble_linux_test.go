@@ -203,13 +203,13 @@ func loseWriteBack(t *testing.T, kind string, restart bool) {
 	require.NoError(t, os.WriteFile(ballast, make([]byte, 60<<20), 0o600))
 	const size = 4500
 	db, b := open(t, d, kv.Config{Bucket: "b"}, kv.SyncEvery(20*time.Millisecond))
+	// On some kernels, any sync of btrfs can report the full disk as EIO, which stops the bucket.
+	isStopped := func(err error) bool {
+		return kind == "btrfs" && errors.Is(err, kv.ErrReadOnly) && errors.Is(err, syscall.EIO)
+	}
 	n, err := fill(t, b, size)
-	if kind == "btrfs" && errors.Is(err, kv.ErrReadOnly) { // on some kernels it does not always say that the disk is full
-		require.ErrorIs(t, err, syscall.EIO)
-		if !restart {
-			_ = db.Close()
-			t.Skip("the sync has failed with EIO, so writes need a restart")
-		}
+	if isStopped(err) {
+		restart = true
 	} else {
 		require.ErrorIs(t, err, kv.ErrNotWritten)
 	}
@@ -222,8 +222,8 @@ func loseWriteBack(t *testing.T, kind string, restart bool) {
 	}
 	if !restart {
 		_, err = b.Put(t.Context(), "after", nil)
-		if errors.Is(err, kv.ErrCorrupt) {
-			t.Log("the page cache no longer has the lost writes, so writes need a restart")
+		if isStopped(err) || errors.Is(err, kv.ErrCorrupt) { // the page cache may lack the lost writes
+			t.Log("writes need a restart: ", err)
 			restart = true
 			_ = db.Close()
 		} else {
