@@ -7,8 +7,8 @@ import (
 	"github.com/revkv/kv/store"
 )
 
-// Check returns an error if the links or the counts are wrong. It is for tests. The lock is held.
-func (x *Index) Check() error {
+// check returns an error if the links or the counts are wrong.
+func (x *Index) check() error {
 	var counts Counts
 	used, live := map[uint64]int{}, map[uint64]int{} // by block
 	for newest := range x.table.all() {
@@ -21,7 +21,7 @@ func (x *Index) Check() error {
 			case newer != nil && v.ring != newer, v.older.Load() == nil && newest.ring != v:
 				return fmt.Errorf("the ring is broken at revision %d", v.Revision)
 			case v.dropped.Load() != 0 && !slices.ContainsFunc(x.snapshots.all(), func(s *Snapshot) bool { return slices.Contains(s.retained, v) }):
-				return fmt.Errorf("revision %d is linked, but no view retains it", v.Revision)
+				return fmt.Errorf("revision %d is linked, but no snapshot retains it", v.Revision)
 			case v.dropped.Load() == 0:
 				kept++
 				live[v.Revision/blockSize]++
@@ -29,8 +29,8 @@ func (x *Index) Check() error {
 				counts.Bytes += v.Bytes()
 			}
 		}
-		if kept != int(newest.kept) || kept > x.Depth {
-			return fmt.Errorf("key %s has %d versions, kept is %d, the depth is %d", newest.Key, kept, newest.kept, x.Depth)
+		if kept != int(newest.kept) || kept > x.depth {
+			return fmt.Errorf("key %s has %d versions, kept is %d, the depth is %d", newest.Key, kept, newest.kept, x.depth)
 		}
 		if newest.log.newest.Load() != newest {
 			return fmt.Errorf("the log of key %s has another version", newest.Key)
@@ -52,9 +52,3 @@ func (x *Index) Check() error {
 	}
 	return nil
 }
-
-// Snapshots returns the open snapshots, oldest first. It is for tests. The lock is held.
-func (x *Index) Snapshots() []*Snapshot { return x.snapshots.all() }
-
-// Retained returns how many dropped versions s retains. It is for tests. The lock is held.
-func (s *Snapshot) Retained() int { return len(s.retained) }

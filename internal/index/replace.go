@@ -1,7 +1,21 @@
 package index
 
-// LastInCommon returns the greatest revision that stands for the same write in two indexes, or 0.
-func (x *Index) LastInCommon(other *Index) (last uint64) {
+// Replace moves the versions of another index into x, in place of its own, and closes its snapshots.
+// A concurrent read of one key finds its old or its new version. The locks of both are held.
+//
+// It calls announce when IsReplaced has become true and no version has changed yet, with the
+// greatest revision that stands for the same write in both indexes, or 0.
+func (x *Index) Replace(from *Index, announce func(lastInCommon uint64)) {
+	x.replaced.Store(x.snapshots.nextNumber)
+	announce(x.lastInCommon(from))
+	x.takeOver(from)
+}
+
+// IsReplaced reports whether Replace was called after the snapshot was opened.
+func (s *Snapshot) IsReplaced() bool { return s.number < s.index.replaced.Load() }
+
+// lastInCommon returns the greatest revision that stands for the same write in two indexes, or 0.
+func (x *Index) lastInCommon(other *Index) (last uint64) {
 	newest := min(x.published.Load(), other.published.Load())
 	for v := range x.revisions.between(0, newest) {
 		if same := other.revisions.at(v.Revision); same != nil && same.Created == v.Created {
@@ -11,9 +25,9 @@ func (x *Index) LastInCommon(other *Index) (last uint64) {
 	return last
 }
 
-// TakeOver replaces all versions by those of another index. The table never lacks a key that both
+// takeOver replaces all versions by those of another index. The table never lacks a key that both
 // have, and the published revision covers the versions of both until the old ones are gone.
-func (x *Index) TakeOver(from *Index) {
+func (x *Index) takeOver(from *Index) {
 	for _, s := range x.snapshots.all() { // the garbage collector takes the versions that they retain
 		x.snapshots.remove(s)
 		s.invalidate()
@@ -21,8 +35,8 @@ func (x *Index) TakeOver(from *Index) {
 	}
 	x.lastVanished = 0
 	newest := from.published.Load()
-	x.Drops.Begin()
-	defer x.Drops.End()
+	x.drops.begin()
+	defer x.drops.end()
 	x.published.Store(max(x.published.Load(), newest))
 	var gone []*Version
 	for v := range x.table.all() {
@@ -52,15 +66,7 @@ func (x *Index) TakeOver(from *Index) {
 		x.ordered[kind].reset()
 		x.ordered[kind].first++ // so that a merge in progress does not install its tree
 	}
-	x.Flags.Or(from.Flags.Load())
-	x.LastCreated = from.LastCreated
 	x.counts = from.counts
 	x.keptAfter = 0
 	x.spareLogs = nil
 }
-
-// MarkReplaced precedes TakeOver.
-func (x *Index) MarkReplaced() { x.replaced.Store(x.snapshots.nextNumber) }
-
-// IsReplaced reports whether MarkReplaced was called after the snapshot was opened.
-func (s *Snapshot) IsReplaced() bool { return s.number < s.index.replaced.Load() }
