@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 
@@ -106,7 +107,7 @@ func TestCompactUnderContinuousWrites(t *testing.T) {
 				}
 			})
 			defer compactions.Wait()
-			for round := range 10 {
+			for round := range testsize.Pick(3, 10) {
 				secret := fmt.Sprint("secret-", round)
 				require.NoError(t, errOf(b.Put(t.Context(), "password", []byte(secret))))
 				require.NoError(t, errOf(b.Purge(t.Context(), "password")))

@@ -17,6 +17,7 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/internal/apitest"
+	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 
@@ -138,7 +139,7 @@ func keysWithValue(t *testing.T, b *kv.Bucket) (keys []string) {
 
 // Wherever the bucket is opened next, no position hides a removal.
 func TestPositionsDuringErasures(t *testing.T) {
-	for seed := range uint64(4) {
+	for seed := range testsize.Pick[uint64](1, 4) {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, rng, disk := t.Context(), rand.New(rand.NewPCG(seed, 1)), crashfs.New()
 			db, b := openErasing(t, disk, kv.SyncNever())

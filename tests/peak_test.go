@@ -12,6 +12,7 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/internal/apitest"
+	"github.com/revkv/kv/internal/testsize"
 )
 
 // After a peak the heap follows the live data, whether the bucket is then idle or busy.
@@ -46,7 +47,7 @@ func TestHeapAfterPeak(t *testing.T) {
 			return w
 		}
 	}
-	for title, peak := range map[string]func(b *kv.Bucket) (kept any){
+	peaks := map[string]func(b *kv.Bucket) (kept any){
 		"delivered removals": func(b *kv.Bucket) any {
 			fill(b)
 			w := watch(t, b, nil, kv.UpdatesOnly())
@@ -104,7 +105,8 @@ func TestHeapAfterPeak(t *testing.T) {
 			require.NoError(t, c.Update(ctx))
 			return c
 		},
-	} {
+	}
+	for title, peak := range testsize.Only(peaks, "delivered removals", "unread watcher", "erased prefix") {
 		t.Run(title, func(t *testing.T) {
 			db := kv.New()
 			defer db.Close()

@@ -16,6 +16,7 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/internal/apitest"
+	"github.com/revkv/kv/internal/testsize"
 )
 
 // A transaction leaves each key as the same calls on the bucket would. It publishes only the last
@@ -24,7 +25,7 @@ func TestTransactPublishesLastWrites(t *testing.T) {
 	keys := []string{"a", "b", "c"}
 	everyDB(t, func(t *testing.T, db *kv.DB) {
 		ctx := t.Context()
-		for seed := range uint64(60) {
+		for seed := range testsize.Pick[uint64](15, 60) {
 			random := rand.New(rand.NewPCG(seed, 0))
 			cfg := kv.Config{Bucket: fmt.Sprint("b", seed), History: []uint8{1, 2, 64}[seed%3], DeleteMarkerTTL: time.Duration(seed%2) * time.Hour}
 			b, err := db.CreateBucket(ctx, cfg)

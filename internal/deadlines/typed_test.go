@@ -8,6 +8,7 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/internal/deadlines"
+	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/typed"
 )
 
@@ -58,5 +59,7 @@ var typedTable = deadlines.Table{
 
 func TestTyped(t *testing.T) {
 	typedTable.RequireRows(t, deadlines.Exported(t, "../../typed"))
-	typedTable.Run(t, deadlines.Obstacles()...)
+	obstacles := deadlines.Obstacles()
+	obstacles = testsize.Pick(obstacles[:1], obstacles) // package typed only passes its context on
+	typedTable.Run(t, obstacles...)
 }

@@ -11,6 +11,8 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv/internal/testsize"
 )
 
 // set makes v the newest version of its key.
@@ -27,7 +29,7 @@ func TestTable(t *testing.T) {
 	var index hashTable
 	want := map[string]*Version{}
 	random := rand.New(rand.NewPCG(1, 2))
-	for step := range 100_000 {
+	for step := range testsize.Pick(10_000, 100_000) {
 		key := fmt.Sprint(random.IntN(3000) * random.IntN(3)) // a third of the keys is "0"
 		switch hash := HashOf(key); {
 		case random.IntN(3) > 0:
@@ -46,7 +48,7 @@ func TestTable(t *testing.T) {
 	}
 	found := map[string]*Version{}
 	for v := range index.all() {
-		require.NotContains(t, found, v.Key)
+		require.Nil(t, found[v.Key])
 		found[v.Key] = v
 	}
 	require.Equal(t, want, found)

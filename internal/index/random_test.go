@@ -8,13 +8,14 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/store"
 )
 
 // TestRandomChanges applies random changes while snapshots are opened and closed, also between the
 // planning and Apply. It compares the index and each snapshot with a list, and checks all links.
 func TestRandomChanges(t *testing.T) {
-	for seed := range uint64(100) {
+	for seed := range testsize.Pick[uint64](40, 1000) {
 		m := &model{Rand: rand.New(rand.NewPCG(seed, 0)), index: newIndex(1 + int(seed%4))}
 		for range 100 {
 			before := slices.Clone(m.kept)

@@ -16,6 +16,7 @@ import (
 	"github.com/anishathalye/porcupine"
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/kvtest"
 )
 
@@ -190,9 +191,9 @@ func TestNotLinearizable(t *testing.T) {
 // monotonic.
 func TestReadsDuringWrites(t *testing.T) {
 	for name, open := range busy {
-		writes := 5000
+		writes := testsize.Pick(1000, 5000)
 		if name == "files" {
-			writes = 500
+			writes /= 10
 		}
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/kvtest"
 	"github.com/revkv/kv/store/filestore/vfs"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
@@ -39,6 +40,9 @@ var syncPolicies = map[string]syncPolicy{
 	"always compressed": {option: kv.SyncAlways(), compress: true},
 	"mapped compressed": {option: kv.SyncEvery(syncInterval), weak: true, every: syncInterval, mapped: true, compress: true},
 }
+
+// testedPolicies are those that the tests run with. Quick runs have a strong and a weak one.
+var testedPolicies = testsize.Only(syncPolicies, "always", "mapped compressed")
 
 // bubbleStart is the time at which every testing/synctest bubble begins.
 var bubbleStart = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)

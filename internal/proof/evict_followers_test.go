@@ -21,6 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/kvhttp"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 	"github.com/revkv/kv/typed"
@@ -150,7 +151,7 @@ func followCache(t *testing.T, writer, reader *kv.DB) {
 		views[name] = v
 		running.Go(func() { assert.ErrorIs(t, follow(ctx, b, v), context.Canceled, name) })
 	}
-	time.Sleep(10 * cacheTurnover)
+	time.Sleep(testsize.Pick[time.Duration](3, 10) * cacheTurnover)
 	c.stop()
 	time.Sleep(2 * cacheTurnover) // for the followers that poll
 	cancel()

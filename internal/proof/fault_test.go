@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/kvtest"
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore/vfs"
@@ -89,11 +90,11 @@ func capacitySteps(disk *crashfs.FS) int {
 
 // If a disk fails, no acknowledged write is lost.
 func TestFault(t *testing.T) {
-	for name, policy := range syncPolicies {
+	for name, policy := range testedPolicies {
 		for what, fault := range diskFaults {
 			t.Run(name+"/"+what, func(t *testing.T) {
 				t.Parallel()
-				ops := readBeforeCopies(randomOps(*seed, 100, Profile{Skip: watchOps, Values: largeValues}))
+				ops := readBeforeCopies(randomOps(*seed, testsize.Pick(50, 100), Profile{Skip: watchOps, Values: largeValues}))
 				shrinkOnFailure(t, ops, func(ops []kvtest.Op) error {
 					return failSome(t, ops, policy, fault)
 				})

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/kvtest"
 	"github.com/revkv/kv/store/storetest"
 )
@@ -106,7 +107,8 @@ func TestPurgeManyKeys(t *testing.T) {
 // A batch becomes visible atomically. When a watcher has delivered its first revision, its last
 // revision is readable.
 func TestLargeBatches(t *testing.T) {
-	const keys, batches = 1000, 50
+	const keys = 1000
+	batches := testsize.Pick[uint64](5, 50)
 	first, last := nthKey(0), nthKey(keys-1)
 	for name, open := range busy {
 		t.Run(name, func(t *testing.T) {

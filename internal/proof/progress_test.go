@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 
@@ -39,7 +40,7 @@ func TestProgress(t *testing.T) {
 		"files":      func(t *testing.T, _ time.Duration) *kv.DB { return busy["files"](t).DB() },
 		"slow fsync": withSlowSync,
 	}
-	for name, open := range places {
+	for name, open := range testsize.Only(places, "memory", "slow fsync") {
 		t.Run(name, func(t *testing.T) {
 			var found findings
 			defer found.report(t)

@@ -14,7 +14,7 @@ import (
 )
 
 var (
-	runs = flag.Int("runs", testsize.Pick(30, 100), "how many random runs each test makes; more also sample more disk calls")
+	runs = flag.Int("runs", testsize.Pick(10, 100), "how many random runs each test makes; more also sample more disk calls")
 	seed = flag.Uint64("seed", 0, "the seed of the first random run")
 )
 

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/store/filestore/vfs"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
@@ -50,7 +51,7 @@ func TestResources(t *testing.T) {
 		"simulated disk": func(*testing.T) resourcePlace { return resourcePlace{dir: "db", disk: crashfs.New()} },
 		"directory":      func(t *testing.T) resourcePlace { return resourcePlace{dir: t.TempDir()} },
 	}
-	for name, newPlace := range places {
+	for name, newPlace := range testsize.Only(places, "simulated disk") {
 		t.Run(name, func(t *testing.T) {
 			var found findings
 			defer found.report(t)

@@ -171,7 +171,7 @@ func jitter() { time.Sleep(time.Duration(rand.IntN(3)) * 100 * time.Millisecond)
 
 // A crash during concurrent writes leaves all batches up to some revision.
 func TestCrashDuringConcurrentWrites(t *testing.T) {
-	for name, policy := range syncPolicies {
+	for name, policy := range testedPolicies {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { crashDuringWrites(t, policy) })
 		})
@@ -228,7 +228,7 @@ func (w *writers) checkDisk(policy syncPolicy, disk *crashfs.FS, least uint64) e
 // If the disk breaks during concurrent writes, all of them return. Readers see exactly those that
 // are acknowledged.
 func TestFaultDuringConcurrentWrites(t *testing.T) {
-	for name, policy := range syncPolicies {
+	for name, policy := range testedPolicies {
 		t.Run(name, func(t *testing.T) {
 			for range 20 {
 				synctest.Test(t, func(t *testing.T) { breakDuringWrites(t, policy) })
@@ -263,7 +263,7 @@ func breakDuringWrites(t *testing.T, policy syncPolicy) {
 // If some syncs fail during concurrent writes, every power cut leaves a prefix of the batches, and
 // a successful Close makes all acknowledged batches durable.
 func TestSomeSyncsFailDuringConcurrentWrites(t *testing.T) {
-	for name, policy := range syncPolicies {
+	for name, policy := range testedPolicies {
 		t.Run(name, func(t *testing.T) {
 			for i := range uint64(min(sampleSize(20), *runs)) {
 				synctest.Test(t, func(t *testing.T) { failSomeSyncs(t, policy, *seed+i) })

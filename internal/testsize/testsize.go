@@ -1,6 +1,6 @@
 // Package testsize keeps "go test" quick. By default the slowest tests run fewer seeds and variants,
-// and those that install other programs are skipped. The environment variable REVKV_FULL_TESTS runs
-// them all, and .ci/long sets it. Only tests import this package.
+// and those that write much or install other programs are skipped. The environment variable
+// REVKV_FULL_TESTS runs them all, and .ci/long sets it. Only tests import this package.
 package testsize
 
 import (
@@ -24,6 +24,19 @@ func Pick[T any](quick, full T) T {
 		return full
 	}
 	return quick
+}
+
+// Only returns all variants if REVKV_FULL_TESTS is set, and otherwise the quick ones.
+func Only[T any](variants map[string]T, quick ...string) map[string]T {
+	some := map[string]T{}
+	for _, name := range quick {
+		variant, found := variants[name]
+		if !found {
+			panic("testsize: no variant " + name)
+		}
+		some[name] = variant
+	}
+	return Pick(some, variants)
 }
 
 // SkipUnlessFull skips the test unless REVKV_FULL_TESTS is set. .ci/skips expects its message.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
@@ -45,6 +46,7 @@ func (b *bucket) replace(rng *rand.Rand, n, size int) {
 // The size of the files is bounded under endless overwrites. It depends on the live records and on
 // open pins.
 func TestCompactionBoundsSpace(t *testing.T) {
+	testsize.SkipUnlessFull(t)
 	for _, c := range []struct {
 		garbage float64
 		size    int
@@ -249,7 +251,7 @@ func TestConcurrentUse(t *testing.T) {
 				running.Add(1)
 				go func() {
 					defer running.Add(-1)
-					for range 20 {
+					for range testsize.Pick(4, 20) {
 						if err := f(); err != nil {
 							t.Error(err)
 							return

@@ -138,7 +138,7 @@ func (c *change) apply(t testing.TB, x *sound) *crashfs.FS {
 
 // TestDamage flips each bit of a directory, truncates each file to each length, extends it and
 // removes it. Open returns an error or the original state, Verify reports the damage, and Repair
-// saves the other records. Without -crash.all it tries one bit of every seventh byte.
+// saves the other records. Without -crash.all it tries one bit of some bytes.
 func TestDamage(t *testing.T) {
 	t.Parallel()
 	x := newSound(t)
@@ -173,7 +173,8 @@ func (x *sound) damageEach(t *testing.T, selected func(file string) bool) {
 			}
 			for at := int64(0); at < size; at += int64(stride(7)) {
 				x.check(t, &change{fmt.Sprintf("cut at byte %d of %d", at, size), file, at, size, data[:at:at]}, at%8 == 0)
-				for bit := int(at) % stride(8); bit < 8; bit += stride(8) {
+				bitStride := min(stride(8), 8)
+				for bit := int(at) % bitStride; bit < 8; bit += bitStride {
 					flipped := bytes.Clone(data)
 					flipped[at] ^= 1 << bit
 					x.check(t, &change{fmt.Sprintf("bit %d of byte %d of %d", bit, at, size), file, at, at + 1, flipped}, bit == int(at)%8)

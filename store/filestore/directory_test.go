@@ -17,6 +17,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore"
 	"github.com/revkv/kv/store/filestore/format"
@@ -47,12 +48,12 @@ func write(t testing.TB, name, text string) {
 	require.NoError(t, os.WriteFile(name, []byte(text), 0o600))
 }
 
-// bulky skips a test that writes much in short runs. CI has the race detector in these, which makes such tests
-// slow and learns nothing from them.
+// bulky skips a test that writes much, except in full runs. Short runs have the race detector, which
+// makes such a test slow and learns nothing from it.
 func bulky(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it writes much")
-	}
+	t.Helper()
+	testsize.SkipUnlessFull(t)
+	testsize.SkipIfShort(t, "it writes much")
 }
 
 // needsMapping skips a test where files are not mapped, and each segment has a descriptor.
@@ -142,6 +143,7 @@ func TestForgottenBackend(t *testing.T) {
 			require.NoError(t, backend.Close())
 			return
 		}
+		time.Sleep(10 * time.Millisecond) // finalizers do not run in a bubble
 	}
 }
 

@@ -257,7 +257,7 @@ func TestOpeningThatFails(t *testing.T) {
 	file, at := locate(t, crashed, records[len(records)-1].Value)
 	flip(t, crashed, file, at) // makes the last append incomplete
 	want := mustRead(t, "db", filestore.Options{FS: crashed.Everything()})
-	for n := 1; ; n++ {
+	for n := 1; ; n += stride(1) {
 		disk := crashed.Everything()
 		rng := rand.New(rand.NewPCG(1, uint64(n)))
 		disk.SetRand(rng)

@@ -25,12 +25,13 @@ import (
 
 var crashAll = flag.Bool("crash.all", false, "fail every disk call and damage every bit instead of some")
 
-// stride returns how far a test advances from one disk call or byte to the next: by n, or by 1 with -crash.all.
+// stride returns how far a test advances from one disk call or byte to the next: by 1 with
+// -crash.all, by n in full runs, and by about four times that in quick ones.
 func stride(n int) int {
 	if *crashAll {
 		return 1
 	}
-	return n
+	return testsize.Pick(4*n+1, n)
 }
 
 // policies are the sync policies under test.
@@ -41,7 +42,7 @@ var policies = map[string]filestore.SyncPolicy{
 }
 
 // costlyPolicies are those of the tests that take seconds for each.
-var costlyPolicies = testsize.Pick(map[string]filestore.SyncPolicy{"always": policies["always"]}, policies)
+var costlyPolicies = testsize.Only(policies, "always")
 
 func TestConformance(t *testing.T) {
 	t.Parallel()
@@ -314,7 +315,7 @@ func TestRandom(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					disk := crashfs.New()
 					r := &randomRun{newBucket(t, filestore.Options{FS: disk, Sync: policy, Garbage: garbage}), rand.New(rand.NewPCG(uint64(i), 2)), nil}
-					for range 1000 {
+					for range testsize.Pick(250, 1000) {
 						r.step()
 						if i == 1 && r.rng.IntN(100) == 0 {
 							r.compress(r.rng.IntN(2) == 0)

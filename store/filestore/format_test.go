@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore/format"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
@@ -111,7 +112,7 @@ func TestReader(t *testing.T) {
 		disk.Before(func(c crashfs.Call) {
 			mu.Lock()
 			defer mu.Unlock()
-			if c.Kind.Changes() && rng.IntN(40) == 0 {
+			if c.Kind.Changes() && rng.IntN(testsize.Pick(200, 40)) == 0 {
 				images = append(images, disk.Mix(rng))
 			}
 		})

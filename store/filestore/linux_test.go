@@ -15,6 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore"
 	"github.com/revkv/kv/store/filestore/vfs"
@@ -133,7 +134,7 @@ func withoutDescriptors(dir string, fsys vfs.FS) error {
 	}
 	b := &bucket{ValueReader: created.(store.ValueReader), want: map[uint64]store.Record{}}
 	overwrite := func() (failed error) {
-		for range 500 {
+		for range testsize.Pick(100, 500) {
 			if err := b.try([]store.Record{b.record(100)}, b.newest-20); errors.Is(err, store.ErrFailed) {
 				return err
 			} else if err != nil {

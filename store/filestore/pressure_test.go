@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
@@ -198,8 +199,11 @@ func TestReserveOnSmallDisk(t *testing.T) {
 }
 
 // Tiny values can be deleted on a full disk, although a marker takes as much space as it frees.
+// Each append waits for compaction: otherwise the number of segments varies, and their overhead can
+// exhaust the reserve (docs/durability.md).
 func TestDeletionOfTinyValues(t *testing.T) {
 	t.Parallel()
+	testsize.SkipUnlessFull(t)
 	for name, limit := range fullDisks {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -210,12 +214,15 @@ func TestDeletionOfTinyValues(t *testing.T) {
 				var err error
 				for err == nil {
 					err = b.try([]store.Record{b.record(1)})
+					synctest.Wait()
 				}
 				require.True(t, isFull(err))
-				for _, revision := range slices.Collect(maps.Keys(b.want)) {
+				revisions := slices.Sorted(maps.Keys(b.want))
+				for _, i := range rand.New(rand.NewPCG(1, 2)).Perm(len(revisions)) {
 					marker := b.record(0)
 					marker.Operation = store.Delete
-					require.NoError(t, b.try([]store.Record{marker}, revision))
+					require.NoError(t, b.try([]store.Record{marker}, revisions[i]))
+					synctest.Wait()
 				}
 			})
 		})

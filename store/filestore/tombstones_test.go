@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
@@ -36,6 +37,7 @@ func TestObsoleteTombstonesAreCompacted(t *testing.T) {
 // Compaction keeps the tombstones of records that are still in a file, and does not copy them again
 // and again, even if they repeat each other.
 func TestNeededTombstonesAreKept(t *testing.T) {
+	testsize.SkipUnlessFull(t)
 	synctest.Test(t, func(t *testing.T) {
 		disk := crashfs.New()
 		opts := filestore.Options{FS: disk, Sync: filestore.SyncNever(), SegmentSize: 8 << 10}

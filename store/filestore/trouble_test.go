@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
@@ -152,7 +153,7 @@ func TestPowerCutAfterUnfinishedDelete(t *testing.T) {
 	requireSound := func(disk *crashfs.FS) {
 		rng := rand.New(rand.NewPCG(1, 2))
 		disk.Before(func(c crashfs.Call) {
-			for range 10 {
+			for range testsize.Pick(2, 10) {
 				mustRead(t, "db", filestore.Options{FS: disk.Mix(rng)})
 			}
 		})
@@ -198,6 +199,7 @@ func TestDirectorySyncFailsOnce(t *testing.T) {
 
 // Sealed segments have no open files, however many there are.
 func TestDescriptorsOfLargeBucket(t *testing.T) {
+	testsize.SkipUnlessFull(t)
 	needsMapping(t)
 	b := newBucket(t, filestore.Options{FS: unsynced{}, SegmentSize: 64 << 10, Sync: filestore.SyncNever()})
 	for range 20_000 {

@@ -10,6 +10,8 @@ import (
 
 	"github.com/klauspost/compress/s2"
 	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv/internal/testsize"
 )
 
 func noise(n int) []byte {
@@ -83,7 +85,7 @@ func TestCheckAgreesWithDecoder(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for _, value := range samples() {
 		block := Encode(value)
-		for range 200 {
+		for range testsize.Pick(20, 200) {
 			changed := bytes.Clone(block)
 			changed[rng.IntN(len(block))] ^= 1 << rng.IntN(8)
 			requireSameVerdict(t, changed)

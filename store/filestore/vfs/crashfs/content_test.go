@@ -7,12 +7,14 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv/internal/testsize"
 )
 
 // TestContent makes the same random changes to contents and to slices of bytes, and copies both in
 // between.
 func TestContent(t *testing.T) {
-	for seed := range uint64(20) {
+	for seed := range testsize.Pick[uint64](4, 20) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 0))
 			contents, models := []*content{{}}, [][]byte{nil}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/store/filestore/vfs"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
@@ -203,7 +204,7 @@ func TestImagesAreDurable(t *testing.T) {
 	strict := d.Strict()
 	require.Equal(t, "a=1", dump(strict))
 	require.Equal(t, []string{"a=1"}, outcomes(strict))
-	for seed := range uint64(100) {
+	for seed := range testsize.Pick[uint64](10, 100) {
 		mixed := d.Mix(newRand(seed))
 		require.Equal(t, dump(mixed), dump(mixed.Strict()))
 		require.Equal(t, []string{dump(mixed)}, outcomes(mixed))

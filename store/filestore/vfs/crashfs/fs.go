@@ -308,10 +308,7 @@ func (d *FS) freeSpace() (free int64, errFull error) {
 	if !d.hasSpaceLimit() {
 		return maxSize, syscall.ENOSPC
 	}
-	used := int64(0)
-	for _, n := range d.names.visible.walk() {
-		used += n.visible.size
-	}
+	used := d.names.visible.size(d.names.visible.root)
 	free = maxSize
 	if d.capacity >= 0 {
 		free = max(d.capacity-used, 0)

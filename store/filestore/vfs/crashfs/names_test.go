@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/store/filestore/vfs"
 )
 
@@ -43,7 +44,7 @@ type namesRun struct {
 //
 // and that syncing all directories makes all names durable.
 func TestNames(t *testing.T) {
-	for seed := range uint64(25) {
+	for seed := range testsize.Pick[uint64](3, 25) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			r := &namesRun{T: t, d: New(), rng: rand.New(rand.NewPCG(seed, 0)), safe: map[*node]bool{}}
 			for range 100 {

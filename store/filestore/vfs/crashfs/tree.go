@@ -132,6 +132,15 @@ func (t tree) walkFrom(path string, n *node, yield func(string, *node) bool) boo
 	return true
 }
 
+// size returns the visible bytes of a node and of all below it.
+func (t tree) size(n *node) int64 {
+	size := n.visible.size
+	for _, entry := range t.dirs[n] {
+		size += t.size(entry)
+	}
+	return size
+}
+
 // under returns a node and all nodes below it.
 func (t tree) under(n *node) map[*node]bool {
 	nodes := map[*node]bool{}
