@@ -1,6 +1,7 @@
 package storetest
 
 import (
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -163,6 +164,7 @@ func readUntil(done <-chan struct{}, log store.ValueReader) (fault string) {
 		if err != nil || string(value) != valueOf(1) {
 			return "the value of revision 1 is " + brief(value)
 		}
+		runtime.Gosched() // the writer may need this processor
 	}
 	return ""
 }
