@@ -135,8 +135,8 @@ func TestLog(t *testing.T) {
 	}
 	all := slices.Sorted(maps.Values(newest))
 	for i, revision := range all {
-		require.Equal(t, len(all)-i, revisions.keptAfter(revision-1))
-		require.Equal(t, len(all)-i-1, revisions.keptAfter(revision))
+		require.Equal(t, len(all)-i, revisions.countAfter(revision-1))
+		require.Equal(t, len(all)-i-1, revisions.countAfter(revision))
 	}
 	require.Less(t, len(revisions.all()), 1000)
 }

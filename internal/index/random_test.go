@@ -143,5 +143,5 @@ func (m *model) openOrCloseSnapshot(t *testing.T, published []*Version) {
 			delete(hasValue, v.Key)
 		}
 	}
-	require.Equal(t, slices.Sorted(maps.Keys(hasValue)), keysOf(s.Snapshot, Values))
+	require.Equal(t, slices.Sorted(maps.Keys(hasValue)), keysOf(s.Snapshot, ValueTree))
 }

@@ -6,8 +6,9 @@ package index
 // It calls announce when IsReplaced has become true and no version has changed yet, with the
 // greatest revision that stands for the same write in both indexes, or 0.
 func (x *Index) Replace(from *Index, announce func(lastInCommon uint64)) {
+	last := x.lastInCommon(from)
 	x.replaced.Store(x.snapshots.nextNumber)
-	announce(x.lastInCommon(from))
+	announce(last)
 	x.takeOver(from)
 }
 

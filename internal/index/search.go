@@ -27,7 +27,7 @@ func (x *Index) Search(p subject.Pattern, last uint64, deleted bool) (iter.Seq[*
 	allKeys := p == subject.All
 	switch {
 	case deleted && x.counts.Markers*sparseMarkers < x.counts.Keys:
-		return nil, Markers
+		return nil, MarkerTree
 	case last < x.Published() && x.hasFewUpTo(last, allKeys):
 		return x.Between(x.keptAfter, last), 0
 	case allKeys:
@@ -36,7 +36,7 @@ func (x *Index) Search(p subject.Pattern, last uint64, deleted bool) (iter.Seq[*
 		x.tableScans++
 		return x.All(), 0
 	}
-	return nil, Values | Markers
+	return nil, ValueTree | MarkerTree
 }
 
 // hasFewUpTo reports whether the versions up to a revision are few. For a search of all keys it is
@@ -49,7 +49,7 @@ func (x *Index) hasFewUpTo(last uint64, allKeys bool) bool {
 	if last < first+fewRevisions {
 		return true
 	}
-	return allKeys && x.counts.Values-x.KeptAfter(last) <= x.counts.Keys
+	return allKeys && x.counts.Values-x.CountAfter(last) <= x.counts.Keys
 }
 
 // hasTree reports whether the B-tree of the values has been built.
