@@ -7,7 +7,6 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"net"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -25,6 +24,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv/internal/proxy"
 	"github.com/revkv/kv/natskv/lease"
 )
 
@@ -33,97 +33,17 @@ var leaderStops = flag.Int("lock.stops", 2, "how often TestLockOnACluster stops 
 // clusterPatience limits each step of a cluster on a busy machine.
 const clusterPatience = 5 * time.Minute
 
-// A stablePort leads to a server that can restart on another port. The port of a stopped server
-// would not do, because another test can get it.
-type stablePort struct {
-	address string
-
-	mu     sync.Mutex
-	target net.Addr // nil while the server is unreachable
-	conns  []net.Conn
-	muted  *atomic.Bool // the current connections discard their data
-}
-
-func newStablePort(t *testing.T) *stablePort {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	p := &stablePort{address: l.Addr().String(), muted: new(atomic.Bool)}
-	t.Cleanup(func() {
-		l.Close()
-		p.leadTo(nil)
-	})
-	go func() {
-		for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
-			p.forward(conn)
-		}
-	}()
-	return p
-}
-
-func (p *stablePort) forward(near net.Conn) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.target == nil {
-		near.Close()
-		return
-	}
-	far, err := net.Dial("tcp", p.target.String())
-	if err != nil {
-		near.Close()
-		return
-	}
-	p.conns = append(p.conns, near, far)
-	muted := p.muted
-	relay := func(to, from net.Conn) {
-		defer to.Close()
-		_, _ = io.Copy(mutableWriter{to, muted}, from)
-	}
-	go relay(near, far)
-	go relay(far, near)
-}
-
-type mutableWriter struct {
-	io.Writer
-	muted *atomic.Bool
-}
-
-func (w mutableWriter) Write(data []byte) (int, error) {
-	if w.muted.Load() {
-		return len(data), nil
-	}
-	return w.Writer.Write(data)
-}
-
-// leadTo closes all connections, and forwards new ones to target.
-func (p *stablePort) leadTo(target net.Addr) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.target = target
-	for _, conn := range p.conns {
-		conn.Close()
-	}
-	p.conns = nil
-}
-
-// mute makes the current connections lose all data without closing them.
-func (p *stablePort) mute() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.muted.Store(true)
-	p.muted = new(atomic.Bool)
-}
-
 // A clusterNode is one of three servers.
 type clusterNode struct {
 	name, dir       string
-	clients, routes *stablePort
+	clients, routes *proxy.Switch
 	server          *natsserver.Server
 }
 
 func startCluster(t *testing.T) []*clusterNode {
 	var nodes []*clusterNode
 	for i := range 3 {
-		nodes = append(nodes, &clusterNode{name: fmt.Sprint("n", i), dir: t.TempDir(), clients: newStablePort(t), routes: newStablePort(t)})
+		nodes = append(nodes, &clusterNode{name: fmt.Sprint("n", i), dir: t.TempDir(), clients: proxy.NewSwitch(t), routes: proxy.NewSwitch(t)})
 	}
 	for _, n := range nodes {
 		n.start(t, nodes)
@@ -139,11 +59,11 @@ func startCluster(t *testing.T) []*clusterNode {
 func (n *clusterNode) start(t *testing.T, nodes []*clusterNode) {
 	options := &natsserver.Options{
 		ServerName: n.name, Host: "127.0.0.1", Port: natsserver.RANDOM_PORT, JetStream: true, StoreDir: n.dir, NoLog: true, NoSigs: true,
-		Cluster: natsserver.ClusterOpts{Name: "c", Host: "127.0.0.1", Port: natsserver.RANDOM_PORT, Advertise: n.routes.address, NoAdvertise: true},
+		Cluster: natsserver.ClusterOpts{Name: "c", Host: "127.0.0.1", Port: natsserver.RANDOM_PORT, Advertise: n.routes.Address(), NoAdvertise: true},
 	}
 	for _, other := range nodes {
 		if other != n {
-			options.Routes = append(options.Routes, &url.URL{Scheme: "nats", Host: other.routes.address})
+			options.Routes = append(options.Routes, &url.URL{Scheme: "nats", Host: other.routes.Address()})
 		}
 	}
 	var err error
@@ -151,24 +71,24 @@ func (n *clusterNode) start(t *testing.T, nodes []*clusterNode) {
 	require.NoError(t, err)
 	n.server.Start()
 	require.True(t, n.server.ReadyForConnections(clusterPatience))
-	n.clients.leadTo(n.server.Addr())
-	n.routes.leadTo(n.server.ClusterAddr())
+	n.clients.Forward(n.server.Addr().String())
+	n.routes.Forward(n.server.ClusterAddr().String())
 }
 
 // stop stops a server. An abrupt stop first loses its connections, so it cannot hand over its role.
 func (n *clusterNode) stop(nodes []*clusterNode, abruptly bool) {
 	if abruptly {
 		for _, other := range nodes { // either end can have opened a route
-			other.routes.mute()
+			other.routes.Mute()
 		}
-		n.clients.leadTo(nil)
+		n.clients.Cut()
 	}
 	stopNATS(n.server)
-	n.clients.leadTo(nil)
-	n.routes.leadTo(nil)
+	n.clients.Cut()
+	n.routes.Cut()
 	for _, other := range nodes {
 		if abruptly && other != n {
-			other.routes.leadTo(other.server.ClusterAddr())
+			other.routes.Sever()
 		}
 	}
 }
@@ -209,7 +129,7 @@ func TestLockOnACluster(t *testing.T) {
 	const ttl = 2 * time.Minute // an election on a busy machine must not cost a lease
 	l := newLockTest(t)
 	nodes := startCluster(t)
-	servers := nodes[0].clients.address + "," + nodes[1].clients.address + "," + nodes[2].clients.address
+	servers := nodes[0].clients.Address() + "," + nodes[1].clients.Address() + "," + nodes[2].clients.Address()
 	connect := func() jetstream.JetStream {
 		nc, err := nats.Connect(servers, nats.MaxReconnects(-1), nats.ReconnectWait(100*time.Millisecond), nats.Timeout(time.Minute))
 		require.NoError(t, err)

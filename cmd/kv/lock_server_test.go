@@ -15,6 +15,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv/internal/proxy"
 	"github.com/revkv/kv/natskv/lease"
 )
 
@@ -25,18 +26,18 @@ func (l lockTest) write(name, content string, mode os.FileMode) {
 	require.NoError(l, os.WriteFile(filepath.Join(l.work, name), []byte(content), mode))
 }
 
-// A serverTest is a lockTest whose commands reach a real server through a port that can fail.
+// A serverTest is a lockTest whose commands reach a real server through a link that can fail.
 type serverTest struct {
 	lockTest
-	port   *stablePort
+	link   *proxy.Switch
 	js     jetstream.JetStream
 	bucket jetstream.KeyValue
 }
 
 func newServerTest(t *testing.T, markerTTL time.Duration) serverTest {
-	s := serverTest{lockTest: newLockTest(t), port: newStablePort(t)}
+	s := serverTest{lockTest: newLockTest(t)}
 	server := startNATS(t, "")
-	s.port.leadTo(server.Addr())
+	s.link = linkTo(t, server)
 	nc, err := nats.Connect(server.ClientURL(), nats.Timeout(time.Minute))
 	require.NoError(t, err)
 	t.Cleanup(nc.Close)
@@ -59,7 +60,7 @@ func TestLockAndLeaseShareAKey(t *testing.T) {
 			s := newServerTest(t, markerTTL)
 			service, err := lease.Acquire(t.Context(), s.bucket, "job", lease.Options{Holder: "service", TTL: time.Hour})
 			require.NoError(t, err)
-			script := s.start("echo $"+envFencingToken+" > token; "+untilGo, "--server", s.port.address, "--ttl", "1h")
+			script := s.start("echo $"+envFencingToken+" > token; "+untilGo, "--server", s.link.Address(), "--ttl", "1h")
 			s.awaitText("waiting for lock job, which is held by service")
 			require.NoError(t, service.Release(t.Context()))
 			require.Greater(t, uint64(s.pid("token")), service.Token())
@@ -81,7 +82,7 @@ func TestLeaseTakesOverFromCrashedLock(t *testing.T) {
 	for name, markerTTL := range map[string]time.Duration{"keys expire": time.Second, "keys have no TTL": 0} {
 		t.Run(name, func(t *testing.T) {
 			s := newServerTest(t, markerTTL)
-			script := s.start("echo $PPID > supervisor; exec sleep 600", "--server", s.port.address, "--ttl", "10s")
+			script := s.start("echo $PPID > supervisor; exec sleep 600", "--server", s.link.Address(), "--ttl", "10s")
 			require.NoError(t, syscall.Kill(s.pid("supervisor"), syscall.SIGKILL))
 			waitStatus(t, script)
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -94,7 +95,7 @@ func TestLeaseTakesOverFromCrashedLock(t *testing.T) {
 // The first release of "kv lock" waits until the key has no value, and scripts read the value.
 func TestLockWritesTheValueOfTheFirstRelease(t *testing.T) {
 	s := newServerTest(t, time.Second)
-	script := s.start(untilGo, "--server", s.port.address, "--ttl", "1h")
+	script := s.start(untilGo, "--server", s.link.Address(), "--ttl", "1h")
 	s.pid("shell")
 	stream, err := s.js.Stream(t.Context(), "KV_B")
 	require.NoError(t, err)
@@ -118,7 +119,7 @@ func TestLockFitsASmallValueLimit(t *testing.T) {
 	limit := int32(len(holderName(os.Getpid())) + conditionAndTTL)
 	_, err := s.js.UpdateKeyValue(t.Context(), jetstream.KeyValueConfig{Bucket: "B", LimitMarkerTTL: time.Second, MaxValueSize: limit})
 	require.NoError(t, err)
-	require.Zero(t, waitStatus(t, s.start("true", "--server", s.port.address)), s.file("stderr"))
+	require.Zero(t, waitStatus(t, s.start("true", "--server", s.link.Address())), s.file("stderr"))
 	_, err = s.bucket.Get(t.Context(), "job")
 	require.ErrorIs(t, err, jetstream.ErrKeyNotFound)
 }
@@ -126,9 +127,9 @@ func TestLockFitsASmallValueLimit(t *testing.T) {
 // The server receives nothing more on the old connection, which stays open.
 func TestLockSurvivesASilentConnection(t *testing.T) {
 	s := newServerTest(t, time.Second)
-	script := s.start(untilGo, "--server", s.port.address, "--ttl", "1h")
+	script := s.start(untilGo, "--server", s.link.Address(), "--ttl", "1h")
 	s.pid("shell")
-	s.port.mute()
+	s.link.Mute()
 	s.write("go", "", 0o666)
 	require.Zero(t, waitStatus(t, script))
 	require.Empty(t, s.file("stderr"))
@@ -138,9 +139,9 @@ func TestLockSurvivesASilentConnection(t *testing.T) {
 
 func TestFailedReleaseKeepsTheStatus(t *testing.T) {
 	s := newServerTest(t, time.Second)
-	script := s.start(untilGo, "--server", s.port.address, "--ttl", "1h", "--wait", "0s")
+	script := s.start(untilGo, "--server", s.link.Address(), "--ttl", "1h", "--wait", "0s")
 	s.pid("shell")
-	s.port.leadTo(nil)
+	s.link.Cut()
 	s.write("go", "", 0o666)
 	require.Zero(t, waitStatus(t, script))
 	require.Contains(t, s.file("stderr"), "Note: the lock could not be released")
@@ -150,21 +151,21 @@ func TestLockWaitsThroughAnOutage(t *testing.T) {
 	s := newServerTest(t, time.Second)
 	_, err := s.bucket.PutString(t.Context(), "job", "other")
 	require.NoError(t, err)
-	script := s.start("true", "--server", s.port.address)
+	script := s.start("true", "--server", s.link.Address())
 	s.awaitText("held by other")
-	server := s.port.target
-	s.port.leadTo(nil)
+	server := s.link.Target()
+	s.link.Cut()
 	s.awaitText("a request has failed")
 	require.NoError(t, s.bucket.Delete(t.Context(), "job"))
-	s.port.leadTo(server)
+	s.link.Forward(server)
 	require.Zero(t, waitStatus(t, script), s.file("stderr"))
 }
 
 func TestLockInDeletedBucket(t *testing.T) {
 	s := newServerTest(t, time.Second)
-	holder := s.start(untilGo, "--server", s.port.address, "--ttl", "1h")
+	holder := s.start(untilGo, "--server", s.link.Address(), "--ttl", "1h")
 	s.pid("shell")
-	waiter := s.start("true", "--server", s.port.address)
+	waiter := s.start("true", "--server", s.link.Address())
 	s.awaitText("waiting for lock")
 	require.NoError(t, s.js.DeleteKeyValue(t.Context(), "B"))
 	require.Equal(t, statusNotFound, waitStatus(t, waiter), s.file("stderr"))

@@ -7,16 +7,16 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"fmt"
-	"io"
 	"net"
 	"os"
 	"path/filepath"
-	"sync"
 	"testing"
 	"time"
 
 	natsserver "github.com/nats-io/nats-server/v2/server"
 	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv/internal/proxy"
 )
 
 // startNATS starts a real server with JetStream on a free port. The configuration adds to that.
@@ -90,67 +90,10 @@ func tlsConfig(cert, key, more string) string {
 	return fmt.Sprintf("tls { cert_file: %q, key_file: %q, %s }", filepath.ToSlash(cert), filepath.ToSlash(key), more)
 }
 
-// A proxy gives a stable address to servers that come and go.
-type proxy struct {
-	address string
-
-	mu     sync.Mutex
-	target string // "" while the server is unreachable
-	conns  []net.Conn
-}
-
-func newProxy(t *testing.T, target *natsserver.Server) *proxy {
+// linkTo returns a link that leads to a server.
+func linkTo(t *testing.T, s *natsserver.Server) *proxy.Switch {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	p := &proxy{address: l.Addr().String()}
-	p.connect(target)
-	t.Cleanup(func() {
-		l.Close()
-		p.cut()
-	})
-	go func() {
-		for {
-			client, err := l.Accept()
-			if err != nil {
-				return
-			}
-			p.forward(client)
-		}
-	}()
-	return p
-}
-
-func (p *proxy) forward(client net.Conn) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.target == "" {
-		client.Close()
-		return
-	}
-	server, err := net.Dial("tcp", p.target)
-	if err != nil {
-		client.Close()
-		return
-	}
-	p.conns = append(p.conns, client, server)
-	go io.Copy(client, server)
-	go io.Copy(server, client)
-}
-
-func (p *proxy) connect(target *natsserver.Server) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.target = target.Addr().String()
-}
-
-// cut closes all connections, and rejects new ones until connect is called.
-func (p *proxy) cut() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.target = ""
-	for _, conn := range p.conns {
-		conn.Close()
-	}
-	p.conns = nil
+	link := proxy.NewSwitch(t)
+	link.Forward(s.Addr().String())
+	return link
 }

@@ -422,7 +422,7 @@ func TestWorkersCreateTheirConsumer(t *testing.T) {
 			defer stop()
 			var workers []jetstream.JetStream
 			for range 8 {
-				workers = append(workers, jetStream(t, connectPort(t, port)))
+				workers = append(workers, jetStream(t, connectAddress(t, localAddress(port))))
 			}
 			b, err := workers[0].CreateKeyValue(t.Context(), jetstream.KeyValueConfig{Bucket: "B"})
 			require.NoError(t, err)

@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/proxy"
 	"github.com/revkv/kv/natskv"
 )
 
@@ -60,12 +61,14 @@ func listen(t *testing.T, port int) (l net.Listener) {
 	return l
 }
 
-// connectPort connects to a site, again if that ends the connection because the machine is too busy for a greeting in time.
-func connectPort(t *testing.T, port int) (nc *nats.Conn) {
+// connectAddress connects to the first of some servers, again if that ends the connection because
+// the machine is too busy for a greeting in time.
+func connectAddress(t testing.TB, address string) (nc *nats.Conn) {
 	t.Helper()
 	require.Eventually(t, func() bool {
 		var err error
-		nc, err = nats.Connect(fmt.Sprint("127.0.0.1:", port), nats.Timeout(time.Minute), nats.MaxReconnects(-1), nats.ReconnectWait(10*time.Millisecond))
+		nc, err = nats.Connect(address, nats.DontRandomize(), nats.Timeout(time.Minute),
+			nats.MaxReconnects(-1), nats.ReconnectWait(10*time.Millisecond))
 		return err == nil
 	}, time.Minute, 10*time.Millisecond)
 	t.Cleanup(nc.Close)
@@ -271,7 +274,7 @@ func TestClients(t *testing.T) {
 				t.Parallel()
 				port, stop := start(t, t.TempDir(), 0)
 				t.Cleanup(stop)
-				nc := connectPort(t, port)
+				nc := connectAddress(t, localAddress(port))
 				js := jetStream(t, nc)
 				b, err := js.CreateKeyValue(t.Context(), jetstream.KeyValueConfig{Bucket: "B"})
 				require.NoError(t, err)
@@ -287,10 +290,10 @@ func TestConsumersAfterRestart(t *testing.T) {
 		t.Run(where, func(t *testing.T) {
 			t.Parallel()
 			dir := t.TempDir()
-			stable, forward := stablePort(t)
+			link := proxy.NewSwitch(t)
 			port, stop := start(t, dir, 0)
-			forward(port)
-			nc := connectPort(t, stable)
+			link.Forward(localAddress(port))
+			nc := connectAddress(t, link.Address())
 			js := jetStream(t, nc)
 			b, err := js.CreateKeyValue(t.Context(), jetstream.KeyValueConfig{Bucket: "B"})
 			require.NoError(t, err)
@@ -319,10 +322,10 @@ func TestConsumersAfterRestart(t *testing.T) {
 			}
 			putValue(t, b, "a")
 			receive("a")
-			forward(0)
+			link.Forward("")
 			stop()
 			port, stop = start(t, dir, 0)
-			forward(port)
+			link.Forward(localAddress(port))
 			t.Cleanup(stop)
 			require.Eventually(t, func() bool {
 				ctx, cancel := context.WithTimeout(t.Context(), time.Second) // a request is lost with its connection
@@ -343,7 +346,7 @@ func TestMessageIDsAfterRestart(t *testing.T) {
 			dir := t.TempDir()
 			for restarted := range 2 {
 				port, stop := start(t, dir, 0)
-				nc := connectPort(t, port)
+				nc := connectAddress(t, localAddress(port))
 				js := jetStream(t, nc)
 				_, err := js.CreateKeyValue(t.Context(), jetstream.KeyValueConfig{Bucket: "B"})
 				require.NoError(t, err)

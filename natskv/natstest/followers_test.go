@@ -144,7 +144,7 @@ func TestFollowersOfALaggingCluster(t *testing.T) {
 		require.Less(t, i, 50)
 		h.addReplica(fmt.Sprint("replica ", i), kv.New())
 	}
-	cluster.lag.Store(int64(200 * time.Millisecond))
+	cluster.Delay(cluster.laggard, 200*time.Millisecond)
 	h.play(stop)
 }
 

@@ -31,7 +31,7 @@ func onSites(t *testing.T, f func(t *testing.T, port int, js jetstream.JetStream
 		t.Run(name, func(t *testing.T) {
 			port, stop := start(t, t.TempDir(), 0)
 			defer stop()
-			js := jetStream(t, connectPort(t, port))
+			js := jetStream(t, connectAddress(t, localAddress(port)))
 			b, err := js.CreateKeyValue(t.Context(), jetstream.KeyValueConfig{Bucket: "B", Storage: jetstream.MemoryStorage})
 			require.NoError(t, err)
 			f(t, port, js, b)

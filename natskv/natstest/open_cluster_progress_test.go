@@ -29,7 +29,7 @@ func (c *clusterTest) nearby(s nats.InProcessConnProvider, cfg kv.Config) *kv.Bu
 	c.Helper()
 	link := &distantLink{server: s}
 	nc := link.connect(c.T)
-	link.oneWay.Store(int64(shortRoundTrip / 2))
+	link.Delay(shortRoundTrip / 2)
 	return c.ensure(c.openWith(jetStream(c, nc)), cfg)
 }
 

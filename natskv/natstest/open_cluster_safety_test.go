@@ -40,7 +40,7 @@ func (c *clusterTest) lossy(cfg kv.Config) (*lossyLink, *kv.DB, *kv.Bucket) {
 	require.NoError(c, err)
 	l := new(lossyLink)
 	l.server = c.server
-	l.toServer = l.divert
+	l.EditRequests = l.divert
 	db := c.openWith(jetStream(c, l.connect(c.T)))
 	return l, db, c.ensure(db, cfg)
 }
@@ -76,12 +76,13 @@ func TestClusterDoesNotRepeatWriteThatLeftNoTrace(t *testing.T) {
 					dir, l := c.TempDir(), new(line)
 					c.restart(l, dir, func() {})
 					var deaf atomic.Bool
-					link := &distantLink{server: l, fromServer: func(data []byte) []byte {
+					link := &distantLink{server: l}
+					link.EditResponses = func(data []byte) []byte {
 						if deaf.Load() {
 							return nil
 						}
 						return data
-					}}
+					}
 					isolateTimers(c)
 					nc := link.connect(c.T, nats.MaxReconnects(-1), nats.ReconnectWait(time.Second))
 					b := c.ensure(c.openWith(jetStream(c, nc)), kv.Config{})
@@ -104,7 +105,7 @@ func TestClusterDoesNotRepeatWriteThatLeftNoTrace(t *testing.T) {
 					require.NoError(c, c.plainBucket().PurgeDeletes(c.ctx, jetstream.DeleteMarkersOlderThan(-1)))
 					last := c.lastRevision()
 					deaf.Store(false)
-					link.oneWay.Store(0) // see connect
+					link.Delay(0) // see connect
 					if forgetsBy == "restart" {
 						c.restart(l, dir, func() {})
 					} else {

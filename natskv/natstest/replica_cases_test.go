@@ -8,8 +8,6 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
-	"net"
-	"net/url"
 	"os"
 	"regexp"
 	"slices"
@@ -451,41 +449,9 @@ func TestReplicaOfACluster(t *testing.T) {
 	if !*withCluster {
 		t.Skip("needs -cluster")
 	}
-	options, urls := make([]*server.Options, 3), ""
-	var routes []*url.URL
-	var free []net.Listener
-	for i := range options {
-		var ports [2]int
-		for j := range ports {
-			l, err := net.Listen("tcp", "127.0.0.1:0")
-			require.NoError(t, err)
-			free = append(free, l)
-			ports[j] = l.Addr().(*net.TCPAddr).Port
-		}
-		options[i] = &server.Options{
-			ServerName: fmt.Sprint("n", i), Host: "127.0.0.1", Port: ports[0], JetStream: true, StoreDir: t.TempDir(), NoLog: true, NoSigs: true,
-			Cluster: server.ClusterOpts{Name: "c", Host: "127.0.0.1", Port: ports[1]},
-		}
-		routes = append(routes, &url.URL{Scheme: "nats", Host: fmt.Sprint("127.0.0.1:", ports[1])})
-		urls += fmt.Sprintf("nats://127.0.0.1:%d,", ports[0])
-	}
-	for _, l := range free {
-		require.NoError(t, l.Close())
-	}
-	nodes := make([]*server.Server, 3)
-	stop := func(i int) {
-		nodes[i].Shutdown()
-		nodes[i].WaitForShutdown()
-	}
-	for i := range nodes {
-		options[i].Routes = routes
-	}
-	for i := range nodes {
-		nodes[i] = startListening(t, options[i].Clone())
-		defer func() { stop(i) }()
-	}
+	cluster := startThreeServers(t)
 	connect := func() jetstream.JetStream {
-		nc, err := nats.Connect(strings.TrimSuffix(urls, ","), nats.MaxReconnects(-1), nats.ReconnectWait(50*time.Millisecond))
+		nc, err := nats.Connect(cluster.URL(0), nats.MaxReconnects(-1), nats.ReconnectWait(50*time.Millisecond))
 		require.NoError(t, err)
 		t.Cleanup(nc.Close)
 		js, err := jetstream.New(nc) // which does not wait for long if a server that ends has the request
@@ -493,14 +459,9 @@ func TestReplicaOfACluster(t *testing.T) {
 		return js
 	}
 	js := connect()
-	soon := func(f func(context.Context) error) error {
-		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
-		defer cancel()
-		return f(ctx)
-	}
 	var b jetstream.KeyValue
 	eventually(t, "the cluster has a bucket", func() bool {
-		return soon(func(ctx context.Context) (err error) {
+		return briefly(t, func(ctx context.Context) (err error) {
 			b, err = js.CreateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: "b", Replicas: 3, History: 2})
 			return err
 		}) == nil
@@ -510,7 +471,7 @@ func TestReplicaOfACluster(t *testing.T) {
 	for round := range 3 {
 		for i := range 60 {
 			key := fmt.Sprint("k", rng.IntN(20))
-			_ = soon(func(ctx context.Context) error { // some fail while there is no leader
+			_ = briefly(t, func(ctx context.Context) error { // some fail while there is no leader
 				if i%10 == 0 {
 					return b.Purge(ctx, key)
 				}
@@ -518,10 +479,10 @@ func TestReplicaOfACluster(t *testing.T) {
 				return err
 			})
 			if i == 20 && round > 0 {
-				stop(round)
+				require.NoError(t, cluster.Nodes[round].Shutdown())
 			}
 			if i == 40 && round > 0 {
-				nodes[round] = startListening(t, options[round].Clone())
+				require.NoError(t, cluster.Nodes[round].Start(t.Context()))
 			}
 		}
 		refresh(t, r)

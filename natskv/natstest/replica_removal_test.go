@@ -173,9 +173,10 @@ func TestReplicaIgnoresAChangedCreationTime(t *testing.T) {
 		s, b := newBucket(t, jetstream.KeyValueConfig{})
 		var restarts atomic.Int64
 		created := regexp.MustCompile(`"created":"\d{4}`)
-		link := &distantLink{server: s, fromServer: func(data []byte) []byte {
+		link := &distantLink{server: s}
+		link.EditResponses = func(data []byte) []byte {
 			return created.ReplaceAll(data, fmt.Appendf(nil, `"created":"%d`, 2030+restarts.Load()))
-		}}
+		}
 		mustPut(t, b, "k", "0")
 		db, edge := kv.New(), jetStream(t, link.connect(t))
 		r := openReplica(t, db, edge)

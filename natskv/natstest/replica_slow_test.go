@@ -18,8 +18,8 @@ func TestReplicaWaitsBehindLargeValues(t *testing.T) {
 	onCluster(t, func(c *clusterTest) {
 		writer := c.bucket(kv.Config{})
 		link := &distantLink{server: c.server}
-		link.fromServer = func(data []byte) []byte {
-			if link.oneWay.Load() != 0 { // see connect
+		link.EditResponses = func(data []byte) []byte {
+			if link.Latency() != 0 { // see connect
 				time.Sleep(time.Duration(len(data)) * time.Second / size)
 			}
 			return data
@@ -42,8 +42,8 @@ func TestClusterKeepsFeedOnSteadilySlowLink(t *testing.T) {
 	onCluster(t, func(c *clusterTest) {
 		link := &distantLink{server: c.server}
 		b := c.ensure(c.openWith(jetStream(c, link.connect(c.T))), kv.Config{})
-		link.oneWay.Store(int64(slowRoundTrip / 2))
-		defer link.oneWay.Store(0)
+		link.Delay(slowRoundTrip / 2)
+		defer link.Delay(0)
 		time.Sleep(time.Minute) // the timeout adapts
 		feeds, err := c.plain.Conn().SubscribeSync("$JS.EVENT.ADVISORY.CONSUMER.CREATED.KV_b.*")
 		require.NoError(c, err)

@@ -10,11 +10,14 @@ import (
 	"github.com/nats-io/nats-server/v2/server/ats"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/revkv/kv/natskv/natstest/internal/loopback"
 )
 
 // TestMain allows many parallel tests, because they wait most of the time. It starts the clock that all servers share, which
 // must not start in a bubble.
 func TestMain(m *testing.M) {
+	loopback.Main()
 	_ = flag.Set("test.parallel", "100")
 	ats.Register()
 	m.Run()

@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv/internal/proxy"
 	"github.com/revkv/kv/natskv/examples/till"
 )
 
@@ -18,11 +19,11 @@ import (
 func TestTill(t *testing.T) {
 	t.Parallel()
 	store := t.TempDir()
-	stable, forward := stablePort(t)
+	link := proxy.NewSwitch(t)
 	port, stop := sites["server"](t, store, 0)
-	forward(port)
+	link.Forward(localAddress(port))
 	defer func() { stop() }()
-	url := fmt.Sprint("nats://127.0.0.1:", stable)
+	url := link.URL()
 	nc, err := nats.Connect(url, nats.Timeout(time.Minute))
 	require.NoError(t, err)
 	defer nc.Close()
@@ -57,7 +58,7 @@ func TestTill(t *testing.T) {
 	eventually(t, "online", func() bool { return ask("?") == "online" })
 	require.Equal(t, "2.80", ask("tea"))
 	require.Equal(t, "changed", ask("tea=2.90"))
-	forward(0)
+	link.Forward("")
 	stop()
 	eventually(t, "offline", func() bool { return ask("?") == "offline" })
 	require.Equal(t, "2.90", ask("tea"))
@@ -66,7 +67,7 @@ func TestTill(t *testing.T) {
 	require.Equal(t, "offline", ask("?"))
 	require.Equal(t, "2.90", ask("tea"))
 	port, stop = sites["server"](t, store, 0)
-	forward(port)
+	link.Forward(localAddress(port))
 	eventually(t, "online again", func() bool { return ask("?") == "online" })
 	require.Equal(t, "changed", ask("tea=3.00"))
 	require.Equal(t, "3.00", ask("tea"))

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/natskv/natstest/internal/loopback"
+	"github.com/revkv/kv/internal/proxy"
 )
 
 var rounds = flag.Int("rounds", 1, "how often TestHistories injects each fault")
@@ -85,7 +85,7 @@ func (r *run) member() int {
 }
 
 // heal ends a partition. The held traffic of each link arrives late, or is lost with its connection.
-func (r *run) heal(links []*loopback.Link) {
+func (r *run) heal(links []*proxy.Link) {
 	for _, link := range links {
 		if r.random.IntN(2) == 0 {
 			link.Release()
@@ -105,7 +105,7 @@ func stepDowns(r *run) {
 // slowMember makes one server lag, which still serves consumers and direct gets.
 func slowMember(r *run) {
 	const latency = 25 * time.Millisecond
-	r.delay(r.Nodes[r.member()], latency)
+	r.Delay(r.Nodes[r.member()], latency)
 	r.awaitProgress(r.sites...)
 	r.spreadLatencies()
 }
@@ -170,7 +170,7 @@ func separateLeaderAndMember(r *run) {
 func deafenLeader(r *run) {
 	routes := r.Routes(r.Nodes[r.leader(r.t, r.bucket)])
 	for _, link := range routes {
-		link.Hold(loopback.Direction(r.random.IntN(2)))
+		link.Hold(proxy.Direction(r.random.IntN(2)))
 	}
 	time.Sleep(electionTimeout)
 	r.heal(routes)
@@ -179,9 +179,9 @@ func deafenLeader(r *run) {
 // loseMessages interrupts the requests or the responses of each database that has a link.
 func loseMessages(r *run) {
 	for round := range 2 {
-		var links []*loopback.Link
+		var links []*proxy.Link
 		for i, s := range r.sites[:len(r.Nodes)] {
-			s.link.Hold(loopback.Direction((round + i) % 2))
+			s.link.Hold(proxy.Direction((round + i) % 2))
 			links = append(links, s.link)
 		}
 		time.Sleep(outage)
@@ -195,7 +195,7 @@ func loseMessages(r *run) {
 func restartUnanswered(r *run) {
 	bound, roaming := r.sites[:len(r.Nodes)], r.sites[len(r.Nodes)]
 	for _, s := range bound {
-		s.link.Hold(loopback.Responses)
+		s.link.Hold(proxy.Responses)
 	}
 	r.awaitProgress(roaming)
 	r.restart(r.t)

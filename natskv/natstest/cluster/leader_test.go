@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/proxy"
 	"github.com/revkv/kv/natskv"
 	"github.com/revkv/kv/natskv/natstest/internal/loopback"
 )
@@ -22,22 +23,22 @@ import (
 type deposition struct {
 	name string
 	// begin returns the links that it has disturbed. The server next must be able to write afterwards.
-	begin func(c *network, bucket string, leader, next *loopback.Node) []*loopback.Link
+	begin func(c *network, bucket string, leader, next *loopback.Node) []*proxy.Link
 }
 
 var depositions = []deposition{
-	{"isolated", func(c *network, _ string, leader, _ *loopback.Node) []*loopback.Link {
+	{"isolated", func(c *network, _ string, leader, _ *loopback.Node) []*proxy.Link {
 		return hold(c.Routes(leader))
 	}},
 	// The third server votes for next, but the leader has heard from it a moment ago.
-	{"partly-isolated", func(c *network, _ string, leader, next *loopback.Node) []*loopback.Link {
-		c.delay(leader, 50*time.Millisecond)
+	{"partly-isolated", func(c *network, _ string, leader, next *loopback.Node) []*proxy.Link {
+		c.Delay(leader, 50*time.Millisecond)
 		return hold(c.routesBetween(leader, next))
 	}},
 	// For ten seconds, the first leader of a stream answers even after it has stepped down.
-	{"stepped-down", func(c *network, bucket string, leader, _ *loopback.Node) []*loopback.Link {
+	{"stepped-down", func(c *network, bucket string, leader, _ *loopback.Node) []*proxy.Link {
 		c.stepDown(bucket)
-		c.delay(leader, 50*time.Millisecond)
+		c.Delay(leader, 50*time.Millisecond)
 		return nil
 	}},
 }
@@ -119,8 +120,8 @@ func TestRejectionByDeposedLeader(t *testing.T) {
 		"no-guard":     interruption{blind: true}.commit,
 	}
 	c := startNetwork(t, 3)
-	c.delay(c.Nodes[0], 5*time.Millisecond) // a commit takes longer than the rejection
-	c.delay(c.Nodes[1], 5*time.Millisecond)
+	c.Delay(c.Nodes[0], 5*time.Millisecond) // a commit takes longer than the rejection
+	c.Delay(c.Nodes[1], 5*time.Millisecond)
 	for rejection, response := range rejections {
 		for guards, commit := range commits {
 			name := rejection + "-" + guards

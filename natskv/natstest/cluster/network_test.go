@@ -15,6 +15,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv/internal/proxy"
 	"github.com/revkv/kv/natskv/natstest/internal/loopback"
 )
 
@@ -121,7 +122,7 @@ func connect(t testing.TB, url string) jetstream.JetStream {
 }
 
 // connectOverLink returns a client that can reach only one server, over a link of its own.
-func connectOverLink(t testing.TB, n *loopback.Node) (jetstream.JetStream, *loopback.Link) {
+func connectOverLink(t testing.TB, n *loopback.Node) (jetstream.JetStream, *proxy.Link) {
 	t.Helper()
 	link, err := n.NewLink()
 	require.NoError(t, err)
@@ -195,20 +196,13 @@ func (c *network) deleteBucket(t testing.TB, bucket string) {
 }
 
 // hold holds both directions of some links, and returns them.
-func hold(links []*loopback.Link) []*loopback.Link {
+func hold(links []*proxy.Link) []*proxy.Link {
 	for _, link := range links {
-		link.Hold(loopback.Requests, loopback.Responses)
+		link.Hold(proxy.Requests, proxy.Responses)
 	}
 	return links
 }
 
-// delay makes a server lag.
-func (c *network) delay(n *loopback.Node, latency time.Duration) {
-	for _, link := range c.Routes(n) {
-		link.Delay(latency)
-	}
-}
-
-func (c *network) routesBetween(a, b *loopback.Node) []*loopback.Link {
-	return slices.DeleteFunc(c.Routes(a), func(l *loopback.Link) bool { return !slices.Contains(c.Routes(b), l) })
+func (c *network) routesBetween(a, b *loopback.Node) []*proxy.Link {
+	return slices.DeleteFunc(c.Routes(a), func(l *proxy.Link) bool { return !slices.Contains(c.Routes(b), l) })
 }

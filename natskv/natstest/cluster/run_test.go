@@ -14,8 +14,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/proxy"
 	"github.com/revkv/kv/natskv"
-	"github.com/revkv/kv/natskv/natstest/internal/loopback"
 )
 
 const (
@@ -62,7 +62,7 @@ func ensureBucket(t testing.TB, db *kv.DB, cfg kv.Config) (b *kv.Bucket) {
 
 // A site is a database with its clients.
 type site struct {
-	link    *loopback.Link // nil if it can use any server
+	link    *proxy.Link // nil if it can use any server
 	bucket  *kv.Bucket
 	clients []*client
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -12,6 +13,8 @@ import (
 	"sync/atomic"
 
 	"github.com/nats-io/nats-server/v2/server"
+
+	"github.com/revkv/kv/internal/proxy"
 )
 
 // A Node is a server that can be killed and started again. Only NewLink is safe for concurrent use.
@@ -19,12 +22,13 @@ type Node struct {
 	Name string
 
 	dir, program string
-	door         *Link   // for clients
-	routes       []*Link // to each server of the cluster
+	door         *proxy.Link   // for clients
+	routes       []*proxy.Link // to each server of the cluster
 	addresses    atomic.Pointer[addresses]
 
 	// Of the running process:
 	kill   context.CancelFunc
+	input  io.Writer
 	exited chan struct{} // nil if there is none
 }
 
@@ -40,8 +44,8 @@ func (n *Node) listening() addresses {
 }
 
 // NewLink returns a new link for clients of the server. The caller closes it.
-func (n *Node) NewLink() (*Link, error) {
-	return newLink(func() string { return n.listening().clients })
+func (n *Node) NewLink() (*proxy.Link, error) {
+	return proxy.Listen(func() string { return n.listening().clients })
 }
 
 func (n *Node) configFile() string { return filepath.Join(n.dir, "server.conf") }
@@ -97,7 +101,7 @@ func (n *Node) spawn() error {
 	}
 	defer log.Close()
 	ctx, kill := context.WithCancel(context.Background())
-	cmd, err := n.command(ctx)
+	cmd, input, err := n.command(ctx)
 	if err == nil {
 		cmd.Stderr = log
 		err = cmd.Start()
@@ -107,7 +111,9 @@ func (n *Node) spawn() error {
 		return err
 	}
 	exited := make(chan struct{})
-	n.kill, n.exited = kill, exited
+	n.kill = kill
+	n.input = input
+	n.exited = exited
 	go func() {
 		defer close(exited)
 		_ = cmd.Wait() // the log has the cause
@@ -115,7 +121,7 @@ func (n *Node) spawn() error {
 	return nil
 }
 
-func (n *Node) command(ctx context.Context) (*exec.Cmd, error) {
+func (n *Node) command(ctx context.Context) (*exec.Cmd, io.Writer, error) {
 	if n.program == "" {
 		return child(ctx, roleServer, n.configFile())
 	}
@@ -145,6 +151,21 @@ func hostAndPort(urls []string) string {
 		return ""
 	}
 	return strings.TrimPrefix(urls[0], "nats://")
+}
+
+// Shutdown lets the running server hand over its roles, and waits until it has exited. It needs the
+// server that this module requires.
+func (n *Node) Shutdown() error {
+	if n.program != "" {
+		return errors.ErrUnsupported
+	}
+	defer n.Kill()
+	n.addresses.Store(nil)
+	if _, err := fmt.Fprintln(n.input); err != nil {
+		return err
+	}
+	<-n.exited
+	return nil
 }
 
 // Kill kills the server if it is running, and waits until it has exited.

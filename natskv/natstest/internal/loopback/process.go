@@ -39,7 +39,7 @@ func Main() {
 	os.Exit(0)
 }
 
-// serve runs a server. It returns without a shutdown.
+// serve runs a server. Any input shuts it down. At the end of the input, it returns without that.
 func serve(config string) error {
 	options, err := server.ProcessConfigFile(config)
 	if err != nil {
@@ -52,8 +52,11 @@ func serve(config string) error {
 	}
 	s.ConfigureLogger()
 	go s.Start()
-	_, err = io.Copy(io.Discard, os.Stdin)
-	return err
+	if n, _ := os.Stdin.Read(make([]byte, 1)); n > 0 { // an error also means that the parent is gone
+		s.Shutdown()
+		s.WaitForShutdown()
+	}
+	return nil
 }
 
 // supervise runs a program. It also kills it on the signals that a terminal or a timeout sends to the
@@ -71,28 +74,29 @@ func supervise(program string, args []string) error {
 	return cmd.Run()
 }
 
-// child returns the command of a child process. When ctx is done, it exits without any cleanup.
-func child(ctx context.Context, role string, args ...string) (*exec.Cmd, error) {
+// child returns the command of a child process, and its standard input. When ctx is done, it exits
+// without any cleanup.
+func child(ctx context.Context, role string, args ...string) (*exec.Cmd, io.Writer, error) {
 	self, err := os.Executable()
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	cmd := exec.CommandContext(ctx, self, args...)
 	cmd.Env = append(os.Environ(), roleVariable+"="+role)
 	input, err := cmd.StdinPipe()
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if role == roleSupervisor {
 		cmd.Cancel = input.Close // killing the supervisor would leave its program running
 	}
-	return cmd, nil
+	return cmd, input, nil
 }
 
 // Run runs a program, and kills it when ctx is done or the calling process dies. Its standard output
 // and standard error go to out.
 func Run(ctx context.Context, out io.Writer, program string, args ...string) error {
-	cmd, err := child(ctx, roleSupervisor, append([]string{program}, args...)...)
+	cmd, _, err := child(ctx, roleSupervisor, append([]string{program}, args...)...)
 	if err != nil {
 		return err
 	}
