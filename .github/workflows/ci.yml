@@ -24,6 +24,8 @@ jobs:
         with:
           go-version: "1.26"
           cache-dependency-path: "**/go.sum"
+      # The sandbox of Chromium needs user namespaces, which Ubuntu restricts with AppArmor.
+      - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - run: .ci/run
 
   test:
