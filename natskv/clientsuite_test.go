@@ -14,11 +14,13 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv/internal/testsize"
 )
 
 // The tests of key-value buckets in the client's own repository run against a natskv server. They
-// come from the module cache. Only a time limit is changed, and the package that starts their
-// servers is replaced.
+// come from the module cache. The package that starts their servers is replaced. Some need an event
+// within 100 ms, so each runs in a synctest bubble, where a busy machine is never late.
 //
 // These fail, because they need the given feature. docs/server.md has their number.
 var clientSuites = []struct {
@@ -46,16 +48,17 @@ var clientSuites = []struct {
 	}},
 }
 
-func TestClientSuites(t *testing.T) {
+func TestManualCountsClientSuites(t *testing.T) {
 	tests, failing := 0, 0
 	for _, suite := range clientSuites {
 		tests += suite.tests
 		failing += len(suite.fail)
 	}
 	require.Contains(t, readPage(t, "server.md"), fmt.Sprintf(" | %d of %d | ", tests-failing, tests))
-	if testing.Short() {
-		t.Skip("takes half a minute")
-	}
+}
+
+func TestClientSuites(t *testing.T) {
+	testsize.SkipUnlessFull(t)
 	client := goTool(t, ".", "list", "-m", "-f", "{{.Dir}} {{.Version}}", "github.com/nats-io/nats.go")
 	source, version, _ := strings.Cut(strings.TrimSpace(client), " ")
 	for _, suite := range clientSuites {
@@ -65,14 +68,11 @@ func TestClientSuites(t *testing.T) {
 			for _, name := range []string{"kv_test.go", "helper_test.go", "testservice_helper_test.go"} {
 				copyFile(t, filepath.Join(dir, name), filepath.Join(source, suite.dir, name))
 			}
-			patient(t, filepath.Join(dir, "kv_test.go"))
+			moveIntoBubbles(t, dir)
 			copyFile(t, filepath.Join(dir, suite.extra), filepath.Join("testdata/clientsuite", suite.extra))
-			results := runTests(t, dir, "")
+			results := runTests(t, dir)
 			assert.Len(t, results, suite.tests)
 			for name, passed := range results {
-				for tries := 0; !passed && suite.fail[name] == "" && tries < 10; tries++ { // some need an event within 100 ms
-					passed = runTests(t, dir, name)[name]
-				}
 				if reason, fails := suite.fail[name]; fails == passed {
 					t.Errorf("%s: passed: %v, expected to fail because of: %q", name, passed, reason)
 				}
@@ -114,14 +114,22 @@ replace (
 	return dir
 }
 
-// patient gives a server seconds for an answer in tests that wait for 100 ms. One of them makes 10,000
-// writes, and on a busy machine one of these is always late.
-func patient(t *testing.T, file string) {
+// moveIntoBubbles makes a suite use the functions of testdata/clientsuite/main_test.go.
+func moveIntoBubbles(t *testing.T, dir string) {
 	t.Helper()
-	text, err := os.ReadFile(file)
-	require.NoError(t, err)
-	text = bytes.ReplaceAll(text, []byte("nats.MaxWait(100 * time.Millisecond)"), []byte("nats.MaxWait(3 * time.Second)"))
-	require.NoError(t, os.WriteFile(file, text, 0o666))
+	for _, edit := range []struct{ file, old, new string }{
+		{"kv_test.go", "withJSServer(", "inBubble(withJSServer, "},
+		{"kv_test.go", "t.Run(", "subtest(t, "},
+		{"kv_test.go", "context.Background()", "t.Context()"}, // ends watchers that a test does not stop
+		{"testservice_helper_test.go", "nats.MaxReconnects(-1)}", "nats.MaxReconnects(-1), nats.InProcessServer(inst)}"},
+	} {
+		file := filepath.Join(dir, edit.file)
+		text, err := os.ReadFile(file)
+		require.NoError(t, err)
+		edited := strings.ReplaceAll(string(text), edit.old, edit.new)
+		require.False(t, edited == string(text), "%s no longer has %q", edit.file, edit.old)
+		require.NoError(t, os.WriteFile(file, []byte(edited), 0o666))
+	}
 }
 
 func copyFile(t *testing.T, to, from string) {
@@ -146,11 +154,11 @@ func goTool(t *testing.T, dir string, args ...string) string {
 	return string(out)
 }
 
-// runTests runs one test of a module or all, and returns which have passed.
-func runTests(t *testing.T, dir, name string) map[string]bool {
-	events := json.NewDecoder(strings.NewReader(goTool(t, dir, "test", "-json", "-timeout=300s", "-run="+name, ".")))
+// runTests runs the tests of a module, and returns which have passed.
+func runTests(t *testing.T, dir string) map[string]bool {
+	events := json.NewDecoder(strings.NewReader(goTool(t, dir, "test", "-json", "-timeout=300s", ".")))
 	results := map[string]bool{}
-	reasons := regexp.MustCompile(`^ +\w+_test\.go:\d+: `)
+	reasons := regexp.MustCompile(`^ +\w+_test\.go:\d+: |^panic: |^fatal error: `)
 	for {
 		var e struct{ Action, Test, Output string }
 		err := events.Decode(&e)

@@ -5,6 +5,7 @@ package tester
 import (
 	"net"
 	"testing"
+	"time"
 
 	"github.com/nats-io/nats.go"
 
@@ -25,9 +26,11 @@ type Instance struct {
 	Servers []Address
 	TLS     *struct{ CAPEM, ClientCertPEM, ClientKeyPEM string }
 
-	server   *natskv.Server
-	listener net.Listener
+	server *natskv.Server
 }
+
+// unusedURL is never dialed, because clients connect within the process.
+const unusedURL = "nats://127.0.0.1:0"
 
 type Address struct {
 	URL   string
@@ -53,11 +56,7 @@ func (*Client) CreateServer(t testing.TB, _ bool, opts ...CreateOption) *Instanc
 	for _, o := range opts {
 		t.Fatalf("unsupported: %s", o)
 	}
-	i, err := Start()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return i
+	return &Instance{Servers: []Address{{URL: unusedURL}}, server: natskv.NewServer(kv.New())}
 }
 
 func (*Client) CreateCluster(t testing.TB, _ int, _ bool, _ ...CreateOption) *Instance {
@@ -66,21 +65,30 @@ func (*Client) CreateCluster(t testing.TB, _ int, _ bool, _ ...CreateOption) *In
 	return nil
 }
 
-// Start starts a server on a free port.
-func Start() (*Instance, error) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return nil, err
-	}
-	i := &Instance{server: natskv.NewServer(kv.New()), listener: l}
-	i.Servers = append(i.Servers, Address{URL: "nats://" + l.Addr().String()})
-	go i.server.Serve(l) // until Destroy
-	return i, nil
+// InProcessConn implements nats.InProcessConnProvider.
+func (i *Instance) InProcessConn() (net.Conn, error) {
+	conn, err := i.server.InProcessConn()
+	return &slowConn{Conn: conn}, err
 }
 
-func (i *Instance) Destroy(testing.TB) {
-	i.listener.Close()
-	i.server.Close()
+// A slowConn takes time to receive much data. Otherwise a listing in a bubble would end before the
+// purge with which a test interrupts it. The first bytes take no time, because another test waits for
+// a response in a busy loop, which stops the clock.
+type slowConn struct {
+	net.Conn
+	received int
 }
+
+func (c *slowConn) Read(p []byte) (int, error) {
+	const instantBytes, perByte = 100_000, 20 * time.Nanosecond
+	n, err := c.Conn.Read(p)
+	c.received += n
+	if c.received > instantBytes {
+		time.Sleep(time.Duration(n) * perByte)
+	}
+	return n, err
+}
+
+func (i *Instance) Destroy(testing.TB) { i.server.Close() }
 
 func (*Instance) StopServer(testing.TB, Address) {}
