@@ -78,7 +78,7 @@ func TestIgnoredSignalsStayIgnored(t *testing.T) {
 // Two containers can have the same host name and process ID.
 func TestLockDoesNotMistakeANamesakeForItself(t *testing.T) {
 	s := newServerTest(t, time.Second)
-	for _, server := range []string{"", s.port.address} {
+	for _, server := range []string{"", s.link.Address()} {
 		script := `export KV_SERVER=$1; kv put B job "$0$$" --ttl 1h 2> /dev/null && exec kv lock B job --try -- true`
 		cmd := s.command("sh", "-c", script, strings.TrimSuffix(holderName(0), "0"), server)
 		out, _ := cmd.CombinedOutput()
