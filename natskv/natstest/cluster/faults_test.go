@@ -65,7 +65,7 @@ func TestHistories(t *testing.T) {
 				f.inject(r)
 				r.awaitProgress(r.sites...)
 				r.check()
-				c.deleteBucket(t, cfg.Bucket)
+				deleteBucket(t, c.js, cfg.Bucket)
 			})
 			if !passed {
 				return // the fault may still be in effect

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/stretchr/testify/assert"
 
@@ -25,7 +26,7 @@ const (
 )
 
 // A load is concurrent calls on a bucket with the default history, by three databases and a plain
-// client. The plain client has no added latency.
+// client. The plain client has less latency.
 type load struct {
 	tb      testing.TB
 	buckets []*kv.Bucket
@@ -44,18 +45,44 @@ type results struct {
 	took      []time.Duration // of the calls that succeeded
 	longest   time.Duration   // of all calls
 	conflicts []error
+	scheduled int // by atRandom, including the skipped calls
 }
 
-func newLoad(tb testing.TB, c *network) *load {
-	l := &load{tb: tb, results: map[string]*results{}}
-	cfg := kv.Config{Bucket: rand.Text()}
-	tb.Cleanup(func() { c.deleteBucket(tb, cfg.Bucket) })
+// A testbed is where loads run.
+type testbed interface {
+	// clients returns a connection for each of three databases, and one for the plain client.
+	clients(testing.TB) (databases []jetstream.JetStream, plain jetstream.JetStream)
+}
+
+func (c *network) clients(tb testing.TB) (databases []jetstream.JetStream, plain jetstream.JetStream) {
 	for _, n := range c.Nodes {
 		js, link := connectOverLink(tb, n)
 		link.Delay(loadLatency)
+		databases = append(databases, js)
+	}
+	return databases, c.js
+}
+
+// A bubbleTestbed is one server in a synctest bubble, where only its links take time.
+type bubbleTestbed struct{ server nats.InProcessConnProvider }
+
+func (b bubbleTestbed) clients(tb testing.TB) (databases []jetstream.JetStream, plain jetstream.JetStream) {
+	for range 3 {
+		databases = append(databases, connectWithLatency(tb, b.server, loadLatency))
+	}
+	// Without any latency, a writer that never pauses would stop the clock.
+	return databases, connectWithLatency(tb, b.server, loadLatency/2)
+}
+
+func newLoad(tb testing.TB, bed testbed) *load {
+	l := &load{tb: tb, results: map[string]*results{}}
+	cfg := kv.Config{Bucket: rand.Text()}
+	databases, plain := bed.clients(tb)
+	tb.Cleanup(func() { deleteBucket(tb, plain, cfg.Bucket) })
+	for _, js := range databases {
 		l.buckets = append(l.buckets, ensureBucket(tb, open(tb, js), cfg))
 	}
-	l.plain = plainBucket(tb, c.js, cfg.Bucket)
+	l.plain = plainBucket(tb, plain, cfg.Bucket)
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	tb.Cleanup(l.stop)
 	return l
@@ -119,6 +146,7 @@ func (l *load) atRandom(name string, perSecond int, call func(i int) error) {
 		for i, due := 0, time.Now(); l.ctx.Err() == nil; i++ {
 			due = due.Add(time.Duration(random.ExpFloat64() * float64(time.Second) / float64(perSecond)))
 			time.Sleep(time.Until(due))
+			l.schedule(name)
 			select {
 			case outstanding <- struct{}{}:
 				l.running.Go(func() {
@@ -129,6 +157,12 @@ func (l *load) atRandom(name string, perSecond int, call func(i int) error) {
 			}
 		}
 	})
+}
+
+func (l *load) schedule(name string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.resultsOf(name).scheduled++
 }
 
 // transact repeats a transaction in every database. The calls of database 0 are named "NAME0".

@@ -16,6 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv/internal/proxy"
+	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/natskv/natstest/internal/loopback"
 )
 
@@ -48,9 +49,7 @@ type network struct {
 // startNetwork starts one server or a cluster. It skips the test with -short.
 func startNetwork(t testing.TB, size int) *network {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("starts server processes")
-	}
+	testsize.SkipIfShort(t, "starts server processes")
 	return startServers(t, size)
 }
 
@@ -185,10 +184,10 @@ func (c *network) restart(t testing.TB) {
 	}
 }
 
-func (c *network) deleteBucket(t testing.TB, bucket string) {
+func deleteBucket(t testing.TB, js jetstream.JetStream, bucket string) {
 	t.Helper()
 	eventually(t, func(ctx context.Context) error {
-		if err := c.js.DeleteKeyValue(ctx, bucket); !errors.Is(err, jetstream.ErrBucketNotFound) {
+		if err := js.DeleteKeyValue(ctx, bucket); !errors.Is(err, jetstream.ErrBucketNotFound) {
 			return err
 		}
 		return nil

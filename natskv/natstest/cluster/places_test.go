@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"net"
 	"strings"
 	"testing"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/proxy"
 	"github.com/revkv/kv/kvtest"
 )
 
@@ -52,6 +54,28 @@ func connectInBubble(t testing.TB, s nats.InProcessConnProvider) jetstream.JetSt
 	return memoryStreams{js}
 }
 
+// connectWithLatency is connectInBubble with a latency in each direction. That begins after the
+// handshake, during which the client holds a mutex and would stop the clock.
+func connectWithLatency(t testing.TB, s nats.InProcessConnProvider, latency time.Duration) jetstream.JetStream {
+	relayed := &relayedServer{server: s}
+	js := connectInBubble(t, relayed)
+	relayed.Delay(latency)
+	return js
+}
+
+type relayedServer struct {
+	proxy.Relay
+	server nats.InProcessConnProvider
+}
+
+func (s *relayedServer) InProcessConn() (net.Conn, error) {
+	conn, err := s.server.InProcessConn()
+	if err != nil {
+		return nil, err
+	}
+	return s.Pipe(conn), nil
+}
+
 // memoryStreams creates streams in memory, because files expire by the clock outside the bubble.
 type memoryStreams struct{ jetstream.JetStream }
 
@@ -72,7 +96,7 @@ func (c *network) emptyPlace(t testing.TB) *kvtest.Engine {
 		return streams.Err()
 	})
 	for _, name := range names {
-		c.deleteBucket(t, name)
+		deleteBucket(t, c.js, name)
 	}
 	return newEngine(t, c.js)
 }

@@ -40,7 +40,7 @@ func observe[T any](t *testing.T, c *network, cfg jetstream.KeyValueConfig, expe
 		s := &stream{network: c, t: t, config: cfg}
 		result := experiment(s)
 		stable := c.leader(t, cfg.Bucket) == leader
-		c.deleteBucket(t, cfg.Bucket)
+		deleteBucket(t, c.js, cfg.Bucket)
 		if stable && !s.disturbed {
 			return result
 		}
