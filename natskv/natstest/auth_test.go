@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/natskv"
 )
 
@@ -74,9 +75,7 @@ func TestAuthentication(t *testing.T) {
 
 // The test is skipped if the client cannot be installed.
 func TestAuthenticationFromJavaScript(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it installs packages")
-	}
+	testsize.SkipUnlessFull(t)
 	t.Parallel()
 	dir, err := os.MkdirTemp("", "client")
 	require.NoError(t, err)

@@ -22,6 +22,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/kvhttp"
 	"github.com/revkv/kv/kvjson"
 	"github.com/revkv/kv/natskv"
@@ -132,9 +133,7 @@ func TestFollowersBehindALeafNode(t *testing.T) {
 }
 
 func TestFollowersOfALaggingCluster(t *testing.T) {
-	if testing.Short() {
-		t.Skip("a cluster takes seconds to start")
-	}
+	testsize.SkipIfShort(t, "a cluster takes seconds to start")
 	t.Parallel()
 	cluster := startLaggingCluster(t)
 	cluster.createBucket(t, steadyBucket)

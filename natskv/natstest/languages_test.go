@@ -12,14 +12,14 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv/internal/testsize"
 )
 
 // Clients in other languages use buckets as on a server. Their packages are installed for the test.
 // If that fails, for example without a network, the test is skipped.
 func TestLanguages(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it installs packages")
-	}
+	testsize.SkipUnlessFull(t)
 	for name, install := range map[string]func(t *testing.T, dir string) (program []string){
 		"JavaScript": func(t *testing.T, dir string) []string {
 			return javaScript(t, dir, "bucket.js")
@@ -96,22 +96,10 @@ func needs(t *testing.T, dir, name string, args ...string) {
 	}
 }
 
-// runProgram runs a program up to three times until it succeeds, because these clients wait only a few seconds for an answer,
-// which a busy machine can exceed.
+// runProgram runs a program with a new server, which it can have restarted. The programs raise the
+// timeouts of their clients to a minute, because a busy machine can exceed the defaults.
 func runProgram(t *testing.T, start site, program []string) {
-	for try := 1; ; try++ {
-		err := tryProgram(t, start, program)
-		if err == nil {
-			return
-		}
-		t.Logf("try %d: %v", try, err)
-		require.Less(t, try, 3)
-	}
-}
-
-// tryProgram runs a program with a new server, which it can have restarted.
-func tryProgram(t *testing.T, start site, program []string) error {
-	ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
 	defer cancel()
 	dir := t.TempDir()
 	port, stop := start(t, dir, 0)
@@ -129,5 +117,5 @@ func tryProgram(t *testing.T, start site, program []string) error {
 		_, stop = start(t, dir, port)
 		_, _ = io.WriteString(in, "done\n") // the program may have ended
 	}
-	return cmd.Wait()
+	require.NoError(t, cmd.Wait())
 }

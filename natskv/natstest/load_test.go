@@ -2,6 +2,7 @@ package natstest
 
 import (
 	"bufio"
+	"context"
 	"flag"
 	"fmt"
 	"io"
@@ -165,8 +166,52 @@ func TestLoadOfWatchers(t *testing.T) {
 
 var loadWatchers = flag.Int("load.watchers", 300, "how many watchers TestLoadOfWatchers opens")
 
-// A Get does not wait for a request that reads all keys, although that was sent first by the same connection.
+// A Get does not wait for a request that reads all keys, although that was sent first by the same
+// connection. A stalled disk keeps that request in progress.
 func TestLoadOfLargeRequests(t *testing.T) {
+	for subject, body := range map[string]string{
+		"STREAM.MSG.GET.KV_B":    `{"last_by_subj":"$KV.B.*.*"}`,
+		"DIRECT.GET.KV_B":        `{"last_by_subj":"$KV.B.*.*"}`,
+		"STREAM.PURGE.KV_B":      `{"filter":"$KV.B.*.*"}`,
+		"CONSUMER.CREATE.KV_B.c": `{"stream_name":"KV_B","config":{"durable_name":"c","deliver_policy":"last","filter_subject":"$KV.B.*.*"}}`,
+	} {
+		t.Run(subject, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { testGetOvertakes(t, "$JS.API."+subject, body) })
+		})
+	}
+}
+
+func testGetOvertakes(t *testing.T, subject, body string) {
+	disk := crashfs.New()
+	db, err := kv.Open("db", kv.FileSystem(disk))
+	require.NoError(t, err)
+	defer db.Close()
+	nc := dial(t)(natskv.Connect(db))
+	b, err := jetStream(t, nc).CreateKeyValue(t.Context(), jetstream.KeyValueConfig{Bucket: "B"})
+	require.NoError(t, err)
+	mustPut(t, b, "on.disk", strings.Repeat("x", 100_000))
+	mustPut(t, b, "empty", "")
+	answers := make(chan *nats.Msg, 1)
+	_, err = nc.ChanSubscribe("answer", answers)
+	require.NoError(t, err)
+
+	stalled, resume := context.WithCancel(t.Context())
+	defer resume()
+	disk.Before(func(crashfs.Call) { <-stalled.Done() })
+	require.NoError(t, nc.PublishRequest(subject, "answer", []byte(body)))
+	synctest.Wait()
+	_, err = b.Get(t.Context(), "empty")
+	require.NoError(t, err)
+	require.Empty(t, answers, "the request does not wait for the disk")
+	resume()
+	answer := <-answers
+	require.Empty(t, answer.Header.Get("Status"))
+	require.NotContains(t, string(answer.Data), `"error"`)
+}
+
+// Nothing can stall the requests of a server, or STREAM.INFO, which never reads the disk. So this
+// test shows only that their responses are not bound to the order of the requests.
+func TestLargeRequestsCanBeOvertaken(t *testing.T) {
 	onSites(t, func(t *testing.T, _ int, js jetstream.JetStream, _ jetstream.KeyValue) {
 		nc := js.Conn()
 		for i := range 10_000 {

@@ -116,8 +116,9 @@ func valueOf(t testing.TB, b jetstream.KeyValue, key string) string {
 }
 
 // TestReplicaWorksWithoutNetwork restarts a program while its server is away.
-func TestReplicaWorksWithoutNetwork(t *testing.T) {
-	t.Parallel()
+func TestReplicaWorksWithoutNetwork(t *testing.T) { synctest.Test(t, testReplicaWorksWithoutNetwork) }
+
+func testReplicaWorksWithoutNetwork(t *testing.T) {
 	store, dir := t.TempDir(), t.TempDir()
 	s := start(t, store)
 	var l line
@@ -170,8 +171,9 @@ func TestReplicaWorksWithoutNetwork(t *testing.T) {
 }
 
 // TestReplicaOfAPart copies some keys only. Calls for others go to the server.
-func TestReplicaOfAPart(t *testing.T) {
-	t.Parallel()
+func TestReplicaOfAPart(t *testing.T) { synctest.Test(t, testReplicaOfAPart) }
+
+func testReplicaOfAPart(t *testing.T) {
 	s, b := newBucket(t, jetstream.KeyValueConfig{})
 	for _, key := range []string{"a.1", "a.2", "b.1", "c"} {
 		_, err := b.PutString(t.Context(), key, key)
@@ -390,8 +392,9 @@ func TestReplicaWithOtherPackages(t *testing.T) {
 }
 
 // TestReplicaPermissions has a client with the permissions that docs/replica.md lists.
-func TestReplicaPermissions(t *testing.T) {
-	t.Parallel()
+func TestReplicaPermissions(t *testing.T) { synctest.Test(t, testReplicaPermissions) }
+
+func testReplicaPermissions(t *testing.T) {
 	page, err := os.ReadFile("../../docs/replica.md")
 	require.NoError(t, err)
 	_, text, _ := strings.Cut(string(page), "permissions: {")
@@ -405,19 +408,16 @@ func TestReplicaPermissions(t *testing.T) {
 		require.NotEmpty(t, list)
 		return list
 	}
-	s := startListening(t, &server.Options{
-		JetStream: true, StoreDir: t.TempDir(), Host: "127.0.0.1", Port: server.RANDOM_PORT, NoLog: true, NoSigs: true,
+	s := startWith(t, &server.Options{
+		JetStream: true,
 		Users: []*server.User{{Username: "admin", Password: "p"}, {Username: "edge", Password: "p", Permissions: &server.Permissions{
 			Publish: &server.SubjectPermission{Allow: subjects("publish")}, Subscribe: &server.SubjectPermission{Allow: subjects("subscribe")},
 		}}},
 	})
-	defer func() {
-		s.Shutdown()
-		s.WaitForShutdown()
-	}()
 	violations := make(chan error, 100)
 	connect := func(user string) jetstream.JetStream {
-		nc, err := nats.Connect(s.ClientURL(), nats.UserInfo(user, "p"), nats.Timeout(time.Minute), nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) { violations <- err }))
+		nc, err := nats.Connect("", nats.InProcessServer(s), nats.UserInfo(user, "p"),
+			nats.ErrorHandler(func(_ *nats.Conn, _ *nats.Subscription, err error) { violations <- err }))
 		require.NoError(t, err)
 		t.Cleanup(nc.Close)
 		return jetStream(t, nc)

@@ -2,9 +2,9 @@ package natstest
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -13,23 +13,23 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/natskv"
+	"github.com/revkv/kv/natskv/internal/natsgo"
 )
 
-// putAndGet requires that a replica shows a write when that has returned. On a busy machine the write may say that it is late.
+// putAndGet requires that a replica shows a write when that has returned. It needs a bubble, because
+// a write waits only five seconds for the copy, which a busy machine can exceed.
 func putAndGet(t *testing.T, r *natskv.Replica, key, value string) {
 	t.Helper()
+	require.True(t, natsgo.InBubble())
 	_, err := r.PutString(t.Context(), key, value)
-	if errors.Is(err, natskv.ErrNotFollowed) {
-		refresh(t, r)
-		err = nil
-	}
 	require.NoError(t, err)
 	require.Equal(t, value, valueOf(t, r, key))
 }
 
 // A program reads its own writes, also while the first copy takes over, and in a bucket that was created again.
-func TestReplicaShowsOwnWrites(t *testing.T) {
-	t.Parallel()
+func TestReplicaShowsOwnWrites(t *testing.T) { synctest.Test(t, testReplicaShowsOwnWrites) }
+
+func testReplicaShowsOwnWrites(t *testing.T) {
 	s, _ := newBucket(t, jetstream.KeyValueConfig{})
 	js := connectTo(t, s)
 	var r *natskv.Replica
@@ -46,6 +46,7 @@ func TestReplicaShowsOwnWrites(t *testing.T) {
 	r = openReplica(t, kv.New(), js)
 	refresh(t, r)
 	require.NoError(t, js.DeleteKeyValue(t.Context(), "b"))
+	time.Sleep(time.Millisecond) // the time of its creation identifies a bucket
 	_, err := js.CreateKeyValue(t.Context(), jetstream.KeyValueConfig{Bucket: "b"})
 	require.NoError(t, err)
 	putAndGet(t, r, "k", "with revision 1")
@@ -53,7 +54,10 @@ func TestReplicaShowsOwnWrites(t *testing.T) {
 
 // In a cluster, the server of the consumer can end while the connection stays.
 func TestReplicaReplacesALostConsumer(t *testing.T) {
-	t.Parallel()
+	synctest.Test(t, testReplicaReplacesALostConsumer)
+}
+
+func testReplicaReplacesALostConsumer(t *testing.T) {
 	s, _ := newBucket(t, jetstream.KeyValueConfig{})
 	js := connectTo(t, s)
 	r := openReplica(t, kv.New(), js)
@@ -93,7 +97,10 @@ func TestReplicaKeepsWhatNeverExpires(t *testing.T) {
 
 // PurgeDeletes returns when a part has lost its markers. After a restart without a network, the state has the revision.
 func TestReplicaOfAPartPurgesAndRestarts(t *testing.T) {
-	t.Parallel()
+	synctest.Test(t, testReplicaOfAPartPurgesAndRestarts)
+}
+
+func testReplicaOfAPartPurgesAndRestarts(t *testing.T) {
 	s, b := newBucket(t, jetstream.KeyValueConfig{})
 	var l line
 	l.to(s)
@@ -101,9 +108,7 @@ func TestReplicaOfAPartPurgesAndRestarts(t *testing.T) {
 	require.NoError(t, b.Delete(t.Context(), "a.1"))
 	r := openReplica(t, db, js, natskv.OnlyKeys("a.*"))
 	refresh(t, r)
-	if err := r.PurgeDeletes(t.Context(), jetstream.DeleteMarkersOlderThan(-1)); errors.Is(err, natskv.ErrNotFollowed) {
-		refresh(t, r)
-	}
+	require.NoError(t, r.PurgeDeletes(t.Context(), jetstream.DeleteMarkersOlderThan(-1)))
 	require.Empty(t, stateOf(t, r, "a.*"))
 	putAndGet(t, r, "a.2", "v")
 	require.EqualValues(t, 2, r.State().Newest)

@@ -3,7 +3,6 @@ package natstest
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -186,7 +185,10 @@ func TestReplicaCloses(t *testing.T) {
 
 // The consumer of a broken connection is deleted, so that its successor fits into a limit of one.
 func TestReplicaDeletesAbandonedConsumers(t *testing.T) {
-	t.Parallel()
+	synctest.Test(t, testReplicaDeletesAbandonedConsumers)
+}
+
+func testReplicaDeletesAbandonedConsumers(t *testing.T) {
 	s := start(t, t.TempDir())
 	js := connectTo(t, s)
 	createStream(t, js, jetstream.StreamConfig{MaxMsgsPerSubject: 1, MaxConsumers: 1})
@@ -261,25 +263,21 @@ func TestReplicaOfAMirror(t *testing.T) {
 	rename := jetstream.SubjectTransformConfig{Source: "$KV.origin.>", Destination: "$KV.b.>"}
 	for name, transforms := range map[string][]jetstream.SubjectTransformConfig{"plain": nil, "renamed": {rename}} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			js := connect(t)
-			mustPut(t, mirrorOf(t, js, transforms...), "a.first", "v")
-			for _, opts := range [][]natskv.ReplicaOption{nil, {natskv.OnlyKeys("a.*")}} {
-				r := openReplica(t, kv.New(), js, opts...)
-				refresh(t, r)
-				eventually(t, "the mirror has the key", func() bool { return valueOf(t, r, "a.first") == "v" })
-				for i := range 30 { // the mirror gets each write after its acknowledgement
-					if _, err := r.PutString(t.Context(), "a.k", fmt.Sprint(i)); !errors.Is(err, natskv.ErrNotFollowed) {
-						require.NoError(t, err)
-						require.Equal(t, fmt.Sprint(i), valueOf(t, r, "a.k"))
-					}
-					if err := r.Delete(t.Context(), "a.k"); !errors.Is(err, natskv.ErrNotFollowed) {
-						require.NoError(t, err)
+			synctest.Test(t, func(t *testing.T) {
+				js := connect(t)
+				mustPut(t, mirrorOf(t, js, transforms...), "a.first", "v")
+				for _, opts := range [][]natskv.ReplicaOption{nil, {natskv.OnlyKeys("a.*")}} {
+					r := openReplica(t, kv.New(), js, opts...)
+					refresh(t, r)
+					eventually(t, "the mirror has the key", func() bool { return valueOf(t, r, "a.first") == "v" })
+					for i := range 30 { // the mirror gets each write after its acknowledgement
+						putAndGet(t, r, "a.k", fmt.Sprint(i))
+						require.NoError(t, r.Delete(t.Context(), "a.k"))
 						require.Equal(t, "none", valueOf(t, r, "a.k"))
 					}
+					require.EqualValues(t, 1, r.State().Copies)
 				}
-				require.EqualValues(t, 1, r.State().Copies)
-			}
+			})
 		})
 	}
 	t.Run("other keys", func(t *testing.T) {

@@ -53,7 +53,7 @@ func jetStream(t testing.TB, nc *nats.Conn) jetstream.JetStream {
 // machine is never late.
 func start(t testing.TB, dir string) *server.Server {
 	t.Helper()
-	time.Sleep(time.Until(time.Unix(0, ats.AccessTime()))) // a bubble begins in the year 2000
+	catchUpWithServers()
 	s, err := server.NewServer(&server.Options{JetStream: true, StoreDir: dir, DontListen: true, NoLog: true, NoSigs: true})
 	if err != nil {
 		t.Fatal(err)
@@ -69,6 +69,10 @@ func start(t testing.TB, dir string) *server.Server {
 	}
 	return s
 }
+
+// catchUpWithServers advances the clock of a bubble, which begins in the year 2000, to the clock that
+// all servers share.
+func catchUpWithServers() { time.Sleep(time.Until(time.Unix(0, ats.AccessTime()))) }
 
 // removeAfterTest removes the directory of a server, and retries. Shutdown waits only 100 ms for the
 // goroutines that store consumers, and the cleanup of t.TempDir fails if one of them is still writing.

@@ -65,6 +65,7 @@ func localAddress(port int) string { return fmt.Sprint("127.0.0.1:", port) }
 // startWith starts a server on the loopback interface, or without a port if o has none.
 func startWith(t testing.TB, o *server.Options) *server.Server {
 	t.Helper()
+	catchUpWithServers()
 	o.Host = "127.0.0.1"
 	o.DontListen = o.Port == 0
 	o.StoreDir = t.TempDir()

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/natskv/natstest/internal/loopback"
 )
 
@@ -19,9 +20,7 @@ func TestMain(m *testing.M) {
 }
 
 func TestThreeProcessesSellEachSeatOnce(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts server processes")
-	}
+	testsize.SkipIfShort(t, "starts server processes")
 	out, err := os.OpenFile(filepath.Join(t.TempDir(), "output"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o666)
 	require.NoError(t, err)
 	defer out.Close()

@@ -6,6 +6,9 @@
 #include <string.h>
 #include <unistd.h>
 
+// The timeout of every request, in milliseconds.
+enum { PATIENCE = 60000 };
+
 static void check(natsStatus s, const char *call) {
 	if (s != NATS_OK) {
 		fprintf(stderr, "%s: %s: %s\n", call, natsStatus_GetText(s), nats_GetLastError(NULL));
@@ -34,7 +37,7 @@ static const char *describe(kvEntry *e) {
 
 static void expect(kvWatcher *w, const char *want) {
 	kvEntry *e = NULL;
-	CHECK(kvWatcher_Next(&e, w, 30000));
+	CHECK(kvWatcher_Next(&e, w, PATIENCE));
 	equal(describe(e), want);
 	kvEntry_Destroy(e);
 }
@@ -56,6 +59,7 @@ int main(int argc, char **argv) {
 	kvEntryList history;
 	kvKeysList keys;
 	kvConfig cfg;
+	jsOptions jsOpts;
 	char line[100];
 	int ends[2];
 
@@ -67,11 +71,14 @@ int main(int argc, char **argv) {
 
 	CHECK(natsOptions_Create(&opts));
 	CHECK(natsOptions_SetURL(opts, argv[1]));
+	CHECK(natsOptions_SetTimeout(opts, PATIENCE));
 	CHECK(natsOptions_SetMaxReconnect(opts, -1));
 	CHECK(natsOptions_SetReconnectWait(opts, 20));
 	CHECK(natsOptions_SetReconnectedCB(opts, onReconnect, notify));
 	CHECK(natsConnection_Connect(&nc, opts));
-	CHECK(natsConnection_JetStream(&js, nc, NULL));
+	CHECK(jsOptions_Init(&jsOpts));
+	jsOpts.Wait = PATIENCE;
+	CHECK(natsConnection_JetStream(&js, nc, &jsOpts));
 
 	CHECK(kvConfig_Init(&cfg));
 	cfg.Bucket = "B";

@@ -1,13 +1,14 @@
 // @ts-check
 // What a program does with a bucket through the JavaScript client.
 import assert from "node:assert/strict";
+import { jetstream } from "@nats-io/jetstream";
 import { Kvm } from "@nats-io/kv";
 import { connect } from "@nats-io/transport-node";
-import { list, options, reconnects, restart } from "./program.js";
+import { list, options, reconnects, restart, timeout } from "./program.js";
 
 const nc = await connect(options);
 const reconnected = reconnects(nc);
-const kv = await new Kvm(nc).create("B", { history: 3 });
+const kv = await new Kvm(jetstream(nc, { timeout })).create("B", { history: 3, timeout });
 
 await kv.put("a", "1");
 await kv.put("b", "2");

@@ -2,11 +2,11 @@
 // What a program does with a bucket through the older JavaScript client.
 import assert from "node:assert/strict";
 import { connect, millis } from "nats";
-import { list, options, reconnects, restart } from "./program.js";
+import { list, options, reconnects, restart, timeout } from "./program.js";
 
 const nc = await connect(options);
 const reconnected = reconnects(nc);
-const kv = await nc.jetstream().views.kv("B", { history: 3, ttl: millis(3_600_000_000_000) });
+const kv = await nc.jetstream({ timeout }).views.kv("B", { history: 3, ttl: millis(3_600_000_000_000), timeout });
 
 await kv.put("a", "1");
 await kv.put("b", "2");

@@ -8,8 +8,11 @@ const lines = createInterface({ input: process.stdin });
 lines.on("close", () => process.exit(1)); // the test has ended
 const answers = lines[Symbol.asyncIterator]();
 
+/** The timeout of every request, in milliseconds. */
+export const timeout = 60_000;
+
 /** Options for connect. */
-export const options = { servers: process.argv[2], maxReconnectAttempts: -1, reconnectTimeWait: 20 };
+export const options = { servers: process.argv[2], maxReconnectAttempts: -1, reconnectTimeWait: 20, timeout };
 
 /**
  * Returns a function that waits for the next reconnect.

@@ -7,6 +7,8 @@ import sys
 import nats
 from nats.js.errors import KeyWrongLastSequenceError
 
+PATIENCE = 60  # the timeout of every request, in seconds
+
 
 def ask(request: str) -> None:
     print(request, flush=True)
@@ -23,16 +25,21 @@ async def main(url: str) -> None:
         """The server is away."""
 
     nc = await nats.connect(
-        url, max_reconnect_attempts=-1, reconnect_time_wait=0.02, reconnected_cb=on_reconnect, error_cb=ignore
+        url,
+        connect_timeout=PATIENCE,
+        max_reconnect_attempts=-1,
+        reconnect_time_wait=0.02,
+        reconnected_cb=on_reconnect,
+        error_cb=ignore,
     )
-    kv = await nc.jetstream().create_key_value(bucket="B", history=3)
+    kv = await nc.jetstream(timeout=PATIENCE).create_key_value(bucket="B", history=3)
     for key, value in ("a", b"1"), ("b", b"2"), ("a", b"3"):
         await kv.put(key, value)
 
     watcher = await kv.watchall()
 
     async def expect(want: str) -> None:
-        e = await watcher.updates(timeout=30)
+        e = await watcher.updates(timeout=PATIENCE)
         got = f"{e.operation or 'PUT'} {e.key}={e.value.decode()}" if e else "end of the initial entries"
         assert got == want, f"{got}, not {want}"
 

@@ -4,9 +4,17 @@ prints "restart", and answers with a line."""
 import asyncio
 import sys
 
-from nats.client import connect
+from nats.client import Client, connect
 from nats.jetstream import new
 from nats.key_value import KeyValueConfig, create_key_value
+
+PATIENCE = 60  # the timeout of every request, in seconds
+
+
+def make_patient(client: Client) -> None:
+    """Buckets have no option for the timeout of their requests."""
+    request = client.request
+    client.request = lambda *args, **options: request(*args, **{**options, "timeout": PATIENCE})
 
 
 def ask(request: str) -> None:
@@ -15,7 +23,8 @@ def ask(request: str) -> None:
 
 
 async def main(url: str) -> None:
-    client = await connect(url, reconnect_max_attempts=0, reconnect_time_wait=0.02)
+    client = await connect(url, timeout=PATIENCE, reconnect_max_attempts=0, reconnect_time_wait=0.02)
+    make_patient(client)
     reconnected = asyncio.Event()
     client.add_reconnected_callback(reconnected.set)
     kv = await create_key_value(new(client), KeyValueConfig(bucket="B", history=3))
