@@ -96,6 +96,7 @@ func (u *user) newest(key string) kv.Entry {
 }
 
 func TestForms(t *testing.T) {
+	t.Parallel()
 	browser := openBrowser(t)
 
 	t.Run("new bucket", func(t *testing.T) {
@@ -301,6 +302,7 @@ func TestForms(t *testing.T) {
 		u.until(`want => [...document.querySelectorAll('.keys input:not([type=range])')].map(i => i.value).join() === want`, "tick,1")
 		u.click("Show")
 		u.shows("as it was at revision 1")
+		u.shows("No key matches.") // the listing adds its time to the banner, which moves the link
 		u.do(chromedp.Click(chromedp.CSS("a[data-id=revert]")))
 		u.hasFocus("section[aria-label=Revert]")
 	})
