@@ -23,6 +23,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/kvhttp"
 	"github.com/revkv/kv/kvjson"
 	"github.com/revkv/kv/natskv"
@@ -30,7 +31,7 @@ import (
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 
-var followerRuns = flag.Int("follower.runs", 10, "random runs of TestFollowersAreExact")
+var followerRuns = flag.Int("follower.runs", testsize.Pick(3, 10), "random runs of TestFollowersAreExact")
 
 // Every follower converges on the bucket's state: a watcher, a copy in the program, a reader in
 // another process, a browser that reconnects, a durable consumer, and a replica. In between, keys

@@ -25,6 +25,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv/internal/proxy"
+	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/natskv/lease"
 )
 
@@ -123,9 +124,7 @@ func awaitLeader(t *testing.T, js jetstream.JetStream, nodes []*clusterNode) (le
 
 // Ten scripts and two services share a lock. Each logs when it enters and leaves, with its token.
 func TestLockOnACluster(t *testing.T) {
-	if testing.Short() {
-		t.Skip("elections take seconds")
-	}
+	testsize.SkipIfShort(t, "elections take seconds")
 	const ttl = 2 * time.Minute // an election on a busy machine must not cost a lease
 	l := newLockTest(t)
 	nodes := startCluster(t)

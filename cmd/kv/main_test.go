@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"flag"
 	"fmt"
 	"os"
 	"os/exec"
@@ -20,6 +21,7 @@ import (
 
 // TestMain makes this program and some helpers available to scripts.
 func TestMain(m *testing.M) {
+	_ = flag.Set("test.parallel", "16") // the tests mostly wait for renewals and timeouts
 	testscript.Main(m, map[string]func(){
 		"kv":     main,
 		"owner":  ownerMain,
@@ -33,6 +35,7 @@ func TestMain(m *testing.M) {
 
 // TestScript runs a script for each command, and some others.
 func TestScript(t *testing.T) {
+	t.Parallel()
 	testscript.Run(t, testscript.Params{
 		Dir:                 "testdata/script",
 		RequireUniqueNames:  true,

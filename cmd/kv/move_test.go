@@ -14,6 +14,7 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
+	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/natskv"
 )
 
@@ -49,6 +50,8 @@ func TestMoveInAndOut(t *testing.T) {
 }
 
 func TestMovePreservesOrReportsStream(t *testing.T) {
+	testsize.SkipIfShort(t, "runs hundreds of commands, one after the other")
+	t.Parallel()
 	first, second := newServer(t), newServer(t)
 	for name, row := range streamRows {
 		t.Run(name, func(t *testing.T) {

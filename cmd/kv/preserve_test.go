@@ -22,6 +22,7 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
+	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/natskv"
 )
 
@@ -336,6 +337,8 @@ func checkEdits(t *testing.T, p *place, bucket string) {
 }
 
 func TestConfigIsPreservedOrReported(t *testing.T) {
+	testsize.SkipIfShort(t, "runs hundreds of commands, one after the other")
+	t.Parallel()
 	server := newServer(t)
 	for name, row := range configRows {
 		t.Run(name, func(t *testing.T) {
@@ -378,6 +381,8 @@ func TestConfigIsPreservedOrReported(t *testing.T) {
 }
 
 func TestStreamIsPreservedOrReported(t *testing.T) {
+	testsize.SkipIfShort(t, "runs hundreds of commands, one after the other")
+	t.Parallel()
 	first, second := newServer(t), newServer(t)
 	for name, row := range streamRows {
 		t.Run(name, func(t *testing.T) {

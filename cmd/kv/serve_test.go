@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv/cmd/kv/internal/ui"
+	"github.com/revkv/kv/internal/testsize"
 )
 
 // serve runs "kv serve" until the test ends or stop is called, and returns its address.
@@ -112,10 +113,9 @@ func TestServeLoopbackOnly(t *testing.T) {
 // The original command line of NATS works with "kv serve". These are the commands of the article in
 // testdata/script/article.txtar, with a part of what each shows. The first run builds the program.
 func TestServeNATSCommandLine(t *testing.T) {
+	t.Parallel()
 	const module, patience = "github.com/nats-io/natscli/nats@v0.5.1", 4 * time.Minute
-	if testing.Short() {
-		t.Skip("builds the command line of NATS")
-	}
+	testsize.SkipUnlessFull(t)
 	bin := t.TempDir()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()

@@ -65,6 +65,7 @@ func TestServerExport(t *testing.T) {
 
 // While a program has the directory open, the message names a way that works.
 func TestLockedRecommendsServer(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "buckets")
 	url, _ := serve(t, dir)
 	r := runIn(t, dir, "", "add", "B")

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/natskv"
 	"github.com/revkv/kv/natskv/explore"
 	"github.com/revkv/kv/natskv/lease"
@@ -72,6 +73,7 @@ func overwrite(ctx context.Context, b jetstream.KeyValue, token uint64, text str
 // Two nodes write a report before and after their work, and do not notice when they lose the lease. The
 // fence has to protect the report. Without it the test fails, but only if the work outlasts the TTL.
 func TestFencedKeyWithFaults(t *testing.T) {
+	testsize.SkipIfShort(t, "tries every fault at every call")
 	const ttl = 10 * time.Second
 	options := explore.Options{Bucket: jetstream.KeyValueConfig{History: 10}, Pause: 2 * ttl, Limit: time.Hour}
 	for _, test := range []struct {

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/natskv"
 	"github.com/revkv/kv/natskv/explore"
 	"github.com/revkv/kv/natskv/faults"
@@ -327,6 +328,7 @@ func TestFailedReleaseDoesNotFailLead(t *testing.T) {
 // No fault may make a call fail, let two candidates overlap, or leave the key behind. A pause of two
 // TTLs costs the lease; every other fault must not.
 func TestEveryFaultAtEveryCall(t *testing.T) {
+	testsize.SkipIfShort(t, "tries every fault at every call")
 	const ttl = 15 * time.Second
 	for name, options := range map[string]explore.Options{
 		"short pauses":    {Pause: time.Second},

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/natskv"
 	"github.com/revkv/kv/natskv/natskvtest"
 )
@@ -91,7 +92,7 @@ func takeTickets(t *testing.T, instances []*kv.Bucket, pause func()) {
 
 // Transactions of several instances stay serializable and are applied once, while links fail.
 func TestInstancesWithFailingLinks(t *testing.T) {
-	for seed := range uint64(2) {
+	for seed := range testsize.Pick[uint64](1, 2) {
 		synctest.Test(t, func(t *testing.T) {
 			server := kv.New()
 			var instances []*kv.Bucket

@@ -15,9 +15,11 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv/internal/testsize"
 )
 
-var consumerRuns = flag.Int("consumer-runs", 100, "how many random runs TestRandomConsumers makes")
+var consumerRuns = flag.Int("consumer-runs", testsize.Pick(24, 100), "how many random runs TestRandomConsumers makes")
 
 // TestRandomConsumers plays random scenarios on natskv and on a server. After each step it compares
 // the messages that clients have received, the advisories, the republished changes and the info of

@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/natskv"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
@@ -60,6 +61,7 @@ func onDisk(t *testing.T, f func(t *testing.T, js jetstream.JetStream, disk *cra
 
 // An idle connection does not keep the buffers of its largest message.
 func TestLoadOfIdleClients(t *testing.T) {
+	testsize.SkipIfShort(t, "measures the cost of a large load")
 	const clients, size = 40, 1_000_000
 	heap := func() int64 {
 		var m runtime.MemStats
@@ -123,6 +125,7 @@ func TestLoadOfMessageIDs(t *testing.T) {
 
 // A durable consumer is stored with a few others, however many there are.
 func TestLoadOfDurableConsumers(t *testing.T) {
+	testsize.SkipIfShort(t, "measures the cost of a large load")
 	const consumers = 200
 	disk := onDisk(t, func(t *testing.T, js jetstream.JetStream, _ *crashfs.FS) {
 		for i := range consumers {
@@ -164,7 +167,7 @@ func TestLoadOfWatchers(t *testing.T) {
 	})
 }
 
-var loadWatchers = flag.Int("load.watchers", 300, "how many watchers TestLoadOfWatchers opens")
+var loadWatchers = flag.Int("load.watchers", testsize.Pick(100, 300), "how many watchers TestLoadOfWatchers opens")
 
 // A Get does not wait for a request that reads all keys, although that was sent first by the same
 // connection. A stalled disk keeps that request in progress.
@@ -212,6 +215,7 @@ func testGetOvertakes(t *testing.T, subject, body string) {
 // Nothing can stall the requests of a server, or STREAM.INFO, which never reads the disk. So this
 // test shows only that their responses are not bound to the order of the requests.
 func TestLargeRequestsCanBeOvertaken(t *testing.T) {
+	testsize.SkipIfShort(t, "writes thousands of values")
 	onSites(t, func(t *testing.T, _ int, js jetstream.JetStream, _ jetstream.KeyValue) {
 		nc := js.Conn()
 		for i := range 10_000 {

@@ -13,13 +13,14 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/internal/proof"
+	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/kvtest"
 	"github.com/revkv/kv/natskv"
 	"github.com/revkv/kv/natskv/natsplace"
 )
 
 var (
-	runs = flag.Int("runs", 50, "how many random runs TestRandom makes")
+	runs = flag.Int("runs", testsize.Pick(16, 50), "how many random runs TestRandom makes")
 	seed = flag.Uint64("seed", 0, "the seed of the first random run")
 )
 

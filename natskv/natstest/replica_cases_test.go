@@ -271,6 +271,7 @@ func TestReplicaRejectsBadInput(t *testing.T) {
 
 // TestReplicaExpires plays random writes with TTLs and without, and interrupts the replica. Then both end with the same revisions.
 func TestReplicaExpires(t *testing.T) {
+	t.Parallel()
 	for i := range uint64(4) {
 		seed := *seed + i
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

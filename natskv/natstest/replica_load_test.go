@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/natskv"
 )
 
@@ -85,6 +86,7 @@ var loadRuns = []struct {
 }
 
 func TestReplicaKeepsUpWithinItsBudget(t *testing.T) {
+	testsize.SkipIfShort(t, "measures the cost of a large load")
 	for _, l := range loadRuns {
 		t.Run(l.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

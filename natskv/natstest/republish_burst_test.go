@@ -41,6 +41,7 @@ func TestRepublishBurst(t *testing.T) {
 
 // Nats-Last-Sequence is the previous revision of the key only while the bucket holds it.
 func TestRepublishLastSequence(t *testing.T) {
+	t.Parallel()
 	for _, markerTTL := range []time.Duration{0, time.Second} {
 		t.Run(fmt.Sprint("LimitMarkerTTL=", markerTTL), func(t *testing.T) { // a server expires by the real clock
 			t.Parallel()

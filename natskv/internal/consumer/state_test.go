@@ -14,12 +14,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/natskv"
 	"github.com/revkv/kv/natskv/internal/consumer"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 
-var consumerRuns = flag.Int("consumers", 4, "how often TestConsumersMissNothing tries each kind of consumer")
+var consumerRuns = flag.Int("consumers", testsize.Pick(1, 4), "how often TestConsumersMissNothing tries each kind of consumer")
 
 // Whatever happens to the process and the machine, a durable consumer delivers each entry that the bucket has in the end.
 // A power cut can take entries that were delivered, and others then have their revisions.

@@ -19,11 +19,12 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/natskv"
 )
 
 var (
-	runs = flag.Int("runs", 10, "how many random runs TestRandomWatchers makes")
+	runs = flag.Int("runs", testsize.Pick(4, 10), "how many random runs TestRandomWatchers makes")
 	seed = flag.Uint64("seed", 0, "the seed of the first random run")
 )
 
@@ -31,7 +32,11 @@ var (
 // what its bucket had at one moment, one nil entry, and all later writes in order. One that lags may
 // skip superseded revisions.
 func TestRandomWatchers(t *testing.T) {
-	for i := range *runs {
+	count := *runs
+	if testing.Short() {
+		count = min(count, testsize.Pick(3, 10))
+	}
+	for i := range count {
 		t.Run(fmt.Sprint(*seed+uint64(i)), func(t *testing.T) {
 			inBubbles(t, func(t *testing.T, db *kv.DB) { watchAtRandom(t, db, *seed+uint64(i)) })
 		})
