@@ -1,6 +1,6 @@
 // Package proxy relays connections, and can delay, hold or lose their traffic. A [Link] does so for
-// a TCP port, and a [Relay] for connections within the process. Only tests and their programs import
-// this package.
+// a TCP port, and a [Relay] for connections within the process. Only tests and their programs
+// import this package.
 package proxy
 
 import (

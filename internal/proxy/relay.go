@@ -26,8 +26,8 @@ const (
 	maxPipeChunks = 1 << 14
 )
 
-// A Relay copies the traffic of connections. Like TCP, it never delivers traffic that follows a lost
-// part. The zero value is ready for use, and its methods are safe for concurrent use.
+// A Relay copies the traffic of connections. Like TCP, it never delivers traffic that follows a
+// lost part. The zero value is ready for use, and its methods are safe for concurrent use.
 type Relay struct {
 	// EditRequests and EditResponses, if not nil, replace each chunk of traffic before its delivery.
 	// Set them before the first connection.

@@ -16,8 +16,8 @@ import (
 	"github.com/revkv/kv/natskv/internal/natsgo"
 )
 
-// putAndGet requires that a replica shows a write when that has returned. It needs a bubble, because
-// a write waits only five seconds for the copy, which a busy machine can exceed.
+// putAndGet requires that a replica shows a write when that has returned. It needs a bubble,
+// because a write waits only five seconds for the copy, which a busy machine can exceed.
 func putAndGet(t *testing.T, r *natskv.Replica, key, value string) {
 	t.Helper()
 	require.True(t, natsgo.InBubble())

@@ -75,8 +75,8 @@ func start(t testing.TB, dir string) *server.Server {
 	return s
 }
 
-// catchUpWithServers advances the clock of a bubble, which begins in the year 2000, to the clock that
-// all servers share.
+// catchUpWithServers advances the clock of a bubble, which begins in the year 2000, to the clock
+// that all servers share.
 func catchUpWithServers() { time.Sleep(time.Until(time.Unix(0, ats.AccessTime()))) }
 
 // removeAfterTest removes the directory of a server, and retries. Shutdown waits only 100 ms for the

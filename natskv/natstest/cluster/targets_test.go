@@ -19,8 +19,8 @@ var (
 	noises    = []noise{steadyPuts, hammer, plainPuts, plainHammer}
 )
 
-// TestTargets requires the targets in a bubble. Only the links take time there, so the figures count
-// round trips, and do not depend on the speed of the machine.
+// TestTargets requires the targets in a bubble. Only the links take time there, so the figures
+// count round trips, and do not depend on the speed of the machine.
 func TestTargets(t *testing.T) {
 	const roundTrip = 2 * loadLatency
 	const quickDuration = 300 * roundTrip // exceeds every limit of a wait but that of ten seconds

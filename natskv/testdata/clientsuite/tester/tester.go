@@ -72,8 +72,8 @@ func (i *Instance) InProcessConn() (net.Conn, error) {
 }
 
 // A slowConn takes time to receive much data. Otherwise a listing in a bubble would end before the
-// purge with which a test interrupts it. The first bytes take no time, because another test waits for
-// a response in a busy loop, which stops the clock.
+// purge with which a test interrupts it. The first bytes take no time, because another test waits
+// for a response in a busy loop, which stops the clock.
 type slowConn struct {
 	net.Conn
 	received int
