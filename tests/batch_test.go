@@ -19,6 +19,7 @@ import (
 // Submitted writes are applied in order, in memory and on a disk, and conditions see the writes
 // before.
 func TestSubmitInOrder(t *testing.T) {
+	t.Parallel()
 	onDisk, err := kv.Open("db", kv.FileSystem(crashfs.New()))
 	require.NoError(t, err)
 	defer onDisk.Close()

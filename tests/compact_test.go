@@ -76,6 +76,7 @@ func TestCompactLeavesNoValue(t *testing.T) {
 
 // The disk is so slow that the writers always leave work for background compaction.
 func TestCompactUnderContinuousWrites(t *testing.T) {
+	t.Parallel()
 	for name, policy := range map[string]kv.OpenOption{"always": kv.SyncAlways(), "never": kv.SyncNever()} {
 		t.Run(name, func(t *testing.T) {
 			disk := crashfs.New()

@@ -139,6 +139,7 @@ func keysWithValue(t *testing.T, b *kv.Bucket) (keys []string) {
 
 // Wherever the bucket is opened next, no position hides a removal.
 func TestPositionsDuringErasures(t *testing.T) {
+	t.Parallel()
 	for seed := range testsize.Pick[uint64](1, 4) {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, rng, disk := t.Context(), rand.New(rand.NewPCG(seed, 1)), crashfs.New()
@@ -248,6 +249,7 @@ func TestStateAfterErasures(t *testing.T) {
 
 // One call leaves the exact state, however many batches it takes, and makes few fsyncs.
 func TestStateAfterLargeErasure(t *testing.T) {
+	t.Parallel()
 	const keys, maxSyncs = 12_000, 16
 	ctx, disk := t.Context(), crashfs.New()
 	_, b := openErasing(t, disk, kv.SyncNever())

@@ -15,6 +15,7 @@ import (
 // Readers merge new keys into the B-tree, in place if no other reader holds it. Each listing must
 // still be a snapshot: the writer replaces one key at a time, so every state has the same size.
 func TestConcurrentListingsAreSnapshots(t *testing.T) {
+	t.Parallel()
 	const keys, moves, readers = 400, 3000, 3
 	ctx := t.Context()
 	b, err := kv.New().CreateBucket(ctx, kv.Config{Bucket: "B"})

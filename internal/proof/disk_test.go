@@ -41,8 +41,8 @@ var syncPolicies = map[string]syncPolicy{
 	"mapped compressed": {option: kv.SyncEvery(syncInterval), weak: true, every: syncInterval, mapped: true, compress: true},
 }
 
-// testedPolicies are those that the tests run with. Quick runs have a strong and a weak one.
-var testedPolicies = testsize.Only(syncPolicies, "always", "mapped compressed")
+// testedPolicies are those that the tests run with. Quick runs have only the default.
+var testedPolicies = testsize.Only(syncPolicies, "always")
 
 // bubbleStart is the time at which every testing/synctest bubble begins.
 var bubbleStart = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)

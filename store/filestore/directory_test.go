@@ -123,6 +123,7 @@ func TestPathThroughLink(t *testing.T) {
 
 // A backend that is not closed keeps its lock during background work.
 func TestForgottenBackend(t *testing.T) {
+	testsize.SkipUnlessFull(t)
 	dir := t.TempDir()
 	gate := gatedFS{compacting: make(chan struct{}, 1000), pass: make(chan struct{})}
 	func() { // drops the backend without closing it

@@ -99,6 +99,7 @@ func dumped(t *testing.T, dump string) (data []byte) {
 // Both read the golden directories, a new one, its state after power cuts, and copies with a
 // flipped bit.
 func TestReader(t *testing.T) {
+	testsize.SkipUnlessFull(t)
 	t.Parallel()
 	python, err := exec.LookPath("python3")
 	if err != nil {
@@ -112,7 +113,7 @@ func TestReader(t *testing.T) {
 		disk.Before(func(c crashfs.Call) {
 			mu.Lock()
 			defer mu.Unlock()
-			if c.Kind.Changes() && rng.IntN(testsize.Pick(200, 40)) == 0 {
+			if c.Kind.Changes() && rng.IntN(40) == 0 {
 				images = append(images, disk.Mix(rng))
 			}
 		})

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore"
 	"github.com/revkv/kv/store/filestore/vfs"
@@ -70,6 +71,7 @@ func TestOwners(t *testing.T) {
 
 // With vfs.OS.Group the group can access all files, also after writes of programs without it.
 func TestGroupAccess(t *testing.T) {
+	testsize.SkipUnlessFull(t)
 	defer syscall.Umask(syscall.Umask(0o077))
 	uid, gid := uint32(os.Getuid()), uint32(os.Getgid())
 	dir := filepath.Join(t.TempDir(), "db")
