@@ -227,9 +227,7 @@ func TestOversizedWritesAreNotCopied(t *testing.T) {
 // The write that makes a transaction too large is not copied, and nothing is committed even if the
 // function ignores its error. Values that were replaced do not count.
 func TestTransactionTooLarge(t *testing.T) {
-	if testing.Short() {
-		t.Skip("allocates a gigabyte")
-	}
+	testsize.SkipIfShort(t, "allocates a gigabyte")
 	const size = 16 << 20
 	huge := make([]byte, kv.MaxValueLength-size+1)
 	b := apitest.NewBucket(t, kv.New(), kv.Config{})

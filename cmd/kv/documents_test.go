@@ -19,7 +19,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv/cmd/kv/internal/ui"
-	"github.com/revkv/kv/internal/testsize"
 )
 
 // These tests run the kv commands of all documents. TestSessions runs the console blocks. Every
@@ -169,7 +168,6 @@ func TestDocumentedNamesExist(t *testing.T) {
 }
 
 func TestDocumentedCommands(t *testing.T) {
-	testsize.SkipIfShort(t, "starts a process for each command")
 	t.Parallel()
 	if _, err := exec.LookPath("bash"); err != nil || runtime.GOOS == "windows" {
 		t.Skip("the commands need bash on Unix")

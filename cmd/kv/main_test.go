@@ -6,10 +6,8 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path"
 	"regexp"
 	"runtime"
-	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -19,7 +17,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv/cmd/kv/internal/ui"
-	"github.com/revkv/kv/internal/testsize"
 )
 
 // TestMain makes this program and some helpers available to scripts.
@@ -36,9 +33,6 @@ func TestMain(m *testing.M) {
 	})
 }
 
-// concurrentScripts are the scripts that also run with -short, for the race detector.
-var concurrentScripts = []string{"beside", "lock", "promote", "serve", "ui", "watch"}
-
 // TestScript runs a script for each command, and some others.
 func TestScript(t *testing.T) {
 	t.Parallel()
@@ -47,9 +41,6 @@ func TestScript(t *testing.T) {
 		RequireUniqueNames:  true,
 		RequireExplicitExec: false,
 		Setup: func(env *testscript.Env) error {
-			if script := env.T().(testing.TB); !slices.Contains(concurrentScripts, path.Base(script.Name())) {
-				testsize.SkipIfShort(script, "starts a process for each command")
-			}
 			env.Setenv("KV_DIR", env.WorkDir+"/buckets")
 			env.Setenv("TZ", "America/New_York")
 			env.Setenv("GORACE", "atexit_sleep_ms=0") // with the race detector each process would take a second longer

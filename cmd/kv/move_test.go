@@ -14,7 +14,6 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
-	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/natskv"
 )
 
@@ -50,7 +49,6 @@ func TestMoveInAndOut(t *testing.T) {
 }
 
 func TestMovePreservesOrReportsStream(t *testing.T) {
-	testsize.SkipIfShort(t, "runs hundreds of commands, one after the other")
 	t.Parallel()
 	first, second := newServer(t), newServer(t)
 	for name, row := range streamRows {

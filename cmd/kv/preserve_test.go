@@ -22,7 +22,6 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
-	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/natskv"
 )
 
@@ -337,7 +336,6 @@ func checkEdits(t *testing.T, p *place, bucket string) {
 }
 
 func TestConfigIsPreservedOrReported(t *testing.T) {
-	testsize.SkipIfShort(t, "runs hundreds of commands, one after the other")
 	t.Parallel()
 	server := newServer(t)
 	for name, row := range configRows {
@@ -381,7 +379,6 @@ func TestConfigIsPreservedOrReported(t *testing.T) {
 }
 
 func TestStreamIsPreservedOrReported(t *testing.T) {
-	testsize.SkipIfShort(t, "runs hundreds of commands, one after the other")
 	t.Parallel()
 	first, second := newServer(t), newServer(t)
 	for name, row := range streamRows {

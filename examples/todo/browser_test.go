@@ -12,8 +12,6 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 	"github.com/stretchr/testify/require"
-
-	"github.com/revkv/kv/internal/testsize"
 )
 
 // A server runs the program. Its directory and its address survive a restart.
@@ -115,7 +113,6 @@ var (
 )
 
 func TestBrowser(t *testing.T) {
-	testsize.SkipIfShort(t, "starts a browser")
 	s := &server{dir: t.TempDir(), addr: "localhost:0"}
 	s.start(t)
 	browser := openBrowser(t)

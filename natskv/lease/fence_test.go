@@ -73,7 +73,9 @@ func overwrite(ctx context.Context, b jetstream.KeyValue, token uint64, text str
 // Two nodes write a report before and after their work, and do not notice when they lose the lease. The
 // fence has to protect the report. Without it the test fails, but only if the work outlasts the TTL.
 func TestFencedKeyWithFaults(t *testing.T) {
-	testsize.SkipIfShort(t, "tries every fault at every call")
+	if testing.Short() {
+		testsize.SkipUnlessFull(t)
+	}
 	const ttl = 10 * time.Second
 	options := explore.Options{Bucket: jetstream.KeyValueConfig{History: 10}, Pause: 2 * ttl, Limit: time.Hour}
 	for _, test := range []struct {

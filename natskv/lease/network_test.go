@@ -328,7 +328,9 @@ func TestFailedReleaseDoesNotFailLead(t *testing.T) {
 // No fault may make a call fail, let two candidates overlap, or leave the key behind. A pause of two
 // TTLs costs the lease; every other fault must not.
 func TestEveryFaultAtEveryCall(t *testing.T) {
-	testsize.SkipIfShort(t, "tries every fault at every call")
+	if testing.Short() {
+		testsize.SkipUnlessFull(t)
+	}
 	const ttl = 15 * time.Second
 	for name, options := range map[string]explore.Options{
 		"short pauses":    {Pause: time.Second},

@@ -17,7 +17,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/natskv"
 )
 
@@ -263,7 +262,6 @@ func TestBackupOfMirror(t *testing.T) {
 // TestBackupsOverConnections moves buckets with the requests of "nats backup stream" and "nats backup restore stream": from a server to
 // natskv, and to another server.
 func TestBackupsOverConnections(t *testing.T) {
-	testsize.SkipIfShort(t, "transfers megabytes")
 	t.Parallel()
 	server, another, db := connect(t).Conn(), connect(t).Conn(), kv.New()
 	ours := dial(t)(natskv.Connect(db))

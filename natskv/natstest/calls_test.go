@@ -10,15 +10,12 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
-
-	"github.com/revkv/kv/internal/testsize"
 )
 
 // TestCalls compares the results of calls to natskv and to a server. The specification is about the
 // rules of buckets. This is about the interface of the client: errors with their texts and codes,
 // all fields of entries and statuses, and the nil entry of watchers.
 func TestCalls(t *testing.T) {
-	testsize.SkipIfShort(t, "compares many sequential calls")
 	for name, calls := range calls {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

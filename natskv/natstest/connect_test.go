@@ -11,7 +11,6 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/natskv"
 )
 
@@ -77,7 +76,6 @@ func BenchmarkConnect(b *testing.B) {
 // TestDay waits for a key with a TTL of a day in a bubble, with a watcher that is told. With -v it
 // shows how long that takes.
 func TestDay(t *testing.T) {
-	testsize.SkipIfShort(t, "simulates a day")
 	for name, open := range map[string]func(testing.TB) *nats.Conn{
 		"natskv": func(t testing.TB) *nats.Conn { return dial(t)(natskv.Connect(kv.New())) },
 		"server": func(t testing.TB) *nats.Conn {

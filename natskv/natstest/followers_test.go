@@ -100,9 +100,6 @@ func TestFollowersOverADistantLink(t *testing.T) {
 	for name, startServer := range servers {
 		for _, hot := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s,hot=%v", name, hot), func(t *testing.T) {
-				if hot {
-					testsize.SkipIfShort(t, "writes thousands of values")
-				}
 				synctest.Test(t, func(t *testing.T) {
 					s := startServer(t)
 					nc, err := nats.Connect("", nats.InProcessServer(s))

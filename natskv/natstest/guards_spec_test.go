@@ -10,7 +10,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/kvtest"
 )
 
@@ -38,7 +37,6 @@ func playedOnCluster(t *testing.T, s kvtest.Script, server func(testing.TB) jets
 
 // OpenCluster on our server has the results of the specification, or else those on nats-server.
 func TestSpecOfClusterOnOurServer(t *testing.T) {
-	testsize.SkipIfShort(t, "compares many sequential calls")
 	differences := map[string]bool{ // docs/testing.md lists them
 		"limit/markers":   true, // a marker always fits
 		"expiry/deadline": true, // a message omits a TTL that the bucket's TTL cuts short

@@ -15,8 +15,6 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-
-	"github.com/revkv/kv/internal/testsize"
 )
 
 // This file compares what natskv.OpenCluster relies on between our server and nats-server.
@@ -126,7 +124,6 @@ func (p *publisher) tail(from uint64) (lines []string) {
 
 // Each commit has the answer of a server, and leaves the same messages.
 func TestGuardedCommits(t *testing.T) {
-	testsize.SkipIfShort(t, "compares many sequential calls")
 	for _, history := range []uint8{1, 5} {
 		inServerBubble(t, func(t *testing.T) {
 			theirs, ours := connect(t), overConnection(t)

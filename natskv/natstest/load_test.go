@@ -61,7 +61,6 @@ func onDisk(t *testing.T, f func(t *testing.T, js jetstream.JetStream, disk *cra
 
 // An idle connection does not keep the buffers of its largest message.
 func TestLoadOfIdleClients(t *testing.T) {
-	testsize.SkipIfShort(t, "measures the cost of a large load")
 	const clients, size = 40, 1_000_000
 	heap := func() int64 {
 		var m runtime.MemStats
@@ -125,7 +124,6 @@ func TestLoadOfMessageIDs(t *testing.T) {
 
 // A durable consumer is stored with a few others, however many there are.
 func TestLoadOfDurableConsumers(t *testing.T) {
-	testsize.SkipIfShort(t, "measures the cost of a large load")
 	const consumers = 200
 	disk := onDisk(t, func(t *testing.T, js jetstream.JetStream, _ *crashfs.FS) {
 		for i := range consumers {
@@ -215,7 +213,6 @@ func testGetOvertakes(t *testing.T, subject, body string) {
 // Nothing can stall the requests of a server, or STREAM.INFO, which never reads the disk. So this
 // test shows only that their responses are not bound to the order of the requests.
 func TestLargeRequestsCanBeOvertaken(t *testing.T) {
-	testsize.SkipIfShort(t, "writes thousands of values")
 	onSites(t, func(t *testing.T, _ int, js jetstream.JetStream, _ jetstream.KeyValue) {
 		nc := js.Conn()
 		for i := range 10_000 {

@@ -13,7 +13,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/natskv"
 )
 
@@ -86,7 +85,6 @@ var loadRuns = []struct {
 }
 
 func TestReplicaKeepsUpWithinItsBudget(t *testing.T) {
-	testsize.SkipIfShort(t, "measures the cost of a large load")
 	for _, l := range loadRuns {
 		t.Run(l.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -20,11 +20,6 @@ func TestMain(m *testing.M) {
 	loopback.Main()
 	_ = flag.Set("test.parallel", "100")
 	ats.Register()
-	flag.Parse()
-	if testing.Short() {
-		*runs /= 4
-		*consumerRuns /= 4
-	}
 	m.Run()
 }
 

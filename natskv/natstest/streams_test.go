@@ -10,7 +10,6 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/stretchr/testify/require"
 
-	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/natskv/explore"
 	"github.com/revkv/kv/natskv/natskvtest"
 )
@@ -68,7 +67,6 @@ func TestKitsTakeStreamsOfAServer(t *testing.T) {
 
 // The program publishes again if a response of its bucket is lost.
 func TestExploreWithStreams(t *testing.T) {
-	testsize.SkipIfShort(t, "starts a server for each fault")
 	options := explore.Options{Streams: func(t *explore.T) jetstream.JetStream { return embeddedServer(t) }}
 	options.Limit = time.Hour
 	story := explore.Story(t, options, func(t *explore.T) {

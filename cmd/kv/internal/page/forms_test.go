@@ -14,7 +14,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/internal/testsize"
 )
 
 // A user operates the page with real mouse and key events. Another program writes to the bucket
@@ -97,7 +96,6 @@ func (u *user) newest(key string) kv.Entry {
 }
 
 func TestForms(t *testing.T) {
-	testsize.SkipIfShort(t, "waits for a redraw in every click")
 	t.Parallel()
 	browser := openBrowser(t)
 
