@@ -106,7 +106,7 @@ func TestHeapAfterPeak(t *testing.T) {
 			return c
 		},
 	}
-	for title, peak := range testsize.Only(peaks, "delivered removals", "unread watcher", "erased prefix") {
+	for title, peak := range testsize.Only(peaks, "unread watcher", "erased prefix") {
 		t.Run(title, func(t *testing.T) {
 			db := kv.New()
 			defer db.Close()

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/store"
 )
 
@@ -163,6 +164,7 @@ func TestEndlessLines(t *testing.T) {
 }
 
 func TestValueLimit(t *testing.T) {
+	testsize.SkipUnlessFull(t)
 	for n, want := range map[int]error{
 		maxValue: nil, maxValue + 1: &LineError{Line: 2, Reason: "the value has 1048577 bytes, the maximum is 1048576"},
 	} {

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/kvtest"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
@@ -73,7 +74,7 @@ func queueWrites(t *testing.T, g *Generator, place kvtest.Place, disk *crashfs.F
 // If a write happens while a value is read from the disk, the read returns the state before or
 // after that write.
 func TestWriteDuringRead(t *testing.T) {
-	for i := range uint64(20) {
+	for i := range testsize.Pick[uint64](5, 20) {
 		synctest.Test(t, func(t *testing.T) {
 			disk := crashfs.New()
 			place := onDisk(t, disk)
