@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/onserver"
 )
 
 func TestValueLimitGetsHeadroom(t *testing.T) {
@@ -17,16 +18,16 @@ func TestValueLimitGetsHeadroom(t *testing.T) {
 		before, limit, want int32
 		recorded            string // in the metadata before
 	}{
-		"new":                       {limit: 100, want: 100 + headroom},
+		"new":                       {limit: 100, want: 100 + onserver.Headroom},
 		"largest":                   {limit: math.MaxInt32, want: math.MaxInt32},
-		"removed":                   {before: 100 + headroom, recorded: "100"},
-		"raised by the headroom":    {before: 100 + headroom, recorded: "100", limit: 100 + headroom, want: 100 + 2*headroom},
+		"removed":                   {before: 100 + onserver.Headroom, recorded: "100"},
+		"raised by the headroom":    {before: 100 + onserver.Headroom, recorded: "100", limit: 100 + onserver.Headroom, want: 100 + 2*onserver.Headroom},
 		"of a plain client":         {before: 100, limit: 100, want: 100},
-		"of a plain client, raised": {before: 100, limit: 200, want: 200 + headroom},
+		"of a plain client, raised": {before: 100, limit: 200, want: 200 + onserver.Headroom},
 	} {
 		s := newStream(kv.Config{Bucket: "B"}, 1)
 		s.MaxMsgSize = c.before
-		s.Metadata[maxValueKey] = c.recorded
+		s.Metadata[onserver.MaxValueKey] = c.recorded
 		configure(&s, kv.Config{Bucket: "B", History: 1, MaxValueSize: c.limit})
 		assert.Equal(t, c.want, s.MaxMsgSize, name)
 		cfg, err := configOf(&s)
@@ -55,7 +56,7 @@ func TestConfigureLeavesOtherSettings(t *testing.T) {
 	s.Placement = &jetstream.Placement{Cluster: "east"}
 	want := s
 	want.MaxMsgsPerSubject = 3
-	want.Metadata = map[string]string{deleteTTLKey: "1m0s"}
+	want.Metadata = map[string]string{onserver.DeleteTTLKey: "1m0s"}
 	configure(&s, cfg)
 	assert.Equal(t, want, s)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/onserver"
 	"github.com/revkv/kv/internal/seam"
 	"github.com/revkv/kv/natskv/internal/backup"
 	"github.com/revkv/kv/natskv/internal/broker"
@@ -140,7 +141,7 @@ func releaseAdvice(name string) string {
 // movedStream returns the stream for a bucket that moves in. The caller sets its Replicas.
 func movedStream(cfg kv.Config) (jetstream.StreamConfig, error) {
 	recorded := streamcfg.ServerConfig(&cfg)
-	if cfg.Metadata[maxValueKey] != "" || cfg.Metadata[deleteTTLKey] != "" {
+	if onserver.HasSettings(cfg.Metadata) {
 		// The bucket has been the stream of a cluster database, on a server of natskv or in a backup.
 		var err error
 		cfg, err = recordingConfig(recorded)

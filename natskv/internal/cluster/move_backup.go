@@ -18,10 +18,10 @@ import (
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/internal/jsonl"
 	"github.com/revkv/kv/internal/mvcc"
+	"github.com/revkv/kv/internal/onserver"
 	"github.com/revkv/kv/natskv/internal/archive"
 	"github.com/revkv/kv/natskv/internal/broker"
 	"github.com/revkv/kv/natskv/internal/message"
-	"github.com/revkv/kv/natskv/internal/replica"
 	"github.com/revkv/kv/natskv/internal/streamcfg"
 	"github.com/revkv/kv/store"
 )
@@ -211,7 +211,7 @@ func (c *conversion) newWriter() (backupWriter, error) {
 // message returns the message of a revision.
 func (c *conversion) message(r *store.Record) (*archive.Message, error) {
 	e := message.EntryOf(c.bucket, r)
-	delete(e.Headers, replica.DeadlineHeader) // a server of natskv has stored it, and r.Deadline applies
+	delete(e.Headers, onserver.DeadlineHeader) // a server of natskv has stored it, and r.Deadline applies
 	lines := message.AppendStoredLines(nil, &e)
 	m := &archive.Message{
 		Subject:  streamcfg.SubjectOf(c.bucket, r.Key),
@@ -257,7 +257,7 @@ func ownTTL(r *store.Record) time.Duration {
 	if r.Deadline == 0 || r.Deadline == mvcc.Exempt {
 		return 0
 	}
-	return message.ServerTTL(min(time.Duration(r.Deadline-r.Created), maxTTL))
+	return onserver.ServerTTL(time.Duration(r.Deadline - r.Created))
 }
 
 // appendExpiry appends the header lines that make the server expire a revision, and that tell
@@ -275,7 +275,7 @@ func (c *conversion) appendExpiry(lines []byte, r *store.Record) []byte {
 	}
 	lines = message.AppendLine(lines, message.TTLHeader, ttl.String())
 	if r.Deadline != r.Created+int64(ttl) {
-		return message.AppendLine(lines, replica.DeadlineHeader, strconv.FormatInt(r.Deadline, 10))
+		return message.AppendLine(lines, onserver.DeadlineHeader, strconv.FormatInt(r.Deadline, 10))
 	}
 	if r.Operation.Kind() == store.Purge { // whole seconds identify a limit marker: see package message
 		return message.AppendLine(lines, message.ReasonHeader, "MaxAge")

@@ -3,33 +3,15 @@ package replica
 import (
 	"maps"
 	"slices"
-	"strconv"
-	"strings"
-
-	"github.com/nats-io/nats.go"
-	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/onserver"
 )
 
 // This file interprets the headers with which owners write. Only the replicator of an owner uses it.
 
-const (
-	// DeadlineHeader has a deadline that Nats-TTL, in whole seconds, cannot express: in Unix
-	// nanoseconds or, after a "+", in nanoseconds after the message. With 0, the revision has no
-	// deadline of its own, whatever Nats-TTL says.
-	DeadlineHeader = "Revkv-Deadline"
-	// TurnHeader names the turn that a commit ends: see Owner.TurnEnded.
-	TurnHeader = "Revkv-Turn"
-)
-
-// protocolHeaders do not belong to an entry. A revert would otherwise send an old message ID again,
-// and be dropped as a duplicate.
-var protocolHeaders = [...]string{
-	jetstream.MsgIDHeader, jetstream.MsgRollup,
-	BatchIDHeader, BatchSequenceHeader, BatchCommitHeader,
-	DeadlineHeader, TurnHeader,
-}
+// TurnHeader names the turn that a commit ends: see Owner.TurnEnded.
+const TurnHeader = onserver.TurnHeader
 
 // protocol holds the effects of the headers of pending messages.
 type protocol struct {
@@ -43,7 +25,7 @@ type turnEnd struct {
 	name     string
 }
 
-// takeProtocolHeaders consumes the protocol headers of a message, and returns its DeadlineHeader
+// takeProtocolHeaders consumes the protocol headers of a message, and returns its exact deadline
 // if it has one.
 func (a *applier) takeProtocolHeaders(d *delivery) (deadline int64, ok bool) {
 	h := d.msg.Header
@@ -52,7 +34,7 @@ func (a *applier) takeProtocolHeaders(d *delivery) (deadline int64, ok bool) {
 		return 0, false
 	}
 	a.replicator.receipts.delivered(d.revision, h)
-	if h.Get(jetstream.MsgRollup) == jetstream.MsgRollupSubject && h.Get(operationHeader) != operationPurge {
+	if onserver.Header(h).RemovesHistory() && h.Get(operationHeader) != operationPurge {
 		if a.rollups == nil {
 			a.rollups = map[uint64]bool{}
 		}
@@ -61,24 +43,9 @@ func (a *applier) takeProtocolHeaders(d *delivery) (deadline int64, ok bool) {
 	if name := h.Get(TurnHeader); name != "" && a.served {
 		a.turns = append(a.turns, turnEnd{d.revision, name})
 	}
-	deadline, ok = deadlineOf(h, d.created)
-	for _, name := range protocolHeaders {
-		delete(h, name)
-	}
+	deadline, ok = onserver.Header(h).ExactDeadline(d.created)
+	onserver.Header(h).RemoveCommit()
 	return deadline, ok
-}
-
-// deadlineOf returns the DeadlineHeader of a message that was created at a time, if that is valid.
-func deadlineOf(h nats.Header, created int64) (deadline int64, ok bool) {
-	text := h.Get(DeadlineHeader)
-	if text == "" {
-		return 0, false
-	}
-	deadline, err := strconv.ParseInt(text, 10, 64)
-	if strings.HasPrefix(text, "+") {
-		deadline += created
-	}
-	return deadline, err == nil && deadline >= 0
 }
 
 // addRollups adds the revisions to a part that its rollups remove. Waiting for the next check could

@@ -1,0 +1,8 @@
+// Package onserver states how a bucket of package kv is stored on a NATS server, beyond what every
+// NATS client does. natskv and the command line both use it, so a bucket means the same to them.
+// It does not depend on a NATS client.
+//
+//	header.go  which headers belong to the protocol
+//	write.go   how a write becomes a message
+//	config.go  how a stream holds the settings for which it has no field
+package onserver

@@ -1,0 +1,81 @@
+package onserver
+
+import (
+	"strconv"
+	"strings"
+)
+
+// A Header holds the headers of a message. Names are case-sensitive.
+type Header map[string][]string
+
+// Headers that all clients and the server know.
+const (
+	OperationHeader = "KV-Operation"       // on markers that a client has written
+	ReasonHeader    = "Nats-Marker-Reason" // on markers that the server has written
+	TTLHeader       = "Nats-TTL"
+	RollupHeader    = "Nats-Rollup"
+	IDHeader        = "Nats-Msg-Id"
+
+	BatchIDHeader       = "Nats-Batch-Id"
+	BatchSequenceHeader = "Nats-Batch-Sequence"
+	BatchCommitHeader   = "Nats-Batch-Commit"
+)
+
+// Headers that only revkv knows.
+const (
+	// DeadlineHeader has a deadline that TTLHeader, in whole seconds, cannot express: in Unix
+	// nanoseconds or, after a "+", in nanoseconds after the message. With 0, the revision has no
+	// deadline of its own, whatever TTLHeader says.
+	DeadlineHeader = "Revkv-Deadline"
+	// TurnHeader names the turn of a contended transaction that a commit ends.
+	TurnHeader = "Revkv-Turn"
+)
+
+const (
+	rollupKey = "sub"   // the value of RollupHeader that removes the history of one key
+	never     = "never" // the value of TTLHeader that exempts a message from the bucket's TTL
+)
+
+// IsReserved reports whether a header can instruct a server or a database, so that users cannot
+// write it.
+func IsReserved(name string) bool {
+	return strings.HasPrefix(name, "Nats-") || strings.HasPrefix(name, "Revkv-") || name == OperationHeader
+}
+
+// commitHeaders stay in a stored message, but describe its commit and not its entry.
+var commitHeaders = [...]string{
+	IDHeader, RollupHeader, BatchIDHeader, BatchSequenceHeader, BatchCommitHeader, DeadlineHeader, TurnHeader,
+}
+
+// RemoveCommit removes the headers that describe the commit of a message. Written again, they would
+// act again: a server drops a message with an old ID, for example.
+func (h Header) RemoveCommit() {
+	for _, name := range commitHeaders {
+		delete(h, name)
+	}
+}
+
+// ExactDeadline returns the DeadlineHeader of a message that was created at a time, if it is valid.
+func (h Header) ExactDeadline(created int64) (deadline int64, ok bool) {
+	text := h.get(DeadlineHeader)
+	if text == "" {
+		return 0, false
+	}
+	deadline, err := strconv.ParseInt(text, 10, 64)
+	if strings.HasPrefix(text, "+") {
+		deadline += created
+	}
+	return deadline, err == nil && deadline >= 0
+}
+
+// RemovesHistory reports whether the server removes the older messages of the key.
+func (h Header) RemovesHistory() bool { return h.get(RollupHeader) == rollupKey }
+
+func (h Header) get(name string) string {
+	if values := h[name]; len(values) > 0 {
+		return values[0]
+	}
+	return ""
+}
+
+func (h Header) set(name, value string) { h[name] = []string{value} }

@@ -1,0 +1,80 @@
+package onserver
+
+import (
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/mvcc"
+	"github.com/revkv/kv/internal/rule"
+	"github.com/revkv/kv/store"
+)
+
+// MaxTTL replaces longer TTLs, whose deadlines would overflow on the server.
+const MaxTTL = 100 * 365 * 24 * time.Hour
+
+// A Write is the part of a write that the protocol headers express.
+type Write struct {
+	Op       store.Operation
+	TTL      time.Duration
+	Deadline int64 // applies without a TTL: in Unix nanoseconds, mvcc.Exempt, or 0
+}
+
+// SetWrite sets the headers for the operation and the expiry of a write to a bucket. The time now
+// matters only to a Deadline. An error describes a write that a server cannot represent.
+func (h Header) SetWrite(cfg *kv.Config, w Write, now time.Time) error {
+	h.SetOperation(w.Op)
+	expires, err := h.setExpiry(cfg, w, now)
+	if err != nil {
+		return err
+	}
+	// Without a rollup, the previous value of the key would return when this message expires.
+	if expires && rule.KeepsHistory(int(cfg.History)) {
+		h.set(RollupHeader, rollupKey)
+	}
+	return nil
+}
+
+// SetOperation sets the headers with which every client writes a marker.
+func (h Header) SetOperation(op store.Operation) {
+	switch op {
+	case store.Delete:
+		h.set(OperationHeader, "DEL")
+	case store.Purge:
+		h.set(OperationHeader, "PURGE")
+		h.set(RollupHeader, rollupKey)
+	}
+}
+
+// setExpiry sets the TTL or the deadline of a write, and reports whether the server expires it. A
+// server counts whole seconds, so a second header tells databases the exact time.
+func (h Header) setExpiry(cfg *kv.Config, w Write, now time.Time) (expires bool, err error) {
+	ttl := w.TTL
+	if ttl == 0 && w.Op != store.Put {
+		ttl = cfg.DeleteMarkerTTL
+	}
+	switch {
+	case ttl == 0 && w.Deadline == 0:
+		return false, nil
+	case ttl == 0 && w.Deadline == mvcc.Exempt:
+		h.set(TTLHeader, never)
+		return false, nil
+	case ttl == 0:
+		h.set(DeadlineHeader, strconv.FormatInt(w.Deadline, 10))
+		ttl = max(time.Unix(0, w.Deadline).Sub(now), 1)
+	case ttl%time.Second != 0:
+		h.set(DeadlineHeader, "+"+strconv.FormatInt(int64(min(ttl, MaxTTL)), 10))
+	}
+	seconds := ServerTTL(ttl)
+	if cfg.History > 1 && seconds < cfg.LimitMarkerTTL {
+		return false, fmt.Errorf("a TTL of %v, which a server raises to the LimitMarkerTTL of a bucket with a history", ttl)
+	}
+	h.set(TTLHeader, seconds.String())
+	return true, nil
+}
+
+// ServerTTL rounds a TTL up to one that a server accepts.
+func ServerTTL(ttl time.Duration) time.Duration {
+	return max((min(ttl, MaxTTL) + time.Second - 1).Truncate(time.Second), time.Second)
+}
