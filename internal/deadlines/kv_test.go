@@ -187,6 +187,7 @@ var kvTable = deadlines.Table{
 	"DB.Promote": onReplica(func(ctx ctx, db *kv.DB, r *kv.Replica) error {
 		return errors.Join(r.Close(), errOf(db.Promote(ctx, "replica")))
 	}),
+	"DB.Ping":         onDB(func(ctx ctx, db *kv.DB, _ string) error { return db.Ping(ctx) }),
 	"DB.Sync":         onDB(func(ctx ctx, db *kv.DB, _ string) error { return db.Sync(ctx) }),
 	"DB.UpdateBucket": onDB(func(ctx ctx, db *kv.DB, name string) error { return errOf(db.UpdateBucket(ctx, longerHistory(name))) }),
 

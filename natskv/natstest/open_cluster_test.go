@@ -151,7 +151,6 @@ func TestClusterRefusesByName(t *testing.T) {
 		}
 		assert.Zero(c, c.stream().CachedInfo().State.LastSeq)
 		assert.False(c, b.IsReplica())
-		assert.ErrorIs(c, errOf(b.LastSynced(c.ctx)), kv.ErrNotReplica)
 		assert.NoError(c, db.Sync(c.ctx))
 		assert.NoError(c, b.Compact(c.ctx))
 	})

@@ -165,6 +165,9 @@ func (d *directory) checkWritable() error {
 	return d.fatalError()
 }
 
+// Failure is fatalError for the health check of the backend.
+func (d *directory) Failure() error { return d.fatalError() }
+
 // fatalError returns the error that has stopped the log, or nil.
 func (d *directory) fatalError() error {
 	if err := d.failure.Load(); err != nil {

@@ -1,0 +1,13 @@
+// Package diskcheck gives package kv the health check of the file store, which is not part of that
+// package's API.
+package diskcheck
+
+import (
+	"context"
+
+	"github.com/revkv/kv/store"
+)
+
+// Run returns an error if a backend is a file store whose disk has failed, or whose directory is
+// lost. It writes nothing. Package filestore sets it when it is initialized.
+var Run func(ctx context.Context, backend store.Backend) error

@@ -1,0 +1,74 @@
+package natstest
+
+import (
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/kvexpvar"
+	"github.com/revkv/kv/natskv"
+)
+
+func TestClusterPing(t *testing.T) {
+	onCluster(t, func(c *clusterTest) {
+		l := &line{s: c.server}
+		db := c.openWith(l.connect(c.T))
+		require.NoError(c, db.Ping(c.ctx), "without a bucket")
+		c.ensure(db, kv.Config{})
+		require.NoError(c, db.Ping(c.ctx))
+		assert.Zero(c, c.stream().CachedInfo().State.LastSeq)
+
+		l.to(nil)
+		time.Sleep(time.Second)
+		require.ErrorIs(c, db.Ping(c.ctx), nats.ErrDisconnected)
+		l.to(c.server)
+		time.Sleep(time.Second)
+		require.NoError(c, db.Ping(c.ctx))
+
+		require.NoError(c, c.plain.DeleteKeyValue(c.ctx, "b"))
+		require.NoError(c, db.Ping(c.ctx), "a deleted bucket is not open")
+		require.NoError(c, db.Close())
+		require.ErrorIs(c, db.Ping(c.ctx), kv.ErrClosed)
+	})
+}
+
+func TestClusterMetricsMakeNoRequest(t *testing.T) {
+	onCluster(t, func(c *clusterTest) {
+		require.NoError(c, errOf(c.plain.CreateKeyValue(c.ctx, jetstream.KeyValueConfig{Bucket: "unused"})))
+		l := &line{s: c.server}
+		js := l.connect(c.T)
+		db := c.openWith(js, natskv.FreshReads())
+		b := c.ensure(db, kv.Config{})
+		age := func() float64 {
+			stats, err := kvexpvar.Read(c.ctx, db)
+			require.NoError(c, err)
+			require.Len(c, stats, 1)
+			synced, err := b.LastSynced(c.ctx)
+			require.NoError(c, err)
+			assert.InDelta(c, time.Since(synced).Seconds(), stats["b"].AgeSeconds, 1)
+			return stats["b"].AgeSeconds
+		}
+		assert.Less(c, age(), 1.0)
+
+		time.Sleep(time.Minute + 123*time.Millisecond) // between the ticks of the database
+		sent := js.Conn().Stats().OutMsgs
+		assert.LessOrEqual(c, age(), 10.0)
+		assert.Equal(c, sent, js.Conn().Stats().OutMsgs)
+
+		l.to(nil)
+		time.Sleep(30 * time.Second)
+		assert.GreaterOrEqual(c, age(), 30.0)
+		l.to(c.server)
+		time.Sleep(time.Second)
+		assert.LessOrEqual(c, age(), 1.0)
+
+		require.NoError(c, db.Close())
+		assert.ErrorIs(c, errOf(kvexpvar.Read(c.ctx, db)), kv.ErrClosed)
+		assert.ErrorIs(c, errOf(b.LastSynced(c.ctx)), kv.ErrClosed)
+	})
+}
