@@ -1,0 +1,130 @@
+package mvcc
+
+import (
+	"slices"
+
+	"github.com/revkv/kv/internal/rule"
+	"github.com/revkv/kv/store"
+)
+
+// An [Origin] keeps two kinds of versions beyond their deadlines, for a time without a bound:
+//
+//   - The newest version of a key stays until its limit marker is written.
+//   - A delete marker in a bucket with a history stays until the key is erased. Without it, the
+//     deleted value would return.
+//
+// These versions linger in the copy too, hidden from reads, because writes must name their
+// revisions. Part.Expired does not drop them.
+
+// lingering lets the searches of expiry.deadlines skip the versions that they have passed before.
+// Engine.mu guards it.
+type lingering struct {
+	enabled     bool
+	dropFrom    int64 // all versions with an earlier deadline linger
+	markersFrom int64 // none with an earlier deadline is a result of ExpiredMarkers
+}
+
+// rewind makes the searches include a deadline again.
+func (l *lingering) rewind(deadline int64) {
+	l.dropFrom = min(l.dropFrom, deadline)
+	l.markersFrom = min(l.markersFrom, deadline)
+}
+
+// Linger lets expired versions linger. It is called for an engine that has an origin, or will.
+func (e *Engine) Linger() {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.expiry.lingering.enabled = true
+}
+
+// awaitsMarker reports whether a version lingers until its limit marker is written.
+func (e *Engine) awaitsMarker(v *Version) bool {
+	return e.expiry.lingering.enabled && e.config.Load().leavesMarker(v) && v == v.Head()
+}
+
+// awaitsErasure reports whether a version lingers beyond its own deadline until it is erased.
+func (e *Engine) awaitsErasure(v *Version) bool {
+	return e.expiry.lingering.enabled && v.Op == store.Delete && rule.KeepsHistory(e.config.Load().Depth)
+}
+
+// lingers reports whether a version stays beyond its own deadline.
+func (e *Engine) lingers(v *Version) bool { return e.awaitsMarker(v) || e.awaitsErasure(v) }
+
+// skipLingering advances dropFrom past the delete markers that had expired at a time. Those that
+// were overwritten stay in their histories, so there can be many.
+func (e *Engine) skipLingering(now int64) {
+	l := &e.expiry.lingering
+	for v := range e.expiry.between(l.dropFrom, now) {
+		if !e.awaitsErasure(v) {
+			return
+		}
+		l.dropFrom = v.Deadline
+	}
+}
+
+// ExpiredMarkers returns at most limit keys whose newest version is a delete marker that awaits its
+// erasure, with the revisions of the markers.
+func (e *Engine) ExpiredMarkers(limit int) map[string]uint64 {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	found := map[string]uint64{}
+	l := &e.expiry.lingering
+	for v := range e.expiry.between(l.markersFrom, e.clock.now()) {
+		if len(found) == 0 {
+			l.markersFrom = v.Deadline
+		}
+		if e.awaitsErasure(v) && v == v.Head() {
+			found[v.Key] = v.Revision
+		}
+		if len(found) == limit {
+			break
+		}
+	}
+	return found
+}
+
+// HeldNewest is Newest, but the version may have expired.
+func (e *Engine) HeldNewest(key string) *Version { return e.index.Visible(key) }
+
+// HeldRevisions returns the revisions of a key, expired or not, oldest first.
+func (e *Engine) HeldRevisions(key string) (revisions []uint64) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for v := range e.index.Newest(key).KeptVersions() {
+		revisions = append(revisions, v.Revision)
+	}
+	slices.Reverse(revisions)
+	return revisions
+}
+
+// CountAtSource returns how many versions of a key the followed log presumably still holds.
+func (e *Engine) CountAtSource(key string) (n int) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for v := range e.index.Newest(key).KeptVersions() {
+		if !e.expiredAt(v, e.clock.now()) || e.lingers(v) {
+			n++
+		}
+	}
+	return n
+}
+
+// unexpiredCounts returns the counts and the oldest of the versions that reads do not hide.
+// Engine.mu is held.
+func (e *Engine) unexpiredCounts() (c Counts, oldest *Version) {
+	hidden := map[uint64]bool{}
+	now := e.clock.now()
+	for v := range e.aged(now) {
+		hidden[v.Revision] = true
+	}
+	for v := range e.expiry.between(0, now) {
+		hidden[v.Revision] = true
+		if v != v.Head() {
+			continue
+		}
+		for older := range v.KeptVersions() {
+			hidden[older.Revision] = true
+		}
+	}
+	return e.index.CountsWithout(hidden)
+}
