@@ -1,5 +1,7 @@
 package index
 
+import "slices"
+
 // Replace moves the versions of another index into x, in place of its own, and closes its snapshots.
 // A concurrent read of one key finds its old or its new version. The locks of both are held.
 //
@@ -7,9 +9,20 @@ package index
 // greatest revision that stands for the same write in both indexes, or 0.
 func (x *Index) Replace(from *Index, announce func(lastInCommon uint64)) {
 	last := x.lastInCommon(from)
+	old := slices.Collect(x.revisions.between(0, x.published.Load()))
+	droppedAt := x.snapshots.nextNumber
+	x.snapshots.nextNumber++ // so that later drops differ
 	x.replaced.Store(x.snapshots.nextNumber)
 	announce(last)
 	x.takeOver(from)
+	for _, v := range old {
+		v.dropped.CompareAndSwap(0, droppedAt)
+	}
+}
+
+// HasReplaced reports whether v was linked before a call of Replace that has returned.
+func (x *Index) HasReplaced(v *Version) bool {
+	return !v.IsKept() && v.dropped.Load() < x.replaced.Load()
 }
 
 // IsReplaced reports whether Replace was called after the snapshot was opened.
