@@ -17,7 +17,8 @@
 //	DELETE /color          delete the key
 //	POST /color?undo       undo the change that If-Match names
 //
-// A route rejects the parameters of the other routes with status 400.
+// A read ignores a parameter that would only narrow its result, such as the limit of a history.
+// Other misplaced parameters are rejected with status 400.
 //
 // The handler does not authenticate clients. Wrap it in the authentication of your program.
 // [Handler.ReadOnly] and [Handler.BeforeWrite] restrict writes.

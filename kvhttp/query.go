@@ -15,6 +15,10 @@ import (
 // such as an access token, and are ignored.
 var parameters = []string{"prefix", "after", "limit", "revision", "history", "undo"}
 
+// selectors only narrow a result, and clients add them to every request. A read that has no use for
+// one ignores it, because the response still contains everything that the client has asked for.
+var selectors = []string{"prefix", "after", "limit"}
+
 // switches are the parameters that apply whatever their value, and negations the values that ask for
 // the opposite.
 var (
@@ -49,14 +53,15 @@ func namesParameter(pair string) bool {
 	return false
 }
 
-// checkQuery rejects each parameter and each value that the route would ignore. An empty value counts
-// as absent, except in a switch.
-func (rt route) checkQuery(query url.Values) error {
+// checkQuery rejects each parameter and each value that the route cannot safely ignore. An empty value
+// counts as absent, except in a switch.
+func (rt route) checkQuery(query url.Values, reads bool) error {
 	for _, name := range parameters {
 		value := query.Get(name)
 		differs := func(other string) bool { return other != value }
 		isSwitch := slices.Contains(switches, name)
 		switch {
+		case reads && slices.Contains(selectors, name) && !slices.Contains(rt.parameters, name):
 		case slices.ContainsFunc(query[name], differs):
 			return badRequestf("the parameter %q has several values", name)
 		case !query.Has(name), value == "" && !isSwitch:

@@ -31,16 +31,16 @@ func requireUnchanged(t *testing.T, b *kv.Bucket) {
 	require.EqualValues(t, 2, status.Newest)
 }
 
-func TestParametersAreHonouredOrRejected(t *testing.T) {
+func TestParametersAreHarmlessOrRejected(t *testing.T) {
 	all := []string{"prefix=c", "after=a", "limit=1", "revision=1", "history", "undo", "token=x"}
 	for _, route := range []struct {
 		method, target, header string
 		accepted               []string
 	}{
 		{"GET", "/?", "Accept: */*", []string{"prefix=c", "after=a", "limit=1"}},
-		{"HEAD", "/?", "Accept: text/event-stream", []string{"prefix=c"}},
-		{"GET", "/color?", "Accept: */*", []string{"revision=1", "history"}},
-		{"GET", "/color?history&", "Accept: */*", []string{"history"}},
+		{"HEAD", "/?", "Accept: text/event-stream", []string{"prefix=c", "after=a", "limit=1"}},
+		{"GET", "/color?", "Accept: */*", []string{"prefix=c", "after=a", "limit=1", "revision=1", "history"}},
+		{"GET", "/color?history&", "Accept: */*", []string{"prefix=c", "after=a", "limit=1", "revision=1", "history"}},
 		{"PUT", "/color?", "Accept: */*", nil},
 		{"DELETE", "/color?", "Accept: */*", nil},
 		{"POST", "/color?undo&", "If-Match: *", []string{"undo"}},
