@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"os"
 	"slices"
 	"strings"
@@ -115,13 +116,47 @@ func (c *command) checkSeparator() error {
 		case isSeparatedProgram(line[i:]):
 			return nil
 		case slices.ContainsFunc(line[i:], isFlagWord):
-			return errors.New("a command with flags needs -- before it, and the flags of kv come first: kv " +
-				quoted(slices.Concat(line[:i], []string{"--"}, line[i:])...))
+			return c.separatorError(line[:i], line[i:])
 		default:
 			return nil
 		}
 	}
 	return nil
+}
+
+// separatorError suggests a line for each reading of a command with flags.
+func (c *command) separatorError(before, command []string) error {
+	const problem = "a command with flags needs -- before it"
+	line := func(flags, command []string) string {
+		return "kv " + quoted(slices.Concat(before, flags, []string{"--"}, command)...)
+	}
+	own, rest := c.splitOwnFlags(command)
+	if len(own) == 0 {
+		return fmt.Errorf("%s, and the flags of kv come first: %s", problem, line(nil, command))
+	}
+	return fmt.Errorf("%s. If all flags are for the command: %s\nIf %s is for kv lock: %s",
+		problem, line(nil, command), quoted(own...), line(own, rest))
+}
+
+// splitOwnFlags separates the flags that c also has, with their values, from the words of a command.
+func (c *command) splitOwnFlags(words []string) (own, rest []string) {
+	for len(words) > 0 && words[0] != "--" {
+		n := 1
+		if c.takesNextWord(words[0]) {
+			n++
+		}
+		if n > len(words) {
+			break
+		}
+		name, _, _ := strings.Cut(words[0], "=")
+		if flag := c.flagOf(name); flag != nil && flag.Name != "help" {
+			own = append(own, words[:n]...)
+		} else {
+			rest = append(rest, words[:n]...)
+		}
+		words = words[n:]
+	}
+	return own, append(rest, words...)
 }
 
 // isSeparatedProgram reports whether "--" stands between a program and its flags, as in "ls -- -l".
@@ -134,11 +169,17 @@ func isFlagWord(word string) bool { return len(word) > 1 && word[0] == '-' }
 
 // takesNextWord reports whether a word is a flag whose value is the next word.
 func (c *command) takesNextWord(word string) bool {
-	var flag *pflag.Flag
-	if name, long := strings.CutPrefix(word, "--"); long {
-		flag = c.Flags().Lookup(name)
-	} else if len(word) == len("-s") {
-		flag = c.Flags().ShorthandLookup(word[1:])
-	}
+	flag := c.flagOf(word)
 	return flag != nil && flag.NoOptDefVal == ""
+}
+
+// flagOf returns the flag that a word names, or nil.
+func (c *command) flagOf(word string) *pflag.Flag {
+	if name, long := strings.CutPrefix(word, "--"); long {
+		return c.Flags().Lookup(name)
+	}
+	if isFlagWord(word) && len(word) == len("-s") {
+		return c.Flags().ShorthandLookup(word[1:])
+	}
+	return nil
 }
