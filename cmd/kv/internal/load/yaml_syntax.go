@@ -128,7 +128,7 @@ func yamlError(e *yaml.LoadError, content []byte) *LineError {
 	case bytes.HasPrefix(bytes.TrimLeft(text, " "), []byte("\t")):
 		reason += "; YAML is indented with spaces, and the file has tabs"
 	case strings.Contains(e.Message, "Unicode character escape"):
-		reason += `; write a surrogate pair such as \ud83d\ude00 as \U0001F600, or use --format json`
+		reason += `; a surrogate needs its other half, as in \ud83d\ude00`
 	case unusualAnchor.Match(text):
 		reason += "; the name of an anchor must be ASCII, and cannot end with a colon"
 	case templateAction.Match(content):

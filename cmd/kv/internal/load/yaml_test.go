@@ -21,7 +21,12 @@ func TestYAML12(t *testing.T) {
 		"anchor reused":      {text: "a: &x [&x 1]\nb: *x\n", want: "a=[1]\nb=1\n"},
 		"tab in a literal":   {text: "a: |\n \tx\n", want: "a=\tx\n\n"},
 		"line separator":     {text: "a: x\u2028y\nb: 1\n", err: "line 1: the invisible character U+2028"},
-		"surrogate pair":     {text: `a: "\ud83d\ude00"`, err: "write a surrogate pair"},
+		"surrogate pair":     {text: `a: "\ud83d\ude00"`, want: "a=😀\n"},
+		"pairs in a list":    {text: `a: ["\uD83D\uDE00\ud83d\ude01!", {"\ud83d\ude00": 1}]`, want: `a=["😀😁!",{"😀":1}]` + "\n"},
+		"pair in a word":     {text: `a: x\uD83D\ude00 # "\ud83d\ude00"`, want: `a=x\uD83D\ude00` + "\n"},
+		"pair in a literal":  {text: "a: |-\n " + `"\ud83d\ude00"`, want: `a="\ud83d\ude00"` + "\n"},
+		"after a backslash":  {text: `a: "\\\ud83d\ude00"`, want: `a=\😀` + "\n"},
+		"half of a pair":     {text: `a: "\\ud83d\ude00"`, err: "needs its other half"},
 		"name of an anchor":  {text: "a: &größe 1\n", err: "the name of an anchor must be ASCII"},
 	})
 }
