@@ -16,6 +16,7 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/backend"
 	"github.com/revkv/kv/cmd/kv/internal/load"
 	"github.com/revkv/kv/internal/header"
+	"github.com/revkv/kv/internal/onserver"
 )
 
 // An editLoader writes only the keys that were edited in an export, each on condition that it has
@@ -32,6 +33,9 @@ type editLoader struct {
 	original *exportIndex // nil without --original
 	pending  []edit
 	size     int // of the pending values
+
+	restored    map[string][]byte // replaces edited values, by key: see findRewrittenNumbers
+	keptNumbers keyList
 }
 
 // An edit is the last line of a key, and what becomes of it.
@@ -77,7 +81,7 @@ func (l *loader) newEditLoader() (*editLoader, error) {
 	if err != nil {
 		return nil, inFile(l.originalName, err)
 	}
-	return e, nil
+	return e, e.findRewrittenNumbers()
 }
 
 // apply writes the edits, or collects them in a dry run.
@@ -85,7 +89,11 @@ func (e *editLoader) apply(_ backend.Backend, b backend.Bucket) error {
 	e.bucket = b
 	e.config = b.Config()
 	e.startDifferences(b)
+	e.noteKeptNumbers()
 	err := e.edited.eachLast(func(p load.Pair) error {
+		if value, ok := e.restored[p.Key]; ok {
+			p.Value = value
+		}
 		if e.original != nil && !e.isEdit(p) {
 			e.countUnchanged(p)
 			return nil
@@ -346,7 +354,7 @@ func matches(p load.Pair, e kv.Entry, cfg kv.Config) bool {
 // how an entry was read.
 func headerText(headers map[string][]string) string {
 	headers = maps.Clone(headers)
-	maps.DeleteFunc(headers, func(name string, _ []string) bool { return strings.HasPrefix(name, "Nats-") })
+	maps.DeleteFunc(headers, func(name string, _ []string) bool { return onserver.IsReserved(name) })
 	return header.Encode(headers)
 }
 

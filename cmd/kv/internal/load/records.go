@@ -135,6 +135,7 @@ func (f *File) emitRecord(line int, fields map[string]any, whole any) error {
 		}
 	}
 	value := textOf(whole)
+	f.isJSON = isJSON(whole)
 	if f.encoded == f.records-1 && looksEncoded(key[0]) && looksEncoded(string(value)) {
 		f.encoded++
 	}
