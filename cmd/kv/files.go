@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"math"
 	"os"
 
 	"golang.org/x/text/encoding/unicode"
@@ -113,12 +114,7 @@ func (a *app) openTwice(label, name string) (load.Input, error) {
 		return nil, err
 	}
 	if file == nil {
-		if file, err = a.temporaryFile(); err != nil {
-			return nil, err
-		}
-		if _, err := io.Copy(file, content); err != nil {
-			return nil, err
-		}
+		return a.spooled(label, content)
 	}
 	size, err := file.Seek(0, io.SeekEnd) // both passes ignore data that is appended later
 	if err != nil {
@@ -127,6 +123,22 @@ func (a *app) openTwice(label, name string) (load.Input, error) {
 	bar := a.ui.Progress(label, 2*size)
 	return func() io.Reader {
 		return io.TeeReader(ui.Interruptible(a.ctx, io.NewSectionReader(file, 0, size)), bar)
+	}, nil
+}
+
+// spooled is openTwice for content that can be read only once.
+func (a *app) spooled(label string, content io.Reader) (load.Input, error) {
+	file, err := a.temporaryFile()
+	if err != nil {
+		return nil, err
+	}
+	s := &spool{source: content, file: file}
+	return func() io.Reader {
+		r := io.NewSectionReader(s, 0, math.MaxInt64)
+		if s.err == nil { // content is interruptible, and has a progress bar
+			return r
+		}
+		return io.TeeReader(ui.Interruptible(a.ctx, r), a.ui.Progress(label, s.size))
 	}, nil
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/maphash"
+	"io"
 	"strings"
 	"sync"
 	"time"
@@ -106,6 +107,11 @@ func (l *loader) run() error {
 	}
 	if err := l.check(l.checkPair); err != nil {
 		return inFile(l.name, fmt.Errorf("%w\nNothing was written.%s", err, l.advice(err)))
+	}
+	if l.Last > 0 { // the check has stopped early, but the writer of a pipe expects it to be read
+		if _, err := io.Copy(io.Discard, l.input()); err != nil {
+			return err
+		}
 	}
 	apply := l.apply
 	if l.Revisions {

@@ -40,7 +40,7 @@ const (
 // ImportDir creates a bucket from the backup in a directory.
 func ImportDir(ctx context.Context, db *kv.DB, name, dir string) (*kv.Bucket, error) {
 	configPath := filepath.Join(dir, configName)
-	encoded, err := os.ReadFile(configPath)
+	encoded, err := readConfig(configPath)
 	if err != nil {
 		return nil, err
 	}
@@ -62,6 +62,21 @@ func ImportDir(ctx context.Context, db *kv.DB, name, dir string) (*kv.Bucket, er
 	defer stream.Close()
 	source := &Source{Config: cfg, Subjects: streamcfg.SubjectsOf(&description.Config), Name: stream.Name(), File: stream}
 	return ImportStream(ctx, db, name, source)
+}
+
+// readConfig reads the description of a backup.
+func readConfig(path string) ([]byte, error) {
+	const limit = 64 << 20 // the greatest max_payload of a server, which has sent it
+	file, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer file.Close()
+	encoded, err := io.ReadAll(io.LimitReader(file, limit+1))
+	if len(encoded) > limit {
+		return nil, &store.CorruptError{File: path, Reason: fmt.Sprintf("it exceeds %d MiB, the limit for the configuration of a stream", limit>>20)}
+	}
+	return encoded, err
 }
 
 // WriteDir writes a durable backup of a bucket to a directory. It replaces the remains of an

@@ -39,6 +39,11 @@ func (o ConnectOptions) resolve() (*natscontext.Context, error) {
 		}
 		settings["url"] = o.DefaultURL
 	}
+	for _, name := range []string{"creds", "nkey", "user_jwt", "user_seed", "ca", "cert", "key"} {
+		if err := checkFileSize(strings.TrimPrefix(settings.text(name), "file://")); err != nil {
+			return nil, err
+		}
+	}
 	settings.protectLiterals()
 	encoded, err := json.Marshal(settings)
 	if err != nil {
@@ -51,6 +56,15 @@ func (o ConnectOptions) resolve() (*natscontext.Context, error) {
 	return resolved, checkSecretFiles(resolved)
 }
 
+// checkFileSize rejects a file that is too large to be read whole. Its reader reports other errors.
+func checkFileSize(path string) error {
+	const limit = 16 << 20
+	if info, err := os.Stat(path); err == nil && info.Size() > limit {
+		return fmt.Errorf("%s exceeds %d MiB, the limit for a context, a credential or a certificate", path, limit>>20)
+	}
+	return nil
+}
+
 // readContext reads the context with a name or an absolute path. The name "" has no settings.
 func readContext(name string) (contextSettings, error) {
 	settings := contextSettings{}
@@ -60,6 +74,9 @@ func readContext(name string) (contextSettings, error) {
 	case name == "":
 		return settings, nil
 	case filepath.IsAbs(name):
+		if err := checkFileSize(name); err != nil {
+			return nil, err
+		}
 		data, err = os.ReadFile(name)
 	default:
 		data, err = natscontext.NewDefaultFileBackend().Load(context.Background(), name)

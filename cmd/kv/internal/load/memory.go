@@ -26,11 +26,16 @@ type budget int64
 
 // newBudget returns the budget for parsing a file. Small files are always parsed.
 func (f *File) newBudget() budget {
-	const minimum = 64 << 20
 	if f.memory > 0 {
 		return f.memory
 	}
-	return budget(max(availableMemory(), minimum))
+	return budget(AvailableMemory())
+}
+
+// AvailableMemory estimates how many bytes the process can still allocate.
+func AvailableMemory() int64 {
+	const minimum = 64 << 20
+	return max(availableMemory(), minimum)
 }
 
 // spend returns errOutOfMemory if the budget is exceeded.
