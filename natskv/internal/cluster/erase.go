@@ -3,12 +3,22 @@ package cluster
 import (
 	"context"
 	"encoding/json"
+	"sync"
 
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv/natskv/internal/broker"
 	"github.com/revkv/kv/natskv/internal/replica"
 	"github.com/revkv/kv/natskv/internal/streamcfg"
+)
+
+const (
+	// maxOpenPurges is how many purges of one call await their response at a time.
+	maxOpenPurges = 16
+
+	// maxHintBytes is about the size of a hint, in which a pattern has hintOverhead more bytes.
+	maxHintBytes = 8 << 10
+	hintOverhead = 24
 )
 
 // Erase purges the stream once for each pattern.
@@ -30,17 +40,58 @@ func (b *bucket) Erase(ctx context.Context, last map[string]uint64) (n int, err 
 }
 
 func (b *bucket) purgeAll(ctx context.Context, last map[string]uint64) (n int, err error) {
+	for _, batch := range splitPurges(last, int(min(maxHintBytes, b.remote.nc.MaxPayload()/2))) {
+		b.hint(batch) // for checks during the purges
+		purged, err := b.purgeConcurrently(ctx, batch)
+		b.hint(batch) // such a check can have discarded the first hint
+		n += purged
+		if err != nil {
+			return n, err
+		}
+	}
+	return n, nil
+}
+
+// splitPurges returns batches whose hints have about a size.
+func splitPurges(last map[string]uint64, size int) (batches []map[string]uint64) {
+	space := 0
 	for pattern, revision := range last {
 		if revision == 0 { // for a server, a sequence of 1 means no limit
 			continue
 		}
-		purged, err := b.purge(ctx, pattern, revision)
-		if err != nil {
-			return n, err
+		if space <= 0 {
+			batches = append(batches, map[string]uint64{})
+			space = size
 		}
-		n += purged
+		batches[len(batches)-1][pattern] = revision
+		space -= len(pattern) + hintOverhead
 	}
-	return n, nil
+	return batches
+}
+
+// purgeConcurrently overlaps purges, and stops at the first error.
+func (b *bucket) purgeConcurrently(ctx context.Context, last map[string]uint64) (n int, first error) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var running sync.WaitGroup
+	var mu sync.Mutex // guards the results
+	open := make(chan struct{}, maxOpenPurges)
+	for pattern, revision := range last {
+		open <- struct{}{}
+		running.Go(func() {
+			defer func() { <-open }()
+			purged, err := b.purge(ctx, pattern, revision)
+			mu.Lock()
+			defer mu.Unlock()
+			n += purged
+			if err != nil && first == nil {
+				first = err
+				cancel()
+			}
+		})
+	}
+	running.Wait()
+	return n, first
 }
 
 // purge removes the messages of a pattern up to a revision. The client's Purge discards the count.

@@ -33,15 +33,24 @@ const (
 	noticeDeleted notice = "deleted"
 )
 
-// A peerMessage has a notice, or else requests or ends a turn.
+// A peerMessage has a notice or a hint, or else requests or ends a turn.
 type peerMessage struct {
 	turn
 	Notice notice `json:"notice,omitempty"`
+
+	// Purged is for Replicator.Hint. Versions that do not know it see the end of a turn that never ran.
+	Purged map[string]uint64 `json:"purged,omitempty"`
 }
 
 // announce sends a notice to the other databases.
 func (r *remote) announce(bucket string, n notice) {
 	r.tellPeers(bucket, &peerMessage{turn: turn{Owner: r.id}, Notice: n})
+}
+
+// hint tells all databases where their next check should look for removals.
+func (b *bucket) hint(purged map[string]uint64) {
+	b.replicator.Hint(purged)
+	b.remote.tellPeers(b.name, &peerMessage{turn: turn{Owner: b.remote.id}, Purged: purged})
 }
 
 func (r *remote) tellPeers(bucket string, message any) {
@@ -65,6 +74,10 @@ func (b *bucket) listen() (stop func()) {
 func (b *bucket) onPeerMessage(m *nats.Msg) {
 	message := new(peerMessage)
 	if json.Unmarshal(m.Data, message) != nil || message.Owner == b.remote.id {
+		return
+	}
+	if message.Purged != nil {
+		b.replicator.Hint(message.Purged)
 		return
 	}
 	switch message.Notice {

@@ -51,13 +51,13 @@ type results struct {
 // A testbed is where loads run.
 type testbed interface {
 	// clients returns a connection for each of three databases, and one for the plain client.
-	clients(testing.TB) (databases []jetstream.JetStream, plain jetstream.JetStream)
+	clients(tb testing.TB, latency time.Duration) (databases []jetstream.JetStream, plain jetstream.JetStream)
 }
 
-func (c *network) clients(tb testing.TB) (databases []jetstream.JetStream, plain jetstream.JetStream) {
+func (c *network) clients(tb testing.TB, latency time.Duration) (databases []jetstream.JetStream, plain jetstream.JetStream) {
 	for _, n := range c.Nodes {
 		js, link := connectOverLink(tb, n)
-		link.Delay(loadLatency)
+		link.Delay(latency)
 		databases = append(databases, js)
 	}
 	return databases, c.js
@@ -66,18 +66,20 @@ func (c *network) clients(tb testing.TB) (databases []jetstream.JetStream, plain
 // A bubbleTestbed is one server in a synctest bubble, where only its links take time.
 type bubbleTestbed struct{ server nats.InProcessConnProvider }
 
-func (b bubbleTestbed) clients(tb testing.TB) (databases []jetstream.JetStream, plain jetstream.JetStream) {
+func (b bubbleTestbed) clients(tb testing.TB, latency time.Duration) (databases []jetstream.JetStream, plain jetstream.JetStream) {
 	for range 3 {
-		databases = append(databases, connectWithLatency(tb, b.server, loadLatency))
+		databases = append(databases, connectWithLatency(tb, b.server, latency))
 	}
 	// Without any latency, a writer that never pauses would stop the clock.
-	return databases, connectWithLatency(tb, b.server, loadLatency/2)
+	return databases, connectWithLatency(tb, b.server, latency/2)
 }
 
-func newLoad(tb testing.TB, bed testbed) *load {
+func newLoad(tb testing.TB, bed testbed) *load { return newLoadAt(tb, bed, loadLatency) }
+
+func newLoadAt(tb testing.TB, bed testbed, latency time.Duration) *load {
 	l := &load{tb: tb, results: map[string]*results{}}
 	cfg := kv.Config{Bucket: rand.Text()}
-	databases, plain := bed.clients(tb)
+	databases, plain := bed.clients(tb, latency)
 	tb.Cleanup(func() { deleteBucket(tb, plain, cfg.Bucket) })
 	for _, js := range databases {
 		l.buckets = append(l.buckets, ensureBucket(tb, open(tb, js), cfg))

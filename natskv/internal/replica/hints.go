@@ -1,0 +1,78 @@
+package replica
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/revkv/kv/internal/mvcc"
+	"github.com/revkv/kv/internal/subject"
+)
+
+// maxHints bounds the memory of hints while no check succeeds.
+const maxHints = 1024
+
+// A hint says where to look for removals. A wrong or lost hint only costs traffic.
+type hint struct {
+	last map[string]uint64 // for each pattern, the revision up to which its keys were purged
+	at   time.Time
+}
+
+// hints are those that no check has used or made obsolete.
+type hints struct {
+	mu      sync.Mutex
+	waiting []hint
+}
+
+// Hint tells the next check that the keys that match each pattern have probably been purged up to
+// its revision in last. The replicator keeps the map.
+func (r *Replicator) Hint(last map[string]uint64) {
+	h := &r.hints
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if len(last) > 0 && len(h.waiting) < maxHints {
+		h.waiting = append(h.waiting, hint{last, time.Now()})
+	}
+}
+
+// forgetBefore drops the hints that preceded a time.
+func (h *hints) forgetBefore(t time.Time) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.waiting = slices.DeleteFunc(h.waiting, func(old hint) bool { return old.at.Before(t) })
+}
+
+// take drops all hints, and returns the versions of a copy that they name.
+func (h *hints) take(engine *mvcc.Engine) (named []*mvcc.Version) {
+	h.mu.Lock()
+	taken := h.waiting
+	h.waiting = nil
+	h.mu.Unlock()
+	for _, hint := range taken {
+		for pattern, last := range hint.last {
+			named = append(named, matching(engine, pattern, last)...)
+		}
+	}
+	return named
+}
+
+// matching returns the versions of the keys that match a pattern, up to a revision.
+func matching(engine *mvcc.Engine, pattern string, last uint64) (versions []*mvcc.Version) {
+	parsed, fault := subject.ParseForeign(pattern)
+	if fault != "" {
+		return nil
+	}
+	candidates := engine.Held(0)
+	if parsed.Exact {
+		candidates = slices.Values(engine.HeldOf(pattern))
+	}
+	for v := range candidates {
+		if v.Revision > last {
+			break
+		}
+		if parsed.Match(v.Key) {
+			versions = append(versions, v)
+		}
+	}
+	return versions
+}
