@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -106,6 +107,8 @@ func TestLossEndsWithItsValues(t *testing.T) {
 	require.False(t, isLost(tracker, "user.bob", 4, 99))
 	require.False(t, isLost(tracker, "user.ann", 5, 99))
 	require.False(t, isLost(tracker, "user.ann", 4, 100))
+	require.True(t, tracker.HasKeptKeys("user.>"))
+	tracker.NoteExpiry("user.ann")
 	require.False(t, tracker.HasKeptKeys("user.>"))
 	require.True(t, tracker.HasKeptKeys("order.>"))
 }
@@ -118,7 +121,7 @@ func TestManyLosses(t *testing.T) {
 		c.tracker.AddLoss(fmt.Sprint("user.", i), Loss{From: i, To: i + 1, Until: never}, 0)
 		c.tracker.SaveLosses(c.save)
 	}
-	require.LessOrEqual(t, c.saves, maxLossSaves)
+	require.LessOrEqual(t, c.saves, maxLossSaves+2)
 	require.LessOrEqual(t, len(c.tracker.Losses(0)), maxLosses)
 	crashed := c.reopen(keys)
 	for i := range uint64(keys) {
@@ -142,17 +145,69 @@ func TestFailedSaveOfLossesIsRetried(t *testing.T) {
 	require.True(t, isLost(c.reopen(2), "a", 1, 0))
 }
 
-func TestOverwrites(t *testing.T) {
-	c := newCatalog()
-	o := &c.tracker.Overwrites
-	o.Note("session", 50, 40)
-	require.Zero(t, o.OlderUntil("session", 1), "a renewal")
-	o.Note("session", 50, 70)
-	o.Note("setting", 50, 0)
-	require.EqualValues(t, 70, o.OlderUntil("session", 1))
-	require.Equal(t, int64(never), o.OlderUntil("setting", 1))
+// Merged losses contain all their keys, and no key of another shape, also after a crash.
+func TestMergedLossesKeepTheirShape(t *testing.T) {
+	for _, format := range []string{"job-%d", "job-%d.state", "app.job-%d", "%032x", "a.b.c.d.e.f.g.h.%d"} {
+		c := newCatalog()
+		const keys = 2000
+		c.tracker.AddLoss("config.old", Loss{From: 1, To: 2, Until: never}, 0)
+		for i := range uint64(keys) {
+			c.tracker.AddLoss(fmt.Sprintf(format, i), Loss{From: i, To: i + 1, Until: never}, 0)
+			c.tracker.SaveLosses(c.save)
+		}
+		require.Less(t, c.saves, maxLossSaves+2*maxLosses, format)
+		for _, tracker := range []*Tracker{&c.tracker, c.reopen(keys)} {
+			for i := range uint64(keys) {
+				require.True(t, isLost(tracker, fmt.Sprintf(format, i), i, 0), format)
+			}
+			require.True(t, isLost(tracker, "config.>", 1, 0), format)
+			for _, pattern := range []string{"config.>", "config", "app.config.*", "*.mode"} {
+				require.False(t, isLost(tracker, pattern, keys/2, 0), "%s %s", format, pattern)
+			}
+		}
+	}
+}
 
-	c.saved, _ = c.tracker.Final(9, 0)
-	require.EqualValues(t, 70, c.reopen(9).Overwrites.OlderUntil("session", 1))
-	require.Equal(t, int64(never), c.reopen(10).Overwrites.OlderUntil("session", 1), "a later write is unknown")
+func TestKeysWithAPrefix(t *testing.T) {
+	k := keysOf("user.ann")
+	for _, prefix := range []string{"", "u", "user", "user.", "user.a", "user.ann"} {
+		require.True(t, k.MayBeginWith(prefix), prefix)
+	}
+	for _, prefix := range []string{"c", "used.", "user.b", "user.ann."} {
+		require.False(t, k.MayBeginWith(prefix), prefix)
+	}
+}
+
+// A stream of losses that end needs about one save a minute, and also ends after a crash.
+func TestOpenLossesEnd(t *testing.T) {
+	const second, seconds = int64(time.Second), 3600
+	c := newCatalog()
+	for i := range int64(seconds) {
+		c.tracker.AddLoss("alive", Loss{From: 1, To: uint64(i + 2), Until: (i + 8) * second}, i*second)
+		c.tracker.SaveLosses(c.save)
+	}
+	require.Less(t, c.saves, 90)
+	require.True(t, isLost(c.reopen(seconds+1), "alive", seconds, (seconds+6)*second))
+	require.False(t, isLost(c.reopen(seconds+1), "alive", seconds, (seconds+70)*second))
+}
+
+func TestEvictionsShareOneSave(t *testing.T) {
+	c := newCatalog()
+	for revision := range uint64(10) {
+		c.tracker.NoteEviction(revision, revision, 0)
+		c.tracker.SaveLosses(c.save)
+	}
+	require.Equal(t, 1, c.saves)
+	require.True(t, isLost(c.reopen(20), "any", 19, 0))
+	c.saved, _ = c.tracker.Final(20, 0)
+	require.True(t, isLost(c.reopen(20), "any", 8, 0))
+	require.False(t, isLost(c.reopen(20), "any", 9, 0))
+}
+
+func TestOpenLossesOfAnEarlierRelease(t *testing.T) {
+	c := newCatalog()
+	c.saved = &Gaps{Losses: &Losses{Open: true, List: []Loss{{Keys: Keys{Key: keysOf("user").Key, Prefix: true}}}}}
+	require.True(t, isLost(c.reopen(9), "user.ann", 8, never-1))
+	require.False(t, isLost(c.reopen(9), "user.ann", 9, 0))
+	require.False(t, isLost(c.reopen(9), "order.>", 8, 0))
 }

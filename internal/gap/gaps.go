@@ -2,10 +2,10 @@
 // versions, and which may have existed. Reads of the past need that to tell a key that had no value
 // from one whose value is unknown.
 //
-//	gaps.go          histories that a smaller depth, an erasure or eviction has cut short
-//	losses.go        values that expired early, with a later version
-//	overwrites.go    a bound on the deadlines of trimmed values
-//	tracker.go       holds all three for an engine, and saves them
+//	gaps.go          histories that a smaller depth or an erasure has cut short
+//	losses.go        values that were dropped before their deadlines, and leave no other trace
+//	keys.go          the keys of a loss, without their names
+//	tracker.go       holds gaps and losses for an engine, and saves them
 //	provisional.go   lets a burst of erasures share one save
 package gap
 
@@ -30,9 +30,9 @@ type Gaps struct {
 
 	// The tracker keeps these itself, and sets them for saving.
 
-	// Losses lists the values that expiry has removed early: see losses.go.
+	// Losses lists the values that were dropped early: see losses.go.
 	Losses *Losses `json:"losses,omitempty"`
-	// Overwrites is nil if the bucket was never closed.
+	// Overwrites is only read. Earlier releases have written it in place of complete Losses.
 	Overwrites *Overwrites `json:"overwrites,omitempty"`
 	// Intact is the newest revision at Close if no key had been removed, except those in Losses.
 	Intact uint64 `json:"intact,omitempty"`
@@ -44,6 +44,33 @@ type Gaps struct {
 	// kv maintains it. It is here because the file format makes only this part of the catalog
 	// private.
 	NoDeadlinesUpTo uint64 `json:"no_deadlines_up_to,omitempty"`
+}
+
+// None returns the Gaps of a new bucket.
+func None() *Gaps { return &Gaps{Losses: &Losses{Complete: true}} }
+
+// IsIntact reports whether it is certain that a log with a newest revision and so many versions has
+// removed no key, except those in Losses, and has evicted nothing.
+func (g *Gaps) IsIntact(newest uint64, kept int) bool { return g.Intact == newest && g.Kept == kept }
+
+// Overwrites is what an earlier release knew at Close of values that outlive a later version.
+type Overwrites struct {
+	UpTo      uint64 `json:"up_to"`               // the newest revision at Close
+	Unknown   uint64 `json:"unknown,omitempty"`   // if not 0, there may be other values
+	Permanent []Keys `json:"permanent,omitempty"` // the keys of those without a deadline
+	Until     int64  `json:"until,omitempty"`     // the latest deadline of the others
+}
+
+// Bound returns the latest deadline that o, which can be nil, has for a key, and whether that is
+// certain for a log with a newest revision.
+func (o *Overwrites) Bound(key string, newest uint64) (until int64, known bool) {
+	if o == nil {
+		return 0, false
+	}
+	if slices.ContainsFunc(o.Permanent, func(k Keys) bool { return k.MayMatch(key) }) {
+		return never, true
+	}
+	return o.Until, o.UpTo == newest && o.Unknown == 0
 }
 
 // maxOldest limits the length of Gaps.Oldest.

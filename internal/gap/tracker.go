@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync/atomic"
+	"time"
 )
 
 // A Save makes Gaps durable.
@@ -12,13 +13,14 @@ type Save func(context.Context, *Gaps) error
 // A Tracker holds the Gaps of one bucket. Recorded, Set and ForSaving can be called at any time.
 // The caller serializes the other methods, but those that only read can run during a Save.
 type Tracker struct {
-	// Overwrites is maintained by the caller.
-	Overwrites Overwrites
-
 	recorded atomic.Pointer[Gaps] // nil if nothing is recorded
 	removed  bool                 // a key may have been removed without a Loss
+	expired  bool                 // a key may have been removed with a Loss
 
-	losses      []Loss
+	losses      Losses                 // not provisional
+	open        []Loss                 // anticipate further losses, which then need no save
+	openSince   int64                  // when the first of these was added
+	evicting    bool                   // further evictions are anticipated
 	savedLosses atomic.Pointer[Losses] // what is stored with the Gaps, or nil
 	unsaved     bool                   // the losses must be saved before the next append
 	lossSaves   int                    // during this opening
@@ -26,6 +28,17 @@ type Tracker struct {
 	provisional bool          // the saved Gaps may be provisional
 	covered     atomic.Uint32 // the Kinds of erasures that the saved Gaps cover
 }
+
+const (
+	// maxLossSaves is how often an opening saves the exact losses before an append. That takes
+	// fsyncs, so from then on it saves open losses, and closing saves the exact ones.
+	maxLossSaves = 15
+
+	// An open loss outlasts its values, so that it also covers later ones: by a part of their
+	// remaining TTL, and by a time that doubles with each save up to a limit.
+	slackOfTTL = 8
+	maxSlack   = int64(time.Minute)
+)
 
 // Recorded returns the current Gaps, or nil if none were recorded.
 func (t *Tracker) Recorded() *Gaps { return t.recorded.Load() }
@@ -47,18 +60,21 @@ func (t *Tracker) Record(ctx context.Context, g *Gaps, save Save) error {
 }
 
 // Load takes over the recorded state for a log that has reached a revision by a time, and keeps so
-// many versions.
+// many versions. The losses that were added while the log was read remain.
 func (t *Tracker) Load(newest uint64, at int64, kept int) {
 	g := t.Recorded()
 	if g == nil {
-		t.Overwrites = Overwrites{Unknown: newest}
 		return
 	}
-	t.Overwrites = g.Overwrites.forLog(newest)
-	t.removed = g.Intact != newest || g.Kept != kept
+	added := t.losses.List
 	t.losses = g.Losses.upTo(newest, at)
+	for _, l := range added {
+		t.losses.List = addLoss(t.losses.List, l)
+	}
+	t.removed = !g.IsIntact(newest, kept)
+	t.expired = len(t.losses.List) > 0
 	t.savedLosses.Store(g.Losses)
-	t.unsaved = false
+	t.unsaved = t.unsaved || g.Losses.isProvisional() // or they would extend to later revisions
 	t.lossSaves = 0
 }
 
@@ -69,6 +85,9 @@ func (t *Tracker) ForSaving(g *Gaps) *Gaps {
 	}
 	next := *g
 	next.Losses = t.savedLosses.Load()
+	if next.Losses.IsComplete() {
+		next.Overwrites = nil
+	}
 	next.Intact = 0
 	next.Kept = 0
 	return &next
@@ -81,13 +100,10 @@ func (t *Tracker) Final(newest uint64, kept int) (g *Gaps, needed bool) {
 	if t.Recorded() == nil {
 		return nil, false
 	}
-	needed = t.savedLosses.Load().isOpen() || t.unsaved
-	if needed {
-		t.savedLosses.Store(&Losses{List: slices.Clone(t.losses)})
-	}
+	needed = t.savedLosses.Load().isProvisional() || t.unsaved
+	t.open, t.evicting, t.unsaved = nil, false, false
+	t.savedLosses.Store(t.lossesToSave())
 	g = t.ForSaving(t.Recorded())
-	g.Overwrites = new(t.Overwrites)
-	g.Overwrites.UpTo = newest
 	if !t.removed {
 		g.Intact = newest
 		g.Kept = kept
@@ -99,23 +115,90 @@ func (t *Tracker) Final(newest uint64, kept int) (g *Gaps, needed bool) {
 // NoteRemoval records that a key was removed without a Loss.
 func (t *Tracker) NoteRemoval() { t.removed = true }
 
+// NoteExpiry records that a key was removed because its newest version has expired.
+func (t *Tracker) NoteExpiry(key string) {
+	t.expired = true
+	t.removed = t.removed || !t.hasLoss(key)
+}
+
 // HasKeptKeys reports whether it is certain that no key that matches a pattern was ever removed.
 func (t *Tracker) HasKeptKeys(pattern string) bool {
 	if t.removed || t.Recorded() == nil {
 		return false
 	}
-	return !slices.ContainsFunc(t.losses, func(l Loss) bool { return l.MayMatch(pattern) })
+	return !t.expired || !t.hasLoss(pattern)
 }
 
-// AddLoss records the loss of a key at a time.
+func (t *Tracker) hasLoss(pattern string) bool {
+	return slices.ContainsFunc(t.losses.List, func(l Loss) bool { return l.MayMatch(pattern) })
+}
+
+// AddLoss records the loss of a key at a time, unless it has ended.
 func (t *Tracker) AddLoss(key string, l Loss, now int64) {
-	l.setKey(key)
-	t.losses = addBounded(withoutEnded(t.losses, now), l)
-	t.unsaved = t.unsaved || !t.savedLosses.Load().anticipates(&l)
+	if l.Until <= now {
+		return
+	}
+	l.Keys = keysOf(key)
+	t.losses.List = addLoss(withoutEnded(t.losses.List, now), l)
+	anticipates := func(open Loss) bool { return open.Until >= l.Until && open.includes(&l.Keys) }
+	if slices.ContainsFunc(t.open, anticipates) {
+		return
+	}
+	t.unsaved = true
+	if t.lossSaves >= maxLossSaves {
+		t.anticipate(Loss{Keys: l.Keys, Until: l.Until}, now)
+	}
+}
+
+// anticipate adds an open loss for the keys that resemble that of l.
+func (t *Tracker) anticipate(l Loss, now int64) {
+	if t.open == nil {
+		t.openSince = now
+	}
+	l.widen(1)
+	if l.Until != never {
+		slack := (l.Until-now)/slackOfTTL + min(max(now-t.openSince, 0), maxSlack)
+		l.Until += min(slack, never-1-l.Until)
+	}
+	i := slices.IndexFunc(t.open, func(open Loss) bool { return open.Key == l.Key && open.canMerge(&l) })
+	if i >= 0 {
+		t.open[i].merge(&l)
+		return
+	}
+	t.open = addLoss(t.open, l)
+}
+
+// NoteEviction records an [Eviction], given the newest revision after the append that evicts.
+func (t *Tracker) NoteEviction(revision, newest uint64, at int64) {
+	if revision <= t.losses.Evicted.To {
+		return
+	}
+	t.losses.Evicted = Eviction(revision, at)
+	t.unsaved = t.unsaved || !t.evicting || revision > newest
+	t.evicting = true
+}
+
+// IsComplete returns [Losses.Complete].
+func (t *Tracker) IsComplete() bool { return t.losses.Complete }
+
+// SetComplete sets [Losses.Complete]. The next save includes it.
+func (t *Tracker) SetComplete() {
+	t.losses.Complete = true
+	t.evicting = false // an assumed eviction does not continue
+	t.savedLosses.Store(t.lossesToSave())
 }
 
 // Losses returns a copy of the losses that have not ended by a time.
-func (t *Tracker) Losses(now int64) []Loss { return withoutEnded(slices.Clone(t.losses), now) }
+func (t *Tracker) Losses(now int64) []Loss { return t.losses.Active(0, 0, now) }
+
+// lossesToSave returns a copy of the losses, with those that are anticipated.
+func (t *Tracker) lossesToSave() *Losses {
+	s := t.losses
+	s.List = slices.Concat(s.List, t.open)
+	s.Open = len(t.open) > 0
+	s.Evicting = t.evicting
+	return &s
+}
 
 // SaveLosses saves the recorded Gaps if they lack a loss. It precedes each append, because no
 // tombstone may be durable before the loss that it causes is. A failed save is retried.
@@ -123,16 +206,9 @@ func (t *Tracker) SaveLosses(save Save) {
 	if !t.unsaved {
 		return
 	}
-	old := t.savedLosses.Load()
 	t.lossSaves++
-	if t.lossSaves < maxLossSaves {
-		t.savedLosses.Store(&Losses{List: slices.Clone(t.losses)})
-	} else {
-		t.savedLosses.Store(old.opened(t.losses))
+	t.savedLosses.Store(t.lossesToSave())
+	if err := t.Record(context.Background(), t.Recorded(), save); err == nil {
+		t.unsaved = false
 	}
-	if err := t.Record(context.Background(), t.Recorded(), save); err != nil {
-		t.savedLosses.Store(old)
-		return
-	}
-	t.unsaved = false
 }

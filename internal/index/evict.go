@@ -1,5 +1,7 @@
 package index
 
+import "github.com/revkv/kv/store"
+
 // Evict drops the oldest versions until Bytes is within a limit, given what it was before the last
 // commit. If that was above the limit, a change that has dropped maxBatch versions stops there.
 func (c *Change) Evict(limit, before int64, maxBatch int) {
@@ -10,11 +12,30 @@ func (c *Change) Evict(limit, before int64, maxBatch int) {
 		}
 		v := c.nextOldest()
 		if c.keeps(v) {
+			c.EvictedUntil = max(c.EvictedUntil, c.endOf(v))
 			c.Drop(v)
 			c.Removes = true
 		}
 		c.EvictedUpTo = v.Revision
 	}
+}
+
+// endOf returns the first revision at which the key of v, which is being evicted, has neither that
+// value nor an older one.
+func (c *Change) endOf(v *Version) uint64 {
+	if v.Op != store.Put {
+		return v.Revision
+	}
+	// A change without writes evicts after the published revision.
+	end := c.index.published.Load() + uint64(max(len(c.Added), 1))
+	newer := c.lastOverwrite(v)
+	if newer == nil && !v.IsPlanned() {
+		newer = v.Head()
+	}
+	for ; newer != nil && newer.Revision > v.Revision; newer = newer.Older() {
+		end = newer.Revision
+	}
+	return end
 }
 
 // nextOldest returns the first linked or planned version after EvictedUpTo. There is one.
