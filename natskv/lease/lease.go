@@ -135,7 +135,8 @@ func (l *Lease) renewOnce() time.Time {
 func (l *Lease) renewed(revision uint64, sent time.Time) {
 	l.revision = revision
 	l.unconfirmed = time.Time{}
-	if sent.IsZero() || l.ctx.Err() != nil || !l.expiry.Stop() {
+	isLate := time.Now().After(l.Expires()) // the timer can lag
+	if sent.IsZero() || isLate || l.ctx.Err() != nil || !l.expiry.Stop() {
 		return
 	}
 	expires := sent.Add(l.ttl)
