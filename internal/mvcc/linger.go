@@ -1,8 +1,6 @@
 package mvcc
 
 import (
-	"slices"
-
 	"github.com/revkv/kv/internal/rule"
 	"github.com/revkv/kv/store"
 )
@@ -85,29 +83,6 @@ func (e *Engine) ExpiredMarkers(limit int) map[string]uint64 {
 
 // HeldNewest is Newest, but the version may have expired.
 func (e *Engine) HeldNewest(key string) *Version { return e.index.Visible(key) }
-
-// HeldRevisions returns the revisions of a key, expired or not, oldest first.
-func (e *Engine) HeldRevisions(key string) (revisions []uint64) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	for v := range e.index.Newest(key).KeptVersions() {
-		revisions = append(revisions, v.Revision)
-	}
-	slices.Reverse(revisions)
-	return revisions
-}
-
-// CountAtSource returns how many versions of a key the followed log presumably still holds.
-func (e *Engine) CountAtSource(key string) (n int) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	for v := range e.index.Newest(key).KeptVersions() {
-		if !e.expiredAt(v, e.clock.now()) || e.lingers(v) {
-			n++
-		}
-	}
-	return n
-}
 
 // unexpiredCounts returns the counts and the oldest of the versions that reads do not hide.
 // Engine.mu is held.

@@ -26,6 +26,9 @@ const (
 	// DeadlineHeader has a deadline that TTLHeader, in whole seconds, cannot express: in Unix
 	// nanoseconds or, after a "+", in nanoseconds after the message. With 0, the revision has no
 	// deadline of its own, whatever TTLHeader says.
+	//
+	// After "key", the deadline is that of a delete marker without a TTLHeader, whose key a database
+	// then erases. Releases that do not know the prefix ignore the header, and keep the marker.
 	DeadlineHeader = "Revkv-Deadline"
 	// TurnHeader names the turn of a contended transaction that a commit ends.
 	TurnHeader = "Revkv-Turn"
@@ -34,6 +37,8 @@ const (
 const (
 	rollupKey = "sub"   // the value of RollupHeader that removes the history of one key
 	never     = "never" // the value of TTLHeader that exempts a message from the bucket's TTL
+
+	keyDeadline = "key" // see DeadlineHeader
 )
 
 // IsReserved reports whether a header can instruct a server or a database, so that users cannot
@@ -57,7 +62,7 @@ func (h Header) RemoveCommit() {
 
 // ExactDeadline returns the DeadlineHeader of a message that was created at a time, if it is valid.
 func (h Header) ExactDeadline(created int64) (deadline int64, ok bool) {
-	text := h.get(DeadlineHeader)
+	text := strings.TrimPrefix(h.get(DeadlineHeader), keyDeadline)
 	if text == "" {
 		return 0, false
 	}
@@ -67,6 +72,9 @@ func (h Header) ExactDeadline(created int64) (deadline int64, ok bool) {
 	}
 	return deadline, err == nil && deadline >= 0
 }
+
+// AwaitsErasure reports whether a message stays beyond its deadline until a database erases it.
+func (h Header) AwaitsErasure() bool { return strings.HasPrefix(h.get(DeadlineHeader), keyDeadline) }
 
 // RemovesHistory reports whether the server removes the older messages of the key.
 func (h Header) RemovesHistory() bool { return h.get(RollupHeader) == rollupKey }

@@ -21,8 +21,9 @@ type Write struct {
 	Deadline int64 // applies without a TTL: in Unix nanoseconds, mvcc.Exempt, or 0
 }
 
-// SetWrite sets the headers for the operation and the expiry of a write to a bucket. The time now
-// matters only to a Deadline. An error describes a write that a server cannot represent.
+// SetWrite sets the headers for the operation and the expiry of a write to a bucket. Now is the
+// server's time, and matters only to a Deadline.
+// An error describes a write that a server cannot represent.
 func (h Header) SetWrite(cfg *kv.Config, w Write, now time.Time) error {
 	h.SetOperation(w.Op)
 	expires, err := h.setExpiry(cfg, w, now)
@@ -60,6 +61,9 @@ func (h Header) setExpiry(cfg *kv.Config, w Write, now time.Time) (expires bool,
 	case ttl == 0 && w.Deadline == mvcc.Exempt:
 		h.set(TTLHeader, never)
 		return false, nil
+	case w.Op == store.Delete && rule.KeepsHistory(int(cfg.History)):
+		h.setKeyDeadline(ttl, w.Deadline)
+		return false, nil
 	case ttl == 0:
 		h.set(DeadlineHeader, strconv.FormatInt(w.Deadline, 10))
 		ttl = max(time.Unix(0, w.Deadline).Sub(now), 1)
@@ -72,6 +76,16 @@ func (h Header) setExpiry(cfg *kv.Config, w Write, now time.Time) (expires bool,
 	}
 	h.set(TTLHeader, seconds.String())
 	return true, nil
+}
+
+// setKeyDeadline gives a delete marker a TTL, or else a deadline, of which the server knows nothing.
+// It would remove only the marker, and revive the deleted value.
+func (h Header) setKeyDeadline(ttl time.Duration, deadline int64) {
+	text := strconv.FormatInt(deadline, 10)
+	if ttl > 0 {
+		text = "+" + strconv.FormatInt(int64(min(ttl, MaxTTL)), 10)
+	}
+	h.set(DeadlineHeader, keyDeadline+text)
 }
 
 // ServerTTL rounds a TTL up to one that a server accepts.

@@ -37,6 +37,12 @@ func testExpiryBecomesHeaders(t *testing.T) {
 		"exempt":          {write: Write{Deadline: mvcc.Exempt}, ttl: "never"},
 		"marker":          {config: markers, write: Write{Op: store.Delete}, ttl: "1m0s"},
 		"marker with TTL": {config: markers, write: Write{Op: store.Purge, TTL: time.Second}, ttl: "1s"},
+		"marker after a history": {
+			config: kv.Config{History: 2, DeleteMarkerTTL: time.Second}, write: Write{Op: store.Delete}, exact: "key+1000000000",
+		},
+		"marker with a deadline after a history": {
+			config: kv.Config{History: 2}, write: Write{Op: store.Delete, Deadline: future}, exact: fmt.Sprint("key", future),
+		},
 		"below LimitMarkerTTL": {
 			config: kv.Config{History: 1, LimitMarkerTTL: time.Minute}, write: Write{TTL: time.Second}, ttl: "1s",
 		},

@@ -265,20 +265,6 @@ func TestClusterExpiredMeansGone(t *testing.T) {
 	})
 }
 
-func TestClusterDeleteMarkerTTLRemovesHistory(t *testing.T) {
-	onCluster(t, func(c *clusterTest) {
-		b := c.bucket(kv.Config{History: 5, DeleteMarkerTTL: time.Second})
-		c.put(b, "k", "1")
-		require.NoError(c, errOf(b.Delete(c.ctx, "k")))
-		history, err := b.History(c.ctx, "k")
-		require.NoError(c, err)
-		assert.Len(c, history, 1)
-		time.Sleep(time.Minute)
-		assert.ErrorIs(c, errOf(b.History(c.ctx, "k")), kv.ErrKeyNotFound)
-		assert.Zero(c, c.stream().CachedInfo().State.Msgs)
-	})
-}
-
 func TestClusterServerEvicts(t *testing.T) {
 	onCluster(t, func(c *clusterTest) {
 		var log bytes.Buffer

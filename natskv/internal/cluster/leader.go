@@ -30,7 +30,7 @@ func (b *bucket) leaderInfo(ctx context.Context) (*jetstream.StreamInfo, error) 
 	for pause := time.Millisecond; ; pause = min(2*pause, maxQuorumPause) {
 		elapsed := time.Since(began)
 		info, err := b.info(ctx)
-		if err != nil || isFromLeader(info.Cluster, elapsed) {
+		if err != nil || isFromLeader(info, elapsed) {
 			return info, err
 		}
 		if err := b.remote.pause(ctx, pause); err != nil {
@@ -41,9 +41,13 @@ func (b *bucket) leaderInfo(ctx context.Context) (*jetstream.StreamInfo, error) 
 
 // isFromLeader reports whether a stream info is current for a read that began some time before its
 // request.
-func isFromLeader(c *jetstream.ClusterInfo, elapsed time.Duration) bool {
-	if c == nil || len(c.Replicas) == 0 {
+func isFromLeader(info *jetstream.StreamInfo, elapsed time.Duration) bool {
+	c := info.Cluster
+	if c == nil {
 		return true
+	}
+	if len(c.Replicas) == 0 { // a member that has just started can know no peers
+		return c.Leader != "" || info.Config.Replicas <= 1
 	}
 	isLeader := func(peer *jetstream.PeerInfo) bool { return peer.Name == c.Leader }
 	if c.Leader == "" || slices.ContainsFunc(c.Replicas, isLeader) { // another member has responded

@@ -24,6 +24,6 @@ func TestOnlyCurrentLeaderConfirmsRead(t *testing.T) {
 		"a majority was heard afterwards": {"a", recent, silent, 2 * recent, true},
 	} {
 		peers := []*jetstream.PeerInfo{{Name: "b", Active: c.b}, {Name: "c", Active: c.c}}
-		assert.Equal(t, c.want, isFromLeader(&jetstream.ClusterInfo{Leader: c.leader, Replicas: peers}, c.elapsed), name)
+		assert.Equal(t, c.want, isFromLeader(&jetstream.StreamInfo{Cluster: &jetstream.ClusterInfo{Leader: c.leader, Replicas: peers}}, c.elapsed), name)
 	}
 }

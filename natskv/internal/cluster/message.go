@@ -4,7 +4,6 @@ import (
 	"net/textproto"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/nats-io/nats.go"
 
@@ -36,9 +35,10 @@ func (p *plan) message(i int, repeated bool) (*nats.Msg, error) {
 	if err := p.setValue(m, w); err != nil {
 		return nil, err
 	}
+	now, _ := p.bucket.replicator.ServerTime()
 	header := onserver.Header(m.Header)
 	write := onserver.Write{Op: w.Op, TTL: w.TTL, Deadline: w.Deadline}
-	if err := header.SetWrite(&p.settings.Config, write, time.Now()); err != nil {
+	if err := header.SetWrite(&p.settings.Config, write, now); err != nil {
 		return nil, p.unsupported("%v", err)
 	}
 	if repeated && header.RemovesHistory() { // a batch allows a rollup only in the first message of a key

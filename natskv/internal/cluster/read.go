@@ -24,12 +24,22 @@ func (b *bucket) BeforeRead(ctx context.Context) error {
 	if b.remote.FreshReads {
 		err = b.CatchUp(ctx)
 	} else {
-		err = b.explain(ctx, b.replicator.Reach(ctx, owed))
+		err = b.reachAcknowledged(ctx, owed)
 	}
 	if err == nil {
 		b.owed.CompareAndSwap(owed, 0)
 	}
 	return err
+}
+
+// reachAcknowledged waits until the copy has a revision. Only the leader can show that it never
+// will, because the stream was restored: any other member may just lag.
+func (b *bucket) reachAcknowledged(ctx context.Context, revision uint64) error {
+	err := b.replicator.Reach(ctx, revision)
+	if err != nil || b.replicator.Revision() >= revision {
+		return b.explain(ctx, err)
+	}
+	return b.CatchUp(ctx)
 }
 
 // await waits until the copy has a write. If that takes too long, the next read waits instead.
@@ -60,14 +70,20 @@ func (b *bucket) advance(ctx context.Context) error {
 // were removed before its newest write.
 func (b *bucket) mayLackRemovals() bool { return b.removals.isOpen() || b.settings.Load().evicts() }
 
-// reach requests a stream info, waits until the copy reflects it, and returns its last revision.
+// reach requests a stream info, waits until the copy reflects it, and returns its last revision. If
+// the replicator ends before that revision, it has asked a lagging member, or the stream was restored.
 func (b *bucket) reach(ctx context.Context, request func(context.Context) (*jetstream.StreamInfo, error)) (last uint64, err error) {
-	before := b.replicator.Revision()
-	info, err := request(ctx)
-	if err != nil {
-		return 0, err
+	for {
+		before := b.replicator.Revision()
+		info, err := request(ctx)
+		if err != nil {
+			return 0, err
+		}
+		err = b.awaitInfo(ctx, info, before)
+		if err != nil || b.replicator.Revision() >= info.State.LastSeq {
+			return info.State.LastSeq, err
+		}
 	}
-	return info.State.LastSeq, b.awaitInfo(ctx, info, before)
 }
 
 // awaitInfo waits until the copy, which had reached a revision before the request, reflects an info.

@@ -60,10 +60,8 @@ func (d *delivery) isPassed(cause error) bool {
 // send, it waits a moment beyond ctx.
 func (d *delivery) askLeader(ctx context.Context) (first uint64, err error) {
 	b := d.bucket
-	longer, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	ctx, cancel := withGrace(ctx)
 	defer cancel()
-	defer context.AfterFunc(ctx, func() { time.AfterFunc(firstTimeout, cancel) })()
-	ctx = longer
 	for {
 		if _, err := b.leaderInfo(ctx); err != nil {
 			return 0, err
@@ -78,6 +76,16 @@ func (d *delivery) askLeader(ctx context.Context) (first uint64, err error) {
 		if err := b.remote.pause(ctx, retryPause); err != nil {
 			return 0, err
 		}
+	}
+}
+
+// withGrace returns a context that is done a moment after ctx, to learn the outcome of a commit.
+func withGrace(ctx context.Context) (context.Context, context.CancelFunc) {
+	longer, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	stop := context.AfterFunc(ctx, func() { time.AfterFunc(firstTimeout, cancel) })
+	return longer, func() {
+		stop()
+		cancel()
 	}
 }
 

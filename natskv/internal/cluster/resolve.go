@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -10,7 +11,9 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/mvcc"
 	"github.com/revkv/kv/natskv/internal/jserr"
+	"github.com/revkv/kv/store"
 )
 
 // A commit without a response may be stored, in flight, or lost. The server's window of message IDs
@@ -76,6 +79,9 @@ func (d *delivery) inquire(ctx context.Context) (last uint64, err error) {
 	}
 	if err != nil {
 		return 0, errUnresolved
+	}
+	if err := b.awaitMarkers(ctx, b.dueVersions(d.writes)); err != nil {
+		return 0, d.unknown(err)
 	}
 	if err := d.catchUp(ctx); err != nil {
 		return 0, d.unknown(err)
@@ -168,9 +174,41 @@ func (d *delivery) isAbsent(exact bool) bool {
 	}
 	after := d.receipt().After
 	return exact && slices.ContainsFunc(d.lastingKeys(), func(key string) bool {
-		revisions := d.bucket.copy.Load().KeyRevisions(key)
-		return len(revisions) == 0 && !d.mayBeErased() || len(revisions) > 0 && revisions[0] <= after
+		held := d.bucket.engine().HeldOf(key)
+		return len(held) == 0 && !d.mayBeErased() || len(held) > 0 && held[0].Revision <= after
 	})
+}
+
+// lastingKeys returns the written keys that still show the commit, unless they were written again.
+func (d *delivery) lastingKeys() (keys []string) {
+	if d.settings.evicts() {
+		return nil
+	}
+	_, now := d.bucket.replicator.ServerTime()
+	seen := make(map[string]bool, len(d.writes))
+	for i := range slices.Backward(d.writes) { // the last write of a key decides
+		w := &d.writes[i]
+		if !seen[w.Key] && d.earliestDeadline(w) > now.UnixNano() {
+			keys = append(keys, w.Key)
+		}
+		seen[w.Key] = true
+	}
+	return keys
+}
+
+// earliestDeadline returns when a write expires if its first send was stored at once, or never.
+func (d *delivery) earliestDeadline(w *mvcc.Write) int64 {
+	own := w.TTL
+	if own == 0 && w.Op != store.Put {
+		own = d.settings.DeleteMarkerTTL
+	}
+	deadline := cmp.Or(w.Deadline, never)
+	for _, ttl := range [...]time.Duration{own, d.settings.TTL} {
+		if ttl > 0 {
+			deadline = min(deadline, after(d.serverTime, ttl))
+		}
+	}
+	return deadline
 }
 
 // mayBeMissed reports whether the feed has missed as many consecutive revisions as the commit has.

@@ -6,6 +6,8 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/internal/onserver"
+	"github.com/revkv/kv/internal/rule"
+	"github.com/revkv/kv/internal/seam"
 )
 
 // This file interprets the headers with which owners write. Only the replicator of an owner uses it.
@@ -44,6 +46,9 @@ func (a *applier) takeProtocolHeaders(d *delivery) (deadline int64, ok bool) {
 		a.turns = append(a.turns, turnEnd{d.revision, name})
 	}
 	deadline, ok = onserver.Header(h).ExactDeadline(d.created)
+	if onserver.Header(h).AwaitsErasure() && !rule.KeepsHistory(int(a.stream.MaxMsgsPerSubject)) {
+		ok = false // History was reduced, so no database erases the marker
+	}
 	onserver.Header(h).RemoveCommit()
 	return deadline, ok
 }
@@ -58,7 +63,7 @@ func (p *protocol) addRollups(part *kv.ReplicaPart, c *kv.Replica) {
 	for i := range part.Records {
 		r := &part.Records[i]
 		if p.rollups[r.Revision] {
-			part.Lost = append(part.Lost, c.KeyRevisions(r.Key)...)
+			part.Lost = append(part.Lost, revisionsOf(seam.EngineOf(c).HeldOf(r.Key))...)
 			part.Lost = append(part.Lost, earlier[r.Key]...)
 			delete(earlier, r.Key)
 		}

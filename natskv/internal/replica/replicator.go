@@ -56,6 +56,7 @@ type Replicator struct {
 	inexact   atomic.Uint64        // the copy has been exact at every revision after this one
 	doubted   atomic.Bool          // see Doubt
 	receipts  receipts
+	clock     serverClock
 	hints     hints
 
 	mu      sync.Mutex

@@ -106,12 +106,13 @@ func await(t testing.TB, what string, holds func() bool) {
 func errorOf[T any](_ T, err error) error { return err }
 
 // connect returns a client that prefers the first server of url, and never gives up.
-func connect(t testing.TB, url string) jetstream.JetStream {
+func connect(t testing.TB, url string, opts ...nats.Option) jetstream.JetStream {
 	t.Helper()
+	opts = append(opts, nats.DontRandomize(), nats.MaxReconnects(-1), nats.ReconnectWait(100*time.Millisecond),
+		nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}))
 	var nc *nats.Conn
 	eventually(t, func(context.Context) (err error) {
-		nc, err = nats.Connect(url, nats.DontRandomize(), nats.MaxReconnects(-1), nats.ReconnectWait(100*time.Millisecond),
-			nats.ErrorHandler(func(*nats.Conn, *nats.Subscription, error) {}))
+		nc, err = nats.Connect(url, opts...)
 		return err
 	})
 	t.Cleanup(nc.Close)
