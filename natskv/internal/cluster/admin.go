@@ -11,12 +11,9 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/natskv/internal/jserr"
+	"github.com/revkv/kv/natskv/internal/replica"
 	"github.com/revkv/kv/natskv/internal/streamcfg"
 )
-
-// defaultReplicas is how many servers of a cluster store a new bucket.
-const defaultReplicas = 3
 
 // ofBuckets selects the streams that accept writes of keys, which mirrors do not.
 var ofBuckets = jetstream.WithStreamListSubject(streamcfg.SubjectOf("*", ">"))
@@ -69,7 +66,7 @@ func (r *remote) Create(ctx context.Context, cfg kv.Config) error {
 	}
 	_, err := r.info(ctx, cfg.Bucket)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
-		err = r.withReplicas(func(replicas int) error { return r.createStream(ctx, op, cfg, replicas) })
+		err = r.createStream(ctx, op, cfg)
 		if b := r.opened(cfg.Bucket); b != nil {
 			b.replicator.Doubt()
 		}
@@ -83,23 +80,16 @@ func (r *remote) Create(ctx context.Context, cfg kv.Config) error {
 	return r.Follow(ctx, cfg.Bucket)
 }
 
-// withReplicas calls create with the number of servers that should store a new bucket. Only the
-// server knows whether it is a cluster: the connection can be to a leaf node.
-func (r *remote) withReplicas(create func(replicas int) error) error {
-	err := create(cmp.Or(r.Replicas, defaultReplicas))
-	if r.Replicas == 0 && hasCode(err, jserr.CodeReplicasUnsupported) {
-		return create(1)
+// createStream creates the stream of a bucket. Only a single server gets one replica by default.
+func (r *remote) createStream(ctx context.Context, op string, cfg kv.Config) error {
+	stream := newStream(cfg, r.wantedReplicas())
+	send := func(ctx context.Context) (jetstream.Stream, error) { return r.js.CreateStream(ctx, stream) }
+	err := r.change(ctx, op, cfg.Bucket, "STREAM.CREATE.", send)
+	if r.Replicas != 0 || !r.isSingleServer(ctx, stream, err) {
+		return err
 	}
-	if hasCode(err, codeNoPeers, jserr.CodeReplicasUnsupported) {
-		return fmt.Errorf("%w; natskv.ClusterReplicas sets how many servers store a bucket", err)
-	}
-	return err
-}
-
-func (r *remote) createStream(ctx context.Context, op string, cfg kv.Config, replicas int) error {
-	return r.change(ctx, op, cfg.Bucket, "STREAM.CREATE.", func(ctx context.Context) (jetstream.Stream, error) {
-		return r.js.CreateStream(ctx, newStream(cfg, replicas))
-	})
+	stream.Replicas = 1
+	return r.change(ctx, op, cfg.Bucket, "STREAM.CREATE.", send)
 }
 
 // change sends an idempotent request that changes the stream of a bucket.
@@ -184,7 +174,7 @@ func (r *remote) deleteStream(ctx context.Context, op, name string) error {
 			return err
 		}
 		info, err := r.info(ctx, name)
-		if errors.Is(err, jetstream.ErrStreamNotFound) || err == nil && !info.Created.Equal(target.Created) {
+		if errors.Is(err, jetstream.ErrStreamNotFound) || err == nil && !replica.IdentityOf(info).Matches(replica.IdentityOf(target)) {
 			return nil
 		}
 		if err == nil {

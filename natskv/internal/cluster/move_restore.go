@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -23,7 +25,7 @@ import (
 // if the restore fails. So the stream is restored as a draft without a history depth, which no
 // client accepts as a bucket. One update then commits it:
 //
-//	STREAM.RESTORE   chunk ... chunk   empty chunk   wait for a quorum   STREAM.UPDATE
+//	STREAM.RESTORE   chunk ... chunk   empty chunk   add the replicas   STREAM.UPDATE
 //
 // After a failure the draft is deleted. A server of natskv restores atomically, and needs no draft.
 
@@ -41,9 +43,6 @@ const (
 	// stallTimeout is how long a server waits for the next chunk.
 	stallTimeout = 5 * time.Second
 
-	// catchUpDelay is how long a replica may take to notice that it lacks the restored messages.
-	catchUpDelay = time.Second
-
 	// cleanupTimeout is how long a move continues after an interruption, to leave nothing behind.
 	cleanupTimeout = 10 * time.Second
 )
@@ -52,6 +51,7 @@ const (
 type restore struct {
 	remote   *remote
 	backup   *streamBackup
+	account  *jetstream.AccountInfo // from before the restore
 	progress *progress
 	id       string // of the draft; empty if there is none
 
@@ -63,15 +63,34 @@ type restore struct {
 
 // restore creates the stream of a backup, or leaves none.
 func (r *remote) restore(ctx context.Context, b *streamBackup, p *progress) error {
+	account, err := retry(ctx, r, "INFO", r.js.AccountInfo)
+	if err != nil {
+		return err
+	}
 	if err := r.beginSending(); err != nil {
 		return err
 	}
 	defer r.sending.Done()
-	t := &restore{remote: r, backup: b, progress: p}
-	if r.nc.ConnectedServerId() != server.ID {
-		t.id = rand.Text()
+	attempt := func(id string, replicas int) error {
+		b.stream.Replicas = replicas
+		t := &restore{remote: r, backup: b, account: account, progress: p, id: id}
+		return t.runOrAbandon(ctx)
 	}
-	patient, cancel := r.outlast(ctx, cleanupTimeout)
+	if r.nc.ConnectedServerId() == server.ID {
+		return attempt("", max(r.Replicas, 1))
+	}
+	err = attempt(rand.Text(), 1) // see move_replicas.go
+	wanted := r.wantedReplicas()
+	_, isRejected := errors.AsType[*jetstream.APIError](err)
+	_, hasTier := account.Tiers[tierOf(wanted)]
+	if isRejected && hasTier && b.stream.Replicas != wanted { // the tier of one replica can be missing or full
+		return attempt(rand.Text(), wanted)
+	}
+	return err
+}
+
+func (t *restore) runOrAbandon(ctx context.Context) error {
+	patient, cancel := t.remote.outlast(ctx, cleanupTimeout)
 	defer cancel()
 	err := t.run(ctx, patient)
 	if err == nil || !t.requested {
@@ -103,31 +122,33 @@ func (t *restore) run(ctx, patient context.Context) error {
 	if err := t.remote.interruption(ctx); err != nil {
 		return err
 	}
-	err := t.remote.withReplicas(func(replicas int) error {
-		if err := t.begin(patient, replicas); err != nil {
-			return err
-		}
-		return t.upload(ctx, patient)
-	})
-	if err != nil {
+	if err := t.begin(patient); err != nil {
+		return err
+	}
+	if err := t.upload(ctx, patient); err != nil {
 		return err
 	}
 	if t.id == "" {
 		return nil
 	}
+	if err := t.replicate(patient); err != nil {
+		return err
+	}
 	if err := t.awaitQuorum(ctx); err != nil {
 		return err
 	}
 	t.committing = true
-	_, err = retry(patient, t.remote, "STREAM.UPDATE."+t.backup.stream.Name, func(ctx context.Context) (jetstream.Stream, error) {
-		return t.remote.js.UpdateStream(ctx, t.backup.stream)
-	})
+	_, err := t.update(patient, t.backup.stream)
 	return err
 }
 
-func (t *restore) begin(ctx context.Context, replicas int) error {
-	t.backup.stream.Replicas = replicas
-	t.ended = false
+func (t *restore) update(ctx context.Context, cfg jetstream.StreamConfig) (jetstream.Stream, error) {
+	return retry(ctx, t.remote, "STREAM.UPDATE."+cfg.Name, func(ctx context.Context) (jetstream.Stream, error) {
+		return t.remote.js.UpdateStream(ctx, cfg)
+	})
+}
+
+func (t *restore) begin(ctx context.Context) error {
 	request, err := json.Marshal(map[string]any{"config": t.draft(), "state": t.backup.state})
 	if err != nil {
 		return err
@@ -209,7 +230,7 @@ func (t *restore) deliver(ctx context.Context, subject string, request []byte) (
 
 // withInnerCode gives the error of a failed restore the code of its cause, with which its text ends.
 func withInnerCode(err *jetstream.APIError) error {
-	for _, code := range []jetstream.ErrorCode{jserr.CodeReplicasUnsupported, jserr.CodeRestoreNameInUse} {
+	for _, code := range append(slices.Collect(maps.Keys(remedies)), jserr.CodeRestoreNameInUse) {
 		if strings.HasSuffix(err.Description, fmt.Sprintf("(%d)", code)) {
 			err.ErrorCode = code
 		}
@@ -244,45 +265,6 @@ func (t *restore) end(ctx context.Context, timeout time.Duration) error {
 	t.ended = true
 	_, err := t.exchange(ctx, t.chunks, nil, timeout)
 	return err
-}
-
-// awaitQuorum waits until a majority of the replicas has the messages. A restore reaches only the
-// leader, which reports a replica as current until that has asked for them: see catchUpDelay.
-func (t *restore) awaitQuorum(ctx context.Context) error {
-	for lagging := time.Now(); ; {
-		info, err := t.remote.info(ctx, t.backup.bucket)
-		if err != nil {
-			return err
-		}
-		if info.Config.Metadata[movingKey] != t.id || info.State.LastSeq < t.backup.state.LastSeq {
-			return errors.New("the server has lost the restored messages")
-		}
-		replicas := t.backup.stream.Replicas
-		if 2*currentReplicas(info.Cluster) <= replicas {
-			lagging = time.Now()
-		} else if replicas == 1 || time.Since(lagging) >= catchUpDelay {
-			return nil
-		}
-		if err := t.remote.pause(ctx, catchUpDelay/10); err != nil {
-			return err
-		}
-	}
-}
-
-func currentReplicas(c *jetstream.ClusterInfo) int {
-	if c == nil {
-		return 1
-	}
-	if c.Leader == "" && len(c.Replicas) > 0 {
-		return 0
-	}
-	current := 1
-	for _, peer := range c.Replicas {
-		if peer.Current && peer.Lag == 0 {
-			current++
-		}
-	}
-	return current
 }
 
 // abandon removes what a failed restore has created, and returns the error of the move.

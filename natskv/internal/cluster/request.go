@@ -132,7 +132,7 @@ func bucketError(op, name string, err error) error {
 	case hasCode(err, jserr.CodeInvalidConfig):
 		return &kv.BucketError{Op: op, Bucket: name, Reason: api.Description, Err: kv.ErrInvalidConfig}
 	}
-	return fmt.Errorf("kv: %s %q: %w", op, name, err)
+	return fmt.Errorf("kv: %s %q: %w", op, name, withRemedy(err))
 }
 
 // isInterruption reports whether err is a result of remote.interruption.

@@ -1,0 +1,115 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/revkv/kv/natskv/internal/jserr"
+)
+
+// Positions contain the creation time of the stream, on which its servers disagree if it is restored
+// with several replicas: see replica.Identity. So a draft is restored with one, and then scaled up.
+
+// catchUpDelay is how long a replica may take to notice that it lacks the restored messages.
+const catchUpDelay = time.Second
+
+// errNoCluster is what a single server reports for a new stream. It accepts an update to any number
+// of replicas.
+var errNoCluster = &jetstream.APIError{
+	Code: 500, ErrorCode: jserr.CodeReplicasUnsupported, Description: "replicas > 1 not supported in non-clustered mode",
+}
+
+// tierOf returns the name of the account limits for streams with a number of replicas.
+func tierOf(replicas int) string { return "R" + strconv.Itoa(replicas) }
+
+// replicate gives the draft the replicas that the bucket should have.
+func (t *restore) replicate(ctx context.Context) error {
+	wanted := t.remote.wantedReplicas()
+	if t.backup.stream.Replicas == wanted {
+		return nil
+	}
+	unchanged, err := t.update(ctx, t.draft())
+	if err != nil {
+		return err
+	}
+	if unchanged.CachedInfo().Cluster == nil { // only the response of a single server lacks it
+		if t.remote.Replicas != 0 {
+			return errNoCluster
+		}
+		return nil
+	}
+	t.backup.stream.Replicas = wanted
+	if err := t.checkSpace(); err != nil {
+		return err
+	}
+	_, err = t.update(ctx, t.draft())
+	return err
+}
+
+// checkSpace returns an error if the account cannot store all replicas. A cluster would accept the
+// update, and the new replicas might never catch up.
+func (t *restore) checkSpace() error {
+	replicas := t.backup.stream.Replicas
+	tier, isTiered := t.account.Tiers[tierOf(replicas)]
+	if !isTiered {
+		tier = t.account.Tier
+	}
+	used, limit := tier.Store, tier.Limits.MaxStore
+	if t.backup.stream.Storage == jetstream.MemoryStorage {
+		used, limit = tier.Memory, tier.Limits.MaxMemory
+	}
+	if isTiered { // its limit is for each replica
+		limit *= int64(replicas)
+	}
+	needed := t.backup.state.Bytes * uint64(replicas)
+	if limit <= 0 || used+needed <= uint64(limit) {
+		return nil
+	}
+	return fmt.Errorf("%d replicas need %d bytes, and the account uses %d of %d; %s; %s",
+		replicas, needed, used, limit, remedies[codeAccountFull], replicasRemedy)
+}
+
+// awaitQuorum waits until a majority of the replicas has the messages. A restore reaches only the
+// leader, which reports a replica as current until that has asked for them: see catchUpDelay.
+func (t *restore) awaitQuorum(ctx context.Context) error {
+	for lagging := time.Now(); ; {
+		info, err := t.remote.info(ctx, t.backup.bucket)
+		if err != nil {
+			return err
+		}
+		if info.Config.Metadata[movingKey] != t.id || info.State.LastSeq < t.backup.state.LastSeq {
+			return errors.New("the server has lost the restored messages")
+		}
+		replicas := t.backup.stream.Replicas
+		isScaling := info.Cluster != nil && 1+len(info.Cluster.Replicas) < replicas
+		if isScaling || 2*currentReplicas(info.Cluster) <= replicas {
+			lagging = time.Now()
+		} else if replicas == 1 || time.Since(lagging) >= catchUpDelay {
+			return nil
+		}
+		if err := t.remote.pause(ctx, catchUpDelay/10); err != nil {
+			return err
+		}
+	}
+}
+
+func currentReplicas(c *jetstream.ClusterInfo) int {
+	if c == nil {
+		return 1
+	}
+	if c.Leader == "" && len(c.Replicas) > 0 {
+		return 0
+	}
+	current := 1
+	for _, peer := range c.Replicas {
+		if peer.Current && peer.Lag == 0 {
+			current++
+		}
+	}
+	return current
+}

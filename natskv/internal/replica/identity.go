@@ -1,0 +1,68 @@
+package replica
+
+import (
+	"errors"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/revkv/kv/internal/seam"
+)
+
+// An Identity distinguishes a stream from other streams that have had its name.
+//
+// The creation time alone cannot do that. If a stream is restored with several replicas, the server
+// that receives the backup reports another time than its peers, until it restarts. They all report
+// the same Raft group, whose name is random, and changes only with the number of replicas.
+type Identity struct {
+	Created time.Time `json:"created"`
+	Group   string    `json:"group,omitempty"` // empty unless the stream is replicated
+}
+
+// IdentityOf returns the identity that a stream info reports.
+func IdentityOf(info *jetstream.StreamInfo) Identity {
+	id := Identity{Created: info.Created}
+	if info.Cluster != nil {
+		id.Group = info.Cluster.RaftGroup
+	}
+	return id
+}
+
+// Matches reports whether two identities belong to the same stream.
+func (id Identity) Matches(other Identity) bool {
+	return id.Created.Equal(other.Created) || id.Group != "" && id.Group == other.Group
+}
+
+// acceptIdentity records that the stream continues the history of the target.
+func (s *session) acceptIdentity() {
+	s.source.Identity = IdentityOf(s.info)
+	if s.isOwned() && s.isServed() {
+		s.namePositions()
+	}
+}
+
+// explainEnd returns why a session has ended. The bucket of an owner is deleted if its name belongs
+// to another stream that is no bucket, such as that of a move in progress.
+func (s *session) explainEnd(err error) error {
+	isReplaced := s.info != nil && s.isServed() && !s.source.Matches(IdentityOf(s.info))
+	if s.isOwned() && isReplaced && errors.Is(err, errors.ErrUnsupported) {
+		return jetstream.ErrStreamNotFound
+	}
+	return err
+}
+
+// namePositions gives the positions of an owner's copy the creation time that the stream reports.
+func (s *session) namePositions() { seam.NoteCreated(s.target, s.info.Created, creationSkew(s.info)) }
+
+// restoreSkew is how much later than its peers a server is assumed to create a stream that it
+// restores. A move takes longer, so the next bucket of a migration is outside this window.
+const restoreSkew = time.Second
+
+// creationSkew returns how much later another member of a stream may report its creation.
+func creationSkew(info *jetstream.StreamInfo) time.Duration {
+	wasRestored := info.State.Msgs > 0 && info.State.FirstTime.Before(info.Created)
+	if wasRestored && IdentityOf(info).Group != "" {
+		return restoreSkew
+	}
+	return 0
+}
