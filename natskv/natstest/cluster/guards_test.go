@@ -57,6 +57,10 @@ var removals = []removal{
 		test: "TestUnansweredCommit/forgotten-blind", violation: errNotAtMostOnce,
 	},
 	{
+		guard: "limit-marker", pkg: "cluster", function: "delivery.verifyUnmarked", statement: "return nil",
+		test: "TestLimitMarkerRemovesWriteInFlight", violation: errWriteLost,
+	},
+	{
 		guard: "quorum-of-the-leader", pkg: "cluster", function: "isFromLeader", statement: "return true",
 		test: "TestDeposedLeaderConfirmsNoRead/^isolated", violation: errNotSerializable,
 	},
