@@ -134,7 +134,7 @@ func (s *session) withHistories(revisions []uint64) (versions []*mvcc.Version) {
 
 // findUnannounced looks for a number of revisions that neither silent expiry nor a hint explains.
 func (l *locator) findUnannounced(ctx context.Context, c comparison, missing int) ([]uint64, error) {
-	local := l.inventoryUpTo(c.info.State.LastSeq)
+	local := l.inventory(c.info.State.LastSeq)
 	// A copy that was not connected has missed the limit markers and the hints for expired keys.
 	lingering := &inventory{revisions: revisionsOf(l.expired())}
 	lingering.omit(l.expiring(c))

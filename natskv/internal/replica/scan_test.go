@@ -22,7 +22,7 @@ func TestInventoryKnowsLaterPurges(t *testing.T) {
 		{Record: store.Record{Revision: 4, Operation: store.Purge, Key: "purged", Created: 4}},
 	}}))
 	s := &session{supervisor: &supervisor{target: target}}
-	local := s.inventoryUpTo(2)
+	local := s.inventory(2)
 	require.Equal(t, []uint64{2}, local.revisions)
 	require.Empty(t, local.deleted)
 	require.Equal(t, map[string]uint64{"purged": 4}, local.purged)

@@ -249,10 +249,12 @@ func TestTrafficOfAResumedCopy(t *testing.T) {
 		}
 		require.NoError(t, errorOf(l.writer.Put(l.ctx, "newest", nil)))
 		require.NoError(t, l.replica(db).Close())
+		l.purge("newest")
 		require.NoError(t, l.overwrite(1))
 		time.Sleep(noticeTime)
 		return receivedDuring(l.spareJS, func() {
 			r := l.replica(db)
+			assert.ErrorIs(t, errorOf(r.Get(l.ctx, "newest")), jetstream.ErrKeyNotFound)
 			assert.Zero(t, r.State().Copies)
 		})
 	})
