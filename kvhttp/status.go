@@ -19,7 +19,9 @@ import (
 //	412  the key exists, or is at another revision
 //	413  the value or the bucket would be too large
 //	501  the bucket is on a cluster, which does not support the write
-//	503  the disk is full, the database is closed or read-only, or the request was cancelled
+//	503  the disk is full, the database is closed or read-only, the request was cancelled, or
+//	     concurrent writes have prevented the commit ([kv.ErrConflict]); the client can retry
+//	504  the write may have been applied ([kv.ErrOutcomeUnknown]); retry only with a condition
 //	500  any other error
 func Status(err error) int {
 	if err == nil {
@@ -38,6 +40,8 @@ func Status(err error) int {
 		return slices.ContainsFunc(targets, func(target error) bool { return errors.Is(err, target) })
 	}
 	switch {
+	case is(kv.ErrOutcomeUnknown):
+		return http.StatusGatewayTimeout
 	case is(kv.ErrInvalidKey, kv.ErrInvalidPattern, kv.ErrInvalidOption, kv.ErrInvalidConfig, kv.ErrInvalidBucketName, kv.ErrHistoryTooLarge):
 		return http.StatusBadRequest
 	case is(io.ErrUnexpectedEOF): // a truncated request body
@@ -52,7 +56,7 @@ func Status(err error) int {
 		return http.StatusRequestEntityTooLarge
 	case is(kv.ErrReplica):
 		return http.StatusForbidden
-	case is(kv.ErrNotWritten, kv.ErrReadOnly, kv.ErrClosed, context.Canceled, context.DeadlineExceeded):
+	case is(kv.ErrNotWritten, kv.ErrConflict, kv.ErrReadOnly, kv.ErrClosed, context.Canceled, context.DeadlineExceeded):
 		return http.StatusServiceUnavailable
 	}
 	return http.StatusInternalServerError
