@@ -194,10 +194,18 @@ func (a *app) update(ctx context.Context, id string, f func(*list) error) error 
 		} else {
 			_, err = a.lists.Update(ctx, id, value, revision)
 		}
-		if !errors.Is(err, jetstream.ErrKeyExists) && !errors.Is(err, jetstream.ErrKeyRevisionMismatch) {
+		if !isConflict(err) {
 			return err
 		}
 	}
+}
+
+// errInFlight is how a replicated bucket can reject a Create during another write of the key.
+var errInFlight = &jetstream.APIError{ErrorCode: jetstream.JSErrCodeStreamWrongLastSequenceConstant}
+
+// isConflict reports whether a write was rejected because of another write.
+func isConflict(err error) bool {
+	return errors.Is(err, jetstream.ErrKeyExists) || errors.Is(err, jetstream.ErrKeyRevisionMismatch) || errors.Is(err, errInFlight)
 }
 
 // get returns a list and its revision. A list that was never changed, or has expired, is empty.

@@ -12,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/natskv/internal/jserr"
 )
 
 // An error is a conflict, permanent, transient or none of these. Acquire and renewals also retry
@@ -19,19 +20,9 @@ import (
 
 var errSlow = errors.New("the response took longer than the TTL")
 
-// isConflict reports whether a write was rejected because the key has another revision.
-func isConflict(err error) bool {
-	// A cluster has a second code, which the client's Create does not always translate.
-	api, ok := errors.AsType[*jetstream.APIError](err)
-	if ok && api.ErrorCode == jetstream.JSErrCodeStreamWrongLastSequenceConstant {
-		return true
-	}
-	return isAny(err, jetstream.ErrKeyExists, jetstream.ErrKeyRevisionMismatch)
-}
-
 // isPermanent reports whether a request will keep failing until an operator intervenes.
 func isPermanent(err error) bool {
-	if err == nil || isConflict(err) {
+	if err == nil || jserr.IsConflict(err) {
 		return false
 	}
 	api, ok := errors.AsType[*jetstream.APIError](err)

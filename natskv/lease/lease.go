@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/revkv/kv/natskv/internal/jserr"
 )
 
 var (
@@ -114,7 +116,7 @@ func (l *Lease) renewOnce() time.Time {
 		l.renewed(revision, sent)
 		return l.renewAt()
 	}
-	if !isConflict(err) && l.unconfirmed.IsZero() {
+	if !jserr.IsConflict(err) && l.unconfirmed.IsZero() {
 		l.unconfirmed = sent
 	}
 	if l.ctx.Err() != nil {
@@ -170,7 +172,7 @@ func (l *Lease) inspect(ctx context.Context, writeErr error) finding {
 		return advanced
 	case own:
 		return unknown
-	case newer, isConflict(writeErr) && l.unconfirmed.IsZero():
+	case newer, jserr.IsConflict(writeErr) && l.unconfirmed.IsZero():
 		return taken
 	case errors.Is(err, jetstream.ErrKeyNotFound):
 		return missing

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/revkv/kv/natskv/internal/jserr"
 )
 
 // Release releases the lease, so that another candidate can take it at once. It returns [ErrLost]
@@ -69,7 +71,7 @@ func (l *Lease) remove(ctx context.Context) error {
 		if err == nil {
 			break
 		}
-		if !isConflict(err) && !hasNoStream(err) {
+		if !jserr.IsConflict(err) && !hasNoStream(err) {
 			l.mayBeDeleted = true
 		}
 		if ctx.Err() != nil || isPermanent(err) {
@@ -82,10 +84,10 @@ func (l *Lease) remove(ctx context.Context) error {
 		case found == bucketDeleted:
 			l.revision = 0
 			return ErrLost
-		case found == taken, found == missing && isConflict(err):
+		case found == taken, found == missing && jserr.IsConflict(err):
 			l.disown()
 			return nil
-		case !isConflict(err) && !isTransient(err):
+		case !jserr.IsConflict(err) && !isTransient(err):
 			return err
 		}
 		l.client.warn("lease: release failed", err)

@@ -13,6 +13,9 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/natskv"
 )
 
 const key = "lock"
@@ -21,7 +24,7 @@ const key = "lock"
 func Lock(ctx context.Context, b jetstream.KeyValue, client string) (fence uint64, err error) {
 	for {
 		revision, err := b.Create(ctx, key, []byte(client))
-		if !errors.Is(err, jetstream.ErrKeyExists) {
+		if natskv.Cause(err) != kv.ErrKeyExists {
 			return revision, err
 		}
 		select {
@@ -32,11 +35,21 @@ func Lock(ctx context.Context, b jetstream.KeyValue, client string) (fence uint6
 	}
 }
 
+// errInFlight is how a replicated bucket rejects a conditional write while another write of the key
+// is in progress. That can be the client's own, which has just been acknowledged.
+var errInFlight = &jetstream.APIError{ErrorCode: jetstream.JSErrCodeStreamWrongLastSequenceConstant}
+
 // Unlock releases the lock, unless it has expired and another client holds it.
 func Unlock(ctx context.Context, b jetstream.KeyValue, fence uint64) error {
-	err := b.Delete(ctx, key, jetstream.LastRevision(fence))
-	if errors.Is(err, jetstream.ErrKeyExists) {
-		return nil
+	for {
+		err := b.Delete(ctx, key, jetstream.LastRevision(fence))
+		switch {
+		case errors.Is(err, errInFlight):
+			time.Sleep(time.Millisecond)
+		case natskv.Cause(err) == kv.ErrRevisionMismatch:
+			return nil
+		default:
+			return err
+		}
 	}
-	return err
 }

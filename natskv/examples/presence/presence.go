@@ -51,10 +51,25 @@ type Node struct {
 	revision uint64 // of its last write
 }
 
+// errInFlight is how a replicated bucket rejects a conditional write while another write of the key
+// is in progress. That can be the client's own, which has just been acknowledged.
+var errInFlight = &jetstream.APIError{ErrorCode: jetstream.JSErrCodeStreamWrongLastSequenceConstant}
+
+// decide repeats a conditional write until the bucket has evaluated its condition.
+func decide(write func() (uint64, error)) (revision uint64, err error) {
+	for {
+		revision, err := write()
+		if !errors.Is(err, errInFlight) {
+			return revision, err
+		}
+		time.Sleep(time.Millisecond)
+	}
+}
+
 // Join adds a node to the register. If several nodes join with the same name, one succeeds and the
 // others get ErrTaken.
 func (r *Register) Join(ctx context.Context, name, address string) (*Node, error) {
-	revision, err := r.nodes.Create(ctx, name, []byte(address))
+	revision, err := decide(func() (uint64, error) { return r.nodes.Create(ctx, name, []byte(address)) })
 	switch {
 	case errors.Is(err, jetstream.ErrKeyExists):
 		return nil, ErrTaken
@@ -66,7 +81,7 @@ func (r *Register) Join(ctx context.Context, name, address string) (*Node, error
 
 // Beat sends a heartbeat. After ErrLost the node may join again.
 func (n *Node) Beat(ctx context.Context) error {
-	revision, err := n.nodes.Update(ctx, n.name, []byte(n.address), n.revision)
+	revision, err := decide(func() (uint64, error) { return n.nodes.Update(ctx, n.name, []byte(n.address), n.revision) })
 	if err != nil {
 		return n.lost("beat", err)
 	}
@@ -77,7 +92,8 @@ func (n *Node) Beat(ctx context.Context) error {
 // Leave removes the node. It returns ErrLost if the node has expired, and does not remove another
 // node with its name.
 func (n *Node) Leave(ctx context.Context) error {
-	if err := n.nodes.Delete(ctx, n.name, jetstream.LastRevision(n.revision)); err != nil {
+	_, err := decide(func() (uint64, error) { return 0, n.nodes.Delete(ctx, n.name, jetstream.LastRevision(n.revision)) })
+	if err != nil {
 		return n.lost("leave", err)
 	}
 	return nil

@@ -10,7 +10,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv/internal/mvcc"
-	"github.com/revkv/kv/natskv/internal/replica"
+	"github.com/revkv/kv/natskv/internal/jserr"
 	"github.com/revkv/kv/store"
 )
 
@@ -198,7 +198,7 @@ func (d *delivery) awaitInFlight(ctx context.Context, stored uint64) error {
 	guardStream(probe, 0)
 	for {
 		_, err := d.request(ctx, probe)
-		accepted, _ := replica.Conflict(err)
+		accepted, _ := jserr.Conflict(err)
 		switch {
 		case accepted >= stored && b.awaitChange(ctx, accepted-1, d.timeout): // a new leader can drop them
 			return b.reachAcknowledged(ctx, accepted)

@@ -13,7 +13,6 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/natskv/internal/jserr"
-	"github.com/revkv/kv/natskv/internal/replica"
 )
 
 const (
@@ -99,7 +98,7 @@ func (c *commit) recoverFrom(ctx context.Context, p *plan, api *jetstream.APIErr
 	b := c.bucket
 	switch api.ErrorCode {
 	case jetstream.JSErrCodeStreamWrongLastSequence:
-		newest, _ := replica.Conflict(api)
+		newest, _ := jserr.Conflict(api)
 		return c.recoverFromGuard(ctx, p, newest)
 	case jetstream.JSErrCodeStreamWrongLastSequenceConstant:
 		longest := inFlightPause

@@ -10,7 +10,7 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/internal/mvcc"
-	"github.com/revkv/kv/natskv/internal/replica"
+	"github.com/revkv/kv/natskv/internal/jserr"
 )
 
 // A rejection does not prove that a commit is not stored. While a deposed leader still believes that
@@ -23,7 +23,7 @@ func (d *delivery) isDisputable(err error) bool {
 	if _, rejected := errors.AsType[*jetstream.APIError](err); !rejected {
 		return false
 	}
-	newest, _ := replica.Conflict(err)
+	newest, _ := jserr.Conflict(err)
 	return d.whole || newest <= d.premises.Revision
 }
 
