@@ -42,16 +42,13 @@ func startsAfresh(v *Version) bool { return v.Deadline != 0 && rule.EndsHistory(
 // lifetime is Expires with never in place of 0.
 func (e *Engine) lifetime(v *Version) int64 { return cmp.Or(e.Expires(v), never) }
 
-// lossOf returns the loss, without its key, of the values before the last version of a history that
-// expire after a time. It includes those before the history, which expire by a horizon. Its Until
-// is 0 if there is no such value.
-func (e *Engine) lossOf(history []*Version, horizon, after int64) (l gap.Loss) {
+// lossesOf returns the losses, without their key, of the values before the last version of a history
+// that expire after a time. They include the values before the history, which expire by a horizon.
+func (e *Engine) lossesOf(history []*Version, horizon, after int64) (losses []gap.Loss) {
 	add := func(from uint64, successor *Version, until int64) {
 		if until > after && from < successor.Revision {
-			l.From = cmp.Or(l.From, from)
-			l.To = successor.Revision
-			l.At = min(e.Created(successor), e.clock.now())
-			l.Until = max(l.Until, until)
+			at := min(e.Created(successor), e.clock.now())
+			losses = append(losses, gap.Loss{From: from, To: successor.Revision, At: at, Until: until})
 		}
 	}
 	add(history[0].Since, history[0], horizon)
@@ -60,7 +57,7 @@ func (e *Engine) lossOf(history []*Version, horizon, after int64) (l gap.Loss) {
 			add(v.Revision, history[i+1], e.lifetime(v))
 		}
 	}
-	return l
+	return losses
 }
 
 // shortHistory is the length of the buffers for histories on the stack.
@@ -86,7 +83,9 @@ func (e *Engine) noteTrim(newest, added *Version, dropped int, now int64) {
 		history = append(history, added)
 	}
 	after := max(e.horizon(history[dropped:]), now)
-	e.gaps.AddLoss(newest.Key, e.lossOf(history[:dropped+1], before, after), now)
+	for _, l := range e.lossesOf(history[:dropped+1], before, after) {
+		e.gaps.AddLoss(newest.Key, l, now)
+	}
 }
 
 // mayCauseLoss reports whether v may expire before an older value of its key.
@@ -97,16 +96,18 @@ func (e *Engine) noteExpiry(v, newest *Version) {
 	if mayCauseLoss(v) {
 		now := e.clock.now()
 		history := newest.AppendOldest(make([]*Version, 0, shortHistory), newest.Kept())
-		e.gaps.AddLoss(v.Key, e.lossByExpiry(v, history, e.currentGapsLocked(), now), now)
+		for _, l := range e.lossesByExpiry(v, history, e.currentGapsLocked(), now) {
+			e.gaps.AddLoss(v.Key, l, now)
+		}
 	}
 	if v == newest {
 		e.gaps.NoteExpiry(v.Key)
 	}
 }
 
-// lossByExpiry returns the loss that the expiry of v causes. Afterwards the history may look
+// lossesByExpiry returns the losses that the expiry of v causes. Afterwards the history may look
 // complete, and the newest version takes the older ones with it.
-func (e *Engine) lossByExpiry(v *Version, history []*Version, g *gap.Gaps, now int64) gap.Loss {
+func (e *Engine) lossesByExpiry(v *Version, history []*Version, g *gap.Gaps, now int64) []gap.Loss {
 	var horizon int64
 	if !e.config.Load().isComplete(history, g) {
 		horizon = e.horizon(history)
@@ -114,7 +115,7 @@ func (e *Engine) lossByExpiry(v *Version, history []*Version, g *gap.Gaps, now i
 	if v != history[len(history)-1] {
 		history = history[:1]
 	}
-	return e.lossOf(history, horizon, now)
+	return e.lossesOf(history, horizon, now)
 }
 
 // losses returns a copy of the losses that have not ended, given the current Gaps, and whether they
