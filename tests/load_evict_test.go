@@ -1,0 +1,69 @@
+package tests_test
+
+import (
+	"fmt"
+	"iter"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/apitest"
+)
+
+// cachePairs yields ten bytes for each number in a half-open range.
+func cachePairs(from, to int) iter.Seq2[string, []byte] {
+	return func(yield func(string, []byte) bool) {
+		for i := from; i < to && yield(fmt.Sprintf("%05d", i), []byte("value")); i++ {
+		}
+	}
+}
+
+func TestLoadDoesNotEvictSkippedKeys(t *testing.T) {
+	const size = 3000 // several batches
+	for name, option := range map[string]kv.LoadOption{"changes": kv.OnlyChanges(), "keep": kv.KeepExisting()} {
+		t.Run(name, func(t *testing.T) {
+			apitest.Everywhere(t, func(t *testing.T, db *kv.DB) {
+				b := apitest.NewBucket(t, db, cacheOf(size))
+				load := func(from, to int) int {
+					n, err := b.Load(t.Context(), cachePairs(from, to), option)
+					require.NoError(t, err)
+					return n
+				}
+				requireKeys := func(from, to int) {
+					var want []string
+					for key := range cachePairs(from, to) {
+						want = append(want, key)
+					}
+					require.Equal(t, want, keysWithValue(t, b))
+				}
+				load(0, size-500)
+				load(9000, 9500)
+				require.Equal(t, size, load(0, size))
+				requireKeys(0, size)
+				require.Zero(t, load(0, size))
+				load(0, 3*size)
+				requireKeys(2*size, 3*size)
+				require.Equal(t, 1, load(2*size+1, 3*size+1), "it evicts no skipped key")
+			})
+		})
+	}
+}
+
+func TestLoadRestoresAKeptKeyAsItWas(t *testing.T) {
+	apitest.Everywhere(t, func(t *testing.T, db *kv.DB) {
+		ctx, b := t.Context(), apitest.NewBucket(t, db, cacheOf(10))
+		revise(t, b, "00000", "mine", kv.KeyTTL(time.Hour), kv.Headers(map[string][]string{"By": {"ann"}}))
+		before, err := b.Get(ctx, "00000")
+		require.NoError(t, err)
+		fillCache(t, b, "a", "b", "c", "d", "e", "f")
+		time.Sleep(time.Minute)
+		require.NoError(t, errOf(b.Load(ctx, cachePairs(0, 5), kv.KeepExisting())))
+		after, err := b.Get(ctx, "00000")
+		require.NoError(t, err)
+		require.Greater(t, after.Revision, before.Revision)
+		after.Revision, after.Created = before.Revision, before.Created
+		require.Equal(t, before, after)
+	})
+}
