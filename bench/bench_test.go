@@ -4,6 +4,7 @@ import (
 	"flag"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -42,5 +43,27 @@ func open(b *testing.B, engine string, o options, data *dataset) *trial {
 func run(b *testing.B, name string, goroutines int, t *trial, work func(*trial, *worker) error) {
 	b.Run(name, func(b *testing.B) {
 		require.NoError(b, t.share(goroutines, b.N, work))
+	})
+}
+
+// syncedTime is the least duration of a measurement of synced writes. The usual one would cover
+// only about twenty commits of bbolt.
+const syncedTime = time.Second
+
+// runSynced is run for work that waits for the disk. It repeats that for at least syncedTime.
+func runSynced(b *testing.B, name string, goroutines int, t *trial, work func(*trial, *worker) error) {
+	b.Run(name, func(b *testing.B) {
+		ops := 0
+		for b.Loop() {
+			began := time.Now()
+			for perGoroutine := 16; time.Since(began) < syncedTime; perGoroutine += perGoroutine / 4 {
+				require.NoError(b, t.share(goroutines, perGoroutine*goroutines, work))
+				ops += perGoroutine * goroutines
+				if testing.Short() {
+					break
+				}
+			}
+		}
+		b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(ops), "ns/op")
 	})
 }

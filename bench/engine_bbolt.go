@@ -16,8 +16,9 @@ import (
 //
 // Unsynced writes use NoSync, which the documentation has for bulk loading: a power cut can lose the whole file.
 type bboltEngine struct {
-	db     *bolt.DB
-	commit func(func(*bolt.Tx) error) error
+	db       *bolt.DB
+	commit   func(func(*bolt.Tx) error) error
+	bucketOf func(key string) []byte
 }
 
 var bboltBucket = []byte("bench")
@@ -37,7 +38,7 @@ func openBbolt(o options) (engine, error) {
 	if err != nil {
 		return nil, err
 	}
-	b := &bboltEngine{db: db, commit: db.Update}
+	b := &bboltEngine{db: db, commit: db.Update, bucketOf: func(string) []byte { return bboltBucket }}
 	if o.writers > 1 {
 		db.MaxBatchSize = o.writers
 		b.commit = db.Batch
@@ -50,12 +51,12 @@ func openBbolt(o options) (engine, error) {
 }
 
 func (b *bboltEngine) put(key string, value []byte) error {
-	return b.commit(func(tx *bolt.Tx) error { return tx.Bucket(bboltBucket).Put(bytesOf(key), value) })
+	return b.commit(func(tx *bolt.Tx) error { return tx.Bucket(b.bucketOf(key)).Put(bytesOf(key), value) })
 }
 
 func (b *bboltEngine) get(key string) (value []byte, err error) {
 	err = b.db.View(func(tx *bolt.Tx) error {
-		v := tx.Bucket(bboltBucket).Get(bytesOf(key))
+		v := tx.Bucket(b.bucketOf(key)).Get(bytesOf(key))
 		if v == nil {
 			return errNotFound
 		}
@@ -94,7 +95,7 @@ func (b *bboltEngine) fill(write func(func(string, []byte) error) error) error {
 				return err
 			}
 		}
-		return tx.Bucket(bboltBucket).Put(bytesOf(key), value)
+		return tx.Bucket(b.bucketOf(key)).Put(bytesOf(key), value)
 	})
 	if err != nil {
 		return err

@@ -12,7 +12,11 @@ var fileEngines = []string{"kv", "pebble", "bbolt", "buntdb", "badger", "nats-se
 
 // openFiles returns a closed trial with all data in files. Each use begins with reopen and ends with finish.
 func openFiles(b *testing.B, engine string, data *dataset) *trial {
-	t, err := newTrial(engines[engine], options{dir: b.TempDir(), sync: syncNever}, data)
+	return fillFiles(b, engines[engine], data)
+}
+
+func fillFiles(b *testing.B, open func(options) (engine, error), data *dataset) *trial {
+	t, err := newTrial(open, options{dir: b.TempDir(), sync: syncNever}, data)
 	require.NoError(b, err)
 	require.NoError(b, t.fill())
 	require.NoError(b, t.finish())
@@ -57,11 +61,42 @@ func BenchmarkFilePut(b *testing.B) {
 	each(b, append([]string{"append"}, fileEngines...), func(b *testing.B, engine string) {
 		t := openFiles(b, engine, data)
 		for _, sync := range []syncPolicy{syncAlways, syncNever} {
+			measure := run
+			if sync == syncAlways {
+				measure = runSynced
+			}
 			for _, n := range []int{1, 64} {
 				require.NoError(b, t.reopen(options{dir: t.options.dir, sync: sync, writers: n}))
-				run(b, fmt.Sprintf("sync=%s/goroutines=%d", sync, n), n, t, (*trial).puts)
+				measure(b, fmt.Sprintf("sync=%s/goroutines=%d", sync, n), n, t, (*trial).puts)
 				require.NoError(b, t.finish())
 			}
+		}
+	})
+}
+
+// BenchmarkBuckets overwrites random keys of 100 buckets, with syncs. pebble has key prefixes instead.
+func BenchmarkBuckets(b *testing.B) {
+	const writers = 64
+	data := newDataset(size(200_000))
+	spread := map[string]func(options) (engine, error){"kv": openKVBuckets, "bbolt": openBboltBuckets, "pebble": openPebble}
+	each(b, []string{"kv", "pebble", "bbolt"}, func(b *testing.B, engine string) {
+		t := fillFiles(b, spread[engine], data)
+		require.NoError(b, t.reopen(options{dir: t.options.dir, sync: syncAlways, writers: writers}))
+		require.NoError(b, t.share(writers, 10*bucketCount, (*trial).puts)) // a first write can create a file
+		runSynced(b, fmt.Sprintf("goroutines=%d", writers), writers, t, (*trial).puts)
+		require.NoError(b, t.finish())
+	})
+}
+
+// BenchmarkOneGet is a short program: it opens a directory, reads one key, and closes it.
+func BenchmarkOneGet(b *testing.B) {
+	data := newDataset(size(200_000))
+	each(b, []string{"kv", "pebble", "bbolt", "buntdb", "badger"}, func(b *testing.B, engine string) {
+		t := openFiles(b, engine, data)
+		for b.Loop() {
+			require.NoError(b, t.reopen(t.options))
+			require.NoError(b, t.share(1, 1, (*trial).gets))
+			require.NoError(b, t.close())
 		}
 	})
 }

@@ -30,6 +30,8 @@ var summarized = []selection{
 	{"Sustained unsynced Put at pebble's disk space, 64 writers", "Space/engine=kv-lazy/goroutines=64"},
 	{"Synced Put, 1 writer", "FilePut/engine=kv/sync=always/goroutines=1"},
 	{"Synced Put, 64 writers", "FilePut/engine=kv/sync=always/goroutines=64"},
+	{"Synced Put, 64 writers, 100 buckets", "Buckets/engine=kv"},
+	{"Open 200,000 keys, get one, close", "OneGet/engine=kv"},
 	{"Synced transactions on 10,000 keys, 64 writers", "Transact/engine=kv/sync=true/accounts=10000/goroutines=64"},
 	{"Synced transactions on 2 keys, 64 writers", "Transact/engine=kv/sync=true/accounts=2/goroutines=64"},
 }
