@@ -4,17 +4,18 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/onserver"
 	"github.com/revkv/kv/natskv/internal/archive"
 	"github.com/revkv/kv/natskv/internal/broker"
 	"github.com/revkv/kv/natskv/internal/message"
 	"github.com/revkv/kv/natskv/internal/natsgo"
+	"github.com/revkv/kv/natskv/internal/streamcfg"
 )
 
 // A copySource reads the entries of a bucket together with their headers and deadlines, which
@@ -23,17 +24,50 @@ type copySource struct {
 	jetstream.KeyValue
 	handle *natsgo.Handle // nil unless the bucket is one of the client
 
-	ttl      *time.Duration           // of the bucket; nil until it is needed
-	expiring map[string]expiringEntry // by key; nil until it is needed
+	// Only KeepTTLs needs these.
+	isDatabase bool // the bucket of handle is one of OpenCluster
+	clock      serverClock
+
+	ttl      *time.Duration       // of the bucket; nil until it is needed
+	expiring map[string]*kv.Entry // by key; nil until it is needed
 }
+
+// inspect sets isDatabase and clock.
+func (s *copySource) inspect(ctx context.Context) error {
+	if s.handle == nil {
+		return nil
+	}
+	stream, err := s.handle.JetStream.Stream(ctx, s.handle.Stream)
+	if err != nil {
+		return err
+	}
+	s.isDatabase = streamcfg.IsDatabase(&stream.CachedInfo().Config)
+	s.clock = clockOf(stream.CachedInfo())
+	return nil
+}
+
+// isPlain reports whether the history of a key outlives its newest entry, as it does for NATS clients.
+func (s *copySource) isPlain() bool { return s.handle != nil && !s.isDatabase }
 
 // from yields the entries from a revision on that the bucket holds at the time of the call.
 func (s *copySource) from(ctx context.Context, revision uint64) entries {
 	if s.handle == nil {
 		return initialEntries(ctx, s.KeyValue, jetstream.ResumeFromRevision(revision))
 	}
+	return s.messages(ctx, nats.StartSequence(revision))
+}
+
+// newest yields the newest entry of each key, without its value.
+func (s *copySource) newest(ctx context.Context) entries {
+	if s.handle == nil {
+		return initialEntries(ctx, s.KeyValue, jetstream.MetaOnly())
+	}
+	return s.messages(ctx, nats.DeliverLastPerSubject(), nats.HeadersOnly())
+}
+
+func (s *copySource) messages(ctx context.Context, opts ...nats.SubOpt) entries {
 	return func(yield func(jetstream.KeyValueEntry, error) bool) {
-		if err := s.readMessages(ctx, revision, yield); err != nil {
+		if err := s.readMessages(ctx, opts, yield); err != nil {
 			yield(nil, err)
 		}
 	}
@@ -41,9 +75,9 @@ func (s *copySource) from(ctx context.Context, revision uint64) entries {
 
 // readMessages is a watch of the client that keeps the headers. It uses the same kind of consumer,
 // and therefore the same permissions.
-func (s *copySource) readMessages(ctx context.Context, from uint64, yield func(jetstream.KeyValueEntry, error) bool) error {
-	sub, err := s.handle.Push.SubscribeSync(s.handle.ReadPrefix+allKeys,
-		nats.BindStream(s.handle.Stream), nats.OrderedConsumer(), nats.StartSequence(from), nats.Context(ctx))
+func (s *copySource) readMessages(ctx context.Context, opts []nats.SubOpt, yield func(jetstream.KeyValueEntry, error) bool) error {
+	opts = append(opts, nats.BindStream(s.handle.Stream), nats.OrderedConsumer(), nats.Context(ctx))
+	sub, err := s.handle.Push.SubscribeSync(s.handle.ReadPrefix+allKeys, opts...)
 	if err != nil {
 		return err
 	}
@@ -84,7 +118,10 @@ func (s *copySource) entryOf(m *nats.Msg) (*message.Entry, error) {
 		return nil, err
 	}
 	stored := archive.Message{Subject: m.Subject, Sequence: meta.Sequence.Stream, Time: meta.Timestamp.UnixNano(), Data: m.Data}
-	r, _, err := message.RecordOf(s.handle.ReadPrefix, &stored, broker.Headers(m.Header))
+	if !s.isDatabase {
+		onserver.Header(m.Header).RemoveOwn()
+	}
+	r, _, err := message.ExactRecordOf(s.handle.ReadPrefix, &stored, broker.Headers(m.Header), s.isDatabase)
 	if err != nil {
 		return nil, err
 	}
@@ -102,7 +139,7 @@ func (s *copySource) details(ctx context.Context, entry jetstream.KeyValueEntry)
 	}
 	e := stored.Details()
 	e.Headers = maps.Clone(e.Headers)
-	maps.DeleteFunc(e.Headers, func(name string, _ []string) bool { return isProtocolHeader(name) })
+	maps.DeleteFunc(e.Headers, func(name string, _ []string) bool { return onserver.IsReserved(name) })
 	if e.Expires.IsZero() || s.handle != nil {
 		return &e, nil
 	}
@@ -119,12 +156,6 @@ func (s *copySource) details(ctx context.Context, entry jetstream.KeyValueEntry)
 	return &e, nil
 }
 
-// isProtocolHeader reports whether a header instructs a server. In a copy it would act again: a
-// repeated message ID, for example, would discard the write.
-func isProtocolHeader(name string) bool {
-	return strings.HasPrefix(name, "Nats-") || strings.HasPrefix(name, "Revkv-") || name == "KV-Operation"
-}
-
 func (s *copySource) bucketTTL(ctx context.Context) (time.Duration, error) {
 	status, err := s.Status(ctx)
 	if err != nil {
@@ -133,30 +164,37 @@ func (s *copySource) bucketTTL(ctx context.Context) (time.Duration, error) {
 	return status.TTL(), nil
 }
 
-// An expiringEntry is the newest entry of a key, which expires together with the key's history.
-type expiringEntry struct {
-	revision uint64
-	deadline time.Time
-}
-
-// expiringEntry returns the newest entry of a key if that has a TTL of its own, or else zero. It
-// always returns zero for a bucket of the client, where the history outlives that entry.
-func (s *copySource) expiringEntry(ctx context.Context, key string) (expiringEntry, error) {
-	if s.handle != nil || s.expiring != nil {
+// expiringEntry returns the newest entry of a key if that has a TTL of its own, or else nil. It
+// always returns nil for a plain bucket.
+func (s *copySource) expiringEntry(ctx context.Context, key string) (*kv.Entry, error) {
+	if s.isPlain() || s.expiring != nil {
 		return s.expiring[key], nil
 	}
-	s.expiring = map[string]expiringEntry{}
-	for newest, err := range initialEntries(ctx, s.KeyValue, jetstream.MetaOnly()) {
+	s.expiring = map[string]*kv.Entry{}
+	for newest, err := range s.newest(ctx) {
 		if err != nil {
-			return expiringEntry{}, err
+			return nil, err
 		}
 		e, err := s.details(ctx, newest)
 		if err != nil {
-			return expiringEntry{}, err
+			return nil, err
 		}
 		if e != nil && !e.Expires.IsZero() {
-			s.expiring[e.Key] = expiringEntry{revision: e.Revision, deadline: e.Expires}
+			s.expiring[e.Key] = e
 		}
 	}
 	return s.expiring[key], nil
 }
+
+// A serverClock is how far the clock of a server is ahead of the local one.
+type serverClock time.Duration
+
+// clockOf returns the clock of the server that has just sent a stream info.
+func clockOf(info *jetstream.StreamInfo) serverClock {
+	if info.TimeStamp.IsZero() { // before version 2.10
+		return 0
+	}
+	return serverClock(time.Until(info.TimeStamp))
+}
+
+func (c serverClock) now() time.Time { return time.Now().Add(time.Duration(c)) }

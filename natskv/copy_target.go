@@ -3,6 +3,7 @@ package natskv
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"time"
 
@@ -10,11 +11,14 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/onserver"
+	"github.com/revkv/kv/internal/rule"
 	"github.com/revkv/kv/natskv/internal/adapter"
-	"github.com/revkv/kv/natskv/internal/broker"
 	"github.com/revkv/kv/natskv/internal/jserr"
 	"github.com/revkv/kv/natskv/internal/message"
 	"github.com/revkv/kv/natskv/internal/natsgo"
+	"github.com/revkv/kv/natskv/internal/streamcfg"
+	"github.com/revkv/kv/store"
 )
 
 // errPlainWrite says that an entry has to be written with a method of jetstream.KeyValue.
@@ -69,7 +73,7 @@ func (c *copier) writeDetailed(ctx context.Context, target jetstream.KeyValue, e
 func (c *copier) writeLocal(ctx context.Context, target *adapter.Bucket, e *kv.Entry) (uint64, error) {
 	var ttl time.Duration
 	if c.keepsTTLs && !e.Expires.IsZero() {
-		ttl = max(time.Until(e.Expires), time.Nanosecond)
+		ttl = max(e.Expires.Sub(c.source.clock.now()), time.Nanosecond)
 	}
 	if len(e.Headers) == 0 && ttl == 0 {
 		return 0, errPlainWrite
@@ -78,67 +82,97 @@ func (c *copier) writeLocal(ctx context.Context, target *adapter.Bucket, e *kv.E
 	if err != nil {
 		return 0, err
 	}
-	c.progress.Lost.countTTL(e, ttl)
+	c.progress.Lost.countTTL(e, ttl > 0)
 	return revision, nil
 }
 
 // publish writes an entry to a bucket of the client.
 func (c *copier) publish(ctx context.Context, target jetstream.KeyValue, e *kv.Entry) (uint64, error) {
-	if len(e.Headers) == 0 && !c.keepsTTLs {
+	if len(e.Headers) == 0 && !c.keepsTTLs && e.Operation == kv.Put {
 		return 0, errPlainWrite
 	}
 	handle := natsgo.HandleOf(target)
 	if handle == nil {
 		return 0, errPlainWrite
 	}
-	ttl, err := c.serverTTL(ctx, handle, e)
+	expiry, err := c.expiry(ctx, handle, e)
 	if err != nil {
 		return 0, err
 	}
-	if len(e.Headers) == 0 && ttl == 0 || kv.CheckKey(e.Key) != nil {
+	if len(e.Headers) == 0 && len(expiry) == 0 || kv.CheckKey(e.Key) != nil {
 		return 0, errPlainWrite
 	}
-	lines := message.AppendStoredLines(nil, e)
-	if ttl > 0 {
-		lines = message.AppendLine(lines, message.TTLHeader, ttl.String())
-	}
-	header := broker.ParseHeaders(message.WholeHeader(lines))
-	m := &nats.Msg{Subject: handle.WritePrefix + e.Key, Header: nats.Header(header), Data: e.Value}
+	header := nats.Header{}
+	maps.Copy(header, e.Headers)
+	maps.Copy(header, expiry)
+	onserver.Header(header).SetOperation(store.Operation(e.Operation))
+	m := &nats.Msg{Subject: handle.WritePrefix + e.Key, Header: header, Data: e.Value}
 	ack, err := handle.JetStream.PublishMsg(ctx, m)
 	if err != nil {
 		return 0, err
 	}
-	c.progress.Lost.countTTL(e, ttl)
+	c.progress.Lost.countTTL(e, c.keepsTTLs && len(expiry) > 0)
 	return ack.Sequence, nil
 }
 
-// serverTTL returns the TTL of an entry on the target's server, in whole seconds, or 0.
-func (c *copier) serverTTL(ctx context.Context, target *natsgo.Handle, e *kv.Entry) (time.Duration, error) {
-	if !c.keepsTTLs {
-		return 0, nil
-	}
+// expiry returns the headers with which an entry expires on the target's server.
+func (c *copier) expiry(ctx context.Context, target *natsgo.Handle, e *kv.Entry) (onserver.Header, error) {
 	if c.stream == nil {
 		stream, err := target.JetStream.Stream(ctx, target.Stream)
 		if err != nil {
-			return 0, err
+			return nil, err
 		}
 		c.stream = &stream.CachedInfo().Config
+		c.clock = clockOf(stream.CachedInfo())
 	}
 	if !c.stream.AllowMsgTTL {
-		return 0, nil
+		return nil, nil
 	}
-	var ttl time.Duration
-	if !e.Expires.IsZero() {
-		ttl = message.ServerTTL(time.Until(e.Expires))
+	histories := onserver.Histories{Depth: int(c.stream.MaxMsgsPerSubject), IsDatabase: streamcfg.IsDatabase(c.stream)}
+	now := c.source.clock.now()
+	if histories.IsDatabase { // it gets the deadline, and not the remaining time
+		now = c.clock.now()
 	}
-	if c.stream.MaxMsgsPerSubject == 1 {
-		return ttl, nil
+	keyExpires := false
+	if c.keepsTTLs && rule.KeepsHistory(histories.Depth) {
+		newest, err := c.source.expiringEntry(ctx, e.Key)
+		if err != nil {
+			return nil, err
+		}
+		if keyExpires = newest != nil; keyExpires {
+			histories.NoteLater(c.copiedAt(now, newest))
+		}
 	}
-	last, err := c.source.expiringEntry(ctx, e.Key)
-	if err != nil || e.Revision >= last.revision {
-		return ttl, err
+	expiry := histories.Expiry(c.copiedAt(now, e))
+	delete(expiry, onserver.ReasonHeader) // only the server writes limit markers
+	if !histories.IsDatabase {
+		expiry.RemoveOwn()
+		return expiry, nil
 	}
-	return message.TTLWithin(ttl, time.Until(last.deadline)), nil
+	mayRevive := c.source.isPlain() || keyExpires && !c.cleared[e.Key]
+	if mayRevive && expiry[onserver.TTLHeader] != nil && c.stream.AllowRollup {
+		expiry[onserver.RollupHeader] = []string{jetstream.MsgRollupSubject}
+		if keyExpires {
+			c.cleared[e.Key] = true
+		}
+	}
+	return expiry, nil
+}
+
+// copiedAt returns the times of an entry's copy in the target's stream.
+func (c *copier) copiedAt(now time.Time, e *kv.Entry) *store.Record {
+	r := message.TimesOf(e)
+	r.Created = now.UnixNano()
+	if !c.keepsTTLs {
+		r.Deadline = 0
+	}
+	if r.Deadline != 0 || e.Operation == kv.Put {
+		return r
+	}
+	if ttl := onserver.Decode(kv.Config{Metadata: c.stream.Metadata}).DeleteMarkerTTL; ttl > 0 {
+		r.Deadline = r.Created + int64(min(ttl, onserver.MaxTTL))
+	}
+	return r
 }
 
 // count adds what an entry of copySource.details loses without its headers and TTL.
@@ -150,12 +184,12 @@ func (l *CopyLosses) count(e *kv.Entry) {
 	if len(e.Headers) > 0 {
 		l.Headers++
 	}
-	l.countTTL(e, 0)
+	l.countTTL(e, false)
 }
 
 // countTTL counts an entry if it has a TTL of its own, but was written without one.
-func (l *CopyLosses) countTTL(e *kv.Entry, written time.Duration) {
-	if written == 0 && !e.Expires.IsZero() {
+func (l *CopyLosses) countTTL(e *kv.Entry, kept bool) {
+	if !kept && !e.Expires.IsZero() {
 		l.TTLs++
 	}
 }

@@ -258,7 +258,8 @@ func (e *editLoader) writeFor(ed *edit) *backend.Write {
 	}
 	if !next.Expires.IsZero() && next.Expires.Sub(next.Created) != e.config.TTL { // not the TTL of the bucket
 		w.HasTTL = true
-		w.TTL = time.Until(next.Expires)
+		w.TTL = next.Expires.Sub(e.bucket.Now())
+		w.Deadline = next.Expires
 	}
 	if ed.Value != nil && (!w.HasTTL || w.TTL > 0) {
 		w.TTL = max(w.TTL, e.limits.ShortestTTL())

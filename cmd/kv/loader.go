@@ -280,8 +280,8 @@ func (l *loader) writeChanges(b backend.Bucket, writes []backend.Write, revision
 
 	cfg := b.Config()
 	renews := l.ttl > 0 || cfg.TTL > 0
-	// In a bucket on a server without limit markers, unchanged keys keep their TTLs.
-	keepsTTLs := l.app.onServer() && cfg.LimitMarkerTTL == 0
+	// In a plain bucket without limit markers, unchanged keys keep their TTLs.
+	keepsTTLs := backend.IsPlain(b) && cfg.LimitMarkerTTL == 0
 	var changes []backend.Write
 	for i, w := range writes {
 		old := entries[i]

@@ -22,6 +22,7 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
+	"github.com/revkv/kv/internal/onserver"
 	"github.com/revkv/kv/natskv"
 )
 
@@ -117,6 +118,7 @@ var editFlags = map[string]struct{ argument, changes string }{
 	"republish-destination": {"edits.>", "republish"},
 	"republish-source":      {">", "republish"},
 	"republish-headers":     {"true", "republish"},
+	"transactions":          {"false", ""}, // see TestBucketIsPreparedForTransactions
 	"force":                 {"true", ""},
 	"json":                  {"true", ""},
 }
@@ -227,7 +229,7 @@ func (p *place) settings(bucket string) map[string]any {
 		maps.Copy(settings, asObject(p.t, natskv.StreamOfConfig(info.Config)))
 	}
 	metadata, _ := settings["metadata"].(map[string]any)
-	maps.DeleteFunc(metadata, func(name string, _ any) bool { return strings.HasPrefix(name, "_nats.") })
+	maps.DeleteFunc(metadata, func(name string, _ any) bool { return onserver.IsReservedKey(name) })
 	return settings
 }
 

@@ -21,11 +21,18 @@ type serverFlags struct {
 	options []backend.BucketOption
 }
 
+const transactionsUsage = "on a server, allow the transactions and TTLs of natskv.OpenCluster"
+
 // addServerConfig adds the flags that "kv add" and "kv edit" share.
 func (c *command) addServerConfig() *serverFlags {
 	f := &serverFlags{command: c}
 	setting(f, "replicas", "store the bucket on this `number` of servers of a NATS cluster", parseReplicas,
 		func(s *jetstream.StreamConfig, n int) { s.Replicas = n })
+	f.toggle("transactions", transactionsUsage, func(s *jetstream.StreamConfig, on bool) {
+		if on && c.app.onServer() { // a directory always has transactions
+			backend.Transactions(s)
+		}
+	})
 	f.toggle("evict", "drop the oldest revisions of a full bucket instead of rejecting writes", setEviction)
 	f.toggle("no-evict", "reject writes to a full bucket", func(s *jetstream.StreamConfig, on bool) { setEviction(s, !on) })
 	f.toggle("compress", "compress values on disk", setCompression)
@@ -137,6 +144,9 @@ func (f *serverFlags) noteEffects(b backend.Bucket) {
 	}
 	if remote, ok := b.(*backend.Remote); ok {
 		f.app.noteDifferences("the server also changes", remote.SideEffects())
+		if backend.WithOptions(jetstream.StreamConfig{}, f.options).AllowAtomicPublish && !remote.StreamConfig().AllowAtomicPublish {
+			f.app.ui.Remarkf("Note: the server has ignored --transactions, which needs a newer version")
+		}
 		return
 	}
 	stream := backend.WithOptions(jetstream.StreamConfig{}, f.options)

@@ -21,7 +21,7 @@ func (a *app) explainTTL(requested, effective time.Duration) string {
 		requested, effective, a.command("edit", a.bucket, "--marker-ttl", suggestedMarkerTTL))
 }
 
-// noteChangedWrites tells the user if a server has not stored the TTL or a header of a write to b.
+// noteChangedWrites tells the user if a server has treated a write to b differently than a directory.
 func (a *app) noteChangedWrites(b backend.Bucket) {
 	remote, ok := b.(*backend.Remote)
 	if !ok {
@@ -29,6 +29,9 @@ func (a *app) noteChangedWrites(b backend.Bucket) {
 	}
 	if change := remote.ChangedTTL(); change != nil {
 		a.ui.Remarkf("Note: %s", a.explainTTL(change.Requested, change.Effective))
+	}
+	if note := remote.HistoryNote(); note != "" {
+		a.ui.Remarkf("Note: %s", note)
 	}
 	for _, name := range remote.OmittedHeaders() {
 		a.ui.Remarkf("Note: the header %s is left out, because the server would act on it again", name)

@@ -72,3 +72,22 @@ func withoutSettings(metadata map[string]string) map[string]string {
 }
 
 func withHeadroom(size int32) int32 { return int32(min(int64(size)+Headroom, math.MaxInt32)) }
+
+// DefaultWindow returns the duplicate window that clients request for a bucket with a TTL or 0.
+func DefaultWindow(ttl time.Duration) time.Duration { return windowWithin(2*time.Minute, ttl) }
+
+// ChangedWindow returns the duplicate window of a stream after a change of its TTL. A default stays
+// the default, or else a client that creates the bucket would find another configuration.
+func ChangedWindow(window, oldTTL, ttl time.Duration) time.Duration {
+	if window == DefaultWindow(oldTTL) {
+		return DefaultWindow(ttl)
+	}
+	return windowWithin(window, ttl)
+}
+
+func windowWithin(window, ttl time.Duration) time.Duration {
+	if ttl > 0 {
+		return min(window, ttl)
+	}
+	return window
+}

@@ -2,7 +2,10 @@
 // NATS client does. natskv and the command line both use it, so a bucket means the same to them.
 // It does not depend on a NATS client.
 //
-//	header.go  which headers belong to the protocol
-//	write.go   how a write becomes a message
-//	config.go  how a stream holds the settings for which it has no field
+//	header.go   which headers belong to the protocol
+//	write.go    how a write becomes a message
+//	history.go  how existing revisions become messages
+//	read.go     what a stored message means
+//	config.go   how a stream holds the settings for which it has no field
+//	plain.go    how the buckets of other clients differ
 package onserver

@@ -16,6 +16,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/onserver"
 	"github.com/revkv/kv/natskv/internal/streamcfg"
 	"github.com/revkv/kv/store"
 )
@@ -60,7 +61,10 @@ func ImportDir(ctx context.Context, db *kv.DB, name, dir string) (*kv.Bucket, er
 		return nil, err
 	}
 	defer stream.Close()
-	source := &Source{Config: cfg, Subjects: streamcfg.SubjectsOf(&description.Config), Name: stream.Name(), File: stream}
+	source := &Source{
+		Config: onserver.Decode(cfg), Subjects: streamcfg.SubjectsOf(&description.Config), Name: stream.Name(), File: stream,
+		stream: &description.Config,
+	}
 	return ImportStream(ctx, db, name, source)
 }
 
@@ -90,6 +94,7 @@ func WriteDir(ctx context.Context, b *kv.Bucket, dir string) error {
 		return err
 	}
 	defer s.Close()
+	s.config = streamcfg.Encoded(s.config)
 	if err := createDir(dir); err != nil {
 		return err
 	}

@@ -9,6 +9,9 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/internal/jsonl"
+	"github.com/revkv/kv/internal/onserver"
+	"github.com/revkv/kv/internal/rule"
+	"github.com/revkv/kv/internal/seam"
 	"github.com/revkv/kv/natskv/internal/archive"
 	"github.com/revkv/kv/natskv/internal/message"
 	"github.com/revkv/kv/natskv/internal/streamcfg"
@@ -21,6 +24,8 @@ type Snapshot struct {
 	state  streamcfg.WireState // only LastSeq is of the snapshot; the rest is slightly older
 	lines  *jsonl.Reader
 	Close  func()
+
+	histories onserver.Histories
 }
 
 // OpenSnapshot opens a snapshot of a bucket. The caller closes it.
@@ -29,16 +34,57 @@ func OpenSnapshot(ctx context.Context, b *kv.Bucket) (*Snapshot, error) {
 	if err != nil {
 		return nil, err
 	}
+	onCluster := seam.RemoteOf(b) != nil
+	s := &Snapshot{state: info.State}
+	s.histories.Depth = int(info.Config.MaxMsgsPerSubject)
+	s.histories.IsDatabase = onCluster || streamcfg.IsDatabase(&info.Config.StreamConfig)
+	// The first scan finds the keys that expire right after the export has begun, and the second one
+	// those that were written in between.
+	if err := s.noteExpiring(ctx, b, kv.IncludeHistory()); err != nil {
+		return nil, err
+	}
 	lines, stop := Piped(func(w io.Writer) error { return b.Export(ctx, w) })
-	s := &Snapshot{state: info.State, lines: jsonl.NewReader(lines, kv.MaxValueLength), Close: func() { _ = stop() }}
+	s.lines = jsonl.NewReader(lines, kv.MaxValueLength)
+	s.Close = func() { _ = stop() }
 	s.state.LastSeq, err = s.lines.Header(&s.config)
+	if err == nil && s.state.LastSeq > info.State.LastSeq {
+		err = s.noteExpiring(ctx, b, kv.ResumeFromRevision(info.State.LastSeq+1))
+	}
 	if err != nil {
 		s.Close()
 		return nil, err
 	}
+	if onCluster {
+		s.config = streamcfg.AsDatabase(s.config)
+	}
 	s.state.Consumers = 0
 	s.state.FirstSeq = max(s.state.FirstSeq, min(s.state.LastSeq, 1)) // 0 only if there never was a message
 	return s, nil
+}
+
+// noteExpiring passes the revisions of a bucket up to LastSeq to s.histories.
+func (s *Snapshot) noteExpiring(ctx context.Context, b *kv.Bucket, start kv.WatchOption) error {
+	if !rule.KeepsHistory(s.histories.Depth) {
+		return nil
+	}
+	return eachEntry(ctx, b, start, func(e *kv.Entry) {
+		if e.Revision <= s.state.LastSeq {
+			s.histories.Note(message.TimesOf(e))
+		}
+	})
+}
+
+// eachEntry calls f with the initial entries of a watch, without their values and the bucket's TTL.
+func eachEntry(ctx context.Context, b *kv.Bucket, start kv.WatchOption, f func(*kv.Entry)) error {
+	ttl := b.Config().TTL
+	scan := message.Scan(ctx, b, nil, start, kv.MetaOnly())
+	for e := range scan.Entries {
+		if e.Expires.Sub(e.Created) == ttl {
+			e.Expires = time.Time{}
+		}
+		f(&e)
+	}
+	return scan.Err
 }
 
 // Write writes the snapshot as a stream archive, and returns its usage. Unless allTTLs is set, it
@@ -58,7 +104,7 @@ func (s *Snapshot) Write(w io.Writer, allTTLs bool) (Usage, error) {
 			return usage, err
 		}
 		e := s.entryOf(&r, allTTLs)
-		if err := stream.Write(usage.add(&e)); err != nil {
+		if err := stream.Write(usage.add(&e, s.expiryOf(&e))); err != nil {
 			return usage, err
 		}
 	}
@@ -108,14 +154,10 @@ type Usage struct {
 	hasTTL         bool // a message has its own TTL
 }
 
-// add accounts for an entry and returns its message. The entry may lack its value. Its Expires must
-// be zero unless it has its own TTL.
-func (u *Usage) add(e *kv.Entry) *archive.Message {
-	lines := message.AppendStoredLines(nil, e)
-	if !e.Expires.IsZero() {
-		u.hasTTL = true
-		lines = appendExpiry(lines, e)
-	}
+// add accounts for an entry and returns its message. The entry may lack its value.
+func (u *Usage) add(e *kv.Entry, expiry onserver.Header) *archive.Message {
+	lines := message.AppendHeaders(message.AppendStoredLines(nil, e), expiry)
+	u.hasTTL = u.hasTTL || expiry[onserver.TTLHeader] != nil
 	m := &archive.Message{
 		Subject:  streamcfg.SubjectOf(e.Bucket, e.Key),
 		Sequence: e.Revision,
@@ -130,13 +172,17 @@ func (u *Usage) add(e *kv.Entry) *archive.Message {
 	return m
 }
 
-// appendExpiry appends the header lines for an entry's own TTL, rounded up to whole seconds.
-func appendExpiry(lines []byte, e *kv.Entry) []byte {
-	ttl := e.Expires.Sub(e.Created)
-	if e.Operation == kv.Purge && ttl%time.Second == 0 { // see explicitPurgeOffset in package message
-		lines = message.AppendLine(lines, message.ReasonHeader, "MaxAge")
+// expiryOf returns the headers for the expiry of an entry, and removes those that it has. Its Expires
+// must be zero unless it has its own TTL.
+func (s *Snapshot) expiryOf(e *kv.Entry) onserver.Header {
+	r := message.TimesOf(e)
+	stored := onserver.Header(e.Headers) // a server of natskv keeps the headers of a database
+	exact, ok := stored.ExactDeadline(r.Created)
+	if ok && s.histories.IsDatabase && (r.Deadline != 0 || stored.AwaitsErasure()) {
+		r.Deadline = exact
 	}
-	return message.AppendLine(lines, message.TTLHeader, message.ServerTTL(ttl).String())
+	stored.RemoveOwn()
+	return s.histories.Expiry(r)
 }
 
 // Fits reports whether the usage is within the limits of a stream.
@@ -146,15 +192,8 @@ func (u *Usage) Fits(cfg *jetstream.StreamConfig) bool {
 		(cfg.MaxBytes <= 0 || u.Bytes <= uint64(cfg.MaxBytes))
 }
 
-// UsageOf returns the current usage of a bucket, without reading values.
-func UsageOf(ctx context.Context, b *kv.Bucket) (usage Usage, err error) {
-	cfg := b.Config()
-	s := message.Scan(ctx, b, nil, kv.IncludeHistory(), kv.MetaOnly())
-	for e := range s.Entries {
-		if e.Expires.Sub(e.Created) == cfg.TTL {
-			e.Expires = time.Time{}
-		}
-		usage.add(&e)
-	}
-	return usage, s.Err
+// UsageOf returns the current usage of the snapshot's bucket, without reading values.
+func (s *Snapshot) UsageOf(ctx context.Context, b *kv.Bucket) (usage Usage, err error) {
+	err = eachEntry(ctx, b, kv.IncludeHistory(), func(e *kv.Entry) { usage.add(e, s.expiryOf(e)) })
+	return usage, err
 }

@@ -9,15 +9,12 @@ import (
 	"math"
 	"os"
 	"slices"
-	"strconv"
-	"time"
 
 	"github.com/klauspost/compress/s2"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/internal/jsonl"
-	"github.com/revkv/kv/internal/mvcc"
 	"github.com/revkv/kv/internal/onserver"
 	"github.com/revkv/kv/natskv/internal/archive"
 	"github.com/revkv/kv/natskv/internal/broker"
@@ -69,23 +66,16 @@ func (s spool) discard() {
 // revision depends on the later revisions of its key.
 type conversion struct {
 	streamBackup
-	limits   serverLimits
-	progress *progress
-	export   spool
-	config   kv.Config
-
-	// expiring holds the keys whose newest revision has a deadline, if the bucket has a history.
-	expiring map[string]expiringKey
-}
-
-type expiringKey struct {
-	newest  uint64
-	removed time.Time // when the server removes that revision
+	limits    serverLimits
+	progress  *progress
+	export    spool
+	config    kv.Config
+	histories onserver.Histories
 }
 
 // newBackup converts an export. The caller discards the file of the result.
 func newBackup(ctx context.Context, export func(io.Writer) error, limits serverLimits, p *progress) (_ *streamBackup, err error) {
-	c := &conversion{limits: limits, progress: p, expiring: map[string]expiringKey{}}
+	c := &conversion{limits: limits, progress: p, histories: onserver.Histories{IsDatabase: true}}
 	c.export, err = newSpool()
 	if err != nil {
 		return nil, err
@@ -102,7 +92,7 @@ func newBackup(ctx context.Context, export func(io.Writer) error, limits serverL
 		c.file.discard()
 		return nil, err
 	}
-	b := c.streamBackup // releases c.expiring
+	b := c.streamBackup // releases c.histories
 	return &b, nil
 }
 
@@ -131,10 +121,7 @@ func (c *conversion) note(r *store.Record) error {
 		c.state.FirstSeq = r.Revision
 	}
 	c.state.Msgs++
-	delete(c.expiring, r.Key)
-	if ttl := ownTTL(r); ttl > 0 && c.config.History > 1 {
-		c.expiring[r.Key] = expiringKey{newest: r.Revision, removed: time.Unix(0, r.Created).Add(ttl)}
-	}
+	c.histories.Note(r)
 	return nil
 }
 
@@ -149,6 +136,7 @@ func (c *conversion) each(ctx context.Context, during phase, f func(*store.Recor
 	if err != nil {
 		return err
 	}
+	c.histories.Depth = int(c.config.History)
 	for ctx.Err() == nil {
 		r, err := lines.Next()
 		if err == io.EOF {
@@ -211,7 +199,7 @@ func (c *conversion) newWriter() (backupWriter, error) {
 // message returns the message of a revision.
 func (c *conversion) message(r *store.Record) (*archive.Message, error) {
 	e := message.EntryOf(c.bucket, r)
-	delete(e.Headers, onserver.DeadlineHeader) // a server of natskv has stored it, and r.Deadline applies
+	onserver.Header(e.Headers).RemoveOwn() // a server of natskv has stored them, and r.Deadline applies
 	lines := message.AppendStoredLines(nil, &e)
 	m := &archive.Message{
 		Subject:  streamcfg.SubjectOf(c.bucket, r.Key),
@@ -226,7 +214,7 @@ func (c *conversion) message(r *store.Record) (*archive.Message, error) {
 	if name, found := alteredHeader(&e, lines); found {
 		return nil, rejected(errors.ErrUnsupported, "has the header %q, which a server would interpret or change", name)
 	}
-	m.Header = message.WholeHeader(c.appendExpiry(lines, r))
+	m.Header = message.WholeHeader(message.AppendHeaders(lines, c.histories.Expiry(r)))
 	if size := int64(len(m.Header) + len(m.Data)); size > c.limits.maxPayload {
 		return nil, rejected(kv.ErrValueTooLarge, "has %d bytes with its headers, and the server's max_payload is %d", size, c.limits.maxPayload)
 	}
@@ -250,35 +238,4 @@ func alteredHeader(e *kv.Entry, lines []byte) (name string, found bool) {
 		}
 	}
 	return "", false
-}
-
-// ownTTL returns the TTL on the server of a revision with a deadline, or 0.
-func ownTTL(r *store.Record) time.Duration {
-	if r.Deadline == 0 || r.Deadline == mvcc.Exempt {
-		return 0
-	}
-	return onserver.ServerTTL(time.Duration(r.Deadline - r.Created))
-}
-
-// appendExpiry appends the header lines that make the server expire a revision, and that tell
-// copies its deadline.
-func (c *conversion) appendExpiry(lines []byte, r *store.Record) []byte {
-	ttl := ownTTL(r)
-	if key := c.expiring[r.Key]; r.Revision < key.newest {
-		ttl = message.TTLWithin(ttl, key.removed.Sub(time.Unix(0, r.Created)))
-	}
-	if ttl == 0 && r.Deadline == mvcc.Exempt {
-		return message.AppendLine(lines, message.TTLHeader, "never")
-	}
-	if ttl == 0 {
-		return lines
-	}
-	lines = message.AppendLine(lines, message.TTLHeader, ttl.String())
-	if r.Deadline != r.Created+int64(ttl) {
-		return message.AppendLine(lines, onserver.DeadlineHeader, strconv.FormatInt(r.Deadline, 10))
-	}
-	if r.Operation.Kind() == store.Purge { // whole seconds identify a limit marker: see package message
-		return message.AppendLine(lines, message.ReasonHeader, "MaxAge")
-	}
-	return lines
 }

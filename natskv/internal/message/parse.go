@@ -7,11 +7,11 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/onserver"
 	"github.com/revkv/kv/internal/rule"
 	"github.com/revkv/kv/natskv/internal/broker"
 	"github.com/revkv/kv/natskv/internal/jserr"
@@ -20,7 +20,7 @@ import (
 
 // Headers of a message that a bucket understands.
 const (
-	operationHeader      = "KV-Operation"
+	operationHeader      = onserver.OperationHeader
 	rollupHeader         = jetstream.MsgRollup
 	TTLHeader            = jetstream.MsgTTLHeader
 	lastHeader           = jetstream.ExpectedLastSeqHeader
@@ -135,7 +135,7 @@ func (m *Message) parseConditions(headers broker.Headers) {
 
 func (m *Message) parseExpiry(headers broker.Headers) {
 	value := take(headers, TTLHeader)
-	ttl := parseTTL(value)
+	ttl := onserver.ParseTTL(value)
 	switch {
 	case strings.EqualFold(value, "never"):
 		m.neverExpires = true
@@ -184,15 +184,6 @@ func parseRevision(value string) uint64 {
 		return math.MaxUint64
 	}
 	return revision
-}
-
-// parseTTL parses a duration or a number of seconds. It returns 0 for anything else.
-func parseTTL(value string) time.Duration {
-	if seconds, err := strconv.ParseInt(value, 10, 32); err == nil {
-		return time.Duration(seconds) * time.Second
-	}
-	ttl, _ := time.ParseDuration(value)
-	return ttl
 }
 
 // Check rejects a message whose headers the bucket does not accept. [WriteAll] checks the rollup.

@@ -10,7 +10,10 @@ import (
 	"github.com/revkv/kv/internal/seam"
 )
 
-// This file interprets the headers with which owners write. Only the replicator of an owner uses it.
+// This file interprets the headers with which owners write.
+
+// readsProtocol reports whether the copy obeys these headers. Others show what a plain client sees.
+func (r *Replicator) readsProtocol() bool { return r.isOwned() || r.opts.AsDatabase }
 
 // TurnHeader names the turn that a commit ends: see Owner.TurnEnded.
 const TurnHeader = onserver.TurnHeader
@@ -42,7 +45,7 @@ func (a *applier) takeProtocolHeaders(d *delivery) (deadline int64, ok bool) {
 		}
 		a.rollups[d.revision] = true
 	}
-	if name := h.Get(TurnHeader); name != "" && a.served {
+	if name := h.Get(TurnHeader); name != "" && a.served && a.replicator.isOwned() {
 		a.turns = append(a.turns, turnEnd{d.revision, name})
 	}
 	deadline, ok = onserver.Header(h).ExactDeadline(d.created)

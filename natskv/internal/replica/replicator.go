@@ -24,6 +24,7 @@ type Options struct {
 	MaxStaleness time.Duration // 0 for no bound
 	Log          *slog.Logger
 	Owner        Owner // nil unless the copy is a writable bucket
+	AsDatabase   bool  // the copy shows the bucket as that of an Owner does
 }
 
 // A State is converted to natskv.ReplicaState, which documents the fields.

@@ -114,7 +114,7 @@ func (a *api) backUpStream(ctx context.Context, r *request) (any, error) {
 	if err != nil {
 		return nil, snapshotFailed(err)
 	}
-	usage, err := backup.UsageOf(ctx, b)
+	usage, err := s.UsageOf(ctx, b)
 	if err != nil {
 		s.Close()
 		return nil, snapshotFailed(err)

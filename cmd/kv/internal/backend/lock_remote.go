@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net/http"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -113,6 +114,8 @@ type remoteLock struct {
 	codec  lockCodec
 	id     string // the value of lockHeader
 	keyTTL bool   // keys can have a TTL; otherwise the values of package lease are stored unchanged
+
+	revision atomic.Uint64 // of the last update, or 0
 }
 
 // newest returns the newest revision of a key, which can be a marker.
@@ -163,6 +166,7 @@ func (r *remoteLock) Update(ctx context.Context, key string, value []byte, last 
 		}
 		return err
 	})
+	r.revision.Store(revision) // 0 if the outcome is unknown
 	return revision, err
 }
 
@@ -171,24 +175,35 @@ func (r *remoteLock) Update(ctx context.Context, key string, value []byte, last 
 func (r *remoteLock) publishWithID(ctx context.Context, w Write) (uint64, error) {
 	const codeTooLarge = 10054
 	revision, err := r.publish(ctx, w, nats.Header{lockHeader: {r.id}})
-	if api, ok := errors.AsType[*jetstream.APIError](err); ok && api.ErrorCode == codeTooLarge {
+	if api, ok := errors.AsType[*jetstream.APIError](err); ok && api.ErrorCode == codeTooLarge || errors.Is(err, kv.ErrValueTooLarge) {
 		return r.publish(ctx, w, nil)
 	}
 	return revision, err
 }
 
-// publish sends an update with a TTL and headers, which the client's Update cannot.
+// publish sends a conditional write with a TTL and headers, which the client cannot.
 func (r *remoteLock) publish(ctx context.Context, w Write, header nats.Header) (uint64, error) {
-	server := r.remote.server
-	msg := &nats.Msg{Subject: server.apiPrefix + r.remote.subject(w.Key), Data: w.Value, Header: header}
-	ack, err := server.js.PublishMsg(ctx, msg, jetstream.WithMsgTTL(w.TTL), jetstream.WithExpectLastSequencePerSubject(w.Revision))
+	w.Headers = header
+	msg, err := r.remote.messageOf(w)
+	if err != nil {
+		return 0, err
+	}
+	ack, err := r.remote.server.js.PublishMsg(ctx, msg, jetstream.WithExpectLastSequencePerSubject(w.Revision))
 	if err != nil {
 		return 0, err
 	}
 	return ack.Sequence, nil
 }
 
+// Delete gives the marker the DeleteMarkerTTL of the bucket, if it knows the revision that the
+// options expect. Only the client can read them.
 func (r *remoteLock) Delete(ctx context.Context, key string, opts ...jetstream.KVDeleteOpt) error {
+	if last := r.revision.Swap(0); last > 0 && r.remote.config.DeleteMarkerTTL > 0 {
+		return r.remote.server.supervise(ctx, func(ctx context.Context) error {
+			_, err := r.publish(ctx, Write{Method: Delete, Key: key, Revision: last}, nil)
+			return err
+		})
+	}
 	return r.remote.server.supervise(ctx, func(ctx context.Context) error { return r.KeyValue.Delete(ctx, key, opts...) })
 }
 

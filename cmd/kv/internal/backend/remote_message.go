@@ -1,21 +1,17 @@
 package backend
 
 import (
-	"cmp"
-	"maps"
+	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv"
-)
-
-const (
-	operationHeader = "KV-Operation"       // on markers that a client wrote
-	reasonHeader    = "Nats-Marker-Reason" // on markers that the server wrote
+	"github.com/revkv/kv/internal/onserver"
+	"github.com/revkv/kv/store"
 )
 
 // entry returns a message of the bucket's stream as an entry.
@@ -24,49 +20,111 @@ func (b *Remote) entry(msg *jetstream.RawStreamMsg) kv.Entry {
 		Bucket: b.Name(), Key: strings.TrimPrefix(msg.Subject, b.subject("")), Value: msg.Data, Size: len(msg.Data),
 		Revision: msg.Sequence, Created: msg.Time.UTC(),
 	}
-	switch cmp.Or(msg.Header.Get(operationHeader), msg.Header.Get(reasonHeader)) {
-	case "":
-		e.Operation = kv.Put
-	case "DEL", "Remove":
-		e.Operation = kv.Delete
-	default:
-		e.Operation = kv.Purge
-	}
-	if ttl := lifetime(msg.Header.Get(jetstream.MsgTTLHeader), b.StreamConfig().MaxAge); ttl > 0 {
-		e.Expires = e.Created.Add(ttl)
-	}
-	maps.DeleteFunc(msg.Header, func(name string, _ []string) bool {
-		return name == operationHeader || strings.HasPrefix(name, "Nats-") && name != jetstream.MsgIDHeader
-	})
+	header := onserver.Header(msg.Header)
+	e.Operation = kv.Operation(header.Operation())
+	e.Expires = header.Expires(e.Created, b.config.TTL)
+	header.RemoveProtocol(b.isDatabase)
 	if len(msg.Header) > 0 {
 		e.Headers = msg.Header
 	}
 	return e
 }
 
-// lifetime returns how long a message with a TTL header lives in a bucket, or 0 if it never expires.
-func lifetime(header string, bucketTTL time.Duration) time.Duration {
-	own, _ := time.ParseDuration(header) // 0 if the header is missing
-	if seconds, err := strconv.ParseInt(header, 10, 32); err == nil {
-		own = time.Duration(seconds) * time.Second
+// messageOf returns the message of a write, without its condition.
+func (b *Remote) messageOf(w Write) (*nats.Msg, error) {
+	header := onserver.Header{}
+	for name, values := range w.Headers {
+		if onserver.CanRewrite(name, b.isDatabase) {
+			header[name] = values
+		} else {
+			b.omittedHeaders.Store(name, true)
+		}
 	}
+	// The prefix routes the message to the server of a domain.
+	msg := &nats.Msg{Subject: b.server.apiPrefix + b.subject(w.Key), Data: w.Value, Header: nats.Header(header)}
+	if !b.isDatabase {
+		header.SetOperation(w.operation())
+		if w.HasTTL && w.TTL > 0 {
+			msg.Header.Set(onserver.TTLHeader, w.TTL.String())
+		}
+		return msg, nil
+	}
+	if err := b.checkSize(w, header); err != nil {
+		return nil, err
+	}
+	now := b.Now()
+	if err := header.SetWrite(&b.config, b.expiryOf(w, now), now); err != nil {
+		return nil, err
+	}
+	if !b.StreamConfig().AllowRollup && w.Method != Purge {
+		delete(header, onserver.RollupHeader) // see HistoryNote
+	}
+	return msg, nil
+}
+
+// checkSize enforces MaxValueSize, because the limit of the stream is higher.
+func (b *Remote) checkSize(w Write, headers onserver.Header) error {
+	r := store.Record{Value: w.Value}
+	r.SetHeaders(headers)
+	if limit := int(b.config.MaxValueSize); limit > 0 && len(r.Value) > limit {
+		reason := fmt.Sprintf("%d bytes, the limit is %d", len(r.Value), limit)
+		return &kv.KeyError{Op: string(w.Method), Bucket: b.Name(), Key: w.Key, Reason: reason, Err: kv.ErrValueTooLarge}
+	}
+	return nil
+}
+
+// expiryOf returns the operation and the expiry of a write to the bucket of a database. A TTL that
+// the server would raise is raised, where a database rejects it.
+func (b *Remote) expiryOf(w Write, now time.Time) onserver.Write {
+	write := onserver.Write{Op: w.operation()}
+	var ttl time.Duration
 	switch {
-	case strings.EqualFold(header, "never"):
-		return 0
-	case own > 0 && bucketTTL > 0:
-		return min(own, bucketTTL)
+	case w.HasTTL && !w.Deadline.IsZero():
+		ttl = w.Deadline.Sub(now)
+		write.Deadline = now.Add(min(ttl, onserver.MaxTTL)).UnixNano()
+	case w.HasTTL && w.TTL > 0:
+		ttl = w.TTL
+		write.TTL = ttl
+	case w.Method == Purge && b.config.DeleteMarkerTTL > 0:
+		ttl = b.config.DeleteMarkerTTL
+	default:
+		return write
 	}
-	return max(own, bucketTTL)
+	if shortest := b.Limits().minTTL; shortest > 0 && ttl < shortest && w.Method != Delete {
+		write.TTL = shortest
+	}
+	return write
 }
 
-// instructions are the prefixes of headers that a server stores with a message, and obeys again if
-// they are written back: it would start a batch, remove other messages, or reject the write.
-var instructions = []string{
-	"Nats-Batch-", "Nats-Expected-", "Nats-Incr", "Nats-Schedule", "Nats-Stream-Source", jetstream.MsgRollup,
+// HistoryNote says what the TTL of a write through b means for the history of its key, or returns "".
+func (b *Remote) HistoryNote() string {
+	if note := b.historyNote.Load(); note != nil {
+		return *note
+	}
+	return ""
 }
 
-func isInstruction(header string) bool {
-	return slices.ContainsFunc(instructions, func(prefix string) bool { return strings.HasPrefix(header, prefix) })
+// ownServerName identifies a server of natskv, which expires a key together with its history.
+const ownServerName = "revkv"
+
+// noteTTL records how the TTL of a stored message differs from one in a directory.
+func (b *Remote) noteTTL(w Write, header onserver.Header) {
+	if !w.HasTTL || header[onserver.TTLHeader] == nil {
+		return
+	}
+	if limits := b.Limits(); limits.ChangesTTL(w.TTL) {
+		b.changedTTL.CompareAndSwap(nil, &TTLChange{Requested: w.TTL, Effective: limits.EffectiveTTL(w.TTL)})
+	}
+	isNewKey := w.isConditional() && w.Revision == 0
+	switch {
+	case !b.keepsHistory(), isNewKey, w.Method == Purge:
+	case header.RemovesHistory():
+		b.historyNote.Store(new("a write with a TTL removes the history of its key, so that no older value returns when it expires"))
+	case w.Method == Create: // only a marker would return
+	case b.config.TTL > 0 && w.TTL >= b.config.TTL: // the older values expire first
+	case b.server.conn.ConnectedServerName() != ownServerName:
+		b.historyNote.Store(new("a NATS server expires only this revision, so an older value of the key can return"))
+	}
 }
 
 // OmittedHeaders returns the names of the headers that writes through b had to omit.

@@ -11,29 +11,38 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/onserver"
 	"github.com/revkv/kv/natskv"
 )
 
 // CreateBucket implements [Backend].
 func (s *Server) CreateBucket(ctx context.Context, cfg kv.Config, opts ...BucketOption) (Bucket, error) {
-	if err := checkForServer(cfg); err != nil {
-		return nil, err
-	}
 	stream := WithOptions(jetstream.StreamConfig{}, opts)
 	if err := checkComplete(stream); err != nil {
 		return nil, err
 	}
 	cfg = WithFields(cfg, opts)
-	var err error
-	if cfg.Evict {
-		err = s.createEvicting(ctx, cfg, opts)
-	} else {
+	err := checkForServer(cfg, stream)
+	switch {
+	case err != nil:
+	case isDatabase(stream):
+		err = s.createStream(ctx, onserver.Encode(cfg, kv.Config{}), opts)
+	case cfg.Evict:
+		err = s.createStream(ctx, cfg, opts)
+	default:
 		err = s.createKeyValue(ctx, cfg, stream)
 	}
-	if err != nil {
+	mayExist := errors.Is(err, jetstream.ErrBucketExists) || errors.Is(err, ErrPlainBucket)
+	if err != nil && !(mayExist && s.hasDatabase(ctx, cfg, opts)) {
 		return nil, s.bucketError("create bucket", cfg.Bucket, err)
 	}
 	return s.Bucket(ctx, cfg.Bucket)
+}
+
+// hasDatabase reports whether the bucket of a database exists with a configuration.
+func (s *Server) hasDatabase(ctx context.Context, cfg kv.Config, opts []BucketOption) bool {
+	b, err := s.open(ctx, cfg.Bucket)
+	return err == nil && b.isDatabase && len(SettingsOf(b.StreamConfig()).Differences(SettingsOf(b.edited(cfg, opts)))) == 0
 }
 
 // createKeyValue creates a bucket as programs do. The stream holds the settings that cfg lacks.
@@ -48,9 +57,9 @@ func (s *Server) createKeyValue(ctx context.Context, cfg kv.Config, stream jetst
 	return err
 }
 
-// createEvicting creates a bucket as a stream, because CreateKeyValue has no discard policy. It
-// makes the checks of that call.
-func (s *Server) createEvicting(ctx context.Context, cfg kv.Config, opts []BucketOption) error {
+// createStream creates a bucket as a stream, because CreateKeyValue lacks the discard policy and
+// batches. It makes the checks of that call.
+func (s *Server) createStream(ctx context.Context, cfg kv.Config, opts []BucketOption) error {
 	if _, err := s.js.KeyValue(ctx, cfg.Bucket); errors.Is(err, jetstream.ErrInvalidBucketName) {
 		return err
 	}
@@ -60,7 +69,7 @@ func (s *Server) createEvicting(ctx context.Context, cfg kv.Config, opts []Bucke
 	cfg.History = max(cfg.History, 1)
 	stream := WithOptions(natskv.StreamOfConfig(cfg), opts)
 	if stream.Mirror != nil || stream.Sources != nil {
-		return fmt.Errorf("%w: a bucket with a mirror or sources can evict only after it is created", errors.ErrUnsupported)
+		return fmt.Errorf("%w: a bucket with a mirror or sources can evict or allow transactions only after it is created", errors.ErrUnsupported)
 	}
 	_, err := s.js.CreateStream(ctx, stream)
 	if errors.Is(err, jetstream.ErrStreamNameAlreadyInUse) {
@@ -69,10 +78,10 @@ func (s *Server) createEvicting(ctx context.Context, cfg kv.Config, opts []Bucke
 	return err
 }
 
-// checkForServer rejects the settings that no server has.
-func checkForServer(cfg kv.Config) error {
-	if cfg.DeleteMarkerTTL > 0 {
-		return fmt.Errorf("%w: a server keeps the markers of deleted keys until they are purged", errors.ErrUnsupported)
+// checkForServer rejects the settings that a stream cannot have.
+func checkForServer(cfg kv.Config, stream jetstream.StreamConfig) error {
+	if cfg.DeleteMarkerTTL > 0 && !isDatabase(stream) {
+		return ErrPlainBucket
 	}
 	return nil
 }
@@ -92,9 +101,6 @@ func checkComplete(s jetstream.StreamConfig) error {
 // resets every setting that it has no field for. See [Remote.SideEffects].
 func (s *Server) UpdateBucket(ctx context.Context, cfg kv.Config, opts ...BucketOption) (Bucket, error) {
 	const op = "update bucket"
-	if err := checkForServer(cfg); err != nil {
-		return nil, err
-	}
 	b, err := s.open(ctx, cfg.Bucket)
 	if err != nil {
 		return nil, s.bucketError("open bucket", cfg.Bucket, err)
@@ -103,7 +109,10 @@ func (s *Server) UpdateBucket(ctx context.Context, cfg kv.Config, opts ...Bucket
 	if cfg.History != old.History && cfg.History > kv.MaxHistory {
 		return nil, s.bucketError(op, cfg.Bucket, jetstream.ErrHistoryTooLarge)
 	}
-	requested := WithOptions(withConfig(b.StreamConfig(), old, cfg), opts)
+	requested := b.edited(cfg, opts)
+	if err := checkForServer(cfg, requested); err != nil {
+		return nil, err
+	}
 	if err := checkComplete(requested); err != nil && len(opts) > 0 {
 		return nil, err
 	}
@@ -116,6 +125,19 @@ func (s *Server) UpdateBucket(ctx context.Context, cfg kv.Config, opts ...Bucket
 	}
 	b.sideEffects = SettingsOf(requested).Differences(SettingsOf(b.StreamConfig()))
 	return b, nil
+}
+
+// edited returns the stream of the bucket with a new configuration and options.
+func (b *Remote) edited(cfg kv.Config, opts []BucketOption) jetstream.StreamConfig {
+	s := b.StreamConfig()
+	switch {
+	case isDatabase(WithOptions(jetstream.StreamConfig{}, opts)): // a plain limit gets its headroom
+		cfg = onserver.Encode(cfg, kv.Config{})
+	case b.isDatabase:
+		s.AllowMsgTTL = s.AllowMsgTTL || cfg.DeleteMarkerTTL > 0
+		cfg = onserver.Encode(cfg, kv.Config{MaxValueSize: s.MaxMsgSize, Metadata: s.Metadata})
+	}
+	return WithOptions(withConfig(s, b.config, cfg), opts)
 }
 
 // withConfig returns a stream whose bucket has the configuration cfg instead of old.
@@ -139,15 +161,7 @@ func withConfig(s jetstream.StreamConfig, old, cfg kv.Config) jetstream.StreamCo
 
 // withPrerequisites changes the settings that depend on the TTLs of a stream.
 func withPrerequisites(s jetstream.StreamConfig, oldTTL time.Duration) jetstream.StreamConfig {
-	defaultWindow := func(ttl time.Duration) time.Duration {
-		return natskv.StreamOfConfig(kv.Config{TTL: ttl}).Duplicates
-	}
-	switch {
-	case s.Duplicates == defaultWindow(oldTTL): // or else CreateKeyValue finds another configuration
-		s.Duplicates = defaultWindow(s.MaxAge)
-	case s.MaxAge > 0:
-		s.Duplicates = min(s.Duplicates, s.MaxAge)
-	}
+	s.Duplicates = onserver.ChangedWindow(s.Duplicates, oldTTL, s.MaxAge)
 	if s.SubjectDeleteMarkerTTL > 0 { // a limit marker is a purge
 		s.AllowRollup = true
 	}
@@ -209,11 +223,12 @@ func (b *Remote) request(ctx context.Context, api string, body []byte) (Settings
 // metadata, and calls fill to write its revisions. It omits the settings that the server rejects:
 // compare [Remote.Settings] to find them.
 func (s *Server) Import(ctx context.Context, cfg kv.Config, opts []BucketOption, fill func(*Remote) error) error {
-	if err := checkForServer(cfg); err != nil {
+	wanted := WithOptions(natskv.StreamOfConfig(cfg), opts)
+	if err := checkForServer(cfg, wanted); err != nil {
 		return err
 	}
-	wanted := WithOptions(natskv.StreamOfConfig(cfg), opts)
-	cfg.Metadata = UserMetadata(cfg.Metadata)
+	cfg.MaxValueSize = wanted.MaxMsgSize
+	cfg.Metadata = UserMetadata(wanted.Metadata)
 	b, err := s.createPlaced(ctx, natskv.StreamOfConfig(cfg), wanted)
 	if err != nil {
 		return s.bucketError("create bucket", cfg.Bucket, err)
@@ -241,14 +256,16 @@ func (s *Server) createPlaced(ctx context.Context, plain, wanted jetstream.Strea
 	plain.AllowMsgTTL = wanted.AllowMsgTTL
 	plain.DenyDelete = wanted.DenyDelete // an update cannot allow it
 	plain.Compression = wanted.Compression
-	stored := plain
+	batched := plain
+	batched.AllowAtomicPublish = wanted.AllowAtomicPublish // it decides how revisions are written
+	stored := batched
 	stored.Storage = wanted.Storage
 	replicated := stored
 	replicated.Replicas = wanted.Replicas
 	placed := replicated
 	placed.Placement = wanted.Placement
 	var err error
-	for _, attempt := range []jetstream.StreamConfig{placed, replicated, stored, plain} {
+	for _, attempt := range []jetstream.StreamConfig{placed, replicated, stored, batched, plain} {
 		_, err = s.js.CreateStream(ctx, attempt)
 		if !isRejection(err) {
 			break

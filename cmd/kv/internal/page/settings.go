@@ -17,6 +17,7 @@ import (
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
 	"github.com/revkv/kv/cmd/kv/internal/moment"
+	"github.com/revkv/kv/internal/onserver"
 )
 
 // A setting is a field of the form for the settings of a bucket. It is bound to a configuration.
@@ -29,15 +30,15 @@ type setting struct {
 	set func(text string) error
 }
 
-// settingsOf returns the fields that edit cfg.
-func (s *Server) settingsOf(cfg *kv.Config) []setting {
+// settingsOf returns the fields that edit cfg, a configuration for b.
+func settingsOf(b backend.Bucket, cfg *kv.Config) []setting {
 	list := []setting{
 		descriptionSetting(cfg),
 		historySetting(cfg),
 		durationSetting("ttl", "TTL", "Revisions expire after this time, such as 90s or 7d. Empty is never.", &cfg.TTL),
 		durationSetting("marker-ttl", "Marker TTL", "An expired key leaves a marker for this time. Empty leaves none.", &cfg.LimitMarkerTTL),
 	}
-	if s.source.IsDirectory {
+	if !backend.IsPlain(b) {
 		const hint = "The markers of deleted keys are removed after this time. Empty keeps them."
 		list = append(list, durationSetting("delete-marker-ttl", "Delete marker TTL", hint, &cfg.DeleteMarkerTTL))
 	}
@@ -207,7 +208,7 @@ func metadataSetting(cfg *kv.Config) setting {
 // isEditable reports whether an entry of metadata is the user's, and a line can hold it exactly.
 func isEditable(name, value string) bool {
 	fitsLine := func(text string) bool { return text == strings.TrimSpace(text) && !strings.ContainsAny(text, "\r\n") }
-	reserved := strings.HasPrefix(name, "natskv.") || strings.HasPrefix(name, "_nats.")
+	reserved := strings.HasPrefix(name, "natskv.") || onserver.IsReservedKey(name)
 	return name != "" && !reserved && !strings.Contains(name, "=") && fitsLine(name) && fitsLine(value)
 }
 
@@ -228,7 +229,7 @@ func (s *Server) settings(r *request) (any, error) {
 		return nil, err
 	}
 	var fields []formField
-	for _, one := range s.settingsOf(new(b.Config())) {
+	for _, one := range settingsOf(b, new(b.Config())) {
 		fields = append(fields, formField{one.name, one.label, one.hint, one.multiline, one.toggle, one.get()})
 	}
 	return fields, nil
@@ -267,7 +268,7 @@ func (s *Server) configure(r *request) (any, error) {
 		if err != nil {
 			return err
 		}
-		cfg, err := s.edited(b.Config(), edits)
+		cfg, err := edited(b, edits)
 		if err != nil {
 			return err
 		}
@@ -283,9 +284,10 @@ func (s *Server) configure(r *request) (any, error) {
 	return result, err
 }
 
-// edited returns cfg with the edits applied.
-func (s *Server) edited(cfg kv.Config, edits map[string]edit) (kv.Config, error) {
-	settings := s.settingsOf(&cfg)
+// edited returns the configuration of b with the edits applied.
+func edited(b backend.Bucket, edits map[string]edit) (kv.Config, error) {
+	cfg := b.Config()
+	settings := settingsOf(b, &cfg)
 	for name, e := range edits {
 		i := slices.IndexFunc(settings, func(one setting) bool { return one.name == name })
 		if i < 0 {

@@ -1,6 +1,6 @@
 // The HTTP client of the page. The types mirror those of the Go server.
 
-/** @typedef {{name: string, description: string, keys: number, revisions: number, bytes: number, history: number,
+/** @typedef {{name: string, description: string, keys: number, at_most?: boolean, revisions: number, bytes: number, history: number,
  *   oldest: number, newest: number, created?: string, updated?: string,
  *   replica?: {last_synced?: string}}} Bucket */
 /** @typedef {{source: string, add: string, locked?: string, error?: string, buckets: Bucket[]}} State */

@@ -117,7 +117,7 @@ const bucketLink = b => h('a', {
 },
   h('span', { class: 'name' }, b.name),
   h('span', { class: 'quiet' }, size(b.bytes)),
-  h('span', { class: 'quiet' }, count(b.keys, 'key')),
+  h('span', { class: 'quiet' }, (b.at_most ? 'up to ' : '') + count(b.keys, 'key')),
   h('span', { class: 'quiet' }, b.updated && ago(b.updated)),
   b.replica && h('span', { class: 'quiet replica' },
     b.replica.last_synced ? `replica, synced ${ago(b.replica.last_synced)}` : 'replica'))

@@ -1,0 +1,245 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"os/exec"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/backend"
+	"github.com/revkv/kv/cmd/kv/internal/ui"
+	"github.com/revkv/kv/natskv"
+)
+
+// seed creates bucket B as a program does.
+func (p *place) seed() {
+	fill := func(db *kv.DB) error {
+		ctx := p.t.Context()
+		b, err := db.CreateBucket(ctx, kv.Config{Bucket: "B", History: 5, MaxValueSize: 300, DeleteMarkerTTL: 50 * time.Hour})
+		require.NoError(p.t, err)
+		for _, batch := range [][]kv.Op{
+			{kv.PutOp("a", []byte("one"), byAnn), kv.PutOp("t", []byte("brief"), kv.KeyTTL(20*time.Hour+1))}, // revisions 1 and 2
+			{kv.PutOp("a", []byte("two"), byAnn), kv.PutOp("t", []byte("lasting"))},                          // 3 and 4
+			{kv.PutOp("d", []byte("deleted"))},
+			{kv.DeleteOp("d")}, // 6
+		} {
+			_, err := b.Apply(ctx, batch...)
+			require.NoError(p.t, err)
+		}
+		return nil
+	}
+	if p.conn == nil {
+		p.withDB(fill)
+		return
+	}
+	db := p.program()
+	require.NoError(p.t, fill(db))
+	require.NoError(p.t, db.Close())
+}
+
+// agreementRows have steps for the bucket of seed, which place.step explains.
+var agreementRows = []struct {
+	steps          string
+	want           string // a part of the result of stateOf
+	removesHistory bool   // on a cluster
+}{
+	{steps: "put B a new", want: "a PUT new"},
+	{steps: "put B a new --ttl 7h", want: "a PUT new map[] 7h", removesHistory: true},
+	{steps: "put B a new --ttl 1ms; expire", want: "a is absent", removesHistory: true},
+	{steps: "put B a x --ttl 1ms; expire; create B a new", want: "a PUT new", removesHistory: true},
+	{steps: "put B a < " + strings.Repeat("x", 300), want: "a PUT xxx"},
+	{steps: "!put B a < " + strings.Repeat("x", 301), want: "a PUT two"},
+	{steps: "!create B a new; create B d new; create B n new --ttl 7h", want: "n PUT new map[] 7h"},
+	{steps: "!update B a new 1; update B a new 3", want: "a PUT new"},
+	{steps: "del B a -f", want: "a DELETE  map[] 50h"},
+	{steps: "del B > -f; undo B a", want: "t DELETE"},
+	{steps: "purge B a -f; purge B t --ttl 7h -f", want: "a PURGE  map[] 50h"},
+	{steps: "compact B -f", want: "d DELETE"},
+	{steps: "revert B t 2 -f", want: "t PUT brief map[] 0s"},
+	{steps: "revert B --at 2 -f", want: "t PUT brief map[] 20h", removesHistory: true},
+	{steps: "undo B a; undo B d", want: "a PUT one map[By:[ann bob]]"},
+	{steps: "undo B t", want: "t PUT brief map[] 20h", removesHistory: true},
+	{steps: `load B - --delete < {"a":"new"}`, want: "t DELETE  map[] 50h"},
+	{steps: `load B - --ttl 7h < {"a":"new"}`, want: "a PUT new map[] 7h", removesHistory: true},
+	{steps: `create B n 1 --ttl 7h; load B - < {"n":1}`, want: "n PUT 1 map[] 0s"},
+	{steps: `load B - --edited < {"key":"a","revision":3,"operation":"PUT","value":"new"}`, want: "a PUT new"},
+	{steps: `import --into B < {"key":"a","value":"new","deadline":"2100-01-01"}`, want: "a PUT new", removesHistory: true},
+	{steps: "lock B n -- kv help; compact B -f", want: "n DELETE  map[] 50h"},
+	{steps: "add B --history 5 --max-value-size 300 --delete-marker-ttl 50h; !add B", want: `"max_value_size":300`},
+	{steps: "edit B --metadata team=blue --history 9 --ttl 99h -f", want: `"max_value_size":300`},
+	{steps: "edit B --max-value-size 3; put B a new; !put B a four", want: `"max_value_size":3,`},
+	{steps: "edit B --delete-marker-ttl 0; del B a -f", want: "a DELETE  map[] 0s"},
+	{steps: "edit B --delete-marker-ttl 1ns; del B a -f; !get B a --revision 1; !history B a", want: "a is absent"},
+	{steps: "edit B --delete-marker-ttl 1ns; del B > -f; put B a new; update B t new", want: "t PUT new"},
+	{steps: "del B -f; add B --transactions --delete-marker-ttl 7h; put B a 1; del B a -f", want: "a DELETE  map[] 7h"},
+
+	{steps: "POST write?key=a&last=3 < new", want: "a PUT new map[By:[ann bob]]"},
+	{steps: "POST write?key=n&ttl=7h&headers=By:eve < new", want: "n PUT new map[By:[eve]] 7h"},
+	{steps: "!POST write?key=n < " + strings.Repeat("x", 301), want: "n is absent"},
+	{steps: "POST write?key=a&last=3&delete; POST revert?key=a&last=7", want: "a DELETE  map[] 50h"},
+	{steps: "POST ttl?key=a&last=3&ttl=1ms; expire", want: "a is absent", removesHistory: true},
+	{steps: "POST revert?key=t&last=4&to=2; POST ttl?key=t&last=7&ttl=0", want: "t PUT brief map[] 0s", removesHistory: true},
+	{steps: "POST back?at=2&newest=6", want: "t PUT brief map[] 20h", removesHistory: true},
+	{steps: "POST back?at=0&newest=6&prefix=a", want: "a DELETE  map[] 50h"},
+	{steps: `POST settings? < {"metadata":{"typed":"a=b"},"max-value-size":{"shown":"300","typed":"9"}}`, want: `"max_value_size":9,`},
+	{steps: `POST settings? < {"delete-marker-ttl":{"shown":"2d2h","typed":"7h"}}; del B a -f`, want: "a DELETE  map[] 7h"},
+	{steps: "del B -f; POST bucket?history=2", want: `"history":2`},
+}
+
+// Running and newly started programs read the same after a command or a form of the page, whether
+// their bucket is in a directory or on a cluster.
+func TestToolsAgreeWithPrograms(t *testing.T) {
+	t.Parallel()
+	shared := newServer(t)
+	for _, row := range agreementRows {
+		t.Run(fmt.Sprintf("%.50s", row.steps), func(t *testing.T) {
+			server := shared.in(t)
+			server.try("del", "B", "-f")
+			var want string
+			for _, p := range []*place{newDirectory(t), server} {
+				p.seed()
+				running := p.program()
+				stateOf(t, running, false) // opens the bucket
+				said := ""
+				for step := range strings.SplitSeq(row.steps, "; ") {
+					said += p.step(step)
+				}
+				assert.Equal(t, row.removesHistory && p == server, strings.Contains(said, "removes the history"), said)
+				assert.NotContains(t, said, "left out")
+				state := stateOf(t, p.program(), row.removesHistory)
+				if p != server {
+					want = state
+				}
+				require.Contains(t, state, row.want)
+				require.Equal(t, want, state, "a new program")
+				require.EventuallyWithT(t, func(c *assert.CollectT) {
+					assert.Equal(c, want, stateOf(c, running, row.removesHistory))
+				}, patience, 10*time.Millisecond, "the running program")
+			}
+		})
+	}
+}
+
+func (p *place) jetStream() jetstream.JetStream {
+	js, err := jetstream.New(p.conn, jetstream.WithDefaultTimeout(patience))
+	require.NoError(p.t, err)
+	return js
+}
+
+// program opens the place as a program that follows all writes.
+func (p *place) program() *kv.DB {
+	var db *kv.DB
+	var err error
+	if p.conn == nil {
+		db, err = kv.OpenReadOnly(p.dir, kv.Live())
+	} else {
+		db, err = natskv.OpenCluster(p.t.Context(), p.jetStream())
+	}
+	require.NoError(p.t, err)
+	p.t.Cleanup(func() { _ = db.Close() })
+	return db
+}
+
+// stateOf describes bucket B, without revision numbers and with TTLs in hours.
+func stateOf(t require.TestingT, db *kv.DB, onlyNewest bool) string {
+	const longestTTL = 1000 * time.Hour
+	ctx := context.Background()
+	b, err := db.Bucket(ctx, "B")
+	require.NoError(t, err)
+	cfg := b.Config()
+	cfg.Metadata = backend.UserMetadata(cfg.Metadata)
+	state, err := json.Marshal(cfg)
+	require.NoError(t, err)
+	for _, key := range []string{"a", "d", "n", "t"} {
+		history, err := b.History(ctx, key)
+		if err != nil {
+			require.ErrorIs(t, err, kv.ErrKeyNotFound)
+			state = fmt.Appendf(state, "\n%s is absent", key)
+			continue
+		}
+		if onlyNewest {
+			history = history[len(history)-1:]
+		}
+		for _, e := range history {
+			ttl := min(max(e.Expires.Sub(e.Created), 0), longestTTL).Round(time.Hour)
+			state = fmt.Appendf(state, "\n%s %v %s %v %v", key, e.Operation, e.Value, e.Headers, ttl)
+		}
+	}
+	return string(state)
+}
+
+// step runs a command or a request of the page, with the input after " < ", and returns the
+// messages. After "!" it must fail. The step "expire" waits until the last write is gone.
+func (p *place) step(step string) string {
+	step, fails := strings.CutPrefix(step, "!")
+	line, input, _ := strings.Cut(step, " < ")
+	switch word, target, _ := strings.Cut(line, " "); word {
+	case "expire":
+		p.awaitExpiry()
+		return ""
+	case "lock": // it needs a process of its own
+		said, err := exec.Command("kv", slices.Insert(strings.Fields(line), 1, p.flags...)...).CombinedOutput()
+		require.NoError(p.t, err, "%s", said)
+		return ""
+	case http.MethodGet, http.MethodPost:
+		status, said := p.requestPage(word, target, input)
+		require.Equal(p.t, fails, status != http.StatusOK, "%s: %s", line, said)
+		return said
+	}
+	r := p.pipe(strings.NewReader(input), line)
+	require.Equal(p.t, fails, r.status != 0, "%s: %s", line, r.err)
+	return r.err
+}
+
+// awaitExpiry waits until the last write to bucket B, which is of key a, has been removed.
+func (p *place) awaitExpiry() {
+	ctx := p.t.Context()
+	require.EventuallyWithT(p.t, func(c *assert.CollectT) {
+		if p.conn == nil {
+			require.NotZero(c, p.try("get", "B", "a").status)
+			return
+		}
+		stream, err := p.jetStream().Stream(ctx, "KV_B")
+		require.NoError(c, err)
+		_, err = stream.GetMsg(ctx, stream.CachedInfo().State.LastSeq)
+		require.ErrorIs(c, err, jetstream.ErrMsgNotFound)
+	}, patience, 20*time.Millisecond)
+}
+
+// requestPage starts "kv ui" for one request about bucket B, and returns the first line of the
+// response that has JSON.
+func (p *place) requestPage(method, target, body string) (status int, line string) {
+	ctx, cancel := context.WithCancel(p.t.Context())
+	printed, out := io.Pipe()
+	go func() {
+		defer out.Close()
+		run(ctx, append([]string{"ui"}, p.flags...), &ui.Screen{Out: bufio.NewWriter(out), Err: io.Discard})
+	}()
+	defer func() {
+		cancel()
+		_, _ = io.Copy(io.Discard, printed) // until the command has returned
+	}()
+	address, err := bufio.NewReader(printed).ReadString('\n')
+	require.NoError(p.t, err)
+	request, err := http.NewRequestWithContext(ctx, method, strings.TrimSpace(address)+target+"&bucket=B", strings.NewReader(body))
+	require.NoError(p.t, err)
+	response, err := http.DefaultClient.Do(request)
+	require.NoError(p.t, err)
+	defer response.Body.Close()
+	for lines := bufio.NewScanner(response.Body); !strings.Contains(line, "{") && lines.Scan(); {
+		line = lines.Text()
+	}
+	return response.StatusCode, line
+}

@@ -1,0 +1,37 @@
+package streamcfg
+
+import (
+	"maps"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/onserver"
+	"github.com/revkv/kv/natskv/internal/broker"
+)
+
+// IsDatabase is onserver.IsDatabase for a stream.
+func IsDatabase(s *jetstream.StreamConfig) bool {
+	return onserver.IsDatabase(s.AllowAtomicPublish, s.AllowMsgTTL, s.Metadata)
+}
+
+// AsDatabase returns cfg with a record that its stream is the bucket of a database.
+func AsDatabase(cfg kv.Config) kv.Config {
+	set := stored[Settings](&cfg, settingsKey)
+	set.AllowAtomic = true
+	set.AllowMsgTTL = true
+	metadata := map[string]string{}
+	maps.Copy(metadata, cfg.Metadata)
+	metadata[settingsKey] = string(broker.JSON(set))
+	cfg.Metadata = metadata
+	return cfg
+}
+
+// Encoded applies onserver.Encode if cfg records that its stream is the bucket of a database.
+func Encoded(cfg kv.Config) kv.Config {
+	if !onserver.IsDatabase(SettingsOf(&cfg).AllowAtomic, HasTTLs(&cfg), cfg.Metadata) {
+		return cfg
+	}
+	// The bucket behind a server of natskv is encoded already.
+	return onserver.Encode(onserver.Decode(cfg), kv.Config{})
+}
