@@ -37,7 +37,7 @@ func TestRaisedTTLIsReported(t *testing.T) {
 	for _, line := range []string{"put B a 1", "create B b 1", "update B a 2 1", "purge B b -f", "load B", "load B --dry-run"} {
 		require.Equal(t, 1, strings.Count(kv("c=1\nd=2\n", line+" --ttl 20s"), raised), line)
 	}
-	require.NotContains(t, kv("", "put B a 1 --ttl 2h"), "the TTL from")
+	require.NotContains(t, kv("", "put B a 1 --ttl 2h"), "Note")
 
 	advice := recommended(kv("", "put B a 1 --ttl 20s"))
 	succeeded(t, runOn(t, url, "", advice[0]...))
