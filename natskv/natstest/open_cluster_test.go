@@ -46,6 +46,9 @@ func onCluster(t *testing.T, test func(c *clusterTest)) {
 
 func (c *clusterTest) openWith(js jetstream.JetStream, opts ...natskv.ClusterOption) *kv.DB {
 	c.Helper()
+	if *withCache {
+		opts = append([]natskv.ClusterOption{natskv.ClusterCache(c.TempDir())}, opts...)
+	}
 	db, err := natskv.OpenCluster(c.ctx, js, opts...)
 	require.NoError(c, err)
 	c.Cleanup(func() { assert.NoError(c, db.Close()) })

@@ -147,9 +147,12 @@ func (r *remote) Delete(ctx context.Context, name string) error {
 	}
 	defer unlock()
 	err = r.deleteStream(ctx, op, name)
-	if b := r.opened(name); b != nil && (err == nil || errors.Is(err, jetstream.ErrStreamNotFound)) {
-		b.deleted.Store(true)
-		b.close()
+	if err == nil || errors.Is(err, jetstream.ErrStreamNotFound) {
+		if b := r.opened(name); b != nil {
+			b.deleted.Store(true)
+			b.close()
+		}
+		r.discardStored(name)
 	}
 	if err == nil {
 		r.announce(name, noticeDeleted)

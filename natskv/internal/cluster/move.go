@@ -72,11 +72,14 @@ func (r *remote) Import(ctx context.Context, name string, export io.Reader) (str
 	return name, nil
 }
 
-// stage moves an export in by way of a bucket in memory, so that the engine validates the export and
+// stage moves an export in by way of a local bucket, so that the engine validates the export and
 // applies its edits. That bucket is released before the database makes its own copy.
 func (r *remote) stage(ctx context.Context, name string, export io.Reader) (_ string, err error) {
-	staging := kv.New()
-	defer staging.Close()
+	staging, discard, err := r.openStaging()
+	if err != nil {
+		return "", err
+	}
+	defer discard()
 	var b *kv.Bucket
 	if name == "" {
 		b, err = staging.Import(ctx, export)

@@ -24,6 +24,7 @@ type Options struct {
 	MaxStaleness time.Duration // 0 for no bound
 	Log          *slog.Logger
 	Owner        Owner // nil unless the copy is a writable bucket
+	Cached       bool  // the copy of the owner is on disk
 	AsDatabase   bool  // the copy shows the bucket as that of an Owner does
 }
 
@@ -57,8 +58,10 @@ type Replicator struct {
 	inexact   atomic.Uint64        // the copy has been exact at every revision after this one
 	doubted   atomic.Bool          // see Doubt
 	receipts  receipts
-	clock     serverClock
-	hints     hints
+
+	cacheFault atomic.Pointer[error] // see CacheFault
+	clock      serverClock
+	hints      hints
 
 	mu      sync.Mutex
 	status  status

@@ -1,0 +1,145 @@
+package cluster
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"sync"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/mvcc"
+	"github.com/revkv/kv/internal/seam"
+	"github.com/revkv/kv/natskv/internal/replica"
+	"github.com/revkv/kv/store"
+)
+
+// openDatabase creates the database that holds the copies, in memory or in the cache.
+func (r *remote) openDatabase(ctx context.Context) error {
+	if r.Cache == nil {
+		r.db = seam.NewRemote(r).(*kv.DB)
+		return nil
+	}
+	err := r.Cache.Open(r.Log, func(backend store.Backend) error {
+		db, err := seam.OpenCached(r, backend)
+		r.db = db.(*kv.DB)
+		return err
+	})
+	if errors.Is(err, kv.ErrInvalidOption) {
+		return err
+	}
+	if err != nil {
+		return fmt.Errorf("open the cache: %w", err)
+	}
+	r.discardObsolete(ctx)
+	return nil
+}
+
+// discardObsolete deletes the stored copies of buckets that no longer exist, because the program may
+// never ask for them. A copy whose stream does not respond stays, and is checked before its use.
+func (r *remote) discardObsolete(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, firstTimeout)
+	defer cancel()
+	var checks sync.WaitGroup
+	for name, stored := range seam.Stored(r.db) {
+		checks.Go(func() {
+			info, err := r.info(ctx, name)
+			if errors.Is(err, jetstream.ErrStreamNotFound) || err == nil && !replica.IsCopyOf(stored.(*kv.Replica), info) {
+				r.discardStored(name)
+			}
+		})
+	}
+	checks.Wait()
+}
+
+// discardStored deletes the stored copy of a bucket that has no replicator, if there is one.
+func (r *remote) discardStored(name string) {
+	if stored, ok := seam.Stored(r.db)[name].(*kv.Replica); ok {
+		_ = stored.Close() // the next Open retries
+	}
+}
+
+// tempDir returns the directory for temporary files, or "" for that of the system. That one can be
+// in memory.
+func (r *remote) tempDir() string {
+	if r.Cache == nil {
+		return ""
+	}
+	return r.Cache.Temp()
+}
+
+// openStaging returns an empty database, which is on disk if there is a cache.
+func (r *remote) openStaging() (db *kv.DB, discard func(), err error) {
+	if r.Cache == nil {
+		db = kv.New()
+		return db, func() { _ = db.Close() }, nil
+	}
+	dir := filepath.Join(r.Cache.Temp(), rand.Text())
+	db, err = kv.Open(dir, kv.SyncNever(), kv.FileSystem(r.Cache.FS))
+	discard = func() {
+		_ = db.Close()             // its contents are no longer needed
+		_ = r.Cache.RemoveAll(dir) // the next Open retries
+	}
+	return db, discard, err
+}
+
+// origin returns the origin of the bucket's copy.
+func (b *bucket) origin() mvcc.Origin {
+	if b.remote.Cache == nil {
+		return b
+	}
+	return cachedBucket{b}
+}
+
+// A cachedBucket is the origin of a copy on disk. Unlike one in memory, that can be corrupt, and can
+// fail to advance although the cluster is healthy.
+type cachedBucket struct{ *bucket }
+
+// awaitUsable fails while the copy cannot be written, and waits until a corrupt one is replaced.
+func (b cachedBucket) awaitUsable(ctx context.Context) error {
+	if err := b.replicator.CacheFault(); err != nil {
+		return b.explain(ctx, err)
+	}
+	if b.copy.Load().IsCorrupt() {
+		return b.refresh(ctx)
+	}
+	return nil
+}
+
+func (b cachedBucket) IsBehind() bool { return b.replicator.CacheFault() != nil || b.bucket.IsBehind() }
+
+func (b cachedBucket) BeforeRead(ctx context.Context) error {
+	if seam.IsReplicator(ctx) {
+		return nil
+	}
+	if err := b.awaitUsable(ctx); err != nil {
+		return err
+	}
+	return b.bucket.BeforeRead(ctx)
+}
+
+func (b cachedBucket) CatchUp(ctx context.Context) error {
+	if err := b.awaitUsable(ctx); err != nil {
+		return err
+	}
+	return b.bucket.CatchUp(ctx)
+}
+
+func (b cachedBucket) Begin() mvcc.Committer { return cachedCommit{b.bucket.Begin(), b.bucket} }
+
+// A cachedCommit sends nothing while the copy cannot be written. The database could neither read the
+// write, nor find its outcome after a lost response.
+type cachedCommit struct {
+	mvcc.Committer
+	bucket *bucket
+}
+
+func (c cachedCommit) Commit(ctx context.Context, p *mvcc.Proposal) (uint64, error) {
+	if err := c.bucket.replicator.CacheFault(); err != nil {
+		return 0, fmt.Errorf("kv: %s %q: %w: %w", opWrite, c.bucket.name, kv.ErrNotWritten, err)
+	}
+	return c.Committer.Commit(ctx, p)
+}
