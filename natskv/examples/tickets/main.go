@@ -10,10 +10,12 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"log"
 	"os"
+	"os/signal"
 	"strings"
 
 	"github.com/nats-io/nats.go"
@@ -26,44 +28,59 @@ import (
 // customers is the number of tickets that one run tries to sell.
 const customers = 40
 
+type options struct {
+	place string // see open
+	cache string
+	http  string
+}
+
 func main() {
 	log.SetFlags(0)
-	var place string
-	switch len(os.Args) {
-	case 1:
-	case 2:
-		place = os.Args[1]
-	default:
-		log.Fatal("usage: tickets [directory | nats://host:port]")
+	var o options
+	flag.StringVar(&o.cache, "cache", "", "on a cluster, keep the copy of the bucket in this `directory`")
+	flag.StringVar(&o.http, "http", "", "after the sale, serve /ready and /metrics at this `address` until interrupted")
+	flag.Parse()
+	if flag.NArg() > 1 {
+		log.Fatal("usage: tickets [-cache directory] [-http address] [directory | nats://host:port]")
 	}
-	if err := run(context.Background(), place, os.Stdout); err != nil {
+	o.place = flag.Arg(0)
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	defer stop()
+	if err := run(ctx, o, os.Stdout); err != nil {
 		log.Fatal(err)
 	}
 }
 
-func run(ctx context.Context, place string, out io.Writer) error {
-	db, err := open(ctx, place)
+func run(ctx context.Context, o options, out io.Writer) error {
+	db, err := open(ctx, o.place, o.cache)
 	if err != nil {
 		return err
 	}
-	return errors.Join(serve(ctx, db, out), db.Close())
+	err = serve(ctx, db, out)
+	if err == nil && o.http != "" {
+		err = serveMonitor(ctx, db, o.http)
+	}
+	return errors.Join(err, db.Close())
 }
 
 // open opens the database. A connection stays open until the program exits.
-func open(ctx context.Context, place string) (*kv.DB, error) {
+func open(ctx context.Context, place, cache string) (*kv.DB, error) {
 	if place == "" {
 		return kv.New(), nil
 	}
 	if !strings.Contains(place, "://") {
 		return kv.Open(place)
 	}
-	nc, err := nats.Connect(place)
+	nc, err := nats.Connect(place, nats.MaxReconnects(-1))
 	if err != nil {
 		return nil, err
 	}
 	js, err := jetstream.New(nc)
 	if err != nil {
 		return nil, err
+	}
+	if cache != "" {
+		return natskv.OpenCluster(ctx, js, natskv.ClusterCache(cache))
 	}
 	return natskv.OpenCluster(ctx, js)
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"net/http"
 	"strings"
 	"testing"
 
@@ -14,7 +15,7 @@ import (
 
 func output(t *testing.T, place string) string {
 	var out strings.Builder
-	require.NoError(t, run(t.Context(), place, &out))
+	require.NoError(t, run(t.Context(), options{place: place}, &out))
 	return out.String()
 }
 
@@ -47,4 +48,15 @@ func TestAuditFindsASeatThatIsSoldTwice(t *testing.T) {
 	require.NoError(t, err)
 	_, err = h.audit(t.Context())
 	assert.EqualError(t, err, "seat-001 occurs 2 times")
+}
+
+func TestMonitor(t *testing.T) {
+	db := kv.New()
+	_, err := openHall(t.Context(), db)
+	require.NoError(t, err)
+	handler := monitor(db).ServeHTTP
+	assert.HTTPSuccess(t, handler, "GET", "/ready", nil)
+	assert.HTTPBodyContains(t, handler, "GET", "/metrics", nil, `{"hall":{"keys":101,`)
+	require.NoError(t, db.Close())
+	assert.HTTPStatusCode(t, handler, "GET", "/ready", nil, http.StatusServiceUnavailable)
 }
