@@ -33,6 +33,7 @@ type fault struct {
 
 var faults = []fault{
 	{name: "step-downs", inject: stepDowns},
+	{name: "killed-clients", inject: killClients},
 	{name: "slow-member", inject: slowMember},
 	{name: "overwrites", inject: overwrite},
 	{name: "killed-leader", inject: killLeader},
@@ -45,14 +46,14 @@ var faults = []fault{
 }
 
 // TestHistories records the calls of four databases and a plain client during each fault, and checks
-// them. With -short it injects only the first fault, for the race detector.
+// them. With -short it injects only the first two faults, for the race detector.
 func TestHistories(t *testing.T) {
 	t.Parallel()
 	c := startServers(t, 3)
 	for round := range uint64(*rounds) {
 		seed := *seed + round
 		for i, f := range faults {
-			if f.slow && !*long || i > 0 && testing.Short() {
+			if f.slow && !*long || i > 1 && testing.Short() {
 				continue
 			}
 			passed := t.Run(fmt.Sprintf("%s/seed=%d", f.name, seed), func(t *testing.T) {

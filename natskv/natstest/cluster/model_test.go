@@ -28,7 +28,7 @@ func TestModel(t *testing.T) {
 			adapt = withoutHistory
 		}
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { compareWithModel(t, inBubble(t), seed, adapt) })
+			synctest.Test(t, func(t *testing.T) { compareWithModel(t, inBubble(t, isCached(int(seed))), seed, adapt) })
 		})
 	}
 }
@@ -42,7 +42,7 @@ func TestModelOnThreeServers(t *testing.T) {
 	c := startNetwork(t, 3)
 	for i := range uint64(max(1, *runs/slowdown)) {
 		seed := *seed + i
-		t.Run(fmt.Sprint(seed), func(t *testing.T) { compareWithModel(t, c.emptyPlace(t), seed, withoutExpiry) })
+		t.Run(fmt.Sprint(seed), func(t *testing.T) { compareWithModel(t, c.emptyPlace(t, isCached(int(seed))), seed, withoutExpiry) })
 	}
 }
 

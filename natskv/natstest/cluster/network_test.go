@@ -31,6 +31,7 @@ const patience = 3 * time.Minute
 
 func TestMain(m *testing.M) {
 	loopback.Main()
+	clientMain()
 	_ = flag.Set("test.parallel", "4") // the tests mostly wait for elections and timeouts
 	ats.Register()                     // the clock that servers share must not start in a bubble
 	flag.Parse()

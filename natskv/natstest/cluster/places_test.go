@@ -21,15 +21,18 @@ import (
 // The specification and the model run in two places. A server in a synctest bubble has an exact
 // clock, so it runs everything. Three server processes run what does not depend on time.
 
-// newEngine returns a place whose operation reopen makes new copies.
-func newEngine(t testing.TB, js jetstream.JetStream) *kvtest.Engine {
-	e, err := kvtest.OpenEngine(func() (*kv.DB, error) { return open(t, js), nil })
+// newEngine returns a place whose operation reopen makes new copies, or continues those of a cache.
+func newEngine(t testing.TB, js jetstream.JetStream, cached bool) *kvtest.Engine {
+	cache := cacheIf(t, cached)
+	e, err := kvtest.OpenEngine(func() (*kv.DB, error) { return open(t, js, cache), nil })
 	require.NoError(t, err)
 	return e
 }
 
 // inBubble returns a place on a new server in this process. It is called in a synctest bubble.
-func inBubble(t testing.TB) *kvtest.Engine { return newEngine(t, connectInBubble(t, startInBubble(t))) }
+func inBubble(t testing.TB, cached bool) *kvtest.Engine {
+	return newEngine(t, connectInBubble(t, startInBubble(t)), cached)
+}
 
 func startInBubble(t testing.TB) *server.Server {
 	time.Sleep(time.Until(time.Unix(0, ats.AccessTime()))) // a bubble begins in the year 2000
@@ -85,7 +88,7 @@ func (js memoryStreams) CreateStream(ctx context.Context, cfg jetstream.StreamCo
 }
 
 // emptyPlace deletes all buckets, and returns a place.
-func (c *network) emptyPlace(t testing.TB) *kvtest.Engine {
+func (c *network) emptyPlace(t testing.TB, cached bool) *kvtest.Engine {
 	var names []string
 	eventually(t, func(ctx context.Context) error {
 		names = nil
@@ -98,7 +101,7 @@ func (c *network) emptyPlace(t testing.TB) *kvtest.Engine {
 	for _, name := range names {
 		deleteBucket(t, c.js, name)
 	}
-	return newEngine(t, c.js)
+	return newEngine(t, c.js, cached)
 }
 
 // dependsOnTime reports whether the result of an operation, or of later ones, depends on the clock.

@@ -85,11 +85,12 @@ type run struct {
 func startRun(t *testing.T, c *network, cfg kv.Config, seed uint64) *run {
 	r := &run{network: c, t: t, bucket: cfg.Bucket, history: newHistory(), stopped: make(chan struct{})}
 	r.random = newRandom(seed)
-	for _, n := range c.Nodes {
+	for i, n := range c.Nodes {
 		js, link := connectOverLink(t, n)
-		r.sites = append(r.sites, &site{link: link, bucket: ensureBucket(t, open(t, js), cfg)})
+		r.sites = append(r.sites, &site{link: link, bucket: ensureBucket(t, open(t, js, cacheIf(t, isCached(i))), cfg)})
 	}
-	roaming := &site{bucket: ensureBucket(t, open(t, connect(t, c.URL(1)), natskv.FreshReads()), cfg)}
+	cache := cacheIf(t, isCached(len(r.sites)))
+	roaming := &site{bucket: ensureBucket(t, open(t, connect(t, c.URL(1)), natskv.FreshReads(), cache), cfg)}
 	r.sites = append(r.sites, roaming)
 	plain := plainBucket(t, c.js, cfg.Bucket)
 	r.untilSuccess(roaming, fill)
