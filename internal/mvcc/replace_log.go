@@ -6,6 +6,7 @@ import (
 	"iter"
 	"sync/atomic"
 
+	"github.com/revkv/kv/internal/batchread"
 	"github.com/revkv/kv/internal/position"
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/memstore"
@@ -20,7 +21,7 @@ type cacheLog interface {
 	store.ValueReader
 	store.Compacter
 	store.ExtendedLog
-	batchReader
+	batchread.Reader
 	sweeper
 	SetCompression(on bool)
 }
@@ -72,7 +73,7 @@ func (e *Engine) mayBeReplaced(v *Version) bool {
 }
 
 // batchReader returns what reads the values of the view in batches, or nil.
-func (v *View) batchReader() batchReader {
+func (v *View) batchReader() batchread.Reader {
 	j := &v.engine.journal
 	if j.replaceable == nil {
 		return j.batches
@@ -102,8 +103,8 @@ func (l *replaceableLog) Append(records []store.Record, trim []uint64) error {
 	return l.log().Append(records, trim)
 }
 
-func (l *replaceableLog) ReadValues(revisions []uint64, values [][]byte) {
-	l.log().ReadValues(revisions, values)
+func (l *replaceableLog) ReadValues(s batchread.Scan, revisions []uint64, values [][]byte) batchread.Scan {
+	return l.log().ReadValues(s, revisions, values)
 }
 
 func (l *replaceableLog) Sweep(ctx context.Context) error {

@@ -4,6 +4,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/revkv/kv/internal/batchread"
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore/format"
 	"github.com/revkv/kv/store/filestore/internal/bucketdir"
@@ -75,7 +76,7 @@ func (v *Live) Open(name string) (*Tail, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Tail{readOnlyLog: tail, tail: tail}, nil
+	return &Tail{readOnlyLog: tail, batches: batchread.To(tail), tail: tail}, nil
 }
 
 // eachManifest calls visit for each bucket whose directory name matches a prefix of bucket names.
@@ -114,8 +115,11 @@ func (v *Live) Close() error { return v.notifier.Close() }
 // every complete append counts, although its sync may still fail.
 type Tail struct {
 	readOnlyLog
+	batches
 	tail *wal.Tail
 }
+
+type batches = batchread.Delegate
 
 // readOnlyLog is the part of wal.Tail that Tail exposes unchanged.
 type readOnlyLog interface {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv/internal/batchread"
 	"github.com/revkv/kv/store"
 )
 
@@ -65,6 +66,6 @@ func TestReadsTakeNoLock(t *testing.T) {
 
 	size := len(value)
 	values := [][]byte{make([]byte, size), make([]byte, size), make([]byte, size+1), nil}
-	r.readBatch([]uint64{1, 2, 3, 3}, values)
+	r.ReadValues(batchread.Scan{}, []uint64{1, 2, 3, 3}, values)
 	require.Equal(t, [][]byte{valueOf(1), nil, nil, nil}, values)
 }
