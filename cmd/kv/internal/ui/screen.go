@@ -36,11 +36,14 @@ type Screen struct {
 	progress *progressbar.ProgressBar // the visible bar, or nil
 }
 
+// pipeSize is the usual capacity of a pipe.
+const pipeSize = 64 << 10
+
 // New returns a screen for three files.
 func New(in, out, err *os.File) *Screen {
 	isTerminal := func(f *os.File) bool { return term.IsTerminal(int(f.Fd())) }
 	s := &Screen{
-		In: in, Out: bufio.NewWriter(out), Err: err,
+		In: in, Out: bufio.NewWriterSize(out, pipeSize), Err: err,
 		InTerminal: isTerminal(in), OutTerminal: isTerminal(out), ErrTerminal: isTerminal(err),
 	}
 	s.Width, _ = strconv.Atoi(os.Getenv("COLUMNS")) // 0 if it is not set
@@ -92,6 +95,9 @@ type printer struct{ *Screen }
 
 func (p printer) Write(text []byte) (int, error) {
 	p.endProgress()
+	if isPlain(text) {
+		return p.Out.Write(text)
+	}
 	_, err := p.Out.WriteString(Printable(string(text)))
 	return len(text), err
 }

@@ -17,6 +17,8 @@ type Table struct {
 	screen *Screen
 	title  string
 	rows   []table.Row // the header first; strings are already escaped
+
+	widths, minimums []int // of all rows that measure has seen
 }
 
 // NewTable returns an empty table.
@@ -66,8 +68,13 @@ func (t *Table) ShowOf(keys int) {
 func (t *Table) Render() string {
 	columns, fits := t.columns()
 	if !fits {
-		return t.lines()
+		return t.screen.Wrap(t.title, 0) + t.lines()
 	}
+	return t.box(columns)
+}
+
+// box returns the text of a table with borders.
+func (t *Table) box(columns []table.ColumnConfig) string {
 	w := table.NewWriter()
 	w.SetStyle(table.StyleRounded)
 	w.Style().Title.Align = text.AlignCenter
@@ -79,7 +86,7 @@ func (t *Table) Render() string {
 	return w.Render()
 }
 
-// lines returns the text of a table with a line for each cell.
+// lines returns the text of the rows, with a line for each cell.
 func (t *Table) lines() string {
 	header := t.rows[0]
 	names := 0 // the width of the longest column name
@@ -87,7 +94,6 @@ func (t *Table) lines() string {
 		names = max(names, len(fmt.Sprint(name)))
 	}
 	var b strings.Builder
-	b.WriteString(t.screen.Wrap(t.title, 0))
 	for _, row := range t.rows[1:] {
 		b.WriteString("\n")
 		for i, cell := range row {
@@ -120,7 +126,8 @@ const columnBorder = 3
 // ones until the table fits the terminal. It reports false if the table cannot fit.
 func (t *Table) columns() (configs []table.ColumnConfig, fits bool) {
 	const maxTitleExcess = 30
-	widths, minimums := t.measure()
+	t.measure()
+	widths, minimums := slices.Clone(t.widths), t.minimums
 	total := 0
 	for _, w := range widths {
 		total += w + columnBorder
@@ -159,12 +166,15 @@ func (t *Table) columns() (configs []table.ColumnConfig, fits bool) {
 	return configs, true
 }
 
-// measure returns the natural width of each column, and the minimum that breaks no word of a short
+// measure updates the natural width of each column, and the minimum that breaks no word of a short
 // cell.
-func (t *Table) measure() (widths, minimums []int) {
+func (t *Table) measure() {
 	const shortCell = 20
-	widths = make([]int, len(t.rows[0]))
-	minimums = make([]int, len(t.rows[0]))
+	if t.widths == nil {
+		t.widths = make([]int, len(t.rows[0]))
+		t.minimums = make([]int, len(t.rows[0]))
+	}
+	widths, minimums := t.widths, t.minimums
 	for _, row := range t.rows {
 		for i, cell := range row {
 			shown := strings.ReplaceAll(fmt.Sprint(cell), "\t", "    ")
@@ -176,5 +186,4 @@ func (t *Table) measure() (widths, minimums []int) {
 			}
 		}
 	}
-	return widths, minimums
 }
