@@ -56,6 +56,7 @@ type Tracker struct {
 
 	timelines atomic.Pointer[[]timeline]
 	floor     atomic.Uint64 // positions below this are invalid
+	assumed   atomic.Pointer[assumption]
 
 	hasWritten bool // this opening has appended a record
 	dirty      bool // the state must be saved before the next append
@@ -131,7 +132,7 @@ func (p *Tracker) Load(newest uint64) (unsynced bool) {
 	if len(saved.Timelines) > 0 {
 		p.timelines.Store(&saved.Timelines)
 	}
-	p.floor.Store(saved.floorAt(newest, newest))
+	p.floor.Store(p.assume(&saved, newest, newest))
 	p.dirty = saved.Open
 	return saved.Open && !saved.Synced
 }
@@ -140,7 +141,7 @@ func (p *Tracker) Load(newest uint64) (unsynced bool) {
 // of all keys whose last revision is at most last, until the time when another was the newest.
 func (p *Tracker) SavedFloor(last, newest uint64) uint64 {
 	saved := p.read()
-	return saved.floorAt(last, newest)
+	return p.assume(&saved, last, newest)
 }
 
 // Floor returns the oldest revision from which a follower can resume.

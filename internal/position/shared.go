@@ -8,7 +8,10 @@ import "crypto/rand"
 func (p *Tracker) Share(name string) { p.timelines.Store(&[]timeline{{name, 1}}) }
 
 // SetFloor sets the floor of a new copy. Unlike Raise, it can lower it.
-func (p *Tracker) SetFloor(floor uint64) { p.floor.Store(floor) }
+func (p *Tracker) SetFloor(floor uint64) {
+	p.assumed.Store(&assumption{to: floor, doubt: NewCopy})
+	p.floor.Store(floor)
+}
 
 // Reuse gives the revisions after common and up to newest a timeline of their own, because the log
 // was restored, and they will stand for other writes. Later ones keep the shared timeline.
