@@ -62,7 +62,7 @@ func TestSidecarResumes(t *testing.T) {
 		defer db.Close()
 		b, err := db.EnsureBucket(ctx, kv.Config{Bucket: "articles"})
 		require.NoError(t, err)
-		b.Position(1) // makes the bucket record its history, so that readers can resume
+		b.Position(1) // stores an identifier that readers need to resume
 
 		x := &index{documents: map[string]string{}}
 		runWhile := func(write func()) {

@@ -1,10 +1,12 @@
-package docs_test
+package manual
 
 import (
 	"context"
 	"errors"
-	"fmt"
-	"log"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/textkey"
@@ -36,25 +38,17 @@ func (d directory) save(ctx context.Context, name string, p person) error {
 	return err
 }
 
-// An index finds values by something else than their key. One transaction writes both, so they always agree.
-func Example_index() {
-	ctx := context.Background()
-	b, err := kv.New().CreateBucket(ctx, kv.Config{Bucket: "people"})
-	if err != nil {
-		log.Fatal(err)
-	}
-	d := directory{typed.New[person](b)}
-	fmt.Println(d.save(ctx, "ann", person{"ann@example.com"}))
-	fmt.Println(d.save(ctx, "ann", person{"ann@example.org"})) // she has moved
-	fmt.Println(d.save(ctx, "bob", person{"ann@example.com"})) // now the old address is free
-	fmt.Println(errors.Is(d.save(ctx, "cy", person{"ann@example.org"}), kv.ErrKeyExists))
-
-	e, err := b.Get(ctx, byAddress("ann@example.org"))
-	fmt.Println(string(e.Value), err)
-	// Output:
-	// <nil>
-	// <nil>
-	// <nil>
-	// true
-	// ann <nil>
+func TestIndexIsUnique(t *testing.T) {
+	everywhere(t, func(t *testing.T, db *kv.DB) {
+		ctx := t.Context()
+		b := bucket(t, db, kv.Config{})
+		d := directory{typed.New[person](b)}
+		require.NoError(t, d.save(ctx, "ann", person{"ann@example.com"}))
+		require.NoError(t, d.save(ctx, "ann", person{"ann@example.com"}), "unchanged")
+		require.NoError(t, d.save(ctx, "ann", person{"ann@example.org"}))
+		require.NoError(t, d.save(ctx, "bob", person{"ann@example.com"}), "the old address is free")
+		assert.ErrorIs(t, d.save(ctx, "cy", person{"ann@example.org"}), kv.ErrKeyExists)
+		assert.Equal(t, []string{"bob", "ann"}, values(t, b, "address.*"))
+		assert.Len(t, values(t, b, "person.*"), 2)
+	})
 }

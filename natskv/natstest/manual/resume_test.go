@@ -1,4 +1,4 @@
-package docs_test
+package manual
 
 import (
 	"context"
@@ -46,9 +46,9 @@ func (f *follower) run(ctx context.Context, b *kv.Bucket) error {
 }
 
 func TestFollowerResumesAndResyncs(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	everywhere(t, func(t *testing.T, db *kv.DB) {
 		ctx := t.Context()
-		b := exampleBucket(ctx, kv.Config{Bucket: "settings"})
+		b := bucket(t, db, kv.Config{})
 		f := &follower{values: map[string]string{}}
 		requireAfterRun := func(want map[string]string) {
 			running, stop := context.WithCancel(ctx)
@@ -59,10 +59,11 @@ func TestFollowerResumesAndResyncs(t *testing.T) {
 			require.ErrorIs(t, <-done, context.Canceled)
 			require.Equal(t, want, f.values)
 		}
-		examplePut(ctx, b, "color", "red", "size", "XL")
+		put(t, b, "color", "red")
+		put(t, b, "size", "XL")
 		requireAfterRun(map[string]string{"color": "red", "size": "XL"})
 
-		examplePut(ctx, b, "color", "blue")
+		put(t, b, "color", "blue")
 		f.values["size"] = "kept" // a resync would replace this
 		requireAfterRun(map[string]string{"color": "blue", "size": "kept"})
 

@@ -1,0 +1,126 @@
+package manual
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/store/filestore/vfs/crashfs"
+	"github.com/revkv/kv/typed"
+)
+
+// A queue holds jobs in key order, with keys such as job.0001.
+type queue struct{ *typed.Bucket[job] }
+
+type job struct {
+	Task  string
+	Tries int
+}
+
+const maxTries = 3
+
+var errIdle = errors.New("no job is waiting")
+
+// take leases the oldest job that has no lease. If the worker crashes, the lease expires after a
+// minute, and another worker takes the job. After maxTries the job is moved to failed.*.
+func (q queue) take(ctx context.Context) (taken typed.Entry[job], err error) {
+	revision, err := q.Transact(ctx, func(tx *typed.Tx[job]) error {
+		taken = typed.Entry[job]{} // reset, because the transaction may be retried
+		for e, err := range tx.Entries("job.*") {
+			if err != nil {
+				return err
+			}
+			err := tx.Tx.Create("lease."+e.Key, nil, kv.KeyTTL(time.Minute))
+			if errors.Is(err, kv.ErrKeyExists) {
+				continue // another worker holds the lease
+			}
+			if err != nil {
+				return err
+			}
+			e.Value.Tries++
+			if e.Value.Tries <= maxTries {
+				taken = e
+				return tx.Put(e.Key, e.Value)
+			}
+			if err := tx.Put("failed."+e.Key, e.Value); err != nil {
+				return err
+			}
+			if err := tx.Delete(e.Key); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err == nil && taken.Key == "" {
+		err = errIdle
+	}
+	taken.Revision = revision
+	return taken, err
+}
+
+// done removes a job with its lease and history. If the lease has expired and another worker has
+// taken the job, the error matches kv.ErrRevisionMismatch.
+func (q queue) done(ctx context.Context, j typed.Entry[job]) error {
+	soon := kv.KeyTTL(time.Minute) // lets the markers expire
+	_, err := q.Apply(ctx, kv.PurgeOp(j.Key, kv.LastRevision(j.Revision), soon), kv.PurgeOp("lease."+j.Key, soon))
+	return err
+}
+
+func TestQueueRetriesAbandonedJobs(t *testing.T) {
+	everywhere(t, func(t *testing.T, db *kv.DB) {
+		testQueue(t, func() *kv.DB { return db })
+	})
+}
+
+func TestQueueSurvivesPowerCut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := crashfs.New()
+		testQueue(t, func() *kv.DB {
+			disk = disk.Strict()
+			db, err := kv.Open("data", kv.FileSystem(disk))
+			require.NoError(t, err)
+			t.Cleanup(func() { assert.NoError(t, db.Close()) })
+			return db
+		})
+	})
+}
+
+// testQueue checks that an abandoned job is taken maxTries times, and that a finished job leaves
+// nothing behind. It calls start again after the first job is taken.
+func testQueue(t *testing.T, start func() *kv.DB) {
+	ctx := t.Context()
+	q := queue{typed.New[job](bucket(t, start(), kv.Config{}))}
+	for _, key := range []string{"job.1", "job.2"} {
+		require.NoError(t, errOf(q.Create(ctx, key, job{Task: key})))
+	}
+	take := func(key string, tries int) typed.Entry[job] {
+		t.Helper()
+		j, err := q.take(ctx)
+		require.NoError(t, err)
+		require.Equal(t, job{Task: key, Tries: tries}, j.Value)
+		return j
+	}
+	take("job.1", 1)
+	b := bucket(t, start(), kv.Config{})
+	q = queue{typed.New[job](b)}
+	second := take("job.2", 1)
+	require.ErrorIs(t, errOf(q.take(ctx)), errIdle)
+	require.NoError(t, q.done(ctx, second))
+
+	time.Sleep(time.Minute)
+	late := take("job.1", 2)
+	time.Sleep(time.Minute)
+	take("job.1", 3)
+	require.ErrorIs(t, q.done(ctx, late), kv.ErrRevisionMismatch)
+	time.Sleep(time.Minute)
+	require.ErrorIs(t, errOf(q.take(ctx)), errIdle)
+	time.Sleep(time.Minute)
+	assert.NoError(t, errOf(b.Get(ctx, "failed.job.1")))
+	assert.EqualValues(t, 2, status(t, b).Values, "the failed job, and the marker of its old key")
+}
