@@ -35,7 +35,7 @@ func (l inputLimit) within(copies int64) inputLimit {
 // the value is large.
 func (a *app) readValue(key string) ([]byte, error) {
 	const chunkSize = 64 << 10
-	const copies = 2 // the chunks and the value
+	const copies = 4 // that reading and writing a value make
 	in := ui.Interruptible(a.ctx, a.ui.In)
 	next := func() ([]byte, error) { return io.ReadAll(io.LimitReader(in, chunkSize)) }
 	chunk, err := next()
@@ -88,7 +88,7 @@ func exportText(r io.Reader, maxValue int64) io.Reader {
 	const (
 		escapedByte = int64(len(`\u0000`))
 		otherFields = 2 << 20 // a key and headers, or a configuration
-		copies      = 6       // that reading and parsing a line make
+		copies      = 8       // that reading, parsing and writing a line make
 	)
 	limit := inputLimit{escapedByte*maxValue + otherFields, fmt.Sprintf("for a value of at most %d bytes", maxValue)}
 	return &lineLimiter{input: withoutBOM(r), limit: limit.within(copies)}
