@@ -22,7 +22,7 @@ import (
 // come from the module cache. The package that starts their servers is replaced. Some need an event
 // within 100 ms, so each runs in a synctest bubble, where a busy machine is never late.
 //
-// These fail, because they need the given feature. docs/server.md has their number.
+// These fail, because they need the given feature.
 var clientSuites = []struct {
 	dir   string
 	extra string // of testdata/clientsuite

@@ -10,7 +10,13 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestConsumerDifferences shows differences that docs/consumers.md lists, on both sides.
+// TestConsumerDifferences shows differences from a server on both sides. docs/consumers.md lists
+// those that a client can act on. In addition:
+//
+//   - A revision that Erase or a smaller History removes frees its slot at once on a server. Here
+//     it does so within a second if a client is waiting, or at the next info or redelivery.
+//   - After a purge or expiry, a server may advance AckFloor and Delivered.Stream past skipped
+//     revisions. Here only deliveries and acknowledgements advance them.
 func TestConsumerDifferences(t *testing.T) {
 	for _, row := range []struct {
 		name           string
