@@ -42,7 +42,8 @@ type loader struct {
 
 	checkResult
 	result      loadDocument
-	differences *ui.Table // the first differences, in a dry run
+	differences *ui.Table             // the first differences, in a dry run
+	rewrites    func(key string) bool // if not nil, it selects the keys to write, changed or not
 
 	// Effects that the user may not expect.
 	lostTTL, lostHeaders, overwritten keyList
@@ -125,7 +126,8 @@ func (l *loader) run() error {
 	if l.dryRun {
 		how = reading
 	}
-	if err := a.withBucket(how, apply); err != nil {
+	err = a.withBucket(how, func(p backend.Backend, b backend.Bucket) error { return l.applyAndCount(p, b, apply) })
+	if err != nil {
 		return fmt.Errorf("%w%s%s", err, writtenBefore, count(l.result.Written, "key"))
 	}
 	if err := l.show(); err != nil {
@@ -224,6 +226,18 @@ func (l *loader) writeOf(p load.Pair) backend.Write {
 // apply is the second pass. It writes the differences, or collects them in a dry run.
 func (l *loader) apply(_ backend.Backend, b backend.Bucket) error {
 	l.startDifferences(b)
+	first, second := l.writePairs, l.deleteMissing
+	if _, evicts := b.(*evictingBucket); evicts { // or the markers would evict loaded keys
+		first, second = second, first
+	}
+	if err := first(b); err != nil {
+		return err
+	}
+	return second(b)
+}
+
+// writePairs writes the last pair of each key.
+func (l *loader) writePairs(b backend.Bucket) error {
 	revisions := map[string]uint64{} // of the pairs in the batch, if the file has any
 	out := &batch{write: func(writes []backend.Write) error {
 		defer clear(revisions)
@@ -233,6 +247,9 @@ func (l *loader) apply(_ backend.Backend, b backend.Bucket) error {
 	err := l.file.Each(func() { index = 0 }, func(p load.Pair) error {
 		index++
 		if l.last[hashKey(p.Key)].index != index { // a later pair supersedes this one
+			return nil
+		}
+		if l.rewrites != nil && !l.rewrites(p.Key) {
 			return nil
 		}
 		if err := out.add(l.writeOf(p)); err != nil {
@@ -246,14 +263,15 @@ func (l *loader) apply(_ backend.Backend, b backend.Bucket) error {
 	if err != nil {
 		return err
 	}
-	if err := out.flush(); err != nil || !l.deleteOthers {
-		return err
-	}
-	return l.deleteMissing(b, out)
+	return out.flush()
 }
 
-// deleteMissing deletes the keys that are not in the file.
-func (l *loader) deleteMissing(b backend.Bucket, out *batch) error {
+// deleteMissing deletes the keys that are not in the file, with --delete.
+func (l *loader) deleteMissing(b backend.Bucket) error {
+	if !l.deleteOthers {
+		return nil
+	}
+	out := &batch{write: func(writes []backend.Write) error { return l.writeChanges(b, writes, nil) }}
 	for e, err := range withPrefix(b.Entries(l.app.ctx, ">", kv.MetaOnly()), l.Prefix) {
 		if err != nil {
 			return err
@@ -279,7 +297,7 @@ func (l *loader) writeChanges(b backend.Bucket, writes []backend.Write, revision
 	reads.Wait()
 
 	cfg := b.Config()
-	renews := l.ttl > 0 || cfg.TTL > 0
+	renews := l.ttl > 0 || cfg.TTL > 0 || l.rewrites != nil
 	// In a plain bucket without limit markers, unchanged keys keep their TTLs.
 	keepsTTLs := backend.IsPlain(b) && cfg.LimitMarkerTTL == 0
 	var changes []backend.Write
@@ -356,6 +374,7 @@ type loadDocument struct {
 	Written     int         `json:"written"` // 0 in a dry run
 	Deleted     int         `json:"deleted"`
 	Unchanged   int         `json:"unchanged"`
+	Evicted     int         `json:"evicted,omitempty"`     // of the written and unchanged keys
 	Differences int         `json:"differences,omitempty"` // to the bucket, in a dry run
 	Notes       []string    `json:"notes,omitempty"`
 
@@ -377,6 +396,9 @@ func (l *loader) notes() []string {
 	}
 	if l.dryRun && l.ttl > 0 && l.limits.ChangesTTL(l.ttl) { // withBucket reports it after writes
 		notes = append(notes, l.app.explainTTL(l.ttl, l.limits.EffectiveTTL(l.ttl)))
+	}
+	if l.result.Evicted > 0 {
+		notes = append(notes, evictionNote(l.result.Evicted))
 	}
 	return append(notes, l.lossNotes()...)
 }

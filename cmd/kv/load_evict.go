@@ -1,0 +1,193 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/backend"
+	"github.com/revkv/kv/cmd/kv/internal/load"
+)
+
+// An evictingBucket is the target of a load if that can evict keys. It makes batches fit, and finds
+// out which of the loaded keys were evicted.
+type evictingBucket struct {
+	backend.Bucket
+	cfg kv.Config
+
+	mu     sync.Mutex
+	loaded map[uint64]loadedKey // by the hash of the key
+}
+
+// A loadedKey is a key that has a value after the load, unless it is evicted or expires.
+type loadedKey struct {
+	expires int64 // in Unix nanoseconds, or 0
+	written bool  // otherwise the bucket had it before
+}
+
+// asEvicting returns nil unless a bucket evicts.
+func asEvicting(b backend.Bucket) *evictingBucket {
+	cfg := b.Config()
+	if !cfg.Evict || cfg.MaxBytes <= 0 {
+		return nil
+	}
+	return &evictingBucket{Bucket: b, cfg: cfg, loaded: map[uint64]loadedKey{}}
+}
+
+// Write implements backend.Bucket.
+func (b *evictingBucket) Write(ctx context.Context, w backend.Write) (uint64, error) {
+	began := time.Now()
+	revision, err := b.Bucket.Write(ctx, w)
+	if err == nil {
+		b.record(began, w)
+	}
+	return revision, err
+}
+
+// WriteAll implements backend.Bucket. It halves a batch that is larger than the bucket. On a server,
+// where the order within a batch is undefined, that also makes the last keys those that remain.
+func (b *evictingBucket) WriteAll(ctx context.Context, writes []backend.Write) (int, error) {
+	if len(writes) <= 1 || batchSize(writes) <= b.cfg.MaxBytes {
+		began := time.Now()
+		done, err := b.Bucket.WriteAll(ctx, writes)
+		if err == nil {
+			b.record(began, writes...)
+		}
+		if len(writes) <= 1 || done > 0 || !errors.Is(err, kv.ErrBucketFull) { // headers count too
+			return done, err
+		}
+	}
+	half := len(writes) / 2
+	first, err := b.WriteAll(ctx, writes[:half])
+	if err != nil {
+		return first, err
+	}
+	second, err := b.WriteAll(ctx, writes[half:])
+	return first + second, err
+}
+
+// batchSize estimates what writes count towards the size of a bucket on a server.
+func batchSize(writes []backend.Write) (size int64) {
+	const overhead = 64
+	for _, w := range writes {
+		size += int64(len(w.Key) + len(w.Value) + overhead)
+	}
+	return size
+}
+
+func (b *evictingBucket) record(began time.Time, writes ...backend.Write) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, w := range writes {
+		if w.Method == backend.Delete || w.Method == backend.Purge {
+			delete(b.loaded, hashKey(w.Key))
+			continue
+		}
+		key := loadedKey{written: true}
+		ttl := b.cfg.TTL
+		if w.HasTTL && (ttl == 0 || w.TTL < ttl) {
+			ttl = b.Limits().EffectiveTTL(w.TTL)
+		}
+		if ttl > 0 {
+			key.expires = began.Add(ttl).UnixNano()
+		}
+		b.loaded[hashKey(w.Key)] = key
+	}
+}
+
+// expect records the keys of a file that the bucket has already.
+func (b *evictingBucket) expect(ctx context.Context, inFile map[uint64]position) error {
+	for e, err := range b.Entries(ctx, ">", kv.MetaOnly()) {
+		if err != nil {
+			return err
+		}
+		if _, listed := inFile[hashKey(e.Key)]; listed {
+			b.loaded[hashKey(e.Key)] = loadedKey{expires: unixNano(e.Expires)}
+		}
+	}
+	return nil
+}
+
+// evicted counts the loaded keys that are missing although they have not expired.
+func (b *evictingBucket) evicted(ctx context.Context) (n int, err error) {
+	present := map[uint64]bool{}
+	for e, err := range b.Entries(ctx, ">", kv.MetaOnly()) {
+		if err != nil {
+			return 0, err
+		}
+		present[hashKey(e.Key)] = true
+	}
+	now := time.Now().UnixNano()
+	for hash, key := range b.loaded {
+		if !present[hash] && (key.expires == 0 || key.expires > now) {
+			n++
+		}
+	}
+	return n, nil
+}
+
+func (b *evictingBucket) wasSkipped(key string) bool { return !b.loaded[hashKey(key)].written }
+
+func evictionNote(keys int) string {
+	return "the bucket is full, and has evicted " + count(keys, "key") + " of the file"
+}
+
+// applyAndCount runs the second pass, and counts the keys that it evicts.
+//
+// The keys that a load skips are the oldest, so they are evicted first. It then writes them too, and
+// if the file still does not fit, all keys in order, so that the last ones remain. Edits and --keep
+// promise to leave other keys alone.
+func (l *loader) applyAndCount(p backend.Backend, plain backend.Bucket, apply func(backend.Backend, backend.Bucket) error) error {
+	ctx, b := l.app.ctx, asEvicting(plain)
+	if b == nil || l.dryRun {
+		return apply(p, plain)
+	}
+	if err := b.expect(ctx, l.last); err != nil {
+		return err
+	}
+	if err := apply(p, b); err != nil {
+		return err
+	}
+	if l.result.Written+l.result.Deleted == 0 {
+		return nil
+	}
+	var err error
+	l.result.Evicted, err = b.evicted(ctx)
+	if err != nil || l.result.Evicted == 0 || l.result.Unchanged == 0 || l.Revisions || l.keep {
+		return err
+	}
+	l.result.Unchanged = 0
+	if err := l.rewrite(b, b.wasSkipped); err != nil || l.result.Evicted == 0 {
+		return err
+	}
+	l.result.Written = 0
+	return l.rewrite(b, func(string) bool { return true })
+}
+
+// rewrite writes some keys of the file even if they are unchanged, and counts the evicted ones again.
+func (l *loader) rewrite(b *evictingBucket, selects func(key string) bool) (err error) {
+	l.rewrites = selects
+	if err := l.writePairs(b); err != nil {
+		return err
+	}
+	l.result.Evicted, err = b.evicted(l.app.ctx)
+	return err
+}
+
+// replayAndCount is replay for a bucket that may evict.
+func (a *app) replayAndCount(plain backend.Bucket, in load.Input) error {
+	b := asEvicting(plain)
+	if b == nil {
+		return a.replay(plain, in)
+	}
+	if err := a.replay(b, in); err != nil {
+		return err
+	}
+	evicted, err := b.evicted(a.ctx)
+	if evicted > 0 {
+		a.ui.Remarkf("Note: %s", evictionNote(evicted))
+	}
+	return err
+}
