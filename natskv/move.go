@@ -25,7 +25,8 @@ import (
 // describes the settings, and what a crash leaves behind.
 //
 // A move to a cluster needs temporary files for two compressed copies of the bucket, and memory for
-// the keys that have a deadline. It does not open the new bucket.
+// the keys that have a deadline. It does not open the new bucket. With a [ClusterCache], these files
+// are in the cache, and a move from a cluster to a directory holds no values in memory either.
 func Move(ctx context.Context, target *kv.DB, source *kv.Bucket, opts ...MoveOption) (err error) {
 	switch {
 	case ctx == nil:

@@ -101,7 +101,7 @@ func (r *remote) moveIn(ctx context.Context, name string, export func(io.Writer)
 	if err != nil {
 		return bucketError(opMove, name, err)
 	}
-	b, err := newBackup(ctx, export, serverLimits{level: account.API.Level, maxPayload: r.nc.MaxPayload()}, p)
+	b, err := newBackup(ctx, r.tempDir(), export, serverLimits{level: account.API.Level, maxPayload: r.nc.MaxPayload()}, p)
 	if err != nil {
 		return err
 	}

@@ -48,8 +48,8 @@ type streamBackup struct {
 // A spool is a temporary file.
 type spool struct{ *os.File }
 
-func newSpool() (spool, error) {
-	file, err := os.CreateTemp("", "natskv-move-*")
+func newSpool(dir string) (spool, error) {
+	file, err := os.CreateTemp(dir, "natskv-move-*")
 	if err != nil {
 		return spool{}, fmt.Errorf("kv: %s: %w", opMove, err)
 	}
@@ -74,9 +74,11 @@ type conversion struct {
 }
 
 // newBackup converts an export. The caller discards the file of the result.
-func newBackup(ctx context.Context, export func(io.Writer) error, limits serverLimits, p *progress) (_ *streamBackup, err error) {
+func newBackup(
+	ctx context.Context, tempDir string, export func(io.Writer) error, limits serverLimits, p *progress,
+) (_ *streamBackup, err error) {
 	c := &conversion{limits: limits, progress: p, histories: onserver.Histories{IsDatabase: true}}
-	c.export, err = newSpool()
+	c.export, err = newSpool(tempDir)
 	if err != nil {
 		return nil, err
 	}
@@ -84,7 +86,7 @@ func newBackup(ctx context.Context, export func(io.Writer) error, limits serverL
 	if err := c.scan(ctx, export); err != nil {
 		return nil, err
 	}
-	c.file, err = newSpool()
+	c.file, err = newSpool(tempDir)
 	if err != nil {
 		return nil, err
 	}
