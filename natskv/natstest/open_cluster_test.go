@@ -201,7 +201,7 @@ func TestClusterKeepsConfigurations(t *testing.T) {
 		require.NoError(c, err)
 		require.Len(c, statuses, 1)
 		assert.Equal(c, 2, statuses[0].Keys)
-		assert.Zero(c, statuses[0].DiskSize)
+		assert.Equal(c, *withCache, statuses[0].DiskSize > 0)
 		assert.True(c, statuses[0].Created.Equal(c.stream().CachedInfo().Created))
 	})
 }

@@ -57,7 +57,8 @@ func TestExpiringKeys(t *testing.T) {
 	for round := range uint64(*rounds) {
 		n := *seed + round
 		for _, f := range faults {
-			if f.name == "overwrites" || !quick[f.name] && !*long { // that one needs the keys of TestHistories
+			needsHistory := f.name == "overwrites" || f.name == "killed-clients"
+			if needsHistory || !quick[f.name] && !*long {
 				continue
 			}
 			passed := t.Run(fmt.Sprintf("%s/seed=%d", f.name, *seed+round), func(t *testing.T) {
@@ -110,7 +111,8 @@ func startExpiryRun(t *testing.T, c *network, cfg kv.Config, seed uint64) *expir
 			s.link = link
 			url = link.URL()
 		}
-		s.bucket = ensureBucket(t, open(t, connect(t, url, nats.SetCustomDialer(proxy.SkewedDialer{Ahead: ahead}))), cfg)
+		js := connect(t, url, nats.SetCustomDialer(proxy.SkewedDialer{Ahead: ahead}))
+		s.bucket = ensureBucket(t, open(t, js, cacheIf(t, isCached(i))), cfg)
 		s.clients = []*client{{name: fmt.Sprint("db", i)}}
 		r.sites = append(r.sites, s)
 	}

@@ -43,7 +43,7 @@ var sized = kv.Config{Bucket: "sized"}
 
 // putEvery writes incompressible values to every step-th of some keys, and returns their size.
 func putEvery(tb testing.TB, b *kv.Bucket, step, keys, size int, opts ...kv.PutOption) (bytes int) {
-	const batchBytes = 1 << 20
+	const batchBytes = 500_000
 	value := make([]byte, size)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(value) // it never fails
 	var ops []kv.Op
@@ -85,7 +85,7 @@ func measureRestart(tb testing.TB, writer *kv.Bucket, js jetstream.JetStream, ke
 func TestRestartReceivesTheChanges(t *testing.T) {
 	testsize.SkipIfShort(t, "writes thousands of keys")
 	t.Parallel()
-	const n, size = 1000, 2000
+	const n, size = 1000, 1000
 	for _, keys := range []int{n, 10 * n} {
 		synctest.Test(t, func(t *testing.T) {
 			s := startInBubble(t)
