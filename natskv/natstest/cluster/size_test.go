@@ -85,13 +85,14 @@ func measureRestart(tb testing.TB, writer *kv.Bucket, js jetstream.JetStream, ke
 func TestRestartReceivesTheChanges(t *testing.T) {
 	testsize.SkipIfShort(t, "writes thousands of keys")
 	t.Parallel()
-	const n, size = 1000, 1000
+	const n, size = 1000, 2000
 	for _, keys := range []int{n, 10 * n} {
 		synctest.Test(t, func(t *testing.T) {
 			s := startInBubble(t)
 			writer := ensureBucket(t, open(t, connectInBubble(t, s)), sized)
 			putEvery(t, writer, 1, keys, size)
-			for _, ttl := range []time.Duration{0, time.Second, time.Minute} {
+			// From the second restart on, the overwritten keys are the newest of the cache.
+			for _, ttl := range []time.Duration{time.Minute, time.Second, 0} {
 				received, changed := measureRestart(t, writer, connectWithLatency(t, s, sizedLatency), keys, size, ttl)
 				t.Logf("%d keys, TTL %v: received %d bytes for %d", keys, ttl, received, changed)
 				assert.LessOrEqual(t, float64(received), maxRestartRatio*float64(changed)+restartOverhead)
