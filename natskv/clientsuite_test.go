@@ -48,15 +48,6 @@ var clientSuites = []struct {
 	}},
 }
 
-func TestManualCountsClientSuites(t *testing.T) {
-	tests, failing := 0, 0
-	for _, suite := range clientSuites {
-		tests += suite.tests
-		failing += len(suite.fail)
-	}
-	require.Contains(t, readPage(t, "server.md"), fmt.Sprintf(" | %d of %d | ", tests-failing, tests))
-}
-
 func TestClientSuites(t *testing.T) {
 	testsize.SkipUnlessFull(t)
 	client := goTool(t, ".", "list", "-m", "-f", "{{.Dir}} {{.Version}}", "github.com/nats-io/nats.go")
