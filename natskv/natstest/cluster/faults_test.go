@@ -63,7 +63,9 @@ func TestHistories(t *testing.T) {
 				}
 				r := startRun(t, c, cfg, seed*uint64(len(faults))+uint64(i))
 				r.awaitProgress(r.sites...)
+				r.awaitSharedCommit()
 				f.inject(r)
+				r.awaitSharedCommit()
 				r.awaitProgress(r.sites...)
 				r.check()
 				deleteBucket(t, c.js, cfg.Bucket)

@@ -28,9 +28,10 @@ const (
 // A load is concurrent calls on a bucket with the default history, by three databases and a plain
 // client. The plain client has less latency.
 type load struct {
-	tb      testing.TB
-	buckets []*kv.Bucket
-	plain   jetstream.KeyValue
+	tb        testing.TB
+	buckets   []*kv.Bucket
+	plain     jetstream.KeyValue
+	plainConn *nats.Conn
 
 	ctx     context.Context // done when the load stops
 	cancel  context.CancelFunc
@@ -85,6 +86,7 @@ func newLoadAt(tb testing.TB, bed testbed, latency time.Duration) *load {
 		l.buckets = append(l.buckets, ensureBucket(tb, open(tb, js), cfg))
 	}
 	l.plain = plainBucket(tb, plain, cfg.Bucket)
+	l.plainConn = plain.Conn()
 	l.ctx, l.cancel = context.WithCancel(context.Background())
 	tb.Cleanup(l.stop)
 	return l

@@ -145,6 +145,7 @@ func (r *run) startClients(s *site, name string) {
 	r.startClient(s, name+"-keys", transactions(transfer, transfer, changeNurse))
 	r.startClient(s, name+"-ranges", transactions(reserve, changeDoctor))
 	r.startClient(s, name+"-audit", transactions(audit))
+	r.startClient(s, name+"-team", func(ctx context.Context, c *client) error { return c.workAsTeam(ctx, s.bucket, desksOf(name)) })
 	r.startClient(s, name+"-single", func(ctx context.Context, c *client) error { return c.writeSingle(ctx, s.bucket) })
 }
 

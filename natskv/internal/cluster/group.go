@@ -1,0 +1,125 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"sync"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/mvcc"
+	"github.com/revkv/kv/natskv/internal/jserr"
+)
+
+// A group commits independent transactions as one atomic batch, with one message ID and in one turn.
+// It shares only a success or an unknown outcome among its members:
+//
+//	a member has a conflict, or is cancelled    the others form a new group
+//	any other error                             each commits alone, and so finds its own error
+//
+// Both require the proof that the batch is not stored. The group looks for the outcome of a send for
+// as long as any member is waiting.
+type group struct {
+	commit  *commit
+	members []*member
+	present sync.WaitGroup // the members that have not returned
+
+	decided  chan struct{} // closed when the fields below are final
+	delivery delivery
+	last     uint64
+	err      error
+}
+
+func newGroup(b *bucket, members []*member, t *turn) *group {
+	proposals := make([]*mvcc.Proposal, len(members))
+	for i, m := range members {
+		proposals[i] = m.proposal
+	}
+	c := &commit{bucket: b, proposal: mvcc.Join(proposals), shared: true, hasRemovals: true, turn: t}
+	g := &group{commit: c, members: members, decided: make(chan struct{})}
+	g.present.Add(len(members))
+	return g
+}
+
+// run commits the group, and passes on its lane. It has a goroutine of its own, because it can
+// outlast any member.
+func (g *group) run(l *lane) {
+	awaited, abandon := context.WithCancel(context.Background())
+	go func() {
+		g.present.Wait()
+		abandon()
+	}()
+	d := &g.delivery
+	defer d.end()
+	g.last, g.err = g.store(awaited)
+	g.commit.Release()
+	close(g.decided)
+	if g.err == nil { // or the next stream guard would fail
+		d.bucket.awaitChange(awaited, g.last-1, conflictPause)
+	}
+	l.passOn()
+	<-awaited.Done() // the members need the receipt
+}
+
+// store returns the last revision of the group, kv.ErrOutcomeUnknown, errRegroup or errAlone.
+func (g *group) store(awaited context.Context) (last uint64, err error) {
+	complete, cancel := context.WithCancel(awaited)
+	defer cancel()
+	for _, m := range g.members {
+		defer context.AfterFunc(m.ctx, cancel)()
+	}
+	d := &g.delivery
+	d.awaited = awaited
+	last, err = g.commit.store(complete, d)
+	if err != nil {
+		last, err = d.settleDispute(awaited, err)
+	}
+	_, isConflict := err.(*mvcc.TxConflict)
+	switch {
+	case err == nil, errors.Is(err, kv.ErrOutcomeUnknown):
+		return last, err
+	case isConflict, err == errRegroup, complete.Err() != nil:
+		return 0, errRegroup
+	}
+	return 0, errAlone
+}
+
+// result waits for the group, and completes the commit of a member.
+func (g *group) result(c *commit, m *member) (last uint64, err error) {
+	defer g.present.Done()
+	grace, cancel := withGrace(m.ctx)
+	defer cancel()
+	select {
+	case <-g.decided:
+	case <-grace.Done():
+		return 0, outcomeUnknown(opWrite, c.bucket.name, m.ctx.Err())
+	}
+	if g.err != nil {
+		return 0, g.err
+	}
+	end := m.offset + len(m.proposal.Writes)
+	last = g.last - uint64(len(g.delivery.writes)-end)
+	if err := c.finish(m.ctx, g.delivery.part(m.offset, end), last); err != nil {
+		return 0, err
+	}
+	return last, nil
+}
+
+// part returns a copy of a completed delivery that has only a range of its writes.
+func (d *delivery) part(from, to int) *delivery {
+	part := *d
+	part.plan = new(*d.plan)
+	part.writes = d.writes[from:to]
+	part.messages = d.messages[from:to]
+	if d.exposed.due != nil {
+		part.exposed.due = d.exposed.due[from:to]
+	}
+	return &part
+}
+
+// mayConcernOneMember reports whether the error of a send is a rejection other than by a guard.
+func mayConcernOneMember(err error) bool {
+	_, rejected := errors.AsType[*jetstream.APIError](err)
+	return rejected && !jserr.IsConflict(err)
+}

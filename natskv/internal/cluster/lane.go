@@ -1,0 +1,272 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/revkv/kv/internal/mvcc"
+)
+
+// A server accepts one stream guard per round trip, and one guard of a key at a time. So the
+// transactions of a database that would exclude each other wait in a lane. The first is the leader:
+// it takes the independent ones behind it into a group, which shares one commit (group.go).
+// A leader that finds none commits as if there were no lanes.
+
+const (
+	// maxGroupBytes limits the values of a group.
+	maxGroupBytes = 1 << 20
+
+	// maxGroups is how many groups a transaction joins in one attempt. It then commits alone, so the
+	// conflicts and cancellations of others cannot starve it.
+	maxGroups = 3
+
+	// expiryHorizon outlasts an election. A commit is not sent again once a value that it has read has
+	// expired, so a transaction with an earlier deadline could make the outcome of others unknown.
+	expiryHorizon = 15 * time.Second
+)
+
+// After these errors, the writes of a member are not stored, and never will be.
+var (
+	errAlone   = errors.New("the transaction must commit alone")
+	errRegroup = errors.New("the group has lost a member")
+)
+
+// lanes are separate, so that key guards never become a stream guard, which plain clients can starve.
+type lanes struct {
+	stream, keys lane
+
+	mu      sync.Mutex
+	readers map[string]int // how many attempts guard each key without writing it
+}
+
+// A lane has one leader at a time.
+type lane struct {
+	mu      sync.Mutex
+	led     bool
+	waiting []*member
+}
+
+// A member is an attempt that waits in a lane, or is part of a group.
+type member struct {
+	ctx      context.Context
+	proposal *mvcc.Proposal
+	called   chan *group // receives its group, or nil if it is the next leader
+	offset   int         // of its writes in those of the group
+}
+
+// addReader registers keys that an attempt only reads, and reports whether one has another reader.
+func (l *lanes) addReader(keys []string) (contended bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.readers == nil {
+		l.readers = map[string]int{}
+	}
+	for _, key := range keys {
+		l.readers[key]++
+		contended = contended || l.readers[key] > 1
+	}
+	return contended
+}
+
+func (l *lanes) removeReader(keys []string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, key := range keys {
+		l.readers[key]--
+		if l.readers[key] == 0 {
+			delete(l.readers, key)
+		}
+	}
+}
+
+// canShare reports whether a proposal may be in a group. With evictions, a write could remove what
+// the next member has read.
+func (b *bucket) canShare(p *mvcc.Proposal) bool {
+	s := b.settings.Load()
+	if !s.stream.AllowAtomicPublish || s.evicts() || len(p.Writes) >= maxBatch {
+		return false
+	}
+	return !p.ExpiresWithin(expiryHorizon) && len(b.dueVersions(p.Writes)) == 0
+}
+
+// commitAttempt commits the current attempt, in a group if that helps.
+func (c *commit) commitAttempt(ctx context.Context) (last uint64, err error) {
+	b, p := c.bucket, c.proposal
+	read, ranges := p.Read()
+	slices.Sort(read)
+	read = slices.Compact(read)
+	if ranges || len(read) > len(p.Writes) {
+		return c.commitThrough(ctx, &b.lanes.stream)
+	}
+	if len(read) == 0 || b.settings.Load().stream.Replicas <= 1 { // on one server, no guard is in flight
+		return c.commitAlone(ctx)
+	}
+	written := p.Written()
+	onlyRead := slices.DeleteFunc(read, func(key string) bool { return slices.Contains(written, key) })
+	contended := b.lanes.addReader(onlyRead)
+	defer b.lanes.removeReader(onlyRead)
+	if contended {
+		return c.commitThrough(ctx, &b.lanes.keys)
+	}
+	return c.commitAlone(ctx)
+}
+
+// commitThrough tries the groups of a lane, and finally commits alone.
+func (c *commit) commitThrough(ctx context.Context, l *lane) (last uint64, err error) {
+	for range maxGroups {
+		if c.turn != nil || !c.bucket.canShare(c.proposal) { // the leader may be waiting for that turn
+			break
+		}
+		last, err := c.commitInLane(ctx, l)
+		if err == errAlone {
+			break
+		}
+		if err != errRegroup {
+			return last, err
+		}
+	}
+	return c.commitAlone(ctx)
+}
+
+// commitInLane waits until the attempt is the leader or in a group, and returns its result.
+func (c *commit) commitInLane(ctx context.Context, l *lane) (last uint64, err error) {
+	if _, err := c.proposal.Validate(); err != nil {
+		return 0, err
+	}
+	c.whole = l == &c.bucket.lanes.stream
+	if c.whole {
+		if err := c.awaitRemovals(ctx); err != nil { // now, or the request would hold up the lane
+			return 0, err
+		}
+	}
+	m := &member{ctx: ctx, proposal: c.proposal, called: make(chan *group, 1)}
+	g, err := l.await(m)
+	if err != nil {
+		return 0, err
+	}
+	if g == nil {
+		g = c.formGroup(l, m)
+	}
+	if g == nil {
+		defer l.passOn()
+		return c.commitAlone(ctx)
+	}
+	return g.result(c, m)
+}
+
+// formGroup starts the group of a leader, which takes over its turn and its lane. It returns nil if
+// the leader stays alone, also if it has an error that its commit will report.
+func (c *commit) formGroup(l *lane, leader *member) *group {
+	b := c.bucket
+	if !leader.isReady(b) {
+		return nil
+	}
+	if c.admit(leader.ctx) != nil || !leader.isReady(b) { // more members arrive during the wait
+		return nil
+	}
+	members := l.gather(b, leader)
+	if len(members) == 1 {
+		return nil
+	}
+	g := newGroup(b, members, c.turn)
+	c.turn = nil
+	for _, m := range members[1:] {
+		m.called <- g
+	}
+	go g.run(l)
+	return g
+}
+
+// isReady reports whether a member would not stop a group at once.
+func (m *member) isReady(b *bucket) bool {
+	_, err := m.proposal.Validate()
+	return err == nil && m.ctx.Err() == nil && b.canShare(m.proposal)
+}
+
+func (m *member) size() (bytes int) {
+	for i := range m.proposal.Writes {
+		bytes += len(m.proposal.Writes[i].Value)
+	}
+	return bytes
+}
+
+// await returns the group of a member, or nil if it is the leader.
+func (l *lane) await(m *member) (*group, error) {
+	if l.enter(m) {
+		return nil, nil
+	}
+	select {
+	case g := <-m.called:
+		return g, nil
+	case <-m.ctx.Done():
+	}
+	if l.leave(m) {
+		return nil, m.ctx.Err()
+	}
+	return <-m.called, nil
+}
+
+// enter makes a member the leader if there is none, and otherwise queues it.
+func (l *lane) enter(m *member) (leads bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.led {
+		l.waiting = append(l.waiting, m)
+		return false
+	}
+	l.led = true
+	return true
+}
+
+// leave removes a member, and reports whether it was still waiting.
+func (l *lane) leave(m *member) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	i := slices.Index(l.waiting, m)
+	if i >= 0 {
+		l.waiting = slices.Delete(l.waiting, i, i+1)
+	}
+	return i >= 0
+}
+
+// passOn makes the first waiting member the leader.
+func (l *lane) passOn() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.led = len(l.waiting) > 0
+	if l.led {
+		l.waiting[0].called <- nil
+		l.waiting = slices.Delete(l.waiting, 0, 1)
+	}
+}
+
+// gather returns a leader with the waiting members that can follow it in one batch.
+func (l *lane) gather(b *bucket, leader *member) (members []*member) {
+	written, writes, size := map[string]bool{}, 0, 0
+	add := func(m *member) {
+		m.offset = writes
+		members = append(members, m)
+		writes += len(m.proposal.Writes)
+		size += m.size()
+		for _, key := range m.proposal.Written() {
+			written[key] = true
+		}
+	}
+	add(leader)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	var rest []*member
+	for _, m := range l.waiting {
+		fits := writes+len(m.proposal.Writes) <= maxBatch && size+m.size() <= maxGroupBytes
+		if fits && !m.proposal.DependsOn(written) && m.isReady(b) {
+			add(m)
+		} else {
+			rest = append(rest, m)
+		}
+	}
+	l.waiting = rest
+	return members
+}
