@@ -15,7 +15,7 @@ import (
 //	copy     1 2 3 4 5 6 7 8      4 after revision 4, and 6 after revision 2
 //	stream   1 2   4 5 6 7 8      4                       5, so 3 or 4 is gone
 //
-// Such a count does not say which concurrent writes and expiries it includes. Both can only make a
+// Such a count does not say which concurrent writes it includes. Those in flight can only make a
 // removal seem newer than it is, so the search repeats an uncertain count, and takes the extreme.
 
 const (
@@ -26,6 +26,10 @@ const (
 
 	maxSplits  = 128 // of one search
 	maxSamples = 6   // for one split
+
+	// maxResampling limits the time for repeated counts, because the copy must not keep a removed key
+	// for long. A scan then finds it.
+	maxResampling = 4 * time.Second
 )
 
 // A suspectRange is a part of the copy's revisions that the stream does not hold completely.
@@ -35,9 +39,22 @@ type suspectRange struct {
 	missing   int
 }
 
+// A bisection is one search, during which the tally runs.
+type bisection struct {
+	*locator
+	total int // of the missing revisions
+	last  comparison
+}
+
 // bisect returns the parts of the ascending revisions of the copy that probably contain a number of
-// missing ones. Expired revisions do not count as missing.
-func (s *session) bisect(ctx context.Context, revisions []uint64, missing int) (ranges [][]uint64, err error) {
+// missing ones. Expired revisions do not count as missing. There are none if it gives up.
+func (l *locator) bisect(ctx context.Context, revisions []uint64, missing int) (ranges [][]uint64, err error) {
+	l.applier.startTally(l.info.State.LastSeq)
+	defer l.applier.stopTally()
+	b := bisection{locator: l, total: missing}
+	if b.last, err = l.compareTallied(ctx, removal{}); err != nil {
+		return nil, err
+	}
 	queue := []suspectRange{{revisions: revisions, missing: missing}}
 	for splits := 0; len(queue) > 0; queue = queue[1:] {
 		r := queue[0]
@@ -49,8 +66,8 @@ func (s *session) bisect(ctx context.Context, revisions []uint64, missing int) (
 			continue
 		}
 		splits++
-		older, newer, err := s.split(ctx, r, missing)
-		if err != nil {
+		older, newer, err := b.split(ctx, r)
+		if err != nil || l.resampling > maxResampling {
 			return nil, err
 		}
 		queue = append(queue, older, newer)
@@ -58,17 +75,21 @@ func (s *session) bisect(ctx context.Context, revisions []uint64, missing int) (
 	return ranges, nil
 }
 
-// split halves a range of a copy that has a total of missing revisions.
-func (s *session) split(ctx context.Context, r suspectRange, total int) (older, newer suspectRange, err error) {
+// split halves a range.
+func (b *bisection) split(ctx context.Context, r suspectRange) (older, newer suspectRange, err error) {
 	half := len(r.revisions) / 2
 	older = suspectRange{revisions: r.revisions[:half], before: r.before}
-	for range maxSamples {
-		missing, certain, err := s.missingUpTo(ctx, r.revisions[half-1], total)
+	for sample := range maxSamples {
+		began := time.Now()
+		missing, certain, err := b.missingUpTo(ctx, r.revisions[half-1], sample > 0)
+		if sample > 0 {
+			b.resampling += time.Since(began)
+		}
 		if err != nil {
 			return older, newer, err
 		}
 		older.missing = max(older.missing, min(missing-r.before, r.missing))
-		if certain || older.missing == r.missing {
+		if certain || older.missing == r.missing || b.resampling > maxResampling {
 			break
 		}
 	}
@@ -76,32 +97,33 @@ func (s *session) split(ctx context.Context, r suspectRange, total int) (older, 
 	return older, newer, nil
 }
 
-// missingUpTo estimates how many of a total of missing revisions are not after a revision. If the
-// result is not certain, it can be too low.
-func (s *session) missingUpTo(ctx context.Context, revision uint64, total int) (missing int, certain bool, err error) {
-	s.applier.startTally(s.info.State.LastSeq)
-	defer s.applier.stopTally()
-	c, err := s.compareTallied(ctx, removal{})
+// missingUpTo estimates how many of the missing revisions are not after a revision. If the result
+// is not certain, it can be too low.
+func (b *bisection) missingUpTo(ctx context.Context, revision uint64, needsLeader bool) (missing int, certain bool, err error) {
+	before := b.last
+	counted, err := b.countMessages(ctx, revision+1, needsLeader || before.expired > 0)
 	if err != nil {
 		return 0, false, err
 	}
-	expired := s.engine().ExpiredBy(c.info.TimeStamp.UnixNano())
-	counted, err := s.countMessages(ctx, revision+1, len(expired) > 0)
-	if err != nil {
+	if b.last, err = b.compareTallied(ctx, removal{}); err != nil {
 		return 0, false, err
 	}
-	if _, _, err := s.catchUp(ctx, removal{}); err != nil {
-		return 0, false, err
+	if b.last.surplus != before.surplus { // the count may or may not reflect that expiry
+		return 0, false, nil
 	}
-	atLeast := s.applier.sizeBefore(c.info.precedes, revision)
-	atMost := s.applier.sizeBefore(counted.precedes, revision)
-	missing = c.surplus - (atMost - int(counted.messages))
-	for _, v := range s.firstToExpire(expired, c.surplus-total) {
+	atLeast := b.applier.sizeBefore(before.info.precedes, revision)
+	atMost := b.applier.sizeBefore(counted.precedes, revision)
+	missing = b.last.surplus - (atMost - int(counted.messages))
+	expired := b.engine().ExpiredBy(b.last.info.TimeStamp.UnixNano())
+	for _, v := range b.firstToExpire(expired, b.last.surplus-b.total) {
 		if v.Revision <= revision {
 			missing--
 		}
 	}
-	return missing, len(expired) == 0 && atLeast == atMost && c.surplus >= total, nil
+	// Another member learns of the last write only with the next message of the leader.
+	isLast := func(g growth) bool { return g.revision >= before.info.State.LastSeq }
+	mayLag := !counted.onLeader && b.applier.sizeBefore(isLast, revision) != atLeast
+	return missing, atLeast == atMost && !mayLag, nil
 }
 
 // firstToExpire returns the n versions that a server removes first. It counts whole seconds.

@@ -43,7 +43,8 @@ type locator struct {
 	*session
 	unexplained int // rounds in which expiry and hints did not account for the surplus
 	bisections  int
-	purges      int // rounds in which purges helped to account for it
+	resampling  time.Duration // see maxResampling
+	purges      int           // rounds that found as many removals as their count, and not only expiry
 }
 
 // canLocate reports whether locate suits a difference of the counts.
@@ -57,7 +58,7 @@ func (s *session) locate(ctx context.Context, c comparison) (done bool, err erro
 	defer func(urgent bool) { s.urgent = urgent }(s.urgent)
 	s.urgent = true
 	l := locator{session: s}
-	for round := 0; round < maxRounds && l.bisections < maxBisections; round++ {
+	for round := 0; round < maxRounds && l.bisections < maxBisections && l.resampling <= maxResampling; round++ {
 		gone, err := l.find(ctx, c, round)
 		if err != nil {
 			return false, err
