@@ -3,6 +3,7 @@ package tests_test
 import (
 	"encoding/json"
 	"fmt"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -99,7 +100,7 @@ func TestRollbackAfterAnUpgrade(t *testing.T) {
 		want    error
 	}{
 		"heartbeat, closed":  {ttl, renew, `{"overwrites":{"up_to":4}}`, nil},
-		"heartbeat, crashed": {ttl, renew, `{}`, nil},
+		"overwrite, crashed": {nil, renew, `{}`, kv.ErrHistoryTrimmed},
 		"overwrite, closed":  {nil, renew, `{"overwrites":{"up_to":4,"permanent":[{"key":"be43"}]}}`, kv.ErrHistoryTrimmed},
 		"purge, crashed":     {nil, purge, `{}`, kv.ErrHistoryTrimmed},
 		"eviction":           {nil, evict, `{"overwrites":{"up_to":5}}`, kv.ErrHistoryTrimmed},
@@ -125,4 +126,21 @@ func TestRollbackAfterAnUpgrade(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestRollbackAfterImportOfAHeartbeat(t *testing.T) {
+	apitest.Everywhere(t, func(t *testing.T, db *kv.DB) {
+		b := apitest.NewBucket(t, db, kv.Config{History: 3})
+		then := revise(t, b, "mode", "good") + 1
+		for range 9 {
+			revise(t, b, "alive", "", kv.KeyTTL(time.Minute))
+		}
+		revise(t, b, "mode", "bad")
+		imported, err := db.ImportAs(t.Context(), "imported", strings.NewReader(export(t, b)))
+		require.NoError(t, err)
+		sleepAndSettle(time.Hour)
+		changes, err := imported.RevertAll(t.Context(), ">", then)
+		require.NoError(t, err)
+		require.Len(t, changes, 1)
+	})
 }

@@ -40,6 +40,7 @@ const (
 	never = math.MaxInt64
 
 	maxLosses = 32 // more are merged
+	maxOpen   = 8  // the same for open losses, each of which costs a save
 )
 
 // Eviction returns the loss of evicted values that were replaced or removed by a revision and a
@@ -68,9 +69,9 @@ func (l *Loss) extend(other *Loss) {
 	l.Until = max(l.Until, other.Until)
 }
 
-// addLoss adds l to a list of at most maxLosses elements, or extends an element that concerns its
+// addLoss adds l to a list of at most limit elements, or extends an element that concerns its
 // keys.
-func addLoss(list []Loss, l Loss) []Loss {
+func addLoss(list []Loss, l Loss, limit int) []Loss {
 	for i := range list {
 		other := &list[i]
 		adjacent := other.From <= l.To && l.From <= other.To
@@ -80,14 +81,14 @@ func addLoss(list []Loss, l Loss) []Loss {
 		}
 	}
 	list = append(list, l)
-	for len(list) > maxLosses {
+	for len(list) > limit {
 		list = mergeMostSimilar(list)
 	}
 	return list
 }
 
-// mergeMostSimilar merges two losses of a list that has at least three. It prefers the newest,
-// which further losses are most likely to resemble.
+// mergeMostSimilar merges two losses of a list that has at least three, and the others of the same
+// keys. It prefers the newest, which further losses are most likely to resemble.
 func mergeMostSimilar(list []Loss) []Loss {
 	first, second, best := 0, 0, -1
 	for i := range list {
@@ -97,8 +98,17 @@ func mergeMostSimilar(list []Loss) []Loss {
 			}
 		}
 	}
-	list[first].merge(&list[second])
-	return slices.Delete(list, second, second+1)
+	merged := list[first]
+	merged.merge(&list[second])
+	rest := list[:0]
+	for _, l := range list { // a short list keeps writes with random TTLs fast
+		if merged.canMerge(&l) && merged.includes(&l.Keys) {
+			merged.extend(&l)
+		} else {
+			rest = append(rest, l)
+		}
+	}
+	return append(rest, merged)
 }
 
 // withoutEnded removes the losses that have ended by a time.

@@ -69,7 +69,7 @@ func (t *Tracker) Load(newest uint64, at int64, kept int) {
 	added := t.losses.List
 	t.losses = g.Losses.upTo(newest, at)
 	for _, l := range added {
-		t.losses.List = addLoss(t.losses.List, l)
+		t.losses.List = addLoss(t.losses.List, l, maxLosses)
 	}
 	t.removed = !g.IsIntact(newest, kept)
 	t.expired = len(t.losses.List) > 0
@@ -139,7 +139,7 @@ func (t *Tracker) AddLoss(key string, l Loss, now int64) {
 		return
 	}
 	l.Keys = keysOf(key)
-	t.losses.List = addLoss(withoutEnded(t.losses.List, now), l)
+	t.losses.List = addLoss(withoutEnded(t.losses.List, now), l, maxLosses)
 	anticipates := func(open Loss) bool { return open.Until >= l.Until && open.includes(&l.Keys) }
 	if slices.ContainsFunc(t.open, anticipates) {
 		return
@@ -165,7 +165,7 @@ func (t *Tracker) anticipate(l Loss, now int64) {
 		t.open[i].merge(&l)
 		return
 	}
-	t.open = addLoss(t.open, l)
+	t.open = addLoss(t.open, l, maxOpen)
 }
 
 // NoteEviction records an [Eviction], given the newest revision after the append that evicts.

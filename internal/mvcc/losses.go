@@ -44,10 +44,10 @@ func (e *Engine) lifetime(v *Version) int64 { return cmp.Or(e.Expires(v), never)
 
 // lossesOf returns the losses, without their key, of the values before the last version of a history
 // that expire after a time. They include the values before the history, which expire by a horizon.
-func (e *Engine) lossesOf(history []*Version, horizon, after int64) (losses []gap.Loss) {
+func (e *Engine) lossesOf(history []*Version, horizon, after, now int64) (losses []gap.Loss) {
 	add := func(from uint64, successor *Version, until int64) {
 		if until > after && from < successor.Revision {
-			at := min(e.Created(successor), e.clock.now())
+			at := min(e.Created(successor), now)
 			losses = append(losses, gap.Loss{From: from, To: successor.Revision, At: at, Until: until})
 		}
 	}
@@ -83,7 +83,7 @@ func (e *Engine) noteTrim(newest, added *Version, dropped int, now int64) {
 		history = append(history, added)
 	}
 	after := max(e.horizon(history[dropped:]), now)
-	for _, l := range e.lossesOf(history[:dropped+1], before, after) {
+	for _, l := range e.lossesOf(history[:dropped+1], before, after, now) {
 		e.gaps.AddLoss(newest.Key, l, now)
 	}
 }
@@ -115,7 +115,7 @@ func (e *Engine) lossesByExpiry(v *Version, history []*Version, g *gap.Gaps, now
 	if v != history[len(history)-1] {
 		history = history[:1]
 	}
-	return e.lossesOf(history, horizon, now)
+	return e.lossesOf(history, horizon, now, now)
 }
 
 // losses returns a copy of the losses that have not ended, given the current Gaps, and whether they
@@ -153,9 +153,9 @@ func (e *Engine) completeLosses() {
 	e.gaps.SetComplete()
 }
 
-// assumedLoss returns what a key may have lost before losses were recorded. Without other evidence,
-// a key with several versions is taken to have had its oldest TTL before, as a heartbeat has.
-// Otherwise one heartbeat would block all rollbacks for ever.
+// assumedLoss returns what a key may have lost before losses were recorded. In a log of an earlier
+// release that is any value, unless Close has left a bound. A followed log does not show where a
+// history was cut, so a key with several versions is taken to have had such TTLs before.
 func (e *Engine) assumedLoss(history []*Version, g *gap.Gaps, now int64) gap.Loss {
 	hasDeadline := func(v *Version) bool { return v.Deadline != 0 }
 	if !slices.ContainsFunc(history, hasDeadline) || e.config.Load().isComplete(history, g) {
@@ -163,8 +163,9 @@ func (e *Engine) assumedLoss(history []*Version, g *gap.Gaps, now int64) gap.Los
 	}
 	oldest := history[0]
 	until, known := g.Overwrites.Bound(oldest.Key, e.index.Published())
+	wasCut := oldest.Since < oldest.Revision && (!hasDeadline(oldest) || mayCauseLoss(oldest))
 	switch {
-	case !known && (len(history) == 1 || rule.EndsHistory(oldest.Op)):
+	case !known && (wasCut || len(history) == 1 || rule.EndsHistory(oldest.Op)):
 		until = never
 	case oldest.Op != store.Put && hasDeadline(oldest):
 		until = max(until, e.lifetime(oldest))

@@ -90,8 +90,8 @@ func writeAndFollow(t *testing.T, b *kv.Bucket, rng *rand.Rand) (checkpoints []c
 	return checkpoints
 }
 
-// ChangesSince treats an evicted key like an erased one. An evicted old revision of a remaining key
-// is a gap in its history, which must not be mistaken for a key that did not exist.
+// An evicted revision must not be mistaken for a key that did not exist. The bucket does not record
+// whose it was, so each key without a revision of that time is unknown.
 func TestChangesSinceEviction(t *testing.T) {
 	ctx := t.Context()
 	b, err := kv.New().CreateBucket(ctx, kv.Config{Bucket: "cache", History: 2, MaxBytes: 6, Evict: true})
@@ -109,5 +109,5 @@ func TestChangesSinceEviction(t *testing.T) {
 	_, err = b.ChangesSince(ctx, ">", 2)
 	trimmed, ok := errors.AsType[*kv.TrimmedError](err)
 	require.True(t, ok, err)
-	require.Equal(t, []string{"a"}, trimmed.Keys)
+	require.Equal(t, []string{"a", "c"}, trimmed.Keys)
 }
