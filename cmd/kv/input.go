@@ -88,7 +88,7 @@ func exportText(r io.Reader, maxValue int64) io.Reader {
 	const (
 		escapedByte = int64(len(`\u0000`))
 		otherFields = 2 << 20 // a key and headers, or a configuration
-		copies      = 8       // that reading, parsing and writing a line make
+		copies      = 10      // that reading, parsing and writing a line make
 	)
 	limit := inputLimit{escapedByte*maxValue + otherFields, fmt.Sprintf("for a value of at most %d bytes", maxValue)}
 	return &lineLimiter{input: withoutBOM(r), limit: limit.within(copies)}
