@@ -65,3 +65,18 @@ func (b *Bucket) awaitRebuild(ctx context.Context, err error) error {
 	}
 	return b.ready(ctx)
 }
+
+// compactCache is Compact on a cluster. A corrupt segment cannot be rewritten, so a new copy replaces
+// all files.
+func (b *Bucket) compactCache(ctx context.Context) error {
+	if !seam.IsReplicator(ctx) {
+		if err := b.catchUp(ctx); err != nil { // with the removals of other processes
+			return err
+		}
+	}
+	err := b.engine.Compact(ctx)
+	if errors.Is(err, ErrCorrupt) {
+		b.corrupt.Store(true)
+	}
+	return b.awaitRebuild(ctx, err)
+}

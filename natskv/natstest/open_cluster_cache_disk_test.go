@@ -109,6 +109,18 @@ func TestClusterCacheIsRebuiltInUse(t *testing.T) {
 	})
 }
 
+func TestClusterCacheForgetsErasedValuesDespiteCorruption(t *testing.T) {
+	onCluster(t, func(c *clusterTest) {
+		dir := c.filledCache(kv.Config{}, 100, 10)
+		b := c.existingBucket(c.open(natskv.ClusterCache(dir)))
+		c.corruptValue(dir, "k7")
+		c.eraseKeys(b, "k10")
+		time.Sleep(30 * time.Second)
+		assert.False(c, c.isOnDisk(dir, "value of k10"))
+		c.requireCurrent(b)
+	})
+}
+
 // It runs outside a bubble, whose clock the readers would stop.
 func TestClusterCacheIsReplacedUnderReaders(t *testing.T) {
 	c := &clusterTest{T: t, ctx: t.Context(), server: start(t, t.TempDir())}

@@ -79,7 +79,7 @@ func (s *supervisor) scrubRepeatedly(ctx context.Context) {
 
 // scrub compacts the served copy. After an error, another scrub is due.
 func (s *supervisor) scrub(ctx context.Context) {
-	err := seam.EngineOf(s.Copy().replica).Compact(ctx)
+	err := s.Copy().replica.Bucket().Compact(seam.AsReplicator(ctx))
 	if err == nil {
 		return
 	}
