@@ -199,9 +199,12 @@ type cutClient struct {
 	cancelling bool               // WatchAll calls cancel too
 }
 
-type openWatcher chan jetstream.KeyValueEntry
+type openWatcher struct {
+	jetstream.KeyWatcher
+	updates chan jetstream.KeyValueEntry
+}
 
-func (w openWatcher) Updates() <-chan jetstream.KeyValueEntry { return w }
+func (w openWatcher) Updates() <-chan jetstream.KeyValueEntry { return w.updates }
 func (w openWatcher) Stop() error                             { return nil }
 
 func (c *cutClient) WatchAll(ctx context.Context, opts ...jetstream.WatchOpt) (jetstream.KeyWatcher, error) {
@@ -209,7 +212,7 @@ func (c *cutClient) WatchAll(ctx context.Context, opts ...jetstream.WatchOpt) (j
 		return c.KeyValue.WatchAll(ctx, opts...)
 	}
 	c.cancel()
-	return make(openWatcher, 256), nil
+	return openWatcher{updates: make(chan jetstream.KeyValueEntry, 256)}, nil
 }
 
 func (c *cutClient) History(ctx context.Context, key string, opts ...jetstream.WatchOpt) ([]jetstream.KeyValueEntry, error) {

@@ -109,8 +109,7 @@ func (s *copySource) readMessages(ctx context.Context, opts []nats.SubOpt, yield
 // A subscriptionWatcher lets natsgo.StopWatcher stop a subscription.
 type subscriptionWatcher struct{ *nats.Subscription }
 
-func (w subscriptionWatcher) Updates() <-chan jetstream.KeyValueEntry { return nil }
-func (w subscriptionWatcher) Stop() error                             { return w.Unsubscribe() }
+func (w subscriptionWatcher) Stop() error { return w.Unsubscribe() }
 
 func (s *copySource) entryOf(m *nats.Msg) (*message.Entry, error) {
 	meta, err := m.Metadata()

@@ -349,14 +349,17 @@ type strangeEntry struct{ jetstream.KeyValueEntry }
 
 func (strangeEntry) Operation() jetstream.KeyValueOp { return 3 }
 
-type strangeWatcher chan jetstream.KeyValueEntry
+type strangeWatcher struct {
+	jetstream.KeyWatcher
+	updates chan jetstream.KeyValueEntry
+}
 
-func (w strangeWatcher) Updates() <-chan jetstream.KeyValueEntry { return w }
-func (w strangeWatcher) Stop() error                             { close(w); return nil }
+func (w strangeWatcher) Updates() <-chan jetstream.KeyValueEntry { return w.updates }
+func (w strangeWatcher) Stop() error                             { close(w.updates); return nil }
 
 func (s strange) WatchAll(ctx context.Context, _ ...jetstream.WatchOpt) (jetstream.KeyWatcher, error) {
 	e, err := s.Get(ctx, "a")
-	w := make(strangeWatcher, 1)
-	w <- strangeEntry{e}
+	w := strangeWatcher{updates: make(chan jetstream.KeyValueEntry, 1)}
+	w.updates <- strangeEntry{e}
 	return w, err
 }

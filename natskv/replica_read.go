@@ -255,6 +255,8 @@ const gatedListerSize = 256
 
 // A gatedLister forwards each key of a lister on the server when the copy holds it.
 type gatedLister struct {
+	jetstream.KeyLister // nil; it supplies the methods that a later nats.go adds
+
 	inner  jetstream.KeyLister
 	keys   chan string
 	cancel context.CancelFunc

@@ -102,20 +102,23 @@ func Truncate(ctx context.Context, c *Call, do func(context.Context) error) erro
 		for key := range r.Keys() {
 			keys = append(keys, key)
 		}
-		l := make(lister, len(keys))
+		l := lister{KeyLister: r, keys: make(chan string, len(keys))}
 		for _, key := range keys[:len(keys)/2] {
-			l <- key
+			l.keys <- key
 		}
-		context.AfterFunc(ctx, func() { close(l) })
+		context.AfterFunc(ctx, func() { close(l.keys) })
 		c.Result = l
 	}
 	return nil
 }
 
-// A lister is a jetstream.KeyLister.
-type lister chan string
+// A lister replaces the keys of a complete listing.
+type lister struct {
+	jetstream.KeyLister
+	keys chan string
+}
 
-func (l lister) Keys() <-chan string { return l }
+func (l lister) Keys() <-chan string { return l.keys }
 func (l lister) Stop() error         { return nil }
 
 // Delay returns a Fault that makes the call at once, but delays the response. The caller gets a

@@ -18,8 +18,8 @@ import (
 )
 
 // The exported names of the client that this module was made for. If one of these tests fails, the
-// client has new ones. Find out what they need before you add them here. (A new method of an
-// interface fails the build first.)
+// client has new ones. Find out what they need before you add them here. A new method of an
+// interface compiles, but panics until it is implemented: see TestImplementationsEmbedInterfaces.
 
 // The options, by the interface that a bucket accepts.
 func TestOptionsOfTheClient(t *testing.T) {
@@ -102,23 +102,32 @@ type client struct {
 	files *token.FileSet
 }
 
-// load gets the path of the compiled package from the go command.
 func load(t *testing.T, path string) *client {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), "go", "list", "-export", "-deps", "-f", "{{.ImportPath}} {{.Export}}", path)
-	cmd.Stderr = os.Stderr
-	out, err := cmd.Output()
+	files := token.NewFileSet()
+	compiled, err := importerFor(t, files, path).Import(path)
 	require.NoError(t, err)
+	return &client{compiled, files}
+}
+
+// importerFor returns an importer of some compiled packages and their dependencies.
+func importerFor(t *testing.T, files *token.FileSet, paths ...string) types.Importer {
+	t.Helper()
 	compiled := map[string]string{}
-	for line := range strings.Lines(string(out)) {
+	for line := range strings.Lines(goList(t, append([]string{"-export", "-deps", "-f", "{{.ImportPath}} {{.Export}}"}, paths...)...)) {
 		path, file, _ := strings.Cut(strings.TrimSpace(line), " ")
 		compiled[path] = file
 	}
-	c := &client{files: token.NewFileSet()}
-	open := func(path string) (io.ReadCloser, error) { return os.Open(compiled[path]) }
-	c.Package, err = importer.ForCompiler(c.files, "gc", open).Import(path)
+	return importer.ForCompiler(files, "gc", func(path string) (io.ReadCloser, error) { return os.Open(compiled[path]) })
+}
+
+func goList(t *testing.T, args ...string) string {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), "go", append([]string{"list"}, args...)...)
+	cmd.Stderr = os.Stderr
+	out, err := cmd.Output()
 	require.NoError(t, err)
-	return c
+	return string(out)
 }
 
 // exported returns the exported objects of the package.

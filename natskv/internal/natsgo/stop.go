@@ -2,14 +2,12 @@ package natsgo
 
 import (
 	"context"
-
-	"github.com/nats-io/nats.go/jetstream"
 )
 
 // StopWatcher stops a watcher, but waits for that only until ctx is done. The Stop of nats.go asks
 // the server to delete the consumer, which takes the client's whole timeout on a dead connection.
 // Its error is of no use to callers, because the server deletes an unused consumer by itself.
-func StopWatcher(ctx context.Context, w jetstream.KeyWatcher) {
+func StopWatcher(ctx context.Context, w interface{ Stop() error }) {
 	stopped := make(chan struct{})
 	go func() {
 		defer close(stopped)

@@ -18,6 +18,8 @@ const channelSize = 256
 // A keyWatcher is a jetstream.KeyWatcher. It starts with its own Watch, and joins the feed of its
 // patterns when it has nothing left to read.
 type keyWatcher struct {
+	jetstream.KeyWatcher // nil; it supplies the methods that a later nats.go adds
+
 	*Watch                                  // has no Engine while the watcher is in a feed
 	checkBucket func(context.Context) error // returns why the bucket is unavailable, or nil
 	caller      context.Context

@@ -53,11 +53,15 @@ func (c *lockCodec) decode(e kv.Entry, own bool) jetstream.KeyValueEntry {
 		r = leaseRecord{Holder: string(e.Value), TTL: math.MaxInt64, ID: "value " + string(e.Value)}
 		e.Value, _ = json.Marshal(r) // strings and numbers always encode
 	}
-	return lockEntry{e}
+	return lockEntry{entry: e}
 }
 
 // A lockEntry is a jetstream.KeyValueEntry with a value.
-type lockEntry struct{ entry kv.Entry }
+type lockEntry struct {
+	jetstream.KeyValueEntry // nil; it supplies the methods that a later nats.go adds
+
+	entry kv.Entry
+}
 
 func (e lockEntry) Bucket() string                  { return e.entry.Bucket }
 func (e lockEntry) Key() string                     { return e.entry.Key }
