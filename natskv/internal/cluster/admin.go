@@ -1,72 +1,26 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"strings"
 
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/natskv/internal/replica"
-	"github.com/revkv/kv/natskv/internal/streamcfg"
 )
-
-// ofBuckets selects the streams that accept writes of keys, which mirrors do not.
-var ofBuckets = jetstream.WithStreamListSubject(streamcfg.SubjectOf("*", ">"))
-
-func (r *remote) Names(ctx context.Context) ([]string, error) {
-	names, err := retry(ctx, r, "STREAM.NAMES", func(ctx context.Context) (names []string, err error) {
-		list := r.js.StreamNames(ctx, ofBuckets)
-		for stream := range list.Name() {
-			if name, ok := strings.CutPrefix(stream, streamcfg.StreamPrefix); ok && streamcfg.ValidName(name) {
-				names = append(names, name)
-			}
-		}
-		return names, list.Err()
-	})
-	if err != nil {
-		return nil, listError(err)
-	}
-	slices.Sort(names)
-	return names, nil
-}
-
-func (r *remote) Configs(ctx context.Context) ([]kv.Config, error) {
-	configs, err := retry(ctx, r, "STREAM.LIST", func(ctx context.Context) (configs []kv.Config, err error) {
-		list := r.js.ListStreams(ctx, ofBuckets)
-		for info := range list.Info() {
-			if cfg, err := configOf(&info.Config); err == nil {
-				configs = append(configs, cfg)
-			}
-		}
-		return configs, list.Err()
-	})
-	if err != nil {
-		return nil, listError(err)
-	}
-	slices.SortFunc(configs, func(a, b kv.Config) int { return cmp.Compare(a.Bucket, b.Bucket) })
-	return configs, nil
-}
-
-func listError(err error) error {
-	if isInterruption(err) {
-		return err
-	}
-	return fmt.Errorf("kv: list buckets: %w", err)
-}
 
 func (r *remote) Create(ctx context.Context, cfg kv.Config) error {
 	const op = "create bucket"
 	if err := checkConfig(op, cfg); err != nil {
 		return err
 	}
+	created := false
 	_, err := r.info(ctx, cfg.Bucket)
 	if errors.Is(err, jetstream.ErrStreamNotFound) {
 		err = r.createStream(ctx, op, cfg)
+		created = err == nil
 		if b := r.opened(cfg.Bucket); b != nil {
 			b.replicator.Doubt()
 		}
@@ -77,7 +31,14 @@ func (r *remote) Create(ctx context.Context, cfg kv.Config) error {
 	if b := r.opened(cfg.Bucket); b != nil {
 		b.changes.raise() // the caller compares configurations
 	}
-	return r.Follow(ctx, cfg.Bucket)
+	err = r.Follow(ctx, cfg.Bucket)
+	switch {
+	case err == nil, !created:
+		return err
+	case isInterruption(err):
+		return outcomeUnknown(op, cfg.Bucket, fmt.Errorf("the bucket was created, but not opened: %w", err))
+	}
+	return fmt.Errorf("%w (the bucket was created)", err)
 }
 
 // createStream creates the stream of a bucket. Only a single server gets one replica by default.
@@ -168,12 +129,15 @@ func (r *remote) deleteStream(ctx context.Context, op, name string) error {
 		return err
 	}
 	send := func(ctx context.Context) (any, error) { return nil, r.js.DeleteStream(ctx, streamName(name)) }
-	for timeout := firstTimeout; ; timeout = longer(timeout) {
+	for n, timeout := 0, firstTimeout; ; n, timeout = n+1, longer(timeout) {
 		_, err := request(ctx, r, "STREAM.DELETE."+streamName(name), timeout, send)
-		if errors.Is(err, jetstream.ErrStreamNotFound) && timeout > firstTimeout {
+		switch {
+		case n > 0 && errors.Is(err, jetstream.ErrStreamNotFound):
 			return nil
-		}
-		if !errors.Is(err, errNoResponse) && !hasCode(err, codeUnavailable) {
+		case n > 0 && isInterruption(err):
+			return outcomeUnknown(op, name, err)
+		case isUnserved(err) && n < maxUnserved:
+		case !errors.Is(err, errNoResponse) && !hasCode(err, codeUnavailable):
 			return err
 		}
 		info, err := r.info(ctx, name)

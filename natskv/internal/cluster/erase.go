@@ -2,13 +2,10 @@ package cluster
 
 import (
 	"context"
-	"encoding/json"
 	"sync"
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/revkv/kv/natskv/internal/broker"
-	"github.com/revkv/kv/natskv/internal/replica"
 	"github.com/revkv/kv/natskv/internal/streamcfg"
 )
 
@@ -96,24 +93,7 @@ func (b *bucket) purgeConcurrently(ctx context.Context, last map[string]uint64) 
 
 // purge removes the messages of a pattern up to a revision. The client's Purge discards the count.
 func (b *bucket) purge(ctx context.Context, pattern string, last uint64) (purged int, err error) {
-	r := b.remote
-	api := "STREAM.PURGE." + streamName(b.name)
-	body := broker.JSON(jetstream.StreamPurgeRequest{Subject: streamcfg.SubjectOf(b.name, pattern), Sequence: last + 1})
-	return retry(ctx, r, api, func(ctx context.Context) (int, error) {
-		reply, err := r.nc.RequestWithContext(ctx, replica.APIPrefix(r.js.Options())+"."+api, body)
-		if err != nil {
-			return 0, err
-		}
-		var response struct {
-			Error  *jetstream.APIError
-			Purged int
-		}
-		if err := json.Unmarshal(reply.Data, &response); err != nil {
-			return 0, err
-		}
-		if response.Error != nil {
-			return 0, response.Error
-		}
-		return response.Purged, nil
-	})
+	body := jetstream.StreamPurgeRequest{Subject: streamcfg.SubjectOf(b.name, pattern), Sequence: last + 1}
+	response, err := callAPI[struct{ Purged int }](ctx, b.remote, "STREAM.PURGE."+streamName(b.name), body)
+	return response.Purged, err
 }

@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv/natskv/internal/jserr"
@@ -36,6 +38,7 @@ var remedies = map[jetstream.ErrorCode]string{
 	jserr.CodeStorageExceeded:     "the limit is max_file of the account or the server, and " + spaceRemedy,
 	jserr.CodeMemoryExceeded:      "the limit is max_mem of the account or the server, and " + spaceRemedy,
 	codeAccountFull:               "the limit is the account's storage (max_file or max_mem): erase keys, delete a bucket, or raise it",
+	jserr.CodeBatchIncomplete:     "a server drops a batch if too many are open, or if it exceeds the account's storage (max_file or max_mem)",
 	codeTooManyStreams:            "each bucket is a stream: delete one, or raise max_streams of the account",
 	codeMaxBytesRequired:          "set MaxBytes of the bucket, because the account has max_bytes_required",
 	codeMaxBytesTooLarge:          "lower MaxBytes of the bucket, or raise disk_max_stream_bytes of the account",
@@ -47,6 +50,14 @@ func withRemedy(err error) error {
 		return fmt.Errorf("%w; %s", err, remedies[api.ErrorCode])
 	}
 	return err
+}
+
+// lacksInbox reports whether a request has timed out because the server has rejected the subscription
+// to responses. The connection's error names no subscription. If it was known before the request, it
+// counts only after several timeouts.
+func (r *remote) lacksInbox(known error, timeout time.Duration) bool {
+	isRejected := r.isOpening() && r.nc.LastError() == nats.ErrMaxSubscriptionsExceeded
+	return isRejected && (known != nats.ErrMaxSubscriptionsExceeded || timeout >= 2*firstTimeout)
 }
 
 // wantedReplicas returns how many servers of a cluster should store a new bucket.

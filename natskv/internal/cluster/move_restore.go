@@ -293,10 +293,14 @@ func (t *restore) abandon(ctx context.Context, cause error) error {
 	}
 	// A cluster keeps the name of a failed restore reserved, even if it reports no stream.
 	err = t.remote.js.DeleteStream(ctx, t.backup.stream.Name)
-	if err != nil && !errors.Is(err, jetstream.ErrStreamNotFound) {
-		return fmt.Errorf("%w; the incomplete stream may remain (%v): %s", cause, err, releaseAdvice(name))
+	if err == nil || errors.Is(err, jetstream.ErrStreamNotFound) {
+		return cause
 	}
-	return cause
+	err = fmt.Errorf("%w; the incomplete stream may remain (%v): %s", cause, err, releaseAdvice(name))
+	if isInterruption(cause) {
+		return outcomeUnknown(opMove, name, err)
+	}
+	return err
 }
 
 // lookUp requests the stream info once. It also works after the database has closed.

@@ -178,5 +178,5 @@ func (b *bucket) awaitChange(ctx context.Context, revision uint64, within time.D
 }
 
 func (b *bucket) notWritten(cause error) error {
-	return fmt.Errorf("kv: %s %q: %w: %w", opWrite, b.name, kv.ErrNotWritten, cause)
+	return fmt.Errorf("kv: %s %q: %w: %w", opWrite, b.name, kv.ErrNotWritten, withRemedy(cause))
 }

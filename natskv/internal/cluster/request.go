@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/natskv/internal/broker"
 	"github.com/revkv/kv/natskv/internal/jserr"
 	"github.com/revkv/kv/natskv/internal/replica"
 	"github.com/revkv/kv/natskv/internal/streamcfg"
@@ -46,17 +48,40 @@ func longer(timeout time.Duration) time.Duration { return min(timeout+timeout/8,
 // retry repeats an idempotent request until it has a response, its permission is denied, ctx is done
 // or the database closes. The subject of the request is api, without the prefix of the API.
 func retry[T any](ctx context.Context, r *remote, api string, send func(context.Context) (T, error)) (T, error) {
+	unserved := 0
 	for timeout := firstTimeout; ; {
 		result, err := request(ctx, r, api, timeout, send)
-		if errors.Is(err, errNoResponse) {
+		switch {
+		case errors.Is(err, errNoResponse):
 			timeout = longer(timeout)
-		} else if !hasCode(err, codeUnavailable, codeStreamOffline) {
+		case isUnserved(err):
+			unserved++
+			if err := r.awaitService(ctx, err, unserved); err != nil {
+				return result, err
+			}
+		case !hasCode(err, codeUnavailable, codeStreamOffline):
 			return result, err
 		}
 		if err := r.pause(ctx, retryPause); err != nil {
 			return result, err
 		}
 	}
+}
+
+// callAPI is retry for a request whose response the client does not return completely.
+func callAPI[T any](ctx context.Context, r *remote, api string, body any) (T, error) {
+	return retry(ctx, r, api, func(ctx context.Context) (response T, err error) {
+		reply, err := r.nc.RequestWithContext(ctx, replica.APIPrefix(r.js.Options())+"."+api, broker.JSON(body))
+		if err != nil {
+			return response, err
+		}
+		var failure struct{ Error *jetstream.APIError }
+		if json.Unmarshal(reply.Data, &failure) == nil && failure.Error != nil {
+			return response, failure.Error
+		}
+		err = json.Unmarshal(reply.Data, &response)
+		return response, err
+	})
 }
 
 // request sends a request once. It returns errNoResponse if the request may have been lost.
@@ -76,6 +101,9 @@ func request[T any](
 	}
 	if denied := r.denial(known, replica.APIPrefix(r.js.Options())+"."+api); denied != nil {
 		return result, denied
+	}
+	if r.lacksInbox(known, timeout) {
+		return result, replica.ErrNoSubscription
 	}
 	return result, errNoResponse
 }
@@ -143,6 +171,9 @@ func isInterruption(err error) bool {
 // outcomeUnknown returns the error of a change that was sent. It hides the cause from errors.Is,
 // because an error of a context means that nothing was written.
 func outcomeUnknown(op, name string, cause any) error {
+	if err, ok := cause.(error); ok {
+		cause = withRemedy(err)
+	}
 	return &kv.BucketError{Op: op, Bucket: name, Reason: fmt.Sprint(cause), Err: kv.ErrOutcomeUnknown}
 }
 
