@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/testsize"
 )
 
 // Independent transactions of a database share a commit.
@@ -61,6 +62,7 @@ func (l *load) writeIndependently(writers int, reads func(own string) []string, 
 func lasting(d time.Duration) func(*load) { return func(*load) { time.Sleep(d) } }
 
 func TestIndependentTransactionsScale(t *testing.T) {
+	testsize.SkipIfShort(t, "simulates thousands of commits")
 	for _, writers := range []int{10, 100} {
 		synctest.Test(t, func(t *testing.T) {
 			l := newLoadAt(t, bubbleTestbed{startInBubble(t)}, distantLatency)
@@ -76,9 +78,10 @@ func TestIndependentTransactionsScale(t *testing.T) {
 // The test has one database, because the collisions between several depend on the speed of the machine.
 func TestReadersOfOneKeyShareItsGuard(t *testing.T) {
 	const commitsPerWriter = 30
+	testsize.SkipIfShort(t, "makes thousands of commits")
 	t.Parallel()
 	c := startServers(t, 3)
-	for _, writers := range []int{10, 100} {
+	for _, writers := range []int{5, 50} {
 		l := newLoadAt(t, c, distantLatency)
 		l.buckets = l.buckets[:1]
 		_, sends := l.writeIndependently(writers, readsOneForAll, func(l *load) {

@@ -195,6 +195,7 @@ func (k removalKind) measure(tb testing.TB, bed testbed, keys int) traffic {
 // assertIndependent compares the traffic at two sizes. The margin covers the further steps of a
 // binary search, and its repetition.
 func assertIndependent(t *testing.T, measure func(t *testing.T, keys int) traffic) {
+	testsize.SkipIfShort(t, "fills large buckets")
 	var small, large traffic
 	synctest.Test(t, func(t *testing.T) { small = measure(t, fewKeys) })
 	synctest.Test(t, func(t *testing.T) { large = measure(t, 10*fewKeys) })
