@@ -103,7 +103,7 @@ func isSystemFile(name string) bool { return strings.HasPrefix(name, ".") || nam
 
 func (d *Dir) occupied(by string) error {
 	reason := fmt.Sprintf("needs a directory of its own, but %s contains %s", d.Path, by)
-	return &kv.OptionError{Op: "open cluster", Option: "ClusterCache", Reason: reason}
+	return &kv.OptionError{Option: "ClusterCache", Reason: reason}
 }
 
 // RemoveAll removes a file or a directory of the cache. It follows no symbolic link.
