@@ -29,18 +29,23 @@ func TestLimitedAccount(t *testing.T) {
 	reserving := kv.Config{Bucket: "reserving", MaxBytes: size}
 	large := ensureBucket(t, kv.New(), kv.Config{Bucket: "large"})
 	require.NoError(t, errorOf(large.Put(ctx, "k", make([]byte, size))))
-	for _, err := range []error{
-		errorOf(db.CreateBucket(ctx, reserving)),
-		natskv.Move(ctx, db, ensureBucket(t, kv.New(), reserving)),
-		natskv.Move(ctx, db, large),
+	for _, create := range []func() error{
+		func() error { return errorOf(db.CreateBucket(ctx, reserving)) },
+		func() error { return natskv.Move(ctx, db, ensureBucket(t, kv.New(), reserving)) },
+		func() error { return natskv.Move(ctx, db, large) },
 	} {
-		assert.ErrorContains(t, err, "max_file")
-		assert.ErrorContains(t, err, "ClusterReplicas")
+		if err := create(); err == nil && *program != "" { // older servers count a new MaxBytes only once
+			require.Equal(t, 3, (&network{servers, js}).info(t, reserving.Bucket).Config.Replicas)
+			require.NoError(t, db.DeleteBucket(ctx, reserving.Bucket))
+		} else {
+			require.ErrorContains(t, err, "max_file")
+			require.ErrorContains(t, err, "ClusterReplicas")
+		}
+		await(t, "no stream is left", func() bool {
+			names, err := db.BucketNames(ctx)
+			return err == nil && len(names) == 0
+		})
 	}
-	await(t, "no stream is left", func() bool {
-		names, err := db.BucketNames(ctx)
-		return err == nil && len(names) == 0
-	})
 	ensureBucket(t, open(t, connect(t, servers.URL(1)), natskv.ClusterReplicas(1)), reserving)
 
 	var taken []*nats.Subscription
