@@ -16,7 +16,7 @@ import (
 //   - Its disk has failed ([ErrReadOnly]), or its directory is lost ([ErrDirectoryLost]). A
 //     database from [OpenReadOnly] is ready, and so is one from [Open] whose disk is only full.
 //   - On a cluster, the connection is interrupted, an open bucket has no reachable leader, or its
-//     copy cannot advance, for example because the disk of the cache is full.
+//     cache cannot advance, for example because the disk is full.
 //
 // On a cluster, Ping makes one request for each open bucket. It waits for a leader until ctx is
 // done, or for five seconds if ctx has no deadline.
