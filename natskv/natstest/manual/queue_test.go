@@ -121,6 +121,7 @@ func testQueue(t *testing.T, start func() *kv.DB) {
 	time.Sleep(time.Minute)
 	require.ErrorIs(t, errOf(q.take(ctx)), errIdle)
 	time.Sleep(time.Minute)
+	synctest.Wait() // in a directory, Status counts the last lease until the timer has removed it
 	assert.NoError(t, errOf(b.Get(ctx, "failed.job.1")))
 	assert.EqualValues(t, 2, status(t, b).Values, "the failed job, and the marker of its old key")
 }
