@@ -57,14 +57,14 @@ func TestSlowerServerClockRevivesNothing(t *testing.T) {
 			record := store.Record{Revision: uint64(i + 1), Operation: store.Put, Key: key, Created: now.UnixNano()}
 			record.Deadline = now.Add(time.Minute).UnixNano()
 			require.NoError(t, r.Apply(&kv.ReplicaPart{Records: []store.Replayed{{Record: record}}}))
-			time.Sleep(time.Minute - 1)
+			time.Sleep(time.Minute - time.Nanosecond)
 			var listed []string
 			for key, err := range r.Bucket().Keys(ctx, ">") {
 				require.NoError(t, err)
 				listed = append(listed, key)
 			}
 			assert.Equal(t, []string{key}, listed)
-			time.Sleep(1)
+			time.Sleep(time.Nanosecond)
 			assert.Empty(t, r.KeyRevisions(key))
 			assert.Empty(t, r.KeyRevisions("first"))
 		}
