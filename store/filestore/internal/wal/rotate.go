@@ -112,6 +112,9 @@ func (a *appender) sealActive(next *segment) error {
 		return errRecoveryPending
 	}
 	seg := a.set.active
+	if seg != nil {
+		seg.awaitExtension()
+	}
 	keep := seg != nil && (seg.liveRecords > 0 || a.trimsSealed)
 
 	m := *a.dir.manifest
@@ -177,6 +180,7 @@ func (a *appender) sealEarly() error {
 	if err := a.dir.checkOwned(); err != nil {
 		return err
 	}
+	a.dir.dropNext() // an idle log does not need its preallocated space
 	next := a.set.active.successorVersion()
 	if err := a.env.Reserve.Use(func() error { return a.rotate(next) }); err != nil {
 		return err
@@ -225,6 +229,9 @@ func (a *appender) prepare() {
 	expected := int64(len(a.set.active.locations)) * a.set.rotateAt / a.set.active.expandedEnd()
 	a.set.mu.Unlock()
 	next.locations = make([]location, 0, expected+expected/8)
+	if a.set.rotateAt > allocationStep && a.extendsAhead(next) {
+		next.allocated = next.extend(next.end, allocationStep)
+	}
 	a.dir.next = next
 }
 
@@ -250,6 +257,7 @@ func (a *appender) sealForSweep() error {
 // memory, and is read like a sealed segment until compaction has copied it.
 func (a *appender) freeze() {
 	seg := a.set.active
+	seg.awaitExtension()
 	index, indexSize := a.writer.index.Index(seg.name, seg.end)
 	a.set.mu.Lock()
 	defer a.set.mu.Unlock()

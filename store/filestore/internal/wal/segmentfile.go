@@ -3,44 +3,11 @@ package wal
 import (
 	"errors"
 	"fmt"
-	"math"
 
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore/internal/fsutil"
 	"github.com/revkv/kv/store/filestore/vfs"
 )
-
-// The active segment is preallocated with zeros. A sync is much faster if the length of the file
-// has not changed, and a mapping can be written only within the file. An append waits for each
-// step, so steps must be rarer than one in a thousand appends (BenchmarkYCSB, p99.9 of workload A).
-const allocationStep = 1 << 19
-
-var zeros [allocationStep]byte
-
-// needsPreallocation reports whether frames that end at an offset outgrow the preallocated space.
-func (s *segment) needsPreallocation(end int64) bool {
-	return s.preallocates && end > s.allocated
-}
-
-// preallocate extends the file beyond an offset. After an error, such as a full disk, the segment
-// does without preallocation.
-func (s *segment) preallocate(end int64) {
-	s.allocated = end + min(end, allocationStep)
-	var err error
-	if f, ok := s.file.(vfs.Allocator); ok {
-		err = f.Allocate(end, s.allocated)
-	} else {
-		_, err = s.file.WriteAt(zeros[:s.allocated-end], end)
-	}
-	if err == nil {
-		s.setFileSize(s.allocated)
-		return
-	}
-	s.allocated = math.MaxInt64 // writeIndex truncates the file
-	if size, err := s.file.Size(); err == nil {
-		s.setFileSize(size)
-	}
-}
 
 // writeIndex appends the index to the frames, and makes the file durable.
 func (s *segment) writeIndex(index []byte) error {
@@ -120,6 +87,7 @@ func (s *segment) rollBack(cause error) error {
 // descriptor, a writable disk, and on some file systems space. If one of them is lacking, the next
 // append retries first.
 func (s *segment) truncate() error {
+	s.awaitExtension()
 	release, err := s.holdDescriptor()
 	if err != nil {
 		s.needsTruncate = errors.Is(err, vfs.ErrUnopened)
@@ -132,7 +100,7 @@ func (s *segment) truncate() error {
 	err = s.truncateTo(s.end)
 	s.needsTruncate = fsutil.IsFull(err) || fsutil.IsDenied(err) && !s.poisoned.Load()
 	if s.needsTruncate {
-		s.allocated = math.MaxInt64 // writeIndex truncates the file
+		s.allocated = allocationStopped
 		// Erase the head of the frame if possible, or a crash could make the append reappear.
 		_, _ = s.file.WriteAt(zeros[:frameOverhead], s.end)
 		return err
