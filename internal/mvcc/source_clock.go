@@ -24,7 +24,7 @@ func (c *sourceClock) now() int64 {
 	return c.time + int64(time.Since(c.at))
 }
 
-// timeFor returns the time by which v expires when the clock shows now.
+// timeFor returns the time to compare with the deadline of v when the clock shows now.
 func (c *sourceClock) timeFor(v *Version, now int64) int64 {
 	if c == nil {
 		return now

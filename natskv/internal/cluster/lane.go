@@ -157,7 +157,7 @@ func (c *commit) commitInLane(ctx context.Context, l *lane) (last uint64, err er
 	return g.result(c, m)
 }
 
-// formGroup starts the group of a leader, which takes over its turn and its lane. It returns nil if
+// formGroup starts a group, and hands it the leader's turn and lane. It returns nil if
 // the leader stays alone, also if it has an error that its commit will report.
 func (c *commit) formGroup(l *lane, leader *member) *group {
 	b := c.bucket

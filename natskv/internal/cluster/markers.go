@@ -190,7 +190,7 @@ func (d *delivery) mayBeMarked(w *mvcc.Write, last uint64, wasDue bool) bool {
 	return wasDue
 }
 
-// awaitInFlight waits until the copy has a stored revision, and all messages that the leader has
+// awaitInFlight waits until the copy has the given revision, and all messages that the leader has
 // accepted. A stream info omits those in flight, but the rejection of a stream guard counts them.
 func (d *delivery) awaitInFlight(ctx context.Context, stored uint64) error {
 	b := d.bucket

@@ -44,8 +44,8 @@ func (b *bucket) sweepUntilStopped() {
 	}
 }
 
-// sweepBefore erases the keys of writes if their delete markers have expired, or their histories
-// would be visible again.
+// sweepBefore erases the keys of writes if their delete markers have expired. Otherwise the writes
+// would make their histories visible again.
 func (b *bucket) sweepBefore(ctx context.Context, writes []mvcc.Write) {
 	b.sweep(ctx, func(e *mvcc.Engine) (markers map[string]uint64) {
 		for i := range writes {
@@ -63,7 +63,7 @@ func (b *bucket) sweepBefore(ctx context.Context, writes []mvcc.Write) {
 }
 
 // sweep erases the keys that find returns, each up to its revision, and returns their number. After
-// a failure they stay hidden, so it is only logged.
+// a failure it returns 0. The failure is only logged, because the keys stay hidden.
 func (b *bucket) sweep(ctx context.Context, find func(*mvcc.Engine) map[string]uint64) int {
 	s := b.settings.Load()
 	if !rule.KeepsHistory(int(s.History)) || s.stream.DenyPurge || b.sweepDenied.Load() || len(find(b.engine())) == 0 {
