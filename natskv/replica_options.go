@@ -43,7 +43,7 @@ func OnlyKeys(patterns ...string) ReplicaOption {
 	}
 }
 
-// LogReplica logs the cause of each interruption as a warning, and each recovery and each new copy
+// LogReplica logs the cause of each interruption as a warning, and each recovery and each resync
 // as information.
 func LogReplica(log *slog.Logger) ReplicaOption {
 	return func(r *Replica) error {
@@ -52,8 +52,8 @@ func LogReplica(log *slog.Logger) ReplicaOption {
 	}
 }
 
-// MaxStaleness bounds the age of the data that reads return. While the copy is older than d, or of
-// unknown age, reads go to the server. If that does not answer, their error matches [ErrStale].
+// MaxStaleness bounds the age of the data that reads return. While the replica is older than d, or
+// of unknown age, reads go to the server. If that does not answer, their error matches [ErrStale].
 // Watchers that are already open stay open.
 //
 // A replica confirms a quiet bucket every 10 seconds, or three times within d if that is more often.
@@ -68,7 +68,7 @@ func MaxStaleness(d time.Duration) ReplicaOption {
 	}
 }
 
-// StartOffline lets [OpenReplica] succeed although there is no copy yet and the server is
+// StartOffline lets [OpenReplica] succeed although there is no local data yet and the server is
 // unreachable. Until the server answers, reads fail with [ErrNotCopied]. The connection needs
 // nats.RetryOnFailedConnect and nats.MaxReconnects(-1).
 func StartOffline() ReplicaOption {
@@ -78,9 +78,9 @@ func StartOffline() ReplicaOption {
 	}
 }
 
-// LocalName stores the copy under another name than the bucket has on the server, so that equally
-// named buckets of two clusters can share a database. The Replica and its entries keep reporting
-// the name on the server.
+// LocalName stores the replica under another name than the bucket has on the server, so that
+// equally named buckets of two clusters can share a database. The Replica and its entries keep
+// reporting the name on the server.
 func LocalName(name string) ReplicaOption {
 	return func(r *Replica) error {
 		if !streamcfg.ValidName(name) {

@@ -13,21 +13,21 @@ import (
 	"github.com/revkv/kv/natskv/internal/streamcfg"
 )
 
-// A replicaRead is a read that either the copy or the server can answer.
+// A replicaRead is a read that either the replica or the server can answer.
 type replicaRead[T any] struct {
 	keys   []string // the keys or patterns that it involves
 	local  func(*replica.Copy) (T, error)
 	remote func(jetstream.KeyValue) (T, error)
 }
 
-// run reads the copy if that holds the keys, is within its staleness bound, and is not corrupt.
+// run reads the replica if that holds the keys, is within its staleness bound, and is not corrupt.
 // Otherwise it reads the server.
 func (read replicaRead[T]) run(ctx context.Context, r *Replica) (result T, err error) {
 	if r.replicator == nil {
 		return read.fromServer(ctx, r)
 	}
 	local := r.replicator.Copy()
-	why := ErrNotCopied // the copy cannot answer
+	why := ErrNotCopied // the replica cannot answer
 	failFast := local == nil && r.options.startOffline
 	if local.Has(read.keys) {
 		why = ErrStale
@@ -69,8 +69,8 @@ func isAnswer(err error) bool {
 	return ok && !errors.Is(err, jetstream.ErrJetStreamNotEnabled)
 }
 
-// readsCopy reports whether the next read of some of the keys may go to the copy. The result of a
-// read from the server must then wait for the copy, or that read could return older data.
+// readsCopy reports whether the next read of some of the keys may go to the replica. The result of
+// a read from the server must then wait for the replica, or that read could return older data.
 func (r *Replica) readsCopy(keys ...string) bool {
 	if r.replicator == nil || !r.replicator.Covers(keys...) {
 		return false
@@ -78,8 +78,8 @@ func (r *Replica) readsCopy(keys ...string) bool {
 	return !r.replicator.IsStale() || r.replicator.State().Connected
 }
 
-// observed waits until the copy reflects an entry that the server has returned. The entry is valid
-// whether or not the copy catches up.
+// observed waits until the replica reflects an entry that the server has returned. The entry is
+// valid whether or not the replica catches up.
 func (r *Replica) observed(ctx context.Context, e jetstream.KeyValueEntry) {
 	if e == nil || !r.readsCopy(e.Key()) {
 		return
@@ -89,7 +89,7 @@ func (r *Replica) observed(ctx context.Context, e jetstream.KeyValueEntry) {
 	_ = r.replicator.Await(ctx, e.Key(), e.Revision())
 }
 
-// listed waits until the copy holds the keys that the server has listed.
+// listed waits until the replica holds the keys that the server has listed.
 func (r *Replica) listed(ctx context.Context, keys []string) {
 	lacks := func(key string) bool {
 		if !r.readsCopy(key) {
@@ -182,8 +182,8 @@ func (r *Replica) WatchAll(ctx context.Context, opts ...jetstream.WatchOpt) (jet
 // WatchFiltered watches the keys that match one of the patterns. Get reflects every entry that the
 // watcher has delivered. The watcher's channel is closed if the bucket is recreated or restored.
 //
-// Before the first copy is complete, WatchFiltered waits up to a second for it, and then watches
-// the server.
+// Before the first download is complete, WatchFiltered waits up to a second for it, and then
+// watches the server.
 func (r *Replica) WatchFiltered(ctx context.Context, keys []string, opts ...jetstream.WatchOpt) (jetstream.KeyWatcher, error) {
 	if r.replicator != nil {
 		r.replicator.AwaitFirstCopy(ctx)
@@ -253,7 +253,7 @@ func (r *Replica) listKeys(
 // gatedListerSize is the capacity of a lister's channel, as in the client.
 const gatedListerSize = 256
 
-// A gatedLister forwards each key of a lister on the server when the copy holds it.
+// A gatedLister forwards each key of a lister on the server when the replica holds it.
 type gatedLister struct {
 	jetstream.KeyLister // nil; it supplies the methods that a later nats.go adds
 
@@ -281,7 +281,7 @@ func (l *gatedLister) forward(ctx context.Context, r *Replica) {
 	}
 }
 
-// Status returns the status of the copy, or of the bucket on the server for a partial replica.
+// Status returns the status of the replica, or of the bucket on the server for a partial replica.
 func (r *Replica) Status(ctx context.Context) (jetstream.KeyValueStatus, error) {
 	return replicaRead[jetstream.KeyValueStatus]{
 		keys: []string{allKeys},
