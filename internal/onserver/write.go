@@ -72,7 +72,8 @@ func (h Header) setExpiry(cfg *kv.Config, w Write, now time.Time) (expires bool,
 	}
 	seconds := ServerTTL(ttl)
 	if cfg.History > 1 && seconds < cfg.LimitMarkerTTL {
-		return false, fmt.Errorf("a TTL of %v, which a server raises to the LimitMarkerTTL of a bucket with a history", ttl)
+		return false, fmt.Errorf("a TTL of %v, which a server raises to the LimitMarkerTTL of a bucket with a history "+
+			"(a LimitMarkerTTL of 1s allows every TTL)", ttl)
 	}
 	h.set(TTLHeader, seconds.String())
 	return true, nil
