@@ -18,6 +18,10 @@ import (
 // with all writes that were acknowledged before the call. It does not change source: stop its
 // writers first, and delete it when it is no longer needed.
 //
+// A move to a cluster returns when a majority of the replicas stores the bucket. It verifies that
+// with temporary consumers. If the user cannot create them, it relies on the leader's report, which
+// can come early on overloaded servers.
+//
 // If target has a bucket of that name, the error matches [kv.ErrBucketExists]. If a cluster cannot
 // keep a setting or a revision, the error is a [*kv.BucketError] or a [*kv.KeyError] that names it.
 // After an error target has no new bucket, unless the error matches [kv.ErrOutcomeUnknown]. To

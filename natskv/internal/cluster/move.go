@@ -23,6 +23,8 @@ import (
 //
 //	move_backup.go     converts a bucket to a backup
 //	move_restore.go    lets the server restore it, completely or not at all
+//	move_replicas.go   adds the replicas
+//	move_quorum.go     waits until a majority of them stores the messages
 //	move_progress.go   estimates the progress
 
 const opMove = "move bucket"

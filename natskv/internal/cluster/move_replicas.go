@@ -2,10 +2,8 @@ package cluster
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strconv"
-	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -14,9 +12,6 @@ import (
 
 // Positions contain the creation time of the stream, on which its servers disagree if it is restored
 // with several replicas: see replica.Identity. So a draft is restored with one, and then scaled up.
-
-// catchUpDelay is how long a replica may take to notice that it lacks the restored messages.
-const catchUpDelay = time.Second
 
 // errNoCluster is what a single server reports for a new stream. It accepts an update to any number
 // of replicas.
@@ -72,44 +67,4 @@ func (t *restore) checkSpace() error {
 	}
 	return fmt.Errorf("%d replicas need %d bytes, and the account uses %d of %d; %s; %s",
 		replicas, needed, used, limit, remedies[codeAccountFull], replicasRemedy)
-}
-
-// awaitQuorum waits until a majority of the replicas has the messages. A restore reaches only the
-// leader, which reports a replica as current until that has asked for them: see catchUpDelay.
-func (t *restore) awaitQuorum(ctx context.Context) error {
-	for lagging := time.Now(); ; {
-		info, err := t.remote.info(ctx, t.backup.bucket)
-		if err != nil {
-			return err
-		}
-		if info.Config.Metadata[movingKey] != t.id || info.State.LastSeq < t.backup.state.LastSeq {
-			return errors.New("the server has lost the restored messages")
-		}
-		replicas := t.backup.stream.Replicas
-		isScaling := info.Cluster != nil && 1+len(info.Cluster.Replicas) < replicas
-		if isScaling || 2*currentReplicas(info.Cluster) <= replicas {
-			lagging = time.Now()
-		} else if replicas == 1 || time.Since(lagging) >= catchUpDelay {
-			return nil
-		}
-		if err := t.remote.pause(ctx, catchUpDelay/10); err != nil {
-			return err
-		}
-	}
-}
-
-func currentReplicas(c *jetstream.ClusterInfo) int {
-	if c == nil {
-		return 1
-	}
-	if c.Leader == "" && len(c.Replicas) > 0 {
-		return 0
-	}
-	current := 1
-	for _, peer := range c.Replicas {
-		if peer.Current && peer.Lag == 0 {
-			current++
-		}
-	}
-	return current
 }

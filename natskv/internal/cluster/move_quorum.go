@@ -1,0 +1,122 @@
+package cluster
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"net/http"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+)
+
+// Restored messages are not in the Raft log: each new replica fetches them from the leader. The
+// leader reports that as lag only from the replica's request until it has sent the last message, so
+// a replica that is reported as current may store nothing.
+//
+// A probe asks the replica itself. It is an unreplicated consumer of new messages, which the cluster
+// places on a random replica, and which starts after the last message in that replica's store. A
+// replica stores messages in order, and cannot lead until it has fetched all of them.
+
+const (
+	quorumInterval = 50 * time.Millisecond
+
+	// catchUpDelay is how long the leader's report must hold for a user who cannot create probes.
+	catchUpDelay = time.Second
+)
+
+// awaitQuorum waits until a majority of the replicas stores the restored messages.
+func (t *restore) awaitQuorum(ctx context.Context) error {
+	replicas := t.backup.stream.Replicas
+	probes := &prober{remote: t.remote, stream: t.backup.stream.Name, timeout: firstTimeout, stored: map[string]uint64{}}
+	isCurrent := func(p *jetstream.PeerInfo) bool { return p.Current && p.Lag == 0 }
+	isComplete := func(p *jetstream.PeerInfo) bool { return probes.stored[p.Name] >= t.backup.state.LastSeq }
+	for lagging := time.Now(); ; {
+		info, err := t.remote.info(ctx, t.backup.bucket)
+		if err != nil {
+			return err
+		}
+		switch {
+		case info.Config.Metadata[movingKey] != t.id, info.State.LastSeq < t.backup.state.LastSeq:
+			return errors.New("the server has lost the restored messages")
+		case replicas == 1:
+			return nil
+		case !isScaled(info.Cluster, replicas), !isMajority(info.Cluster, isCurrent):
+			lagging = time.Now()
+		case isMajority(info.Cluster, isComplete):
+			return nil
+		case !probes.isForbidden:
+			probes.probe(ctx)
+		case time.Since(lagging) >= catchUpDelay:
+			return nil
+		}
+		if err := t.remote.pause(ctx, quorumInterval); err != nil {
+			return err
+		}
+	}
+}
+
+// isScaled reports whether a stream has a leader, and all replicas can vote for its successor.
+func isScaled(c *jetstream.ClusterInfo, replicas int) bool {
+	return c != nil && c.Leader != "" && c.Desired == nil && 1+len(c.Replicas) >= replicas
+}
+
+// isMajority reports whether the leader and the selected replicas are a majority.
+func isMajority(c *jetstream.ClusterInfo, selects func(*jetstream.PeerInfo) bool) bool {
+	selected := 1
+	for _, peer := range c.Replicas {
+		if selects(peer) {
+			selected++
+		}
+	}
+	return 2*selected > 1+len(c.Replicas)
+}
+
+// A prober finds out which messages the replicas of a stream store.
+type prober struct {
+	remote  *remote
+	stream  string
+	timeout time.Duration
+
+	stored      map[string]uint64 // the last sequence, by the name of the server
+	isForbidden bool              // by the user's permissions, the account's tiers or the stream's settings
+}
+
+// probe asks a random replica. It does not repeat the request, because that replica may be down.
+func (p *prober) probe(ctx context.Context) {
+	r := p.remote
+	cfg := jetstream.ConsumerConfig{
+		Name:          "revkv-probe-" + rand.Text(),
+		DeliverPolicy: jetstream.DeliverNewPolicy,
+		MemoryStorage: true,
+		Replicas:      1,
+	}
+	path := p.stream + "." + cfg.Name
+	consumer, err := request(ctx, r, "CONSUMER.CREATE."+path, p.timeout, func(ctx context.Context) (jetstream.Consumer, error) {
+		return r.js.CreateConsumer(ctx, p.stream, cfg)
+	})
+	switch {
+	case errors.Is(err, errNoResponse):
+		p.timeout = longer(p.timeout)
+	case err != nil:
+		p.isForbidden = forbidsProbes(err)
+		return
+	case consumer.CachedInfo().Cluster != nil:
+		info := consumer.CachedInfo()
+		p.stored[info.Cluster.Leader] = info.Delivered.Stream
+	}
+	// If this fails, the server removes the consumer when it has been idle for some seconds.
+	_, _ = request(ctx, r, "CONSUMER.DELETE."+path, p.timeout, func(ctx context.Context) (any, error) {
+		return nil, r.js.DeleteConsumer(ctx, p.stream, cfg.Name)
+	})
+}
+
+// forbidsProbes reports whether every later probe would fail with the same error.
+func forbidsProbes(err error) bool {
+	if errors.Is(err, jetstream.ErrMaximumConsumersLimit) { // an earlier probe remains
+		return false
+	}
+	api, isRejection := errors.AsType[*jetstream.APIError](err)
+	return isRejection && api.Code == http.StatusBadRequest || errors.Is(err, nats.ErrPermissionViolation)
+}
