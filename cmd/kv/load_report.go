@@ -1,0 +1,162 @@
+package main
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/backend"
+	"github.com/revkv/kv/cmd/kv/internal/load"
+	"github.com/revkv/kv/cmd/kv/internal/ui"
+)
+
+// This file collects and prints the result of a loader.
+
+const maxDifferencesShown = 20
+
+// A keyList counts keys, and remembers the first ones.
+type keyList struct {
+	n     int
+	first []string
+}
+
+func (k *keyList) add(key string) {
+	const maxShown = 5
+	k.n++
+	if k.n <= maxShown {
+		k.first = append(k.first, quoted(key))
+	}
+}
+
+func (k *keyList) String() string {
+	names := strings.Join(k.first, ", ")
+	if k.n > len(k.first) {
+		names += ", ..."
+	}
+	return fmt.Sprintf("%s (%s)", count(k.n, "key"), names)
+}
+
+// recordLosses records what a write removes apart from the old value. The revision is that of the
+// key in the file, or 0.
+func (l *loader) recordLosses(cfg kv.Config, old kv.Entry, revision uint64, sameValue bool) {
+	if !l.ttlGiven && !old.Expires.IsZero() && old.Expires.Sub(old.Created) != cfg.TTL {
+		l.lostTTL.add(old.Key)
+	}
+	if len(old.Headers) > 0 {
+		l.lostHeaders.add(old.Key)
+	}
+	if revision > 0 && old.Revision > revision && !sameValue {
+		l.overwritten.add(old.Key)
+	}
+}
+
+// changeKind says what a write does to the newest revision of its key.
+func changeKind(w backend.Write, old kv.Entry) string {
+	switch {
+	case w.Method == backend.Delete:
+		return "deleted"
+	case old.Operation != kv.Put:
+		return "new"
+	}
+	return "changed"
+}
+
+func (l *loader) startDifferences(b backend.Bucket) {
+	l.differences = l.app.ui.NewTable("Differences in bucket "+b.Name(), "", "Key", "Value", "Before")
+}
+
+func (l *loader) addDifference(change string, w backend.Write, old kv.Entry) {
+	l.result.Differences++
+	if l.result.Differences <= maxDifferencesShown {
+		l.differences.Add(change, w.Key, ui.Cell(w.Value), ui.Cell(old.Value))
+	}
+}
+
+// A loadDocument is the result of load with --json.
+type loadDocument struct {
+	Bucket      string      `json:"bucket"`
+	Format      load.Format `json:"format"`
+	Keys        int         `json:"keys"`    // in the file
+	Written     int         `json:"written"` // 0 in a dry run
+	Deleted     int         `json:"deleted"`
+	Unchanged   int         `json:"unchanged"`
+	Evicted     int         `json:"evicted,omitempty"`     // of the written and unchanged keys
+	Differences int         `json:"differences,omitempty"` // to the bucket, in a dry run
+	Notes       []string    `json:"notes,omitempty"`
+
+	Conflicts []keyConflict `json:"conflicts,omitempty"` // with --edited and --original
+}
+
+// notes returns what was omitted or assumed.
+func (l *loader) notes() []string {
+	notes := l.file.Notes()
+	if l.duplicates > 0 {
+		note := "a key comes twice, and its last value counts: " + l.firstDuplicate
+		if l.duplicates > 1 {
+			note += fmt.Sprintf(", and %d more", l.duplicates-1)
+		}
+		notes = append(notes, note)
+	}
+	if len(l.last) == 0 {
+		notes = append(notes, "the file has no keys")
+	}
+	if l.dryRun && l.ttl > 0 && l.limits.ChangesTTL(l.ttl) { // withBucket reports it after writes
+		notes = append(notes, l.app.explainTTL(l.ttl, l.limits.EffectiveTTL(l.ttl)))
+	}
+	if l.result.Evicted > 0 {
+		notes = append(notes, evictionNote(l.result.Evicted))
+	}
+	return append(notes, l.lossNotes()...)
+}
+
+// lossNotes describes the effects on the bucket that the user may not expect.
+func (l *loader) lossNotes() (notes []string) {
+	if l.lostTTL.n > 0 {
+		notes = append(notes, "loading without --ttl removes the TTL of "+l.lostTTL.String())
+	}
+	if l.lostHeaders.n > 0 {
+		notes = append(notes, "loading removes the headers of "+l.lostHeaders.String())
+	}
+	if l.overwritten.n > 0 {
+		notes = append(notes, "loading overwrites newer revisions than the file has, of "+l.overwritten.String())
+	}
+	if len(notes) > 0 {
+		notes = append(notes, "to write only the edited keys of an export, use --edited or --original")
+	}
+	if l.notDeleted > 0 {
+		notes = append(notes, fmt.Sprintf("only the original has %s; --delete deletes such keys", count(l.notDeleted, "key")))
+	}
+	return notes
+}
+
+// show prints the result.
+func (l *loader) show() error {
+	a, r := l.app, &l.result
+	r.Bucket = a.bucket
+	r.Format = l.file.Format
+	r.Keys = len(l.last)
+	r.Notes = l.notes()
+	if a.json {
+		return a.ui.JSON(r)
+	}
+	l.differences.ShowOf(r.Differences)
+	for _, note := range r.Notes {
+		a.ui.Remarkf("Note: %s", note)
+	}
+	text := fmt.Sprintf("Loaded %s into bucket %s", count(r.Written, "key"), r.Bucket)
+	if r.Deleted > 0 {
+		text += fmt.Sprintf(", deleted %d", r.Deleted)
+	}
+	switch {
+	case l.dryRun:
+		text = "Nothing was written"
+	case r.Unchanged > 0 && l.keep:
+		text += fmt.Sprintf(", and kept %d that existed", r.Unchanged)
+	case r.Unchanged > 0 && l.Revisions:
+		text += fmt.Sprintf(", and left %d unchanged", r.Unchanged)
+	case r.Unchanged > 0:
+		text += fmt.Sprintf(", and %d had their value already", r.Unchanged)
+	}
+	a.ui.Remarkf("%s", text)
+	return nil
+}
