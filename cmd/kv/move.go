@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"os"
 	"sync"
 	"time"
 
@@ -88,7 +89,7 @@ func (a *app) moveToDirectory(dir string) error {
 				return err
 			}
 			return a.move(local, source)
-		})
+		}, a.temporaryCache()...)
 		if err != nil {
 			return err
 		}
@@ -96,9 +97,20 @@ func (a *app) moveToDirectory(dir string) error {
 		if err != nil {
 			return err
 		}
-		a.noteDifferences("the move changes", settings.Differences(streamSettings(moved.Config())))
+		a.noteDifferences("the move changes", settings.Decoded().Differences(streamSettings(moved.Config())))
 		return a.showInfoAt(backend.Local{Bucket: moved}, dir)
 	})
+}
+
+// temporaryCache returns the options that keep the values of a download in temporary files.
+func (a *app) temporaryCache() []natskv.ClusterOption {
+	dir, err := os.MkdirTemp("", "kv-move-*")
+	if err != nil {
+		a.ui.Remarkf("Note: the bucket is held in memory, because there is no temporary directory: %v", err)
+		return nil
+	}
+	a.atEnd(func() error { return os.RemoveAll(dir) })
+	return []natskv.ClusterOption{natskv.ClusterCache(dir)}
 }
 
 // download opens the bucket of the command in cluster, which copies it, with a progress bar.

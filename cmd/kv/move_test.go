@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -30,7 +31,10 @@ func TestMoveInAndOut(t *testing.T) {
 			server, origin, back := server.in(t), withEntries(t), newDirectory(t)
 			origin.kv("edit", "B", "--delete-marker-ttl", "5h", "--max-value-size", "5000", "--ttl", "200h")
 			assert.Contains(t, server.kv("import", "B", "--from-dir", origin.dir).err, "the setting allow_atomic from none to true")
-			assert.Contains(t, server.kv("export", "B", "--to-dir", back.dir).out, "Directory: "+back.dir)
+			exported := server.kv("export", "B", "--to-dir", back.dir)
+			assert.Contains(t, exported.out, "Directory: "+back.dir)
+			assert.NotContains(t, exported.err, "max_msg_size")
+			assert.NotContains(t, exported.err, "metadata")
 			want := strings.Replace(origin.kv("export", "B").out, `"headers":{"Nats-Msg-Id":["7"]},`, "", 1)
 			assert.Equal(t, want, back.kv("export", "B").out)
 
@@ -46,6 +50,19 @@ func TestMoveInAndOut(t *testing.T) {
 			assert.Equal(t, want, back.kv("export", "B").out)
 		})
 	}
+}
+
+func TestMoveToDirectoryUsesTemporaryFiles(t *testing.T) {
+	server, first, second, temporary := newServer(t), newDirectory(t), newDirectory(t), t.TempDir()
+	server.kv("add", "B")
+	server.kv("put", "B", "color", "red")
+	t.Setenv("TMPDIR", temporary)
+	t.Setenv("TMP", temporary)
+	assert.NotContains(t, server.kv("export", "B", "--to-dir", first.dir).err, "held in memory")
+	require.NoError(t, os.Remove(temporary), "it is empty again")
+
+	assert.Contains(t, server.kv("export", "B", "--to-dir", second.dir).err, "held in memory")
+	assert.Equal(t, "red", second.kv("get", "B", "color", "--raw").out)
 }
 
 func TestMovePreservesOrReportsStream(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/onserver"
 	"github.com/revkv/kv/natskv"
 )
 
@@ -162,6 +163,23 @@ func SettingsOf[C jetstream.StreamConfig | kv.Config](config C) Settings {
 	encoded, _ := json.Marshal(config) // fails only for invalid enumerations
 	_ = json.Unmarshal(encoded, &s)
 	return s
+}
+
+// Decoded returns the settings of a stream as they apply to its bucket. A bucket of
+// natskv.OpenCluster keeps some of them in the metadata, and its max_msg_size includes headroom.
+func (s Settings) Decoded() Settings {
+	var stream struct {
+		MaxMsgSize int32 `json:"max_msg_size"`
+		Metadata   map[string]string
+	}
+	encoded, _ := json.Marshal(s) // it was decoded from JSON
+	if json.Unmarshal(encoded, &stream) != nil {
+		return s
+	}
+	cfg := onserver.Decode(kv.Config{MaxValueSize: stream.MaxMsgSize, Metadata: stream.Metadata})
+	before := SettingsOf(jetstream.StreamConfig{MaxMsgSize: stream.MaxMsgSize, Metadata: stream.Metadata})
+	after := SettingsOf(jetstream.StreamConfig{MaxMsgSize: cfg.MaxValueSize, Metadata: cfg.Metadata})
+	return applyDifference(s, before, after)
 }
 
 // A Difference is a setting that has changed. Its values are in JSON, and "" if they are not set.
