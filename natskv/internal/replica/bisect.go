@@ -1,12 +1,8 @@
 package replica
 
 import (
-	"cmp"
 	"context"
-	"slices"
 	"time"
-
-	"github.com/revkv/kv/internal/mvcc"
 )
 
 // A new consumer reports how many messages follow its first revision. So a binary search finds the
@@ -115,7 +111,7 @@ func (b *bisection) missingUpTo(ctx context.Context, revision uint64, needsLeade
 	atMost := b.applier.sizeBefore(counted.precedes, revision)
 	missing = b.last.surplus - (atMost - int(counted.messages))
 	expired := b.engine().ExpiredBy(b.last.info.TimeStamp.UnixNano())
-	for _, v := range b.firstToExpire(expired, b.last.surplus-b.total) {
+	for _, v := range firstToExpire(b.engine(), expired, b.last.surplus-b.total) {
 		if v.Revision <= revision {
 			missing--
 		}
@@ -124,15 +120,4 @@ func (b *bisection) missingUpTo(ctx context.Context, revision uint64, needsLeade
 	isLast := func(g growth) bool { return g.revision >= before.info.State.LastSeq }
 	mayLag := !counted.onLeader && b.applier.sizeBefore(isLast, revision) != atLeast
 	return missing, atLeast == atMost && !mayLag, nil
-}
-
-// firstToExpire returns the n versions that a server removes first. It counts whole seconds.
-func (s *session) firstToExpire(versions []*mvcc.Version, n int) []*mvcc.Version {
-	engine := s.engine()
-	removedAt := func(v *mvcc.Version) int64 {
-		ttl := time.Duration(engine.Expires(v) - v.Created)
-		return v.Created + int64((ttl + time.Second - 1).Truncate(time.Second))
-	}
-	slices.SortFunc(versions, func(a, b *mvcc.Version) int { return cmp.Compare(removedAt(a), removedAt(b)) })
-	return versions[:min(max(n, 0), len(versions))]
 }
