@@ -130,7 +130,9 @@ func (r *expiryRun) moveBucket() {
 		return source.Put(r.t.Context(), "moved", nil, ttl...)
 	})
 	require.NoError(r.t, err)
-	require.NoError(r.t, natskv.Move(patient(r.t), open(r.t, r.js), source))
+	db := open(r.t, r.js)
+	// A server can still count as offline after the previous fault.
+	eventually(r.t, func(context.Context) error { return natskv.Move(patient(r.t), db, source) })
 	r.promises = append(r.promises, p)
 }
 

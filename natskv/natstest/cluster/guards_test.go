@@ -158,7 +158,7 @@ func TestRemovedGuardsAreNoticed(t *testing.T) {
 				args := []string{"-test.run=" + r.test, "-server=" + *program, fmt.Sprint("-seed=", *seed+uint64(run)), r.guard}
 				err := loopback.Run(t.Context(), &output, binary, args...)
 				if err != nil && strings.Contains(output.String(), r.violation.Error()) {
-					t.Logf("run %d of %s reports a %v", run+1, r.test, r.violation)
+					t.Logf("run %d of %s reports: %v", run+1, r.test, r.violation)
 					return
 				}
 			}
