@@ -200,6 +200,7 @@ func (r *revertRun) observe() {
 	}
 	r.bytes = 0
 	for key, writes := range r.writes {
+		noteExposedMarkers(writes)
 		history, _ := r.b.History(r.Context(), key) // empty if the key is gone
 		for i, w := range writes {
 			if w.retained {
@@ -213,6 +214,18 @@ func (r *revertRun) observe() {
 			}
 		}
 		r.noteHistory(key)
+	}
+}
+
+// noteExposedMarkers covers the instant between the expiry of a key's last value, and that of a
+// marker with the same deadline. The key then retains only markers.
+func noteExposedMarkers(writes []*pastWrite) {
+	isValue := func(w *pastWrite) bool { return w.retained && w.Operation == kv.Put && !w.expired() }
+	if writes[len(writes)-1].Operation == kv.Put || slices.ContainsFunc(writes, isValue) {
+		return
+	}
+	for _, w := range writes {
+		w.hides = w.hides || w.retained && w.Operation == kv.Delete
 	}
 }
 
