@@ -10,8 +10,8 @@ import (
 // The active segment is preallocated with zeros, in steps. A sync is much faster if the length of
 // the file has not changed, and a mapping can be written only within the file.
 //
-// A step takes as long as a hundred unsynced appends. So it runs in the background, before they
-// need it (BenchmarkYCSB, p99.99 of workload A):
+// A step takes as long as a hundred unsynced appends. So it runs in the background, before the
+// writer needs the space (BenchmarkYCSB, p99.99 of workload A):
 //
 //	| frames | zeros | extension in progress |
 //	         end     allocated
@@ -31,12 +31,12 @@ func (s *segment) needsPreallocation(end int64) bool {
 	return s.preallocates && end > s.allocated
 }
 
-// preallocate extends the file, which ends at an offset. A small file doubles.
+// preallocate extends the file, whose length is end. A small file doubles.
 func (s *segment) preallocate(end int64) {
 	s.allocated = s.extend(end, min(end, allocationStep))
 }
 
-// extend appends n zeros to the file, which ends at an offset. It returns the new value of
+// extend appends n zeros to the file, whose length is end. It returns the new value of
 // s.allocated.
 func (s *segment) extend(end, n int64) (allocated int64) {
 	var err error
