@@ -9,6 +9,7 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/natskv/internal/replica"
+	"github.com/revkv/kv/natskv/internal/streamcfg"
 )
 
 func (r *remote) Create(ctx context.Context, cfg kv.Config) error {
@@ -92,6 +93,9 @@ func (r *remote) edit(ctx context.Context, op, name string, change func(*jetstre
 	info, err := r.info(ctx, name)
 	if err != nil {
 		return err
+	}
+	if streamcfg.IsDraft(&info.Config) { // an update would keep its subject and its single replica
+		return unsupported(op, name, "its move is not complete, or its server is restarting")
 	}
 	change(&info.Config)
 	defer r.announce(name, noticeChanged)

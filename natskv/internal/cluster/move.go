@@ -125,7 +125,7 @@ func (r *remote) checkFree(ctx context.Context, name string) error {
 		return nil
 	case err != nil:
 		return bucketError(opMove, name, err)
-	case info.Config.Metadata[movingKey] != "":
+	case streamcfg.IsDraft(&info.Config):
 		return nameReserved(name)
 	}
 	return &kv.BucketError{Op: opMove, Bucket: name, Err: kv.ErrBucketExists}

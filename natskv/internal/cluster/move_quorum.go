@@ -9,6 +9,8 @@ import (
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/revkv/kv/natskv/internal/streamcfg"
 )
 
 // Restored messages are not in the Raft log: each new replica fetches them from the leader. The
@@ -24,6 +26,9 @@ const (
 
 	// catchUpDelay is how long the leader's report must hold for a user who cannot create probes.
 	catchUpDelay = time.Second
+
+	// probePatience is how long all probes may fail before they count as forbidden.
+	probePatience = time.Minute
 )
 
 // awaitQuorum waits until a majority of the replicas stores the restored messages.
@@ -38,7 +43,7 @@ func (t *restore) awaitQuorum(ctx context.Context) error {
 			return err
 		}
 		switch {
-		case info.Config.Metadata[movingKey] != t.id, info.State.LastSeq < t.backup.state.LastSeq:
+		case streamcfg.MoveOf(&info.Config) != t.id, info.State.LastSeq < t.backup.state.LastSeq:
 			return errors.New("the server has lost the restored messages")
 		case replicas == 1:
 			return nil
@@ -46,7 +51,7 @@ func (t *restore) awaitQuorum(ctx context.Context) error {
 			lagging = time.Now()
 		case isMajority(info.Cluster, isComplete):
 			return nil
-		case !probes.isForbidden:
+		case probes.canSucceed():
 			probes.probe(ctx)
 		case time.Since(lagging) >= catchUpDelay:
 			return nil
@@ -58,6 +63,7 @@ func (t *restore) awaitQuorum(ctx context.Context) error {
 }
 
 // isScaled reports whether a stream has a leader, and all replicas can vote for its successor.
+// Desired is set while the members of the stream are changing.
 func isScaled(c *jetstream.ClusterInfo, replicas int) bool {
 	return c != nil && c.Leader != "" && c.Desired == nil && 1+len(c.Replicas) >= replicas
 }
@@ -79,12 +85,20 @@ type prober struct {
 	stream  string
 	timeout time.Duration
 
-	stored      map[string]uint64 // the last sequence, by the name of the server
-	isForbidden bool              // by the user's permissions, the account's tiers or the stream's settings
+	stored       map[string]uint64 // the last sequence, by the name of the server
+	failingSince time.Time         // zero if the last probe has succeeded
+	isForbidden  bool              // by the user's permissions, the account's tiers or the stream's settings
+}
+
+func (p *prober) canSucceed() bool {
+	return !p.isForbidden && (p.failingSince.IsZero() || time.Since(p.failingSince) < probePatience)
 }
 
 // probe asks a random replica. It does not repeat the request, because that replica may be down.
 func (p *prober) probe(ctx context.Context) {
+	if p.failingSince.IsZero() {
+		p.failingSince = time.Now()
+	}
 	r := p.remote
 	cfg := jetstream.ConsumerConfig{
 		Name:          "revkv-probe-" + rand.Text(),
@@ -105,6 +119,7 @@ func (p *prober) probe(ctx context.Context) {
 	case consumer.CachedInfo().Cluster != nil:
 		info := consumer.CachedInfo()
 		p.stored[info.Cluster.Leader] = info.Delivered.Stream
+		p.failingSince = time.Time{}
 	}
 	// If this fails, the server removes the consumer when it has been idle for some seconds.
 	_, _ = request(ctx, r, "CONSUMER.DELETE."+path, p.timeout, func(ctx context.Context) (any, error) {

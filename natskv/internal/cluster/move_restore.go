@@ -19,18 +19,16 @@ import (
 	"github.com/revkv/kv/natskv/internal/jserr"
 	"github.com/revkv/kv/natskv/internal/replica"
 	"github.com/revkv/kv/natskv/internal/server"
+	"github.com/revkv/kv/natskv/internal/streamcfg"
 )
 
 // nats-server creates the stream of a restore with the first chunk, and keeps what it has received
-// if the restore fails. So the stream is restored as a draft without a history depth, which no
-// client accepts as a bucket. One update then commits it:
+// if the restore fails. So the stream is restored as a draft: see streamcfg.Draft. One update then
+// commits it:
 //
 //	STREAM.RESTORE   chunk ... chunk   empty chunk   add the replicas   STREAM.UPDATE
 //
 // After a failure the draft is deleted. A server of natskv restores atomically, and needs no draft.
-
-// movingKey is the metadata that identifies a draft and the move that owns it.
-const movingKey = "revkv.moving"
 
 const (
 	maxChunk = 256 << 10
@@ -164,15 +162,10 @@ func (t *restore) begin(ctx context.Context) error {
 
 // draft returns the configuration with which the stream is restored.
 func (t *restore) draft() jetstream.StreamConfig {
-	const unlimited = -1
-	s := t.backup.stream
 	if t.id == "" {
-		return s
+		return t.backup.stream
 	}
-	s.MaxMsgsPerSubject = unlimited
-	s.MaxMsgSize = unlimited // values can be older than the limit
-	s.Metadata = map[string]string{movingKey: t.id}
-	return s
+	return streamcfg.Draft(t.backup.stream, t.id)
 }
 
 // exchange sends a request once, and returns the subject that the response names, if any.
@@ -279,7 +272,7 @@ func (t *restore) abandon(ctx context.Context, cause error) error {
 		_ = t.end(ctx, 2*firstTimeout) // the server then stops without waiting for more chunks
 	}
 	info, err := t.lookUp(ctx)
-	isOther := err == nil && (t.id == "" || info.Config.Metadata[movingKey] != t.id)
+	isOther := err == nil && (t.id == "" || streamcfg.MoveOf(&info.Config) != t.id)
 	isRejection := errors.As(cause, new(*jetstream.APIError))
 	switch {
 	case t.committing && !isRejection && (isOther || err != nil):

@@ -29,8 +29,8 @@ func firstToExpire(engine *mvcc.Engine, versions []*mvcc.Version, n int) []*mvcc
 	return versions[:min(max(n, 0), len(versions))]
 }
 
-// removalsUpTo returns how many versions a server has removed when it has removed all whose deadlines
-// are not after a time. If there are none of those, the result is 0.
+// removalsUpTo counts the removals of a server until the last version that is due by a deadline is
+// gone. If none is due, the result is 0.
 func removalsUpTo(engine *mvcc.Engine, deadline int64) (n int) {
 	var last int64
 	for _, v := range engine.ExpiredBy(deadline) {

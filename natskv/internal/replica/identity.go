@@ -7,6 +7,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv/internal/seam"
+	"github.com/revkv/kv/natskv/internal/streamcfg"
 )
 
 // An Identity distinguishes a stream from other streams that have had its name.
@@ -42,11 +43,17 @@ func (s *session) acceptIdentity() {
 }
 
 // explainEnd returns why a session has ended. The bucket of an owner is deleted if its name belongs
-// to another stream that is no bucket, such as that of a move in progress.
+// to another stream that is no bucket, such as that of a move in progress. If the same stream has become
+// a draft, a server is restarting.
 func (s *session) explainEnd(err error) error {
-	isReplaced := s.info != nil && s.isServed() && !s.source.Matches(IdentityOf(s.info))
-	if s.isOwned() && isReplaced && errors.Is(err, errors.ErrUnsupported) {
+	if s.info == nil || !s.isServed() || !s.isOwned() || !errors.Is(err, errors.ErrUnsupported) {
+		return err
+	}
+	if !s.source.Matches(IdentityOf(s.info)) {
 		return jetstream.ErrStreamNotFound
+	}
+	if streamcfg.IsDraft(&s.info.Config) {
+		return errStreamChanged
 	}
 	return err
 }

@@ -128,3 +128,37 @@ func TestRestoredBucketKeepsIdentity(t *testing.T) {
 		assert.NoError(t, errorOf(second.RevisionOf(position)))
 	}
 }
+
+// Before 2.15, a server that restarts can serve a moved stream with its first configuration, and as its
+// only replica.
+func TestMovedBucketSurvivesReplayOfDraft(t *testing.T) {
+	t.Parallel()
+	c := startServers(t, 1)
+	ctx := patient(t)
+	restores, err := c.js.Conn().SubscribeSync("$JS.API.STREAM.RESTORE.*")
+	require.NoError(t, err)
+	c.moveIn(t, "moved", 1)
+	request, err := restores.NextMsgWithContext(ctx)
+	require.NoError(t, err)
+	var draft struct{ Config jetstream.StreamConfig }
+	require.NoError(t, json.Unmarshal(request.Data, &draft))
+	committed, err := c.js.Stream(ctx, "KV_moved")
+	require.NoError(t, err)
+	plain := plainBucket(t, c.js, "moved")
+	db := open(t, c.js, natskv.FreshReads())
+	b, err := db.Bucket(ctx, "moved")
+	require.NoError(t, err)
+
+	require.NoError(t, errorOf(c.js.UpdateStream(ctx, draft.Config)))
+	results := make(chan error, 3)
+	go func() { results <- errorOf(db.UpdateBucket(ctx, b.Config())) }()
+	go func() { results <- errorOf(b.Get(ctx, "k0")) }()
+	go func() { results <- errorOf(b.Put(ctx, "k1", nil)) }()
+	require.ErrorIs(t, errorOf(plain.Put(ctx, "k2", nil)), jetstream.ErrNoStreamResponse) // after retries
+	assert.Empty(t, results, "the calls wait")
+
+	require.NoError(t, errorOf(c.js.UpdateStream(ctx, committed.CachedInfo().Config)))
+	for range cap(results) {
+		assert.NoError(t, <-results)
+	}
+}
