@@ -10,7 +10,7 @@ require (
 	github.com/nats-io/nats-server/v2 v2.15.3
 	github.com/nats-io/nats.go v1.56.0
 	github.com/revkv/kv v0.0.0-20261228040653-97c66d68fb17
-	github.com/revkv/kv/natskv v0.0.0-20261228002616-4789ce105964
+	github.com/revkv/kv/natskv v0.0.0-20261228040654-0a50398869f8
 	github.com/tidwall/buntdb v1.3.0
 	go.etcd.io/bbolt v1.5.0
 )
