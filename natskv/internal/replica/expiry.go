@@ -28,21 +28,3 @@ func firstToExpire(engine *mvcc.Engine, versions []*mvcc.Version, n int) []*mvcc
 	})
 	return versions[:min(max(n, 0), len(versions))]
 }
-
-// removalsUpTo counts the removals of a server until the last version that is due by a deadline is
-// gone. If none is due, the result is 0.
-func removalsUpTo(engine *mvcc.Engine, deadline int64) (n int) {
-	var last int64
-	for _, v := range engine.ExpiredBy(deadline) {
-		last = max(last, removalTime(engine, v))
-	}
-	if last == 0 {
-		return 0
-	}
-	for _, v := range engine.ExpiredBy(last) {
-		if removalTime(engine, v) <= last {
-			n++
-		}
-	}
-	return n
-}

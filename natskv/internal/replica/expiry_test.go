@@ -25,8 +25,5 @@ func TestRemovalsFollowWholeSeconds(t *testing.T) {
 		{Record: store.Record{Revision: 3, Operation: store.Put, Key: "third", Created: at(600), Deadline: at(1700)}},
 	}}))
 	engine := seam.EngineOf(target)
-	assert.Zero(t, removalsUpTo(engine, at(1000)))
-	assert.Equal(t, 2, removalsUpTo(engine, at(1100)))
-	assert.Equal(t, 3, removalsUpTo(engine, at(1700)))
 	assert.Equal(t, []uint64{2}, revisionsOf(firstToExpire(engine, engine.ExpiredBy(at(1700)), 1)))
 }

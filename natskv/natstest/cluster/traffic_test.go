@@ -234,8 +234,8 @@ func BenchmarkRemovals(b *testing.B) {
 }
 
 // replica returns an up-to-date replica of the bucket.
-func (l *largeBucket) replica(db *kv.DB) *natskv.Replica {
-	r, err := natskv.OpenReplica(l.ctx, db, l.spareJS, l.plain.Bucket())
+func (l *largeBucket) replica(db *kv.DB, options ...natskv.ReplicaOption) *natskv.Replica {
+	r, err := natskv.OpenReplica(l.ctx, db, l.spareJS, l.plain.Bucket(), options...)
 	require.NoError(l.tb, err)
 	l.tb.Cleanup(func() { assert.NoError(l.tb, r.Close()) })
 	require.NoError(l.tb, r.Refresh(l.ctx))
@@ -276,6 +276,54 @@ func TestRefreshFindsEachPurgeDuringExpiry(t *testing.T) {
 			assert.ErrorIs(t, errorOf(r.History(l.ctx, key)), jetstream.ErrKeyNotFound)
 		}
 		assert.EqualValues(t, 1, r.State().Copies)
+	})
+}
+
+// lateExpiry reports a time that is an hour ahead of the one by which the server expires messages.
+type lateExpiry struct{ jetstream.JetStream }
+
+type lateStream struct{ jetstream.Stream }
+
+func (js lateExpiry) Stream(ctx context.Context, name string) (jetstream.Stream, error) {
+	stream, err := js.JetStream.Stream(ctx, name)
+	return lateStream{stream}, err
+}
+
+func (s lateStream) Info(ctx context.Context, opts ...jetstream.StreamInfoOpt) (*jetstream.StreamInfo, error) {
+	info, err := s.Stream.Info(ctx, opts...)
+	if err == nil {
+		info.TimeStamp = info.TimeStamp.Add(time.Hour)
+	}
+	return info, err
+}
+
+// With one message overdue and one purged, the counts are those of a punctual server without a purge.
+func TestRefreshFindsAPurgeWhileExpiryIsLate(t *testing.T) {
+	for name, options := range map[string][]natskv.ReplicaOption{"full": nil, "partial": {natskv.OnlyKeys("user.*")}} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				l := newLargeBucket(t, bubbleTestbed{startInBubble(t)}, kv.Config{}, fewKeys)
+				l.spareJS = lateExpiry{l.spareJS}
+				r := l.replica(kv.New(), options...)
+				require.NoError(t, errorOf(l.writer.Put(l.ctx, "user.overdue", nil, kv.KeyTTL(30*time.Minute))))
+				l.purge(userKey(700))
+				require.NoError(t, r.Refresh(l.ctx))
+				assert.ErrorIs(t, errorOf(r.Get(l.ctx, userKey(700))), jetstream.ErrKeyNotFound)
+				assert.ErrorIs(t, errorOf(r.Get(l.ctx, "user.overdue")), jetstream.ErrKeyNotFound)
+				assert.NoError(t, errorOf(l.plain.Get(l.ctx, "user.overdue")), "the server is late")
+			})
+		})
+	}
+}
+
+func TestTrafficOfAPartialReplicaFollowsExpiry(t *testing.T) {
+	assertIndependent(t, func(t *testing.T, keys int) traffic {
+		l := newLargeBucket(t, bubbleTestbed{startInBubble(t)}, kv.Config{}, keys)
+		l.replica(kv.New(), natskv.OnlyKeys("user.*"))
+		return receivedDuring(l.spareJS, func() {
+			require.NoError(t, errorOf(l.writer.Put(l.ctx, "user.brief", nil, kv.KeyTTL(time.Second))))
+			time.Sleep(4 * noticeTime)
+		})
 	})
 }
 
