@@ -27,6 +27,7 @@ const allocationTime = 10 * time.Millisecond
 type slowAllocator struct {
 	*crashfs.FS
 	failWrite, failAllocation atomic.Bool // the next one stops halfway
+	allocating                atomic.Bool
 }
 
 func (d *slowAllocator) Create(name string) (vfs.File, error) {
@@ -55,6 +56,8 @@ func (f *slowlyAllocated) WriteAt(p []byte, offset int64) (int, error) {
 }
 
 func (f *slowlyAllocated) Allocate(from, to int64) error {
+	f.disk.allocating.Store(true)
+	defer f.disk.allocating.Store(false)
 	time.Sleep(allocationTime)
 	_, err := f.write(make([]byte, to-from), from, f.disk.failAllocation.Swap(false))
 	return err
@@ -124,6 +127,26 @@ func TestSteadyWriterDoesNotWaitForPreallocation(t *testing.T) {
 		}
 		require.NoError(t, a.db.Close())
 		a.requireValues(a.disk.Strict())
+	})
+}
+
+// An extension that ended after the rollback would leave a hole, for which the disk has reserved no space.
+func TestRollbackWaitsForPreallocation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const size, maxValues = 32 << 10, 100
+		a := newAllocationTest(t)
+		for !a.disk.allocating.Load() {
+			require.Less(t, len(a.values), maxValues, "no extension runs in the background")
+			require.NoError(t, a.put(size))
+			synctest.Wait()
+		}
+		a.disk.failWrite.Store(true)
+		require.ErrorIs(t, a.put(1), syscall.EIO)
+		truncated := a.disk.Files()
+		time.Sleep(2 * allocationTime)
+		require.Equal(t, truncated, a.disk.Files())
+		require.NoError(t, a.put(size))
+		a.requireValues(a.disk.Everything())
 	})
 }
 
