@@ -3,8 +3,10 @@ package cluster
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -24,6 +26,18 @@ func (c *network) moveIn(t *testing.T, name string, keys int) {
 	}
 	db := open(t, c.js)
 	eventually(t, func(context.Context) error { return natskv.Move(patient(t), db, local) })
+}
+
+// draftOfMove moves a bucket with one key to the servers, and returns the first configuration of its stream.
+func (c *network) draftOfMove(t *testing.T, name string) jetstream.StreamConfig {
+	restores, err := c.js.Conn().SubscribeSync("$JS.API.STREAM.RESTORE.*")
+	require.NoError(t, err)
+	c.moveIn(t, name, 1)
+	request, err := restores.NextMsgWithContext(patient(t))
+	require.NoError(t, err)
+	var draft struct{ Config jetstream.StreamConfig }
+	require.NoError(t, json.Unmarshal(request.Data, &draft))
+	return draft.Config
 }
 
 // replaceLeader waits until the stream of a bucket has another leader.
@@ -135,13 +149,7 @@ func TestMovedBucketSurvivesReplayOfDraft(t *testing.T) {
 	t.Parallel()
 	c := startServers(t, 1)
 	ctx := patient(t)
-	restores, err := c.js.Conn().SubscribeSync("$JS.API.STREAM.RESTORE.*")
-	require.NoError(t, err)
-	c.moveIn(t, "moved", 1)
-	request, err := restores.NextMsgWithContext(ctx)
-	require.NoError(t, err)
-	var draft struct{ Config jetstream.StreamConfig }
-	require.NoError(t, json.Unmarshal(request.Data, &draft))
+	draft := c.draftOfMove(t, "moved")
 	committed, err := c.js.Stream(ctx, "KV_moved")
 	require.NoError(t, err)
 	plain := plainBucket(t, c.js, "moved")
@@ -149,9 +157,8 @@ func TestMovedBucketSurvivesReplayOfDraft(t *testing.T) {
 	b, err := db.Bucket(ctx, "moved")
 	require.NoError(t, err)
 
-	require.NoError(t, errorOf(c.js.UpdateStream(ctx, draft.Config)))
-	results := make(chan error, 3)
-	go func() { results <- errorOf(db.UpdateBucket(ctx, b.Config())) }()
+	require.NoError(t, errorOf(c.js.UpdateStream(ctx, draft)))
+	results := make(chan error, 2)
 	go func() { results <- errorOf(b.Get(ctx, "k0")) }()
 	go func() { results <- errorOf(b.Put(ctx, "k1", nil)) }()
 	require.ErrorIs(t, errorOf(plain.Put(ctx, "k2", nil)), jetstream.ErrNoStreamResponse) // after retries
@@ -160,5 +167,37 @@ func TestMovedBucketSurvivesReplayOfDraft(t *testing.T) {
 	require.NoError(t, errorOf(c.js.UpdateStream(ctx, committed.CachedInfo().Config)))
 	for range cap(results) {
 		assert.NoError(t, <-results)
+	}
+}
+
+// A briefReplay reports a draft to the one lookup of a stream that brings the countdown to zero.
+type briefReplay struct {
+	jetstream.JetStream
+	draft     jetstream.StreamConfig
+	countdown atomic.Int64
+}
+
+func (js *briefReplay) Stream(ctx context.Context, name string) (jetstream.Stream, error) {
+	stream, err := js.JetStream.Stream(ctx, name)
+	if err == nil && js.countdown.Add(-1) == 0 {
+		stream.CachedInfo().Config = js.draft
+	}
+	return stream, err
+}
+
+// An update waits only if its database already knows of the draft. Otherwise it fails.
+func TestUpdateNeverStoresAReplayedDraft(t *testing.T) {
+	t.Parallel()
+	c, ctx := startServers(t, 1), patient(t)
+	js := &briefReplay{JetStream: c.js, draft: c.draftOfMove(t, "moved")}
+	db := open(t, js)
+	b, err := db.Bucket(ctx, "moved")
+	require.NoError(t, err)
+	for lookup := int64(1); js.countdown.Load() <= 0; lookup++ {
+		js.countdown.Store(lookup)
+		if _, err := db.UpdateBucket(ctx, b.Config()); err != nil {
+			require.ErrorIs(t, err, errors.ErrUnsupported, "lookup %d", lookup)
+		}
+		require.Equal(t, []string{"$KV.moved.>"}, c.info(t, "moved").Config.Subjects, "lookup %d", lookup)
 	}
 }
