@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"bytes"
+	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -32,6 +33,8 @@ func runWith(t *testing.T, flags []string, line string) result {
 // requireWorks runs commands that cover every way in which kv talks to a server.
 func requireWorks(t *testing.T, flags ...string) {
 	t.Helper()
+	// A nats-server can keep the messages of a name that is deleted twice in quick succession.
+	unique := strings.NewReplacer("B", rand.Text())
 	for _, step := range []struct{ line, want string }{
 		{"add B --history 5", "History Kept: 5"},
 		{"put B color red", "red"},
@@ -45,9 +48,9 @@ func requireWorks(t *testing.T, flags ...string) {
 		{"compact B -f", ""},
 		{"del B -f", ""},
 	} {
-		r := runWith(t, flags, step.line)
+		r := runWith(t, flags, unique.Replace(step.line))
 		require.Zero(t, r.status, "%s: %s", step.line, r.err)
-		require.Contains(t, r.out, step.want, step.line)
+		require.Contains(t, r.out, unique.Replace(step.want), step.line)
 	}
 }
 
