@@ -87,8 +87,11 @@ func (t *forwardedTx) catchUp(ctx context.Context) error {
 // confirm returns a conflict unless an attempt without writes has read a state that was current at
 // some time during the transaction.
 func (t *forwardedTx) confirm(ctx context.Context, tx *Tx) error {
-	if t.fresh && !tx.view.IsReplaced() || len(tx.reads)+len(tx.ranges) == 0 {
+	if len(tx.reads)+len(tx.ranges) == 0 {
 		return nil
+	}
+	if t.fresh && !tx.view.IsReplaced() {
+		return t.engine.origin.Confirm(ctx, tx.revision)
 	}
 	if err := t.catchUp(ctx); err != nil {
 		return err

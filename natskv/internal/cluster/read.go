@@ -54,10 +54,23 @@ func (b *bucket) await(ctx context.Context, key string, revision uint64) {
 	}
 }
 
-// CatchUp asks the leader for its last revision, and waits for it.
+// CatchUp asks the leader for its last revision, and waits for it. If the copy was ahead of the
+// leader, it also waits for the leader: see isOfAnotherStream.
 func (b *bucket) CatchUp(ctx context.Context) error {
-	_, err := b.reach(ctx, b.leaderInfo)
+	last, err := b.reach(ctx, b.leaderInfo)
+	if err == nil {
+		b.confirmed.Store(last)
+	}
 	return err
+}
+
+// Confirm waits until the leader has a revision of the copy. Another member can apply and deliver a
+// write first.
+func (b *bucket) Confirm(ctx context.Context, revision uint64) error {
+	if revision <= b.confirmed.Load() {
+		return nil
+	}
+	return b.CatchUp(ctx)
 }
 
 // advance is CatchUp before a guarded commit, which is safe even if a deposed leader has responded.

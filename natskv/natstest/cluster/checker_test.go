@@ -16,7 +16,7 @@ func parseCall(t *testing.T, text string) *call {
 	var result string
 	_, err := fmt.Sscan(text, &c.began, &c.ended, &result)
 	require.NoError(t, err)
-	c.outcome = map[string]outcome{"ok": succeeded, "unknown": unknown, "discarded": discarded}[result]
+	c.outcome = map[string]outcome{"ok": succeeded, "unknown": unknown, "discarded": discarded, "fresh": fresh}[result]
 	for _, field := range strings.Fields(text)[3:] {
 		var v version
 		access, revision, _ := strings.Cut(field, "@")
@@ -46,6 +46,10 @@ func TestCheckerKnowsAnomalies(t *testing.T) {
 		{"serial", "3 4 ok a=a0@1 a:=a1@3; 5 6 ok a=a1@3 b=b0@2", 3, nil},
 		{"a concurrent read is old", "3 6 ok a:=a1@3; 4 5 ok a=a0@1", 3, nil},
 		{"stale read", "3 4 ok a:=a1@3; 5 6 ok a=a0@1", 3, errNotSerializable},
+		{"a read goes back", "3 8 ok a:=a1@3; 4 5 ok a=a1@3; 6 7 ok a=a0@1", 3, errNotSerializable},
+		{"a fresh read is early", "3 8 ok a:=a1@3; 4 5 fresh a=a1@3; 6 7 ok a=a0@1", 3, nil},
+		{"a fresh read is stale", "3 4 ok a:=a1@3; 5 6 fresh a=a0@1", 3, errNotSerializable},
+		{"a fresh read of an unknown write is stale", "3 4 unknown a:=a1; 5 6 ok a=a1@3 a:=a2@4; 7 8 fresh a=a1@3", 4, errNotSerializable},
 		{"lost update", "3 6 ok a=a0@1 a:=a1@3; 3 6 ok a=a0@1 a:=a2@4", 4, errNotSerializable},
 		{"write skew", "3 6 ok b=b0@2 a:=a1@3; 3 6 ok a=a0@1 b:=b1@4", 4, errNotSerializable},
 		{"phantom", "3 6 ok x= y= x:=x1@3; 3 6 ok x= y= y:=y1@4", 4, errNotSerializable},

@@ -269,7 +269,7 @@ func (c *client) getFresh(ctx context.Context, b *kv.Bucket) error {
 	e, err := b.Get(ctx, c.pick(notes))
 	if err == nil {
 		call.reads = []version{versionOf(e)}
-		c.history.end(call, succeeded, 0)
+		c.history.end(call, fresh, 0)
 	}
 	return err
 }

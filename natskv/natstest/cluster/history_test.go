@@ -39,6 +39,9 @@ const (
 	unknown
 	// discarded means that it wrote nothing. It may have read an old snapshot.
 	discarded
+	// fresh means that a single read included all writes that were acknowledged before its start. It may
+	// have seen one whose acknowledgement came after its return.
+	fresh
 )
 
 // A call is a transaction, one discarded attempt of a transaction, or a single read or write.
@@ -51,7 +54,7 @@ type call struct {
 }
 
 func (c *call) String() string {
-	outcome := [...]string{succeeded: "succeeded", unknown: "unknown", discarded: "discarded"}[c.outcome]
+	outcome := [...]string{succeeded: "succeeded", unknown: "unknown", discarded: "discarded", fresh: "fresh"}[c.outcome]
 	return fmt.Sprintf("%s, %v to %v, %s: read %v, wrote %v", c.client, c.began, c.ended, outcome, c.reads, c.writes)
 }
 
@@ -241,8 +244,17 @@ func (h *history) operations() (operations []porcupine.Operation) {
 			wasRead[r.value] = true
 		}
 	}
+	acknowledged := map[string]time.Duration{} // by value
+	for _, c := range h.commits() {
+		for _, w := range c.writes {
+			acknowledged[w.value] = c.ended
+		}
+	}
 	for _, c := range h.calls {
 		switch {
+		case c.outcome == fresh:
+			ended := max(c.ended, cmp.Or(acknowledged[c.reads[0].value], never))
+			operations = append(operations, porcupine.Operation{Input: c, Call: int64(c.began), Return: int64(ended)})
 		case c.outcome == succeeded:
 			operations = append(operations, porcupine.Operation{Input: c, Call: int64(c.began), Return: int64(c.ended)})
 		case c.outcome == unknown && slices.ContainsFunc(c.writes, func(w version) bool { return wasRead[w.value] }):

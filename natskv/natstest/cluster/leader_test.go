@@ -6,6 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -203,4 +204,48 @@ func TestRejectedProbes(t *testing.T) {
 		_, err := put(t, "account", accountLimit)
 		require.ErrorIs(t, err, kv.ErrOutcomeUnknown)
 	})
+}
+
+// An overtakenLeader lets a write reach the cache before each stream info does. To the database that looks
+// like a member that applies writes before the leader.
+type overtakenLeader struct {
+	jetstream.JetStream
+	write    func()
+	reported uint64 // the last revision in the last stream info
+}
+
+// overtaken marks the contexts of the requests that an overtakenLeader delays.
+type overtaken struct{}
+
+func (js *overtakenLeader) Stream(ctx context.Context, name string) (jetstream.Stream, error) {
+	stream, err := js.JetStream.Stream(ctx, name)
+	if err == nil && ctx.Value(overtaken{}) != nil {
+		js.reported = stream.CachedInfo().State.LastSeq
+		js.write()
+	}
+	return stream, err
+}
+
+// A later transaction of another process waits only for what the leader reports, so it could miss any
+// newer revision.
+func TestReadOnlyTransactionIsNotAheadOfTheLeader(t *testing.T) {
+	for name, result := range map[string]error{"success": nil, "failure": assert.AnError} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				js := &overtakenLeader{JetStream: connectInBubble(t, startInBubble(t))}
+				b := ensureBucket(t, open(t, js), kv.Config{Bucket: "b"})
+				js.write = func() { assert.NoError(t, errorOf(b.Put(t.Context(), "k", nil))) }
+				js.write()
+				var read []uint64
+				_, err := b.Transact(context.WithValue(t.Context(), overtaken{}, true), func(tx *kv.Tx) error {
+					e, err := tx.Get("k")
+					read = append(read, e.Revision)
+					return errors.Join(err, result)
+				})
+				require.ErrorIs(t, err, result)
+				require.Len(t, read, 2, "continuous writes cause only one retry")
+				assert.LessOrEqual(t, read[1], js.reported)
+			})
+		})
+	}
 }

@@ -265,7 +265,7 @@ func (r *run) check() {
 	for _, c := range r.history.calls {
 		count[c.outcome]++
 	}
-	r.t.Logf("%d revisions; calls: %d succeeded, %d unknown, %d discarded", last, count[succeeded], count[unknown], count[discarded])
+	r.t.Logf("%d revisions; calls: %d succeeded, %d unknown, %d discarded", last, count[succeeded]+count[fresh], count[unknown], count[discarded])
 	require.NoError(r.t, r.history.check(last))
 }
 
