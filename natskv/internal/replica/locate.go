@@ -18,7 +18,7 @@ import (
 //
 // These are guesses. Only a listing proves that a revision is gone, and only equal counts prove that
 // no other is. A server expires messages at most four times per second, so most recounts precede
-// the next expiry. If the rounds run out, a scan decides.
+// the next expiry. If the rounds run out, a scan decides. A partial replica takes only the first step.
 
 const (
 	// smallBucket is the number of messages up to which a scan is as cheap as a few rounds.
@@ -49,7 +49,7 @@ type locator struct {
 
 // canLocate reports whether locate suits a difference of the counts.
 func (s *session) canLocate(c comparison) bool {
-	return !s.layout.partial && !s.needsAudit && c.info.State.Msgs > smallBucket
+	return (!s.layout.partial || c.mayBeExpiry()) && !s.needsAudit && c.info.State.Msgs > smallBucket
 }
 
 // locate removes what the stream has removed, and reports whether it has found everything. Its
@@ -69,7 +69,7 @@ func (s *session) locate(ctx context.Context, c comparison) (done bool, err erro
 		if gone, err = s.withOlder(ctx, gone); err != nil {
 			return false, err
 		}
-		if c, err = s.compareAfter(ctx, removal{lost: gone}); err != nil {
+		if c, err = s.compareCounts(ctx, removal{lost: gone}, true); err != nil {
 			return false, err
 		}
 		if c.surplus == 0 {
@@ -78,6 +78,9 @@ func (s *session) locate(ctx context.Context, c comparison) (done bool, err erro
 		}
 		if l.purges == ongoingPurges {
 			return true, nil
+		}
+		if s.layout.partial && l.unexplained > 0 {
+			break
 		}
 	}
 	return false, nil

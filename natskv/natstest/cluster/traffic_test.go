@@ -321,8 +321,10 @@ func TestTrafficOfAPartialReplicaFollowsExpiry(t *testing.T) {
 		l := newLargeBucket(t, bubbleTestbed{startInBubble(t)}, kv.Config{}, keys)
 		l.replica(kv.New(), natskv.OnlyKeys("user.*"))
 		return receivedDuring(l.spareJS, func() {
-			require.NoError(t, errorOf(l.writer.Put(l.ctx, "user.brief", nil, kv.KeyTTL(time.Second))))
-			time.Sleep(4 * noticeTime)
+			for i := range 20 {
+				require.NoError(t, errorOf(l.writer.Put(l.ctx, userKey(keys+i), nil, kv.KeyTTL(time.Second))))
+				time.Sleep(3 * time.Second)
+			}
 		})
 	})
 }
