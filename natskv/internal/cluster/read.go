@@ -87,7 +87,7 @@ func (b *bucket) mayLackRemovals() bool { return b.removals.isOpen() || b.settin
 // the replicator ends before that revision, it has asked a lagging member, or the stream was restored.
 func (b *bucket) reach(ctx context.Context, request func(context.Context) (*jetstream.StreamInfo, error)) (last uint64, err error) {
 	for {
-		before := b.replicator.Revision()
+		before := max(b.replicator.Revision(), b.engine().Published()) // readers see a revision before it is reported
 		info, err := request(ctx)
 		if err != nil {
 			return 0, err

@@ -48,6 +48,7 @@ func TestCheckerKnowsAnomalies(t *testing.T) {
 		{"stale read", "3 4 ok a:=a1@3; 5 6 ok a=a0@1", 3, errNotSerializable},
 		{"a read goes back", "3 8 ok a:=a1@3; 4 5 ok a=a1@3; 6 7 ok a=a0@1", 3, errNotSerializable},
 		{"a fresh read is early", "3 8 ok a:=a1@3; 4 5 fresh a=a1@3; 6 7 ok a=a0@1", 3, nil},
+		{"a fresh read goes back", "3 8 ok a:=a1@3; 4 5 fresh a=a1@3; 6 7 fresh a=a0@1", 3, errNotMonotonic},
 		{"a fresh read is stale", "3 4 ok a:=a1@3; 5 6 fresh a=a0@1", 3, errNotSerializable},
 		{"a fresh read of an unknown write is stale", "3 4 unknown a:=a1; 5 6 ok a=a1@3 a:=a2@4; 7 8 fresh a=a1@3", 4, errNotSerializable},
 		{"lost update", "3 6 ok a=a0@1 a:=a1@3; 3 6 ok a=a0@1 a:=a2@4", 4, errNotSerializable},

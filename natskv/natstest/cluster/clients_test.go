@@ -263,7 +263,7 @@ func (c *client) writeSingle(ctx context.Context, b *kv.Bucket) (err error) {
 	return err
 }
 
-// getFresh reads a key of a database whose reads are linearizable.
+// getFresh reads a key of a database whose reads include all acknowledged writes.
 func (c *client) getFresh(ctx context.Context, b *kv.Bucket) error {
 	call := c.history.begin(c.name)
 	e, err := b.Get(ctx, c.pick(notes))

@@ -22,6 +22,7 @@ var (
 	errNotSerializable = errors.New("violation of strict serializability")
 	errNotAtMostOnce   = errors.New("violation of at-most-once")
 	errNotASnapshot    = errors.New("violation of snapshot reads")
+	errNotMonotonic    = errors.New("violation of monotonic reads")
 )
 
 // A version is a value of a key. An empty value is an absent key when read, and a delete when written.
@@ -98,7 +99,7 @@ func (h *history) watch(v version) {
 func (h *history) check(last uint64) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return errors.Join(h.checkAtMostOnce(last), h.checkSnapshots(), h.checkSerializable())
+	return errors.Join(h.checkAtMostOnce(last), h.checkSnapshots(), h.checkMonotonic(), h.checkSerializable())
 }
 
 // checkAtMostOnce checks that every stored value has one revision, and comes from a call that may
@@ -162,6 +163,23 @@ func (h *history) checkSnapshots() error {
 				return fmt.Errorf("%w: revision %d has overwritten %v, but %v", errNotASnapshot, all[next], r, c)
 			}
 		}
+	}
+	return nil
+}
+
+// checkMonotonic checks that the fresh reads of a client never return to an older value of a key.
+func (h *history) checkMonotonic() error {
+	type reader struct{ client, key string }
+	newest := map[reader]uint64{}
+	for _, c := range h.calls {
+		if c.outcome != fresh {
+			continue
+		}
+		r := reader{c.client, c.reads[0].key}
+		if c.reads[0].revision < newest[r] {
+			return fmt.Errorf("%w: after revision %d, %v", errNotMonotonic, newest[r], c)
+		}
+		newest[r] = c.reads[0].revision
 	}
 	return nil
 }

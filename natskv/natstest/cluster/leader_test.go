@@ -249,3 +249,29 @@ func TestReadOnlyTransactionIsNotAheadOfTheLeader(t *testing.T) {
 		})
 	}
 }
+
+// A stalledLeader reports that the stream ends with its first message.
+type stalledLeader struct{ jetstream.JetStream }
+
+func (js stalledLeader) Stream(ctx context.Context, name string) (jetstream.Stream, error) {
+	stream, err := js.JetStream.Stream(ctx, name)
+	if err == nil {
+		state := &stream.CachedInfo().State
+		state.LastSeq = min(state.LastSeq, 1)
+	}
+	return stream, err
+}
+
+func TestReadOnlyTransactionWaitsForAStalledLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		js := &overtakenLeader{JetStream: stalledLeader{connectInBubble(t, startInBubble(t))}}
+		b := ensureBucket(t, open(t, js), kv.Config{Bucket: "b"})
+		put := func() { assert.NoError(t, errorOf(b.Put(t.Context(), "k", nil))) }
+		put()
+		js.write = sync.OnceFunc(put)
+		ctx, cancel := context.WithTimeout(context.WithValue(t.Context(), overtaken{}, true), time.Second)
+		defer cancel()
+		_, err := b.Transact(ctx, func(tx *kv.Tx) error { return errorOf(tx.Get("k")) })
+		assert.ErrorIs(t, err, context.DeadlineExceeded)
+	})
+}
