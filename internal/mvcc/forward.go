@@ -91,7 +91,10 @@ func (t *forwardedTx) confirm(ctx context.Context, tx *Tx) error {
 		return nil
 	}
 	if t.fresh && !tx.view.IsReplaced() {
-		return t.engine.origin.Confirm(ctx, tx.revision)
+		if origin, ok := t.engine.origin.(Confirmer); ok {
+			return origin.Confirm(ctx, tx.revision)
+		}
+		return nil
 	}
 	if err := t.catchUp(ctx); err != nil {
 		return err
