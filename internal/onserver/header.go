@@ -3,6 +3,8 @@ package onserver
 import (
 	"strconv"
 	"strings"
+
+	"github.com/revkv/kv/store"
 )
 
 // A Header holds the headers of a message. Names are case-sensitive.
@@ -57,6 +59,10 @@ var commitHeaders = [...]string{
 func (h Header) RemoveCommit() {
 	for _, name := range commitHeaders {
 		delete(h, name)
+	}
+	if h.Operation() == store.Put { // a database could not write the value again with these
+		delete(h, OperationHeader)
+		delete(h, ReasonHeader)
 	}
 }
 

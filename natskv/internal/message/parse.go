@@ -46,15 +46,6 @@ var unavailable = map[string]error{
 
 var errNoSchedules = jserr.New(400, jetstream.JSErrCodeMessageSchedulesDisabled, "message schedules is disabled")
 
-// markers maps the values of operationHeader and ReasonHeader to operations.
-var markers = map[string]kv.Operation{
-	"DEL":    kv.Delete,
-	"Remove": kv.Delete,
-	"PURGE":  kv.Purge,
-	"Purge":  kv.Purge,
-	"MaxAge": kv.Purge,
-}
-
 // A Message is a write that a client has published to a bucket, with the meaning of its headers.
 type Message struct {
 	Write
@@ -106,12 +97,7 @@ func take(headers broker.Headers, name string) string {
 }
 
 func (m *Message) parseOperation(headers broker.Headers) {
-	for _, name := range [...]string{ReasonHeader, operationHeader} {
-		if operation, ok := markers[headers.Get(name)]; ok {
-			m.Operation = operation
-			delete(headers, name)
-		}
-	}
+	m.Operation = kv.Operation(onserver.Header(headers).TakeOperation())
 	m.Rollup = strings.ToLower(headers.Get(rollupHeader))
 	if m.Operation == kv.Purge {
 		take(headers, rollupHeader) // implied by the operation

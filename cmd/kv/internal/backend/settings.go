@@ -20,11 +20,6 @@ import (
 // [kv.Config] with the same meaning.
 type BucketOption func(*jetstream.StreamConfig)
 
-// Replicas sets how many servers of a cluster store a bucket.
-func Replicas(n int) BucketOption {
-	return func(c *jetstream.StreamConfig) { c.Replicas = n }
-}
-
 // WithOptions returns a stream with the options applied.
 func WithOptions(stream jetstream.StreamConfig, opts []BucketOption) jetstream.StreamConfig {
 	for _, opt := range opts {
@@ -46,15 +41,9 @@ func setFields(cfg *kv.Config, stream jetstream.StreamConfig) {
 	cfg.Compression = stream.Compression != jetstream.NoCompression
 }
 
-// Prefixes of the metadata that is not the user's.
-const (
-	serverMetadata = "_nats."  // a server adds it for its own use
-	natskvMetadata = "natskv." // settings of a stream that a directory records
-)
-
 // UserMetadata returns the metadata that holds no settings.
 func UserMetadata(metadata map[string]string) map[string]string {
-	return withoutPrefix(withoutPrefix(metadata, serverMetadata), natskvMetadata)
+	return withoutPrefix(withoutPrefix(metadata, onserver.ServerPrefix), onserver.LocalPrefix)
 }
 
 func withoutPrefix(metadata map[string]string, prefix string) map[string]string {
@@ -113,10 +102,10 @@ func recordOptions(cfg kv.Config, opts []BucketOption) (kv.Config, error) {
 	// Earlier releases recorded these two settings without applying them. Such a record remains
 	// until its setting is turned on or off.
 	if before.Compression && (cfg.Compression || !after.Compression) {
-		replaceEntry(cfg.Metadata, after.Metadata, natskvMetadata+"compression")
+		replaceEntry(cfg.Metadata, after.Metadata, onserver.LocalPrefix+"compression")
 	}
 	if before.Evict && (cfg.Evict || !after.Evict) {
-		replaceEntry(cfg.Metadata, after.Metadata, natskvMetadata+"stream")
+		replaceEntry(cfg.Metadata, after.Metadata, onserver.LocalPrefix+"stream")
 	}
 	return cfg, nil
 }
@@ -228,7 +217,7 @@ func withoutDefaults(value any) any {
 	case map[string]any:
 		set := map[string]any{}
 		for name, field := range v {
-			if field = withoutDefaults(field); field != nil && !strings.HasPrefix(name, serverMetadata) {
+			if field = withoutDefaults(field); field != nil && !strings.HasPrefix(name, onserver.ServerPrefix) {
 				set[name] = field
 			}
 		}
@@ -264,7 +253,7 @@ func LostOnServer(cfg kv.Config) ([]Difference, error) {
 // Renamed returns the configuration of a copy of a bucket under another name. The copy does not
 // republish, because subscribers would take its writes for those of the original.
 func Renamed(cfg kv.Config, name string) kv.Config {
-	cfg.Metadata = withoutPrefix(cfg.Metadata, natskvMetadata+"republish")
+	cfg.Metadata = withoutPrefix(cfg.Metadata, onserver.LocalPrefix+"republish")
 	cfg.Bucket = name
 	return cfg
 }

@@ -3,7 +3,6 @@ package backend
 import (
 	"context"
 	"strings"
-	"time"
 
 	"github.com/dustin/go-humanize/english"
 
@@ -49,7 +48,7 @@ func countSurplus(ctx context.Context, b Bucket, cfg kv.Config) (surplus int, _ 
 		switch {
 		case err != nil:
 			return 0, err
-		case cfg.TTL > 0 && time.Since(e.Created) >= cfg.TTL, kept[e.Key] == capacity:
+		case cfg.TTL > 0 && b.Now().Sub(e.Created) >= cfg.TTL, kept[e.Key] == capacity:
 			surplus++ // this one, or an older one of the key
 		default:
 			kept[e.Key]++

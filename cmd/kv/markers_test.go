@@ -1,0 +1,92 @@
+package main
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv"
+)
+
+// publishMarkerHeaders gives bucket B a key for each combination of the headers of markers, and
+// returns those for which nats.go reads a value.
+func (p *place) publishMarkerHeaders() (hasValue map[string]bool) {
+	ctx, js := p.t.Context(), p.jetStream()
+	client, err := js.KeyValue(ctx, "B")
+	require.NoError(p.t, err)
+	hasValue = map[string]bool{}
+	for _, op := range []string{"none", "PUT", "DEL", "PURGE", "del", "Purge", "Remove", "MaxAge"} {
+		for _, reason := range []string{"none", "MaxAge", "Remove", "DEL", "Later"} {
+			key := fmt.Sprintf("k.%s.%s.end", op, reason)
+			_, err := client.PutString(ctx, key, "old")
+			require.NoError(p.t, err)
+			m := &nats.Msg{Subject: "$KV.B." + key, Header: nats.Header{}, Data: []byte("new")}
+			for name, value := range map[string]string{"KV-Operation": op, jetstream.MarkerReasonHeader: reason} {
+				if value != "none" {
+					m.Header.Set(name, value)
+				}
+			}
+			_, err = js.PublishMsg(ctx, m)
+			require.NoError(p.t, err)
+			_, err = client.Get(ctx, key)
+			hasValue[key] = err == nil
+		}
+	}
+	return hasValue
+}
+
+func TestOnlyMarkersOfTheClientAreMarkers(t *testing.T) {
+	t.Parallel()
+	for _, flags := range []string{"", " --transactions"} {
+		p := newServer(t)
+		p.step("add B --history 5" + flags)
+		hasValue := p.publishMarkerHeaders()
+		require.True(t, hasValue["k.PUT.none.end"])
+		require.False(t, hasValue["k.DEL.none.end"])
+
+		exported := p.try("export", "B").out
+		imported := newDirectory(t)
+		require.Zero(t, imported.pipe(strings.NewReader(exported), "import").status)
+		p.step("compact B -f")
+		listings := map[string]string{"server": p.try("ls", "B").out, "export": imported.try("ls", "B").out}
+		b, err := p.program().Bucket(t.Context(), "B")
+		require.NoError(t, err)
+		for key, want := range hasValue {
+			for name, listing := range listings {
+				assert.Equal(t, want, strings.Contains(listing, key), "%s in the listing of the %s", key, name)
+			}
+			assert.Equal(t, want, p.try("get", "B", key).status == 0, key)
+			e, err := b.Get(t.Context(), key)
+			if !want {
+				assert.ErrorIs(t, err, kv.ErrKeyNotFound, key)
+				continue
+			}
+			require.NoError(t, err, key)
+			history, err := b.History(t.Context(), key)
+			require.NoError(t, err, key)
+			assert.Len(t, history, 2, key)
+			_, err = b.Revert(t.Context(), key, e.Revision)
+			assert.NoError(t, err, "a program can write %s again", key)
+		}
+	}
+}
+
+func TestServerSettingsFollowTheLibrary(t *testing.T) {
+	t.Parallel()
+	p := newServer(t)
+	p.step("!add B --transactions --metadata revkv.delete-marker-ttl=1h")
+	p.step("add B --transactions --history 5 --marker-ttl 1500ms --metadata _nats.ver=1")
+	p.step("!edit B --metadata revkv.max-value-size=3")
+	p.step("edit B --description kept")
+
+	// A server counts whole seconds, so it does not raise this TTL.
+	assert.NotContains(t, p.step("put B a 1 --ttl 1s"), "1.5s")
+	stream, err := p.jetStream().Stream(t.Context(), "KV_B")
+	require.NoError(t, err)
+	assert.Equal(t, "1.5s", stream.CachedInfo().Config.SubjectDeleteMarkerTTL.String())
+}
