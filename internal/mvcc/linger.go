@@ -1,6 +1,9 @@
 package mvcc
 
 import (
+	"iter"
+	"slices"
+
 	"github.com/revkv/kv/internal/rule"
 	"github.com/revkv/kv/store"
 )
@@ -19,7 +22,7 @@ import (
 type lingering struct {
 	enabled     bool
 	dropFrom    int64 // all versions with an earlier deadline linger
-	markersFrom int64 // none with an earlier deadline is a result of ExpiredMarkers
+	markersFrom int64 // none with an earlier deadline is a result of markersToErase
 }
 
 // rewind makes the searches include a deadline again.
@@ -60,32 +63,72 @@ func (e *Engine) skipLingering(now int64) {
 	}
 }
 
-// ExpiredMarkers returns at most limit keys whose newest version is a delete marker that awaits its
-// erasure, with the revisions of the markers.
-func (e *Engine) ExpiredMarkers(limit int) map[string]uint64 {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	found := map[string]uint64{}
-	l := &e.expiry.lingering
-	for v := range e.expiry.between(l.markersFrom, e.clock.now()) {
-		if len(found) == 0 {
-			l.markersFrom = v.Deadline
-		}
-		if e.awaitsErasure(v) && v == v.Head() {
-			found[v.Key] = v.Revision
-		}
-		if len(found) == limit {
-			break
+// markersToErase yields the delete markers that had expired at a time and are the newest versions
+// of their keys, in order of deadline. Engine.mu is held.
+func (e *Engine) markersToErase(at int64) iter.Seq[*Version] {
+	return func(yield func(*Version) bool) {
+		l, found := &e.expiry.lingering, false
+		for v := range e.expiry.between(l.markersFrom, at) {
+			if !found {
+				l.markersFrom = v.Deadline
+			}
+			if !e.awaitsErasure(v) || v != v.Head() {
+				continue
+			}
+			found = true
+			if !yield(v) {
+				return
+			}
 		}
 	}
+}
+
+// MarkersToErase returns the first limit delete markers whose keys await their erasure at a time, in
+// order of deadline. It omits those for which skip, unless it is nil, returns true. Skip must not
+// call the engine.
+func (e *Engine) MarkersToErase(at int64, limit int, skip func(*Version) bool) (markers []*Version) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for v := range e.markersToErase(at) {
+		if len(markers) == limit {
+			break
+		}
+		if skip == nil || !skip(v) {
+			markers = append(markers, v)
+		}
+	}
+	return markers
+}
+
+// ExpiredMarkers is MarkersToErase for released versions of natskv.
+func (e *Engine) ExpiredMarkers(limit int) map[string]uint64 {
+	found := map[string]uint64{}
+	for _, v := range e.MarkersToErase(e.Now(), limit, nil) {
+		found[v.Key] = v.Revision
+	}
 	return found
+}
+
+// AwaitingErasure returns the versions of the first keys of MarkersToErase. It stops after the key
+// with which they are enough.
+func (e *Engine) AwaitingErasure(at int64, enough int) (versions []*Version) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for v := range e.markersToErase(at) {
+		if len(versions) >= enough {
+			break
+		}
+		versions = slices.AppendSeq(versions, v.KeptVersions())
+	}
+	return versions
 }
 
 // HeldNewest is Newest, but the version may have expired.
 func (e *Engine) HeldNewest(key string) *Version { return e.index.Visible(key) }
 
-// unexpiredCounts returns the counts and the oldest of the versions that reads do not hide.
-// Engine.mu is held.
+// unexpiredCounts returns the counts and the oldest of the versions that reads do not hide. With
+// MaxBytes, the bytes include the keys that await their erasure, because the origin counts them
+// against that limit. Engine.mu is held.
 func (e *Engine) unexpiredCounts() (c Counts, oldest *Version) {
 	hidden := map[uint64]bool{}
 	now := e.clock.now()
@@ -101,5 +144,13 @@ func (e *Engine) unexpiredCounts() (c Counts, oldest *Version) {
 			hidden[older.Revision] = true
 		}
 	}
-	return e.index.CountsWithout(hidden)
+	c, oldest = e.index.CountsWithout(hidden)
+	if e.config.Load().MaxBytes > 0 {
+		for marker := range e.markersToErase(now) {
+			for v := range marker.KeptVersions() {
+				c.Bytes += v.Bytes()
+			}
+		}
+	}
+	return c, oldest
 }

@@ -14,7 +14,7 @@ import (
 // A stream has no message for a new configuration, an erasure, or its own deletion. The replicator
 // finds them within seconds. Two sources report them at once: the advisories of the server, and the
 // notices that databases publish on the subject of their turns. Both can be lost, and only ever
-// cause a check.
+// cause a check. The report of a sweep saves one: see replica.Replicator.Swept.
 
 const (
 	// peerSubject carries turns and notices. The name of the bucket follows.
@@ -40,6 +40,9 @@ type peerMessage struct {
 
 	// Purged is for Replicator.Hint. Versions that do not know it see the end of a turn that never ran.
 	Purged map[string]uint64 `json:"purged,omitempty"`
+	// Swept says that the server has acknowledged these purges, which were of expired delete markers.
+	// Versions that do not know it see a hint.
+	Swept bool `json:"swept,omitempty"`
 }
 
 // announce sends a notice to the other databases.
@@ -74,6 +77,10 @@ func (b *bucket) listen() (stop func()) {
 func (b *bucket) onPeerMessage(m *nats.Msg) {
 	message := new(peerMessage)
 	if json.Unmarshal(m.Data, message) != nil || message.Owner == b.remote.id {
+		return
+	}
+	if message.Swept {
+		b.onPeerSwept(message.Purged)
 		return
 	}
 	if message.Purged != nil {

@@ -53,15 +53,27 @@ func (d *delivery) findDenial() error {
 
 // provokeDenial sends a probe to each subject, and returns the error if the server denies one.
 func (r *remote) provokeDenial(subjects []string) error {
-	ctx, cancel := context.WithTimeout(r.life, firstTimeout)
+	probes := make([]*nats.Msg, len(subjects))
+	for i, subject := range subjects {
+		probes[i] = newProbe(subject)
+	}
+	return r.findDenialOf(r.life, probes...)
+}
+
+// findDenialOf publishes messages, and returns the error if the server denies one. That takes one
+// round trip, because the server reports a denial before it responds to a ping.
+func (r *remote) findDenialOf(ctx context.Context, messages ...*nats.Msg) error {
+	ctx, cancel := context.WithTimeout(ctx, firstTimeout)
 	defer cancel()
 	if !r.nc.IsConnected() || r.probing.LockContext(ctx) != nil {
 		return nil
 	}
 	defer r.probing.Unlock()
 	known := r.nc.LastError()
-	for _, subject := range subjects {
-		_ = r.nc.PublishMsg(newProbe(subject))
+	subjects := make([]string, len(messages))
+	for i, m := range messages {
+		subjects[i] = m.Subject
+		_ = r.nc.PublishMsg(m)
 	}
 	_ = r.nc.FlushWithContext(ctx) // without a response there is no denial either
 	return r.denial(known, subjects...)

@@ -70,7 +70,12 @@ func retry[T any](ctx context.Context, r *remote, api string, send func(context.
 
 // callAPI is retry for a request whose response the client does not return completely.
 func callAPI[T any](ctx context.Context, r *remote, api string, body any) (T, error) {
-	return retry(ctx, r, api, func(ctx context.Context) (response T, err error) {
+	return retry(ctx, r, api, apiSender[T](r, api, body))
+}
+
+// apiSender returns a function that sends a request of the JetStream API, and decodes its response.
+func apiSender[T any](r *remote, api string, body any) func(context.Context) (T, error) {
+	return func(ctx context.Context) (response T, err error) {
 		reply, err := r.nc.RequestWithContext(ctx, replica.APIPrefix(r.js.Options())+"."+api, broker.JSON(body))
 		if err != nil {
 			return response, err
@@ -81,7 +86,7 @@ func callAPI[T any](ctx context.Context, r *remote, api string, body any) (T, er
 		}
 		err = json.Unmarshal(reply.Data, &response)
 		return response, err
-	})
+	}
 }
 
 // request sends a request once. It returns errNoResponse if the request may have been lost.

@@ -1,0 +1,197 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/revkv/kv/internal/mvcc"
+	"github.com/revkv/kv/natskv/internal/broker"
+	"github.com/revkv/kv/natskv/internal/replica"
+)
+
+const (
+	// A server locks the stream for each purge, so other calls wait for those that are open. In the
+	// background, their number doubles for as long as a round takes at most twice as long as a single
+	// purge: it fills a slow link, but not the server. See BenchmarkExpiringMarkers.
+	maxSweepWindow = 128
+	maxRoundFactor = 2
+
+	// A denied permission is tested again after a pause that doubles, because the server and the
+	// client report each test as an error.
+	minDenialPause = time.Second
+	maxDenialPause = 30 * time.Second
+)
+
+// purgeAccess is what a database knows of its permissions for a sweep.
+type purgeAccess struct {
+	mu       sync.Mutex
+	granted  bool
+	pause    time.Duration // after the last denial; 0 unless the last test was denied
+	testAt   time.Time
+	canWrite bool // as of the last denial
+}
+
+// isDenied reports whether the permission to purge was denied, and no new test is due.
+func (a *purgeAccess) isDenied() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return time.Now().Before(a.testAt)
+}
+
+func (a *purgeAccess) isGranted() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.granted
+}
+
+func (a *purgeAccess) allowsWrites() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.canWrite
+}
+
+func (a *purgeAccess) grant() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.granted = true
+	a.pause = 0
+	a.testAt = time.Time{}
+}
+
+// forget makes the next sweep test the permission.
+func (a *purgeAccess) forget() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.granted = false
+}
+
+// deny records a denial, and reports whether it is the first in a row.
+func (a *purgeAccess) deny(canWrite bool) (first bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	first = a.pause == 0
+	a.granted = false
+	a.canWrite = canWrite
+	a.pause = min(max(2*a.pause, minDenialPause), maxDenialPause)
+	a.testAt = time.Now().Add(a.pause)
+	return first
+}
+
+// mayPurge reports whether the database has the permission to purge. A server does not respond to
+// a request that it denies, so the test is the first purge of the batch, followed by a ping.
+func (x *batch) mayPurge(ctx context.Context, u urgency) bool {
+	r, access := x.bucket.remote, &x.bucket.sweeper.access
+	if access.isGranted() {
+		return true
+	}
+	if u == inBackground && access.isDenied() {
+		return false
+	}
+	if x.interruption(ctx) != nil {
+		return true // purge reports it
+	}
+	first := x.markers[0]
+	subject := replica.APIPrefix(r.js.Options()) + "." + x.bucket.purgeAPI()
+	test := &nats.Msg{Subject: subject, Data: broker.JSON(x.bucket.purgeRequest(first.Key, first.Revision))}
+	denial := r.findDenialOf(ctx, test)
+	if denial == nil {
+		return true
+	}
+	x.noteDenial(ctx, denial)
+	return false
+}
+
+// noteDenial records that the database must not purge, and finds out whether it may write.
+func (x *batch) noteDenial(ctx context.Context, denial error) {
+	b := x.bucket
+	canWrite := b.sweeper.hasWritten.Load() || b.remote.findDenialOf(ctx, newProbe(b.prefix+x.markers[0].Key)) == nil
+	if !b.sweeper.access.deny(canWrite) {
+		return
+	}
+	if b.mayRollUp() {
+		b.remote.Log.Info("cluster: erasing expired delete markers by writes", "bucket", b.name, "reason", denial)
+		return
+	}
+	b.remote.Log.Warn("cluster: expired delete markers stay in the stream", "bucket", b.name, "reason", denial)
+}
+
+// purge erases the keys of the batch up to their markers, which spares every later write.
+func (x *batch) purge(ctx context.Context, u urgency) (result sweepResult, err error) {
+	b := x.bucket
+	swept := map[string]uint64{}
+	defer func() { b.reportSwept(swept) }()
+	window := 1
+	if u == forCaller {
+		window = maxSweepWindow
+	}
+	var single time.Duration
+	for rest := x.markers; len(rest) > 0; {
+		if err := x.interruption(ctx); err != nil {
+			return result, err
+		}
+		round := rest[:min(window, len(rest))]
+		rest = rest[len(round):]
+		began := time.Now()
+		counts, errs := sendEach(round, func(v *mvcc.Version) (int, error) { return b.purgeOnce(ctx, v) })
+		took := time.Since(began)
+		for i, v := range round {
+			switch {
+			case errs[i] != nil:
+				err = errs[i]
+				continue
+			case counts[i] > 0:
+				result.erased++
+			default:
+				result.gone++
+			}
+			swept[v.Key] = v.Revision
+		}
+		if err != nil {
+			x.noteFailure(ctx, err)
+			return result, err
+		}
+		b.sweeper.access.grant()
+		if window == 1 {
+			single = took
+		}
+		if u == forCaller || took <= maxRoundFactor*single {
+			window = min(2*window, maxSweepWindow)
+		} else {
+			window /= 2
+		}
+	}
+	return result, nil
+}
+
+// noteFailure follows a purge without a result. An account that does not export the request has no
+// responder for it.
+func (x *batch) noteFailure(ctx context.Context, err error) {
+	if errors.Is(err, nats.ErrPermissionViolation) || errors.Is(err, nats.ErrNoResponders) {
+		x.noteDenial(ctx, err)
+		return
+	}
+	x.bucket.sweeper.access.forget()
+}
+
+// purgeOnce erases a key up to a marker. It does not retry, because the next batch checks the
+// stream first.
+func (b *bucket) purgeOnce(ctx context.Context, marker *mvcc.Version) (purged int, err error) {
+	send := apiSender[purgeResponse](b.remote, b.purgeAPI(), b.purgeRequest(marker.Key, marker.Revision))
+	response, err := request(ctx, b.remote, b.purgeAPI(), sweepTimeout, send)
+	return response.Purged, err
+}
+
+// sendEach calls send concurrently for each marker, and returns the results in their order.
+func sendEach[T any](markers []*mvcc.Version, send func(*mvcc.Version) (T, error)) ([]T, []error) {
+	results, errs := make([]T, len(markers)), make([]error, len(markers))
+	var running sync.WaitGroup
+	for i, v := range markers {
+		running.Go(func() { results[i], errs[i] = send(v) })
+	}
+	running.Wait()
+	return results, errs
+}
