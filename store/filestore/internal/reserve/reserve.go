@@ -111,6 +111,21 @@ func (r *Reserve) Account(delta, segment int64) {
 	}
 }
 
+// CanSpare reports whether the disk has space for a file that is not essential: afterwards, at least
+// as much is free as the reserve aims at.
+func (r *Reserve) CanSpare(size int64) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.depleted.Load() {
+		return false
+	}
+	if r.sizer == nil {
+		return true
+	}
+	free, err := r.sizer.Free(r.dir)
+	return err != nil || free-size >= r.target
+}
+
 // MaxSegment returns the size of the largest segment that suits the disk.
 func (r *Reserve) MaxSegment() int64 { return r.maxSegment.Load() }
 
