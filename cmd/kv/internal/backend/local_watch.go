@@ -44,6 +44,9 @@ func watchEvents(ctx context.Context, b *kv.Bucket, w Watch, handle func(kv.Even
 	if w.MetaOnly {
 		opts = append(opts, kv.MetaOnly())
 	}
+	if w.Prefix != "" && kv.CheckKey(w.Prefix+"x") == nil {
+		opts = append(opts, kv.Prefix(w.Prefix))
+	}
 	watcher, err := b.Watch(ctx, w.Pattern, opts...)
 	if err != nil {
 		return err
