@@ -26,7 +26,7 @@ const minSegmentSize = 4096
 // openCompacting opens a database that rotates and compacts its segments often.
 func openCompacting(fsys vfs.FS, dir string, opts ...kv.OpenOption) (*kv.DB, error) {
 	common := []kv.OpenOption{kv.FileSystem(fsys), kv.SegmentSize(minSegmentSize), kv.CompactAt(0.2)}
-	return kv.Open(dir, append(common, opts...)...)
+	return kv.Open(dir, withOnDemand(append(common, opts...)...)...)
 }
 
 // openEngine is like kvtest.OpenEngine, and closes the database at the end of the test.
