@@ -24,7 +24,7 @@ import (
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 
-// TestFormatExample checks the example in docs/file-format.md against package format.
+// TestFormatExample checks the example in docs/internals/file-format.md against package format.
 func TestFormatExample(t *testing.T) {
 	const salt = 0x01234567
 	begin := time.Date(2026, 1, 2, 15, 4, 5, 0, time.UTC).UnixNano()
@@ -71,10 +71,10 @@ func TestFormatExample(t *testing.T) {
 	require.Equal(t, documented(t, "json"), string(text))
 }
 
-// documented returns the first code block of a language in docs/file-format.md.
+// documented returns the first code block of a language in docs/internals/file-format.md.
 func documented(t *testing.T, language string) string {
 	t.Helper()
-	text, err := os.ReadFile("../../docs/file-format.md")
+	text, err := os.ReadFile("../../docs/internals/file-format.md")
 	require.NoError(t, err)
 	match := regexp.MustCompile("(?ms)^```" + language + "\r?\n(.*?)^```").FindSubmatch(text)
 	require.NotNil(t, match)
@@ -95,7 +95,7 @@ func dumped(t *testing.T, dump string) (data []byte) {
 	return data
 }
 
-// TestReader compares testdata/reader.py, which follows docs/file-format.md, with package kv.
+// TestReader compares testdata/reader.py, which follows the documented format, with package kv.
 // Both read the golden directories, a new one, its state after power cuts, and copies with a
 // flipped bit.
 func TestReader(t *testing.T) {

@@ -4,7 +4,7 @@ import "encoding/binary"
 
 // Package s2 allocates the stated length before it looks at the rest of a block. Five bytes can
 // stand for 16 MiB, so the size of a block is no useful bound for that length. Check adds up the
-// elements of the block instead. docs/file-format.md describes them.
+// elements of the block instead. docs/internals/file-format.md describes them.
 
 // The kinds of elements, in the lowest two bits of their first byte.
 const (
