@@ -90,3 +90,20 @@ func TestServerSettingsFollowTheLibrary(t *testing.T) {
 	require.NoError(t, err)
 	assert.Equal(t, "1.5s", stream.CachedInfo().Config.SubjectDeleteMarkerTTL.String())
 }
+
+func TestWriteReplacesExpiredHistory(t *testing.T) {
+	t.Parallel()
+	p := newServer(t)
+	p.step("add B --transactions --history 5 --delete-marker-ttl 1ns")
+	client, err := p.jetStream().KeyValue(t.Context(), "B")
+	require.NoError(t, err)
+	p.step("put B a first")
+	for _, write := range []string{"put B a new", "create B a new", "update B a new"} {
+		p.step("del B a -f")
+		p.step("!update B a stale 2")
+		p.step(write)
+		history, err := client.History(t.Context(), "a")
+		require.NoError(t, err)
+		assert.Len(t, history, 1, write)
+	}
+}
