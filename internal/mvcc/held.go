@@ -51,6 +51,13 @@ func (e *Engine) CountHeld(after, last uint64) int {
 	return e.index.CountAfter(after) - e.index.CountAfter(max(after, last))
 }
 
+// HeldBytes returns the size of the kept versions.
+func (e *Engine) HeldBytes() int64 {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.index.Counts().Bytes
+}
+
 // HeldAt returns the kept versions that have one of these revisions.
 func (e *Engine) HeldAt(revisions ...uint64) (versions []*Version) {
 	e.mu.Lock()

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv/internal/mvcc"
 	"github.com/revkv/kv/natskv/internal/broker"
@@ -84,7 +85,7 @@ func (a *purgeAccess) deny(canWrite bool) (first bool) {
 // mayPurge reports whether the database has the permission to purge. A server does not respond to
 // a request that it denies, so the test is the first purge of the batch, followed by a ping.
 func (x *batch) mayPurge(ctx context.Context, u urgency) bool {
-	r, access := x.bucket.remote, &x.bucket.sweeper.access
+	b, access := x.bucket, &x.bucket.sweeper.access
 	if access.isGranted() {
 		return true
 	}
@@ -95,14 +96,17 @@ func (x *batch) mayPurge(ctx context.Context, u urgency) bool {
 		return true // purge reports it
 	}
 	first := x.markers[0]
-	subject := replica.APIPrefix(r.js.Options()) + "." + x.bucket.purgeAPI()
-	test := &nats.Msg{Subject: subject, Data: broker.JSON(x.bucket.purgeRequest(first.Key, first.Revision))}
-	denial := r.findDenialOf(ctx, test)
+	denial := b.remote.findDenialOf(ctx, b.purgeMessage(b.purgeRequest(first.Key, first.Revision)))
 	if denial == nil {
 		return true
 	}
 	x.noteDenial(ctx, denial)
 	return false
+}
+
+// purgeMessage returns a purge that asks for no response.
+func (b *bucket) purgeMessage(request jetstream.StreamPurgeRequest) *nats.Msg {
+	return &nats.Msg{Subject: replica.APIPrefix(b.remote.js.Options()) + "." + b.purgeAPI(), Data: broker.JSON(request)}
 }
 
 // noteDenial records that the database must not purge, and finds out whether it may write.

@@ -1,0 +1,71 @@
+package cluster
+
+import (
+	"context"
+
+	"github.com/revkv/kv/internal/onserver"
+)
+
+// A full bucket rejects a rollup like any other message, so only a purge could ever make room in it.
+// A database that must not purge therefore leaves room for one rollup. Concurrent commits and other
+// clients can still take that room.
+
+// A usage is the size of the stream at a revision, with that of the keys and values in the cache.
+type usage struct {
+	revision       uint64
+	stream, cached int64
+}
+
+// takesReserve reports whether a plan would leave the bucket too full for a sweep by this database.
+func (b *bucket) takesReserve(ctx context.Context, p *plan) bool {
+	s := p.settings
+	mayNeedRollups := s.keepsMarkers() && s.DeleteMarkerTTL > 0 && s.stream.AllowRollup && s.stream.AllowMsgTTL
+	if !mayNeedRollups || s.MaxBytes <= 0 || s.Evict || b.sweeper.access.isGranted() {
+		return false
+	}
+	limit := s.MaxBytes - p.storedSize() - int64(storedOverhead+len(p.messages[0].Subject))
+	if b.estimateSize() <= limit || !p.addsRevisions() {
+		return false
+	}
+	info, err := b.info(ctx)
+	if err != nil {
+		return false // the commit reports its own errors
+	}
+	b.sweeper.usage.Store(&usage{info.State.LastSeq, int64(info.State.Bytes), b.engine().HeldBytes()})
+	return int64(info.State.Bytes) > limit && b.lacksPurges(ctx)
+}
+
+// estimateSize returns about the largest size that the stream can have, without a request.
+func (b *bucket) estimateSize() int64 {
+	var last usage
+	if known := b.sweeper.usage.Load(); known != nil {
+		last = *known
+	}
+	written := int64(max(b.replicator.Revision(), last.revision) - last.revision)
+	return last.stream + max(b.engine().HeldBytes()-last.cached, 0) + written*int64(storedOverhead+len(b.prefix))
+}
+
+// addsRevisions reports whether a plan has a message that replaces no older one.
+func (p *plan) addsRevisions() bool {
+	for i, m := range p.messages {
+		held := len(p.bucket.engine().HeldOf(p.writes[i].Key))
+		replaces := held >= int(p.settings.History) || held > 0 && onserver.Header(m.Header).RemovesHistory()
+		if !replaces {
+			return true
+		}
+	}
+	return false
+}
+
+// lacksPurges tests the permission to purge, with a subject that no key has.
+func (b *bucket) lacksPurges(ctx context.Context) bool {
+	request := b.purgeRequest("", 1)
+	request.Subject = peerSubject + b.name
+	if b.remote.findDenialOf(ctx, b.purgeMessage(request)) != nil {
+		return true
+	}
+	if ctx.Err() == nil && b.remote.nc.IsConnected() {
+		b.sweeper.access.grant()
+	}
+	return false
+}
