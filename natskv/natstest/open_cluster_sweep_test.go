@@ -97,7 +97,7 @@ func (c *sweepTest) applyTo(b *kv.Bucket, prefix string, n int, op func(key stri
 	}
 }
 
-func putSome(key string) kv.Op  { return kv.PutOp(key, []byte("value")) }
+func putSome(key string) kv.Op   { return kv.PutOp(key, []byte("value")) }
 func deleteKey(key string) kv.Op { return kv.DeleteOp(key) }
 
 func (c *sweepTest) putAndDeleteAll(b *kv.Bucket, prefix string, n int) {
