@@ -13,11 +13,22 @@ func (c *Change) Evict(limit, before int64, maxBatch int) {
 		v := c.nextOldest()
 		if c.keeps(v) {
 			c.EvictedUntil = max(c.EvictedUntil, c.endOf(v))
+			if v.Op == store.Put && c.isNewest(v) {
+				c.EvictedKeys++
+			}
 			c.Drop(v)
 			c.Removes = true
 		}
 		c.EvictedUpTo = v.Revision
 	}
+}
+
+// isNewest reports whether v, a linked or planned version, is the newest of its key in the change.
+func (c *Change) isNewest(v *Version) bool {
+	if last := c.lastOverwrite(v); last != nil {
+		return last == v
+	}
+	return v.IsPlanned() || v == v.Head()
 }
 
 // endOf returns the first revision at which the key of v, which is being evicted, has neither that

@@ -51,7 +51,11 @@ func (t *forwardedTx) attempt(ctx context.Context, f func(*Tx) error) (last uint
 	}
 	failure := tx.call(ctx, f)
 	if failure == nil && len(tx.writes) > 0 {
-		return t.committer.Commit(ctx, newProposal(tx))
+		last, err := t.committer.Commit(ctx, newProposal(tx))
+		if err == nil {
+			t.engine.counters.Commits.Add(1)
+		}
+		return last, err
 	}
 	t.committer.Release()
 	if failure == nil || ctx.Err() == nil {

@@ -210,6 +210,7 @@ func (d *directory) createSegment() (*segment, error) {
 	end := int64(len(encoded))
 	seg := &segment{Header: header, fsys: d.env.FS, name: name, file: file, start: end, end: end, size: end}
 	seg.usage = &d.usage
+	seg.metrics = &d.env.Metrics
 	seg.fullyCompressed = true
 	seg.ref()
 	if err := seg.writeAt(encoded, 0); err != nil {
@@ -229,7 +230,7 @@ func (d *directory) createDurableSegment() (*segment, error) {
 	if err != nil {
 		return nil, err
 	}
-	fileErr := seg.file.Sync()
+	fileErr := seg.fsync()
 	dirErr := vfs.SyncDir(d.env.FS, d.path)
 	if err := errors.Join(fileErr, dirErr); err != nil {
 		seg.remove() // it is empty, so the failed sync loses nothing
@@ -267,7 +268,7 @@ func (d *directory) openSegment(bucket string, entry format.Segment) (*segment, 
 	if err != nil {
 		return nil, err
 	}
-	seg := &segment{fsys: d.env.FS, name: name, file: file, openedAs: entry, usage: &d.usage}
+	seg := &segment{fsys: d.env.FS, name: name, file: file, openedAs: entry, usage: &d.usage, metrics: &d.env.Metrics}
 	seg.ref()
 	if err := seg.readHeader(bucket); err != nil {
 		seg.unrefQuietly()

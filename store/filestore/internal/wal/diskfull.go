@@ -51,7 +51,9 @@ func (c *compaction) runUrgently(ratio float64) bool {
 	stepsBefore := c.steps
 	c.set.mu.Unlock()
 
+	began := time.Now()
 	_ = c.runWhile(func() bool { return true }) // the error of the append is more useful
+	c.countThrottling(began)
 
 	c.set.mu.Lock()
 	defer c.set.mu.Unlock()
