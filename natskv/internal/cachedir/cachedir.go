@@ -15,9 +15,9 @@ import (
 	"log/slog"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/sysfile"
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore"
 	"github.com/revkv/kv/store/filestore/format"
@@ -88,7 +88,7 @@ func (d *Dir) checkIsCache() error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	names = slices.DeleteFunc(names, isSystemFile)
+	names = slices.DeleteFunc(names, sysfile.Is)
 	switch {
 	case slices.Contains(names, format.MarkerName):
 		return d.occupied("a database, which natskv.Move can move to the cluster")
@@ -97,9 +97,6 @@ func (d *Dir) checkIsCache() error {
 	}
 	return nil
 }
-
-// isSystemFile reports whether a new volume can have a file of this name.
-func isSystemFile(name string) bool { return strings.HasPrefix(name, ".") || name == "lost+found" }
 
 func (d *Dir) occupied(by string) error {
 	reason := fmt.Sprintf("needs a directory of its own, but %s contains %s", d.Path, by)

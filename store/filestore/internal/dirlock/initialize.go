@@ -7,9 +7,9 @@ import (
 	"io/fs"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
+	"github.com/revkv/kv/internal/sysfile"
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore/format"
 	"github.com/revkv/kv/store/filestore/internal/bucketdir"
@@ -17,13 +17,19 @@ import (
 	"github.com/revkv/kv/store/filestore/vfs"
 )
 
-// errEmpty is the error of CheckDatabase for a directory that can be initialized.
-var errEmpty = errors.New("empty")
+// An emptyError is the error of CheckDatabase for a directory that can be initialized. It omits the
+// text of its sentinel, which would suggest that the directory is the wrong one.
+type emptyError struct{ dir string }
 
-// systemFiles are the names, in lower case, that Linux, Windows and NAS devices add to directories.
-var systemFiles = []string{
-	"lost+found", "aquota.user", "aquota.group", "quota.user", "quota.group",
-	"system volume information", "$recycle.bin", "thumbs.db", "desktop.ini", "@eadir", "#recycle",
+func (e emptyError) Error() string {
+	return fmt.Sprintf("no database yet: %s is empty, and no writer has initialized it", e.dir)
+}
+
+func (emptyError) Unwrap() error { return store.ErrNoDatabase }
+
+func isEmpty(err error) bool {
+	_, empty := errors.AsType[emptyError](err)
+	return empty
 }
 
 // CheckDatabase returns an error unless a directory has a valid lock file.
@@ -45,7 +51,7 @@ func CheckDatabase(fsys vfs.FS, dir string) error {
 	case !missing && !errors.Is(err, store.ErrCorrupt): // the lock file may be valid
 		return err
 	case len(names) == 0: // a writer completes the lock file before it writes anything else
-		return fmt.Errorf("%w: %s is %w", store.ErrNoDatabase, dir, errEmpty)
+		return emptyError{dir}
 	case missing && slices.ContainsFunc(names, isBucketDir):
 		return fmt.Errorf("%w: %s has no file %s, but it has buckets: repair copies them to a new directory",
 			store.ErrNoDatabase, dir, format.MarkerName)
@@ -64,7 +70,7 @@ func isIgnored(name string) bool {
 	if name == format.MarkerName || name == format.MarkerName+sidecarSuffix {
 		return true
 	}
-	return strings.HasPrefix(name, ".") || slices.Contains(systemFiles, strings.ToLower(name))
+	return sysfile.Is(name)
 }
 
 func isBucketDir(name string) bool {
@@ -126,7 +132,7 @@ func Populate(fsys vfs.FS, dir, op string, fill func() error) error {
 func checkEmpty(fsys vfs.FS, dir, op string) error {
 	err := CheckDatabase(fsys, dir)
 	switch {
-	case errors.Is(err, errEmpty), errors.Is(err, fs.ErrNotExist):
+	case isEmpty(err), errors.Is(err, fs.ErrNotExist):
 		return nil
 	case err == nil, errors.Is(err, store.ErrNoDatabase), fsutil.IsCorrupt(err):
 		err = fmt.Errorf("%w: the directory is not empty", fs.ErrExist)

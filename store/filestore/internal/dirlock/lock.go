@@ -58,7 +58,7 @@ var (
 // timeout for another writer. The caller calls MarkOpen before it writes.
 func Acquire(fsys vfs.FS, dir string, timeout time.Duration) (*Lock, error) {
 	err := CheckDatabase(fsys, dir)
-	if errors.Is(err, errEmpty) || errors.Is(err, fs.ErrNotExist) {
+	if isEmpty(err) || errors.Is(err, fs.ErrNotExist) {
 		err = fsutil.MakeDirs(fsys, dir)
 	}
 	if err != nil {
@@ -70,7 +70,7 @@ func Acquire(fsys vfs.FS, dir string, timeout time.Duration) (*Lock, error) {
 	}
 	// Check again: the previous owner may have been killed during a restore.
 	err = CheckDatabase(fsys, dir)
-	if errors.Is(err, errEmpty) {
+	if isEmpty(err) {
 		fileLock, err = initialize(fsys, dir, timeout, fileLock)
 		if fileLock == nil {
 			return nil, err
