@@ -19,6 +19,7 @@ func TestRewrittenNumbersAreNoEdit(t *testing.T) {
 		load := []string{"load", "B", tempFile(t, "edited", edited), "--original", tempFile(t, "original", export)}
 
 		require.Contains(t, p.kv(load...).err, "numbers in 2 keys (order, version)")
+		require.Contains(t, p.kv(append(load, "--json")...).out, "numbers in 2 keys (order, version)")
 		require.Len(t, p.history("version"), 1)
 		require.Equal(t, "7", p.kv("get", "B", "price", "--raw").out)
 		require.Equal(t, `{"id":9007199254740993,"state":"paid"}`, p.kv("get", "B", "order", "--raw").out)

@@ -103,6 +103,10 @@ func (l *loader) notes() []string {
 	if l.dryRun && l.ttl > 0 && l.limits.ChangesTTL(l.ttl) { // withBucket reports it after writes
 		notes = append(notes, l.app.explainTTL(l.ttl, l.limits.EffectiveTTL(l.ttl)))
 	}
+	if l.keptNumbers.n > 0 {
+		notes = append(notes, "numbers in "+l.keptNumbers.String()+" are only rounded or reformatted, as by jq, "+
+			"and keep their original text. To make such a change, write the whole value as a string")
+	}
 	if l.result.Evicted > 0 {
 		notes = append(notes, evictionNote(l.result.Evicted))
 	}

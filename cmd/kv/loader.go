@@ -35,7 +35,8 @@ type loader struct {
 
 	// Effects that the user may not expect.
 	lostTTL, lostHeaders, overwritten keyList
-	notDeleted                        int // keys that only the original has
+	keptNumbers                       keyList // see findRewrittenNumbers
+	notDeleted                        int     // keys that only the original has
 }
 
 // run loads the file into the bucket.

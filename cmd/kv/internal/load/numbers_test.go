@@ -1,9 +1,13 @@
 package load
 
 import (
+	"runtime"
+	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
 )
 
 func TestRestoreNumbers(t *testing.T) {
@@ -19,10 +23,36 @@ func TestRestoreNumbers(t *testing.T) {
 		"moved element":       {"[5," + id + "]", "[" + rounded + "]", "[" + id + "]"},
 		"neighbours":          {"[" + id + "," + next + "]", "[" + rounded + "," + rounded + "]", "[" + id + "," + next + "]"},
 		"exact neighbour":     {"[" + id + "," + rounded + "]", "[" + next + "]", "[" + next + "]"},
+		"same name elsewhere": {`{"a":{"x":1.0},"b":{"x":1.00}}`, `{"b":{"x":1},"c":{"x":1}}`, `{"b":{"x":1.00},"c":{"x":1}}`},
+		"document order":      {"[2.0,1.00,2.00,1.0]", "[2,1,2,1]", "[2.0,1.00,2.00,1.0]"},
+		"repeated long text":  {"1." + strings.Repeat("0", 1000), "[1" + strings.Repeat(",1", 1000) + "]", ""},
 		"ambiguous neighbour": {"[" + id + "," + next + "]", "[" + rounded + "]", ""},
 	} {
 		got, err := RestoreNumbers([]byte(c.edited), []byte(c.original))
 		assert.Equal(t, c.want == "", err != nil, name)
 		assert.Equal(t, c.want, string(got), name)
+	}
+}
+
+func TestRestoreNumbersAllocatesLinearly(t *testing.T) {
+	const depth, length = 2000, 20_000
+	name := `{"` + strings.Repeat("n", 100) + `":`
+	var distinct []string
+	for i := range length {
+		distinct = append(distinct, strconv.Itoa(i)+".10")
+	}
+	for shape, original := range map[string]string{
+		"nested":   strings.Repeat(name, depth) + "1.10" + strings.Repeat("}", depth),
+		"equal":    "[1.10" + strings.Repeat(",1.10", length) + "]",
+		"distinct": "[" + strings.Join(distinct, ",") + "]",
+	} {
+		edited := strings.ReplaceAll(original, ".10", ".1")
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		got, err := RestoreNumbers([]byte(edited), []byte(original))
+		runtime.ReadMemStats(&after)
+		require.NoError(t, err, shape)
+		assert.True(t, original == string(got), shape)
+		assert.Less(t, int(after.TotalAlloc-before.TotalAlloc)/len(original), 300, shape)
 	}
 }
