@@ -22,7 +22,50 @@ import (
 // Extract never uses a name from the archive as a path. It computes the name that it expects next
 // from numbers and validated bucket names, and rejects any other.
 func Extract(ctx context.Context, r io.Reader, fsys vfs.FS, root string, verify func(dir string) error) error {
-	x := &extractor{fsys: fsys, root: root, source: source{ctx: ctx, r: r}}
+	return extract(ctx, r, &directory{fsys: fsys, root: root, verify: verify})
+}
+
+// A destination receives the files of an archive. dir is the name of the directory of a bucket.
+type destination interface {
+	beginBucket(dir string, m *format.Manifest, encoded []byte) error
+	// addSegment takes the current file of x. It returns io.EOF if that has less than size bytes.
+	addSegment(dir string, number uint64, x *extractor, size int64) error
+	endBucket(dir string) error
+}
+
+// A directory is the destination of Extract.
+type directory struct {
+	fsys   vfs.FS
+	root   string
+	verify func(dir string) error
+}
+
+func (d *directory) beginBucket(dir string, m *format.Manifest, _ []byte) error {
+	dir = filepath.Join(d.root, dir)
+	if err := d.fsys.MakeDir(dir); err != nil {
+		return err
+	}
+	return bucketdir.WriteManifest(d.fsys, dir, m, nil)
+}
+
+func (d *directory) addSegment(dir string, number uint64, x *extractor, size int64) error {
+	return fsutil.WriteFile(d.fsys, bucketdir.SegmentPath(filepath.Join(d.root, dir), number), &x.archive, size)
+}
+
+func (d *directory) endBucket(dir string) error {
+	dir = filepath.Join(d.root, dir)
+	if err := vfs.SyncDir(d.fsys, dir); err != nil {
+		return err
+	}
+	if err := vfs.SyncDir(d.fsys, d.root); err != nil {
+		return err
+	}
+	return d.verify(dir)
+}
+
+// extract checks the structure of an archive, and passes its buckets to a destination.
+func extract(ctx context.Context, r io.Reader, to destination) error {
+	x := &extractor{to: to, source: source{ctx: ctx, r: r}}
 	x.archive.R = &x.source
 	for number := uint64(1); ; number++ {
 		h, err := x.next()
@@ -32,11 +75,7 @@ func Extract(ctx context.Context, r io.Reader, fsys vfs.FS, root string, verify 
 		if h.Name == format.MarkerName {
 			return x.finish(h)
 		}
-		dir, err := x.extractBucket(number, h)
-		if err != nil {
-			return err
-		}
-		if err := verify(dir); err != nil {
+		if err := x.extractBucket(number, h); err != nil {
 			return err
 		}
 	}
@@ -66,59 +105,57 @@ func (s *source) Read(p []byte) (int, error) {
 }
 
 type extractor struct {
-	fsys    vfs.FS
-	root    string
+	to      destination
 	source  source
 	archive tarReader
 }
 
-// extractBucket creates the bucket whose manifest is the current file, and returns its directory.
-func (x *extractor) extractBucket(number uint64, h *fileHeader) (dir string, err error) {
+// extractBucket extracts the bucket whose manifest is the current file.
+func (x *extractor) extractBucket(number uint64, h *fileHeader) error {
 	data, err := x.readAll(h, format.MaxManifest)
 	if err != nil {
-		return "", err
+		return err
 	}
 	m, err := format.ParseManifest("backup: "+h.Name, data)
 	if err != nil {
-		return "", err
+		return err
 	}
-	name := format.DirName(number, m.Bucket)
-	if want := name + "/" + format.ManifestName; h.Name != want {
-		return "", x.corrupt("expected %s, found %.200q", want, h.Name)
+	dir := format.DirName(number, m.Bucket)
+	if want := dir + "/" + format.ManifestName; h.Name != want {
+		return x.corrupt("expected %s, found %.200q", want, h.Name)
 	}
-	dir = filepath.Join(x.root, name)
-	if err := x.fsys.MakeDir(dir); err != nil {
-		return "", err
-	}
-	if err := bucketdir.WriteManifest(x.fsys, dir, m, nil); err != nil {
-		return "", err
+	if err := x.to.beginBucket(dir, m, data); err != nil {
+		return err
 	}
 	for _, entry := range m.Segments {
 		if err := x.extractSegment(dir, entry); err != nil {
-			return "", err
+			return err
 		}
 	}
-	if err := vfs.SyncDir(x.fsys, dir); err != nil {
-		return "", err
-	}
-	return dir, vfs.SyncDir(x.fsys, x.root)
+	return x.to.endBucket(dir)
 }
 
-// extractSegment creates a segment from the next file.
+// extractSegment extracts a segment from the next file.
 func (x *extractor) extractSegment(dir string, entry format.Segment) error {
 	h, err := x.next()
 	if err != nil {
 		return err
 	}
-	want := filepath.Base(dir) + "/" + format.SegmentName(entry.Number)
+	want := dir + "/" + format.SegmentName(entry.Number)
 	if h.Name != want || entry.Size > 0 && h.Size != entry.Size {
 		return x.corrupt("expected %s of %d bytes, found %.200q of %d", want, entry.Size, h.Name, h.Size)
 	}
-	err = fsutil.WriteFile(x.fsys, bucketdir.SegmentPath(dir, entry.Number), &x.archive, h.Size)
+	err = x.to.addSegment(dir, entry.Number, x, h.Size)
 	if x.source.err != nil || errors.Is(err, io.EOF) {
 		return x.readError(io.ErrUnexpectedEOF)
 	}
 	return err
+}
+
+// skipped records that a destination has moved the source n bytes forward in the current file.
+func (x *extractor) skipped(n int64) {
+	x.archive.N -= n
+	x.source.offset += n
 }
 
 // finish checks the lock file, which is the current file and must be the last one.
