@@ -117,7 +117,7 @@ func (x *batch) noteDenial(ctx context.Context, denial error) {
 		return
 	}
 	if b.mayRollUp() {
-		b.remote.Log.Info("cluster: erasing expired delete markers by writes", "bucket", b.name, "reason", denial)
+		b.remote.Log.Info("cluster: sweeping expired delete markers by writes", "bucket", b.name, "reason", denial)
 		return
 	}
 	b.remote.Log.Warn("cluster: expired delete markers stay in the stream", "bucket", b.name, "reason", denial)
