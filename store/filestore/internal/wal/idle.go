@@ -78,6 +78,13 @@ func (c *idleCheck) endInterval() (idle bool) {
 	return true
 }
 
+// isIdle reports whether the log has had no recent write.
+func (c *idleCheck) isIdle() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.timer == nil
+}
+
 // stop is for Close, after all work has finished.
 func (c *idleCheck) stop() {
 	if c.timer != nil {

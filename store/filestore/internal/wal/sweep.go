@@ -7,11 +7,12 @@ import (
 	"github.com/revkv/kv/store"
 )
 
-// A sweep is an explicit compaction. It removes all records that were trimmed before it began,
-// however few they are, and converts all values to the setting of compression. Its segments are
-// chosen once, so it ends under continuous appends. The steps are those of background compaction.
-// segmentSet.mu guards a sweep.
+// A sweep is a compaction on request. It removes from the selected segments all records that were
+// trimmed before it began, and converts their values to the setting of compression. The segments
+// are chosen once, so it ends under continuous appends. The steps are those of background
+// compaction. segmentSet.mu guards a sweep.
 type sweep struct {
+	selects  func(*segment) bool // whether a segment is rewritten; called with the lock
 	planned  bool
 	segments []*segment // left to rewrite, oldest first, so that later ones can drop their tombstones
 	skipped  error      // why a segment cannot be rewritten, or nil
@@ -63,7 +64,7 @@ func (l *Log) Sweep(ctx context.Context) error {
 	if err := l.set.findFullyCompressed(ctx); err != nil {
 		return err
 	}
-	sweepErr := l.compaction.sweep(ctx)
+	sweepErr := l.compaction.sweep(ctx, l.compaction.isDirty)
 	if err := l.readers.awaitReleases(ctx); err != nil {
 		return err
 	}
@@ -83,8 +84,8 @@ func (l *Log) cleanUp() error {
 	return l.usage.retryRemovals(l.env.FS)
 }
 
-// sweep registers a sweep, and waits until it is complete.
-func (c *compaction) sweep(ctx context.Context) error {
+// sweep registers a sweep of the selected segments, and waits until it is complete.
+func (c *compaction) sweep(ctx context.Context, selects func(*segment) bool) error {
 	stop := context.AfterFunc(ctx, func() {
 		c.set.mu.Lock()
 		defer c.set.mu.Unlock()
@@ -94,7 +95,7 @@ func (c *compaction) sweep(ctx context.Context) error {
 	c.set.mu.Lock()
 	defer c.set.mu.Unlock()
 
-	s := new(sweep)
+	s := &sweep{selects: selects}
 	c.sweeps = append(c.sweeps, s)
 	defer func() {
 		c.sweeps = shrunk(slices.DeleteFunc(c.sweeps, func(other *sweep) bool { return other == s }))
@@ -162,7 +163,7 @@ func (c *compaction) markAndPlan() {
 // plan chooses the segments of a sweep. c.set.mu is held.
 func (c *compaction) plan(s *sweep) {
 	for _, seg := range c.set.sealed {
-		if c.isDirty(seg) || seg.mayDifferFrom(c.set.form()) {
+		if s.selects(seg) {
 			seg.corrupt = nil // the cause of a failed read may be gone
 			s.segments = append(s.segments, seg)
 		}
@@ -170,10 +171,10 @@ func (c *compaction) plan(s *sweep) {
 	s.planned = true
 }
 
-// isDirty reports whether a sweep rewrites a segment even if it has no values to convert. c.set.mu
-// is held.
+// isDirty reports whether [Log.Sweep] rewrites a segment. c.set.mu is held.
 func (c *compaction) isDirty(seg *segment) bool {
-	return seg.hasDeadRecords() || seg.tombstoneBytes > seg.size/tombstoneShare || seg == c.set.frozen
+	hasGarbage := seg.hasDeadRecords() || seg.tombstoneBytes > seg.size/tombstoneShare
+	return hasGarbage || seg == c.set.frozen || seg.mayDifferFrom(c.set.form())
 }
 
 // advance drops the leading segments that were rewritten or cannot be read.
