@@ -132,7 +132,7 @@ func (b *bucket) noteReconnect() uint64 {
 	return n
 }
 
-// A doubt counts the reasons to believe that the copy lacks a change, and how many of them a check
+// A doubt counts the reasons to believe that the cache lacks a change, and how many of them a check
 // has followed.
 type doubt struct{ raised, settled atomic.Uint64 }
 

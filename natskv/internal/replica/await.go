@@ -6,10 +6,11 @@ import (
 )
 
 // This file gives one handle read-your-writes and monotonic reads: after a caller has learned of a
-// revision from the server, the copy must not answer with an older one.
+// revision from the server, the local bucket must not answer with an older one.
 
 const (
-	// AwaitTimeout limits how long a call that has succeeded on the server waits for the copy.
+	// AwaitTimeout limits how long a call that has succeeded on the server waits for the local
+	// bucket.
 	AwaitTimeout = 5 * time.Second
 
 	// lateAfter is how long a known revision may take to arrive before the waiter asks for a check,
@@ -17,10 +18,12 @@ const (
 	lateAfter = 500 * time.Millisecond
 )
 
-// Covers reports whether reads of any key that matches the patterns go to a copy, or are about to.
+// Covers reports whether reads of any key that matches the patterns go to a local bucket, or are
+// about to.
 //
 // A caller that gets false after a request needs no wait. The replicator sets switching before it
-// asks for the last revision that a new copy must reach, so the copy will include the result.
+// asks for the last revision that a new local bucket must reach, so the local bucket will include
+// the result.
 func (r *Replicator) Covers(patterns ...string) bool {
 	if r.switching.Load() && r.keys.overlaps(patterns) {
 		return true
@@ -29,10 +32,10 @@ func (r *Replicator) Covers(patterns ...string) bool {
 	return c != nil && c.keys.overlaps(patterns)
 }
 
-// Revision returns the revision that the served copy has reached.
+// Revision returns the revision that the served local bucket has reached.
 func (r *Replicator) Revision() uint64 { return r.snapshot().Revision }
 
-// NewestOf returns the newest revision of a key in the served copy, or 0.
+// NewestOf returns the newest revision of a key in the served local bucket, or 0.
 func (r *Replicator) NewestOf(key string) uint64 {
 	c := r.served.Load()
 	if c == nil {
@@ -45,8 +48,8 @@ func (r *Replicator) NewestOf(key string) uint64 {
 	return revisions[len(revisions)-1]
 }
 
-// Await waits until the copy holds a revision of a key, or reflects whatever superseded it. It
-// makes no request unless the revision is late.
+// Await waits until the local bucket holds a revision of a key, or reflects whatever superseded it.
+// It makes no request unless the revision is late.
 func (r *Replicator) Await(ctx context.Context, key string, revision uint64) error {
 	for old := r.awaited.Load(); old < revision; old = r.awaited.Load() {
 		r.awaited.CompareAndSwap(old, revision)
