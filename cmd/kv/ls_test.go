@@ -17,7 +17,7 @@ func TestListNamesUnavailableBuckets(t *testing.T) {
 		page := `{"total": 4, "limit": 2, "streams": [{"config": {"name": "KV_a"}}], "missing": ["KV_b"]}`
 		switch {
 		case strings.Contains(m.Subject, "down"):
-			page = `{"total": 1, "limit": 2, "missing": ["KV_b"]}`
+			page = `{"total": 1, "limit": 2, "streams": [{"config": {"name": "KV_b"}}], "missing": ["KV_b"]}`
 		case bytes.Contains(m.Data, []byte("2")): // the offset
 			page = `{"total": 4, "limit": 2, "streams": [{"config": {"name": "KV_c"}}], "missing": ["ORDERS"]}`
 		}
@@ -31,5 +31,7 @@ func TestListNamesUnavailableBuckets(t *testing.T) {
 	assert.Equal(t, "a\nc\n", r.out)
 	assert.Equal(t, note, r.err)
 	assert.Equal(t, note, server.kv("ls", "--json", "--js-domain", "degraded").err)
-	assert.Equal(t, note, server.kv("ls", "--js-domain", "down").err)
+	r = server.kv("ls", "--js-domain", "down") // a cluster lists an offline stream as empty
+	assert.Empty(t, r.out)
+	assert.Equal(t, note, r.err)
 }

@@ -18,7 +18,10 @@ type streamPage struct {
 	Error        *jetstream.APIError
 	Total, Limit int
 	Streams      []*jetstream.StreamInfo
-	Missing      []string // these have no leader, or it has not responded in time
+
+	// These have no leader, or it has not responded in time. If all servers of a stream are offline,
+	// it is also in Streams, with an empty state.
+	Missing []string
 }
 
 // Buckets implements [Backend].
@@ -58,7 +61,11 @@ func (s *Server) streams(ctx context.Context) (streams []*jetstream.StreamInfo, 
 		if err != nil {
 			return nil, nil, err
 		}
-		streams = append(streams, page.Streams...)
+		for _, info := range page.Streams {
+			if !slices.Contains(page.Missing, info.Config.Name) {
+				streams = append(streams, info)
+			}
+		}
 		missing = append(missing, page.Missing...)
 		offset += page.Limit
 		if offset >= page.Total || page.Limit <= 0 {
