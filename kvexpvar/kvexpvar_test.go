@@ -1,15 +1,8 @@
 package kvexpvar_test
 
 import (
-	"context"
 	"encoding/json"
-	"fmt"
-	"io"
-	"log"
-	"maps"
-	"net/http"
-	"net/http/httptest"
-	"slices"
+	"expvar"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -18,40 +11,12 @@ import (
 	"github.com/revkv/kv/kvexpvar"
 )
 
-// A handler for Prometheus, in its text format.
-func Example_prometheus() {
-	ctx := context.Background()
+func Example() {
 	db := kv.New()
-	b, err := db.CreateBucket(ctx, kv.Config{Bucket: "settings"})
-	if err != nil {
-		log.Fatal(err)
-	}
-	if _, err := b.PutString(ctx, "color", "blue"); err != nil {
-		log.Fatal(err)
-	}
+	kvexpvar.Publish("kv", db)
 
-	metrics := func(w http.ResponseWriter, r *http.Request) {
-		stats, err := kvexpvar.Read(r.Context(), db)
-		if err != nil {
-			http.Error(w, err.Error(), http.StatusServiceUnavailable)
-			return
-		}
-		for _, name := range slices.Sorted(maps.Keys(stats)) {
-			fmt.Fprintf(w, "kv_keys{bucket=%q} %d\n", name, stats[name].Keys)
-			fmt.Fprintf(w, "kv_bytes{bucket=%q} %d\n", name, stats[name].Bytes)
-			fmt.Fprintf(w, "kv_writes_total{bucket=%q} %d\n", name, stats[name].Writes)
-		}
-	}
-
-	answer := httptest.NewRecorder()
-	metrics(answer, httptest.NewRequest("GET", "/metrics", nil))
-	text, err := io.ReadAll(answer.Body)
-	fmt.Print(string(text), err)
-	// Output:
-	// kv_keys{bucket="settings"} 1
-	// kv_bytes{bucket="settings"} 9
-	// kv_writes_total{bucket="settings"} 1
-	// <nil>
+	// All metrics, with those of the disk or the cluster:
+	expvar.Publish("kv_metrics", expvar.Func(func() any { return db.Metrics() }))
 }
 
 func TestVar(t *testing.T) {
