@@ -2,7 +2,9 @@ package tests_test
 
 import (
 	"context"
+	"errors"
 	"os"
+	"path/filepath"
 	"runtime"
 	"syscall"
 	"testing"
@@ -63,4 +65,39 @@ func TestPingFindsLostDirectory(t *testing.T) {
 	defer db.Close()
 	require.NoError(t, os.RemoveAll(dir))
 	require.ErrorIs(t, db.Ping(t.Context()), kv.ErrDirectoryLost)
+}
+
+func TestPingOfLiveReaderFindsLostDirectory(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		return // an open directory cannot be removed there
+	}
+	for name, lose := range map[string]func(dir string) error{
+		"removed": os.RemoveAll,
+		"renamed": func(dir string) error { return os.Rename(dir, dir+".old") },
+		"emptied": func(dir string) error { return errors.Join(os.RemoveAll(dir), os.Mkdir(dir, 0o700)) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := filepath.Join(t.TempDir(), "db")
+			writer, err := kv.Open(dir)
+			require.NoError(t, err)
+			_, err = writer.CreateBucket(t.Context(), kv.Config{Bucket: "b"})
+			require.NoError(t, err)
+			live, err := kv.OpenReadOnly(dir, kv.Live())
+			require.NoError(t, err)
+			defer live.Close()
+			_, err = live.Bucket(t.Context(), "b")
+			require.NoError(t, err)
+			require.NoError(t, writer.DeleteBucket(t.Context(), "b"))
+			require.NoError(t, writer.Close())
+			require.NoError(t, live.Ping(t.Context()), "without the bucket and the writer")
+
+			require.NoError(t, lose(dir))
+			require.ErrorIs(t, live.Ping(t.Context()), kv.ErrDirectoryLost)
+
+			writer, err = kv.Open(dir)
+			require.NoError(t, err)
+			defer writer.Close()
+			require.NoError(t, live.Ping(t.Context()), "it follows the new directory")
+		})
+	}
 }

@@ -11,3 +11,7 @@ import (
 // Run returns an error if a backend is a file store whose disk has failed, or whose directory is
 // lost. It writes nothing. Package filestore sets it when it is initialized.
 var Run func(ctx context.Context, backend store.Backend) error
+
+// RunLive returns an error if the directory of a *filestore.Live is lost or unreadable. Package
+// filestore sets it too.
+var RunLive func(live any) error

@@ -1,6 +1,7 @@
 package natstest
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -34,6 +35,54 @@ func TestClusterPing(t *testing.T) {
 		require.NoError(c, db.Ping(c.ctx), "a deleted bucket is not open")
 		require.NoError(c, db.Close())
 		require.ErrorIs(c, db.Ping(c.ctx), kv.ErrClosed)
+	})
+}
+
+// The feed is lost at each phase of the checks of a quiet bucket, and no consumer can be created.
+func TestClusterPingReportsStuckCache(t *testing.T) {
+	for _, written := range []bool{false, true} {
+		for phase := time.Duration(0); phase < 10*time.Second; phase += 1700 * time.Millisecond {
+			t.Run(fmt.Sprint(written, "/", phase), func(t *testing.T) {
+				onCluster(t, func(c *clusterTest) {
+					l, db, b := c.lossy(kv.Config{})
+					time.Sleep(phase)
+					l.consumers.Store(true)
+					c.stopFeeds()
+					if written {
+						mustPut(c, c.plainBucket(), "k", "v")
+					}
+					time.Sleep(8 * time.Second)
+					require.NoError(c, db.Ping(c.ctx), "a cluster may need this long to replace a server")
+					time.Sleep(6 * time.Second)
+					began := time.Now()
+					require.ErrorContains(c, db.Ping(c.ctx), "the cache is")
+					require.Less(c, time.Since(began), time.Second)
+
+					l.consumers.Store(false)
+					time.Sleep(7 * time.Second)
+					require.NoError(c, db.Ping(c.ctx))
+					c.put(b, "k", "v")
+				})
+			})
+		}
+	}
+}
+
+func TestClusterPingToleratesLostFeedAndLatency(t *testing.T) {
+	onCluster(t, func(c *clusterTest) {
+		link := &distantLink{server: c.server}
+		db := c.openWith(jetStream(c, link.connect(c.T)))
+		c.ensure(db, kv.Config{})
+		for i := range 200 {
+			if i%40 == 0 {
+				c.stopFeeds()
+			}
+			if i%80 == 0 {
+				mustPut(c, c.plainBucket(), "k", "v")
+			}
+			require.NoError(c, db.Ping(c.ctx))
+			time.Sleep(500 * time.Millisecond)
+		}
 	})
 }
 

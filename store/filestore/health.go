@@ -2,9 +2,13 @@ package filestore
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"io/fs"
 
 	"github.com/revkv/kv/internal/diskcheck"
 	"github.com/revkv/kv/store"
+	"github.com/revkv/kv/store/filestore/internal/dirlock"
 )
 
 func init() {
@@ -15,6 +19,7 @@ func init() {
 		}
 		return b.mu.Detach(ctx, b.checkDisk)
 	}
+	diskcheck.RunLive = func(live any) error { return live.(*Live).checkDirectory() }
 }
 
 // checkDisk returns the failure that the next write would report: that of a background sync, for
@@ -29,4 +34,13 @@ func (b *Backend) checkDisk() error {
 		}
 	}
 	return b.env.Lock.CheckPresent()
+}
+
+// checkDirectory returns an error unless the directory still holds a database.
+func (v *Live) checkDirectory() error {
+	err := dirlock.CheckDatabase(v.env.FS, v.dir)
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, store.ErrNoDatabase) {
+		return fmt.Errorf("%w: %w", store.ErrDirectoryLost, err)
+	}
+	return err
 }

@@ -26,7 +26,11 @@ const (
 
 // leaderInfo returns a stream info that includes all writes that were acknowledged before the call.
 func (b *bucket) leaderInfo(ctx context.Context) (*jetstream.StreamInfo, error) {
-	began := time.Now()
+	return b.leaderInfoSince(ctx, time.Now())
+}
+
+// leaderInfoSince returns the stream info of a server that was the leader at a time or later.
+func (b *bucket) leaderInfoSince(ctx context.Context, began time.Time) (*jetstream.StreamInfo, error) {
 	for pause := time.Millisecond; ; pause = min(2*pause, maxQuorumPause) {
 		elapsed := time.Since(began)
 		info, err := b.info(ctx)

@@ -39,3 +39,27 @@ func TestPingNeedsAMajority(t *testing.T) {
 	}
 	eventually(t, db.Ping)
 }
+
+// With a follower down, a read waits for the next heartbeat. Ping makes one request, except when a
+// loaded machine delays the heartbeats.
+func TestPingNeedsNoHeartbeat(t *testing.T) {
+	t.Parallel()
+	c := startNetwork(t, 3)
+	cfg := kv.Config{Bucket: "b"}
+	ensureBucket(t, open(t, c.js), cfg)
+	leader := c.leader(t, cfg.Bucket)
+	js, _ := connectOverLink(t, c.Nodes[leader])
+	db := open(t, js)
+	ensureBucket(t, db, cfg)
+	c.Nodes[(leader+1)%3].Kill()
+	time.Sleep(3 * time.Second) // the lease of the leader
+
+	const pings = 5
+	await(t, "each Ping makes one request", func() bool {
+		sent := js.Conn().Stats().OutMsgs
+		for range pings {
+			eventually(t, db.Ping)
+		}
+		return js.Conn().Stats().OutMsgs-sent == pings
+	})
+}
