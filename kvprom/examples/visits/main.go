@@ -1,7 +1,7 @@
-// Example is a service that counts visits, with the two routes that an operator needs: /metrics for
+// Visits is a service that counts visits, with the two routes that an operator needs: /metrics for
 // Prometheus, and /ready for a load balancer.
 //
-//	go run ./kvprom/example -dir visits
+//	go run ./kvprom/examples/visits -dir visits
 //	curl -X POST localhost:8080/visits/home
 //	curl localhost:8080/metrics
 package main

@@ -26,7 +26,7 @@ func rulesOfManual(t *testing.T) (dir string) {
 	if !*withPrometheus {
 		t.Skip("needs -prometheus")
 	}
-	manual, err := os.ReadFile("../../docs/monitoring.md")
+	manual, err := os.ReadFile("../../../docs/monitoring.md")
 	require.NoError(t, err)
 	block := regexp.MustCompile("(?ms)^```yaml\n(groups:.*?)^```$").FindSubmatch(manual)
 	require.NotNil(t, block, "the manual has no rules")
