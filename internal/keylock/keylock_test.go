@@ -53,3 +53,30 @@ func TestWaitingStops(t *testing.T) {
 		}
 	})
 }
+
+func TestPassServesTheFirstWaiter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var table Table
+		lock, message, err := table.Acquire(t.Context(), "a", time.Hour)
+		require.NoError(t, err)
+		require.Nil(t, message)
+		require.False(t, lock.HasWaiters())
+		require.False(t, lock.Pass("lost"))
+
+		messages := make([]any, 2)
+		for i := range messages {
+			go func() {
+				if lock, message, err := table.Acquire(t.Context(), "a", time.Hour); err == nil {
+					messages[i] = message
+					lock.Unlock()
+				}
+			}()
+			synctest.Wait()
+		}
+		require.True(t, lock.HasWaiters())
+		require.True(t, lock.Pass("passed"))
+		synctest.Wait()
+		require.Equal(t, []any{"passed", nil}, messages)
+		require.Empty(t, table.locks)
+	})
+}
