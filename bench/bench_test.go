@@ -52,18 +52,21 @@ const syncedTime = time.Second
 
 // runSynced is run for work that waits for the disk. It repeats that for at least syncedTime.
 func runSynced(b *testing.B, name string, goroutines int, t *trial, work func(*trial, *worker) error) {
-	b.Run(name, func(b *testing.B) {
-		ops := 0
-		for b.Loop() {
-			began := time.Now()
-			for perGoroutine := 16; time.Since(began) < syncedTime; perGoroutine += perGoroutine / 4 {
-				require.NoError(b, t.share(goroutines, perGoroutine*goroutines, work))
-				ops += perGoroutine * goroutines
-				if testing.Short() {
-					break
-				}
+	b.Run(name, func(b *testing.B) { measureSynced(b, goroutines, t, work) })
+}
+
+// measureSynced is runSynced without a sub-benchmark. It returns the number of operations.
+func measureSynced(b *testing.B, goroutines int, t *trial, work func(*trial, *worker) error) (ops int) {
+	for b.Loop() {
+		began := time.Now()
+		for perGoroutine := 16; time.Since(began) < syncedTime; perGoroutine += perGoroutine / 4 {
+			require.NoError(b, t.share(goroutines, perGoroutine*goroutines, work))
+			ops += perGoroutine * goroutines
+			if testing.Short() {
+				break
 			}
 		}
-		b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(ops), "ns/op")
-	})
+	}
+	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(ops), "ns/op")
+	return ops
 }

@@ -109,7 +109,13 @@ type syncPolicy string
 const (
 	syncNever  syncPolicy = "never"  // when the operating system writes it back
 	syncAlways syncPolicy = "always" // before put returns
+
+	// syncSimulated is syncAlways on a slower disk: see slowsync.go. Only simulatingEngines have it.
+	syncSimulated syncPolicy = "1ms"
 )
+
+// simulatingEngines can simulate their fsyncs. badger and a NATS server offer no place for that.
+var simulatingEngines = []string{"append", "kv", "pebble", "bbolt", "buntdb"}
 
 // engines has all engines by name.
 var engines = map[string]func(options) (engine, error){

@@ -13,7 +13,7 @@ const frameSize = 42
 // appendEngine is the speed of the disk: each put is one write of as many bytes as revkv appends, and one fsync
 // if writes are synced. It has no index, so it cannot read.
 type appendEngine struct {
-	sync bool
+	sync syncPolicy
 
 	mu   sync.Mutex // guards file and buf
 	file *os.File
@@ -22,7 +22,7 @@ type appendEngine struct {
 
 func openAppend(o options) (engine, error) {
 	f, err := os.Create(filepath.Join(o.dir, "append.log"))
-	return &appendEngine{sync: o.sync == syncAlways, file: f}, err
+	return &appendEngine{sync: o.sync, file: f}, err
 }
 
 func (a *appendEngine) put(key string, value []byte) error {
@@ -31,10 +31,16 @@ func (a *appendEngine) put(key string, value []byte) error {
 	a.buf = append(a.buf[:0], make([]byte, frameSize)...)
 	a.buf = append(a.buf, key...)
 	a.buf = append(a.buf, value...)
-	if _, err := a.file.Write(a.buf); err != nil || !a.sync {
+	if _, err := a.file.Write(a.buf); err != nil {
 		return err
 	}
-	return a.file.Sync()
+	switch a.sync {
+	case syncAlways:
+		return a.file.Sync()
+	case syncSimulated:
+		return simulateFsync()
+	}
+	return nil
 }
 
 func (a *appendEngine) get(string) ([]byte, error) { return nil, errors.ErrUnsupported }

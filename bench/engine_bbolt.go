@@ -17,7 +17,7 @@ import (
 // Unsynced writes use NoSync, which the documentation has for bulk loading: a power cut can lose the whole file.
 type bboltEngine struct {
 	db       *bolt.DB
-	commit   func(func(*bolt.Tx) error) error
+	commit   bboltCommit
 	bucketOf func(key string) []byte
 }
 
@@ -31,7 +31,7 @@ func openBbolt(o options) (engine, error) {
 		Timeout:      time.Second,
 		FreelistType: bolt.FreelistMapType,
 		NoStatistics: true,
-		NoSync:       o.sync == syncNever,
+		NoSync:       o.sync == syncNever || o.sync == syncSimulated,
 		// This makes commits faster and opening slower.
 		NoFreelistSync: o.writers > 0,
 	})
@@ -43,11 +43,41 @@ func openBbolt(o options) (engine, error) {
 		db.MaxBatchSize = o.writers
 		b.commit = db.Batch
 	}
+	if o.sync == syncSimulated {
+		b.commit = withSimulatedFsyncs(b.commit)
+	}
+	exists := false
+	err = db.View(func(tx *bolt.Tx) error {
+		exists = tx.Bucket(bboltBucket) != nil
+		return nil
+	})
+	if err != nil || exists { // a short run must not pay for a commit here
+		return b, err
+	}
 	err = db.Update(func(tx *bolt.Tx) error {
-		_, err := tx.CreateBucketIfNotExists(bboltBucket)
+		_, err := tx.CreateBucket(bboltBucket)
 		return err
 	})
 	return b, err
+}
+
+// A bboltCommit is DB.Update or DB.Batch.
+type bboltCommit = func(func(*bolt.Tx) error) error
+
+// withSimulatedFsyncs makes each transaction of a database with NoSync wait for two fsyncs: those of
+// its pages and of its meta page. bbolt holds its write lock during the waits, as during real ones.
+func withSimulatedFsyncs(commit bboltCommit) bboltCommit {
+	var synced int // the ID of the last transaction; guarded by that lock
+	return func(write func(*bolt.Tx) error) error {
+		return commit(func(tx *bolt.Tx) error {
+			if tx.ID() != synced {
+				synced = tx.ID()
+				block(simulatedFsync)
+				block(simulatedFsync)
+			}
+			return write(tx)
+		})
+	}
 }
 
 func (b *bboltEngine) put(key string, value []byte) error {

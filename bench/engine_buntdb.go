@@ -12,7 +12,10 @@ import (
 // writes to a file, and shrinks files of more than 32 MB.
 //
 // Values are strings. The conversions from and to bytes are the copies that every engine makes.
-type buntEngine struct{ db *buntdb.DB }
+type buntEngine struct {
+	db        *buntdb.DB
+	simulates bool // put waits with the write lock held, as for a real fsync
+}
 
 func openBuntDB(o options) (engine, error) {
 	path := ":memory:"
@@ -31,13 +34,16 @@ func openBuntDB(o options) (engine, error) {
 	if o.sync == syncAlways {
 		config.SyncPolicy = buntdb.Always
 	}
-	return &buntEngine{db}, db.SetConfig(config)
+	return &buntEngine{db, o.sync == syncSimulated}, db.SetConfig(config)
 }
 
 func (b *buntEngine) put(key string, value []byte) error {
 	v := string(value)
 	return b.db.Update(func(tx *buntdb.Tx) error {
 		_, _, err := tx.Set(key, v, nil)
+		if err == nil && b.simulates {
+			return simulateFsync()
+		}
 		return err
 	})
 }

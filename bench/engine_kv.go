@@ -37,8 +37,11 @@ func openDB(o options, extra ...kv.OpenOption) (*kv.DB, error) {
 	if o.inMemory() {
 		return kv.New(), nil
 	}
-	if o.sync == syncNever {
+	switch o.sync {
+	case syncNever:
 		extra = append(extra, kv.SyncNever())
+	case syncSimulated:
+		extra = append(extra, kv.FileSystem(simulatedFS{}))
 	}
 	return kv.Open(o.dir, extra...)
 }

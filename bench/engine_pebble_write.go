@@ -14,29 +14,34 @@ func openWritingPebble(o options) (engine, error) {
 		return openPebble(o)
 	}
 	o.sync = syncAlways
-	return openPebbleWith(o, func(opts *pebble.Options) { opts.FS = unsyncedLogFS{vfs.Default} })
+	return openPebbleWith(o, func(opts *pebble.Options) {
+		opts.FS = logFS{vfs.Default, func(f vfs.File) vfs.File { return unsyncedFile{f} }}
+	})
 }
 
 // pebbleLog is the category with which pebble creates the files of its write-ahead log.
 const pebbleLog vfs.DiskWriteCategory = "pebble-wal"
 
-// An unsyncedLogFS ignores the syncs of pebble's write-ahead log.
-type unsyncedLogFS struct{ vfs.FS }
+// A logFS wraps the files of pebble's write-ahead log.
+type logFS struct {
+	vfs.FS
+	wrap func(vfs.File) vfs.File
+}
 
-func (u unsyncedLogFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+func (u logFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	f, err := u.FS.Create(name, category)
 	if err != nil || category != pebbleLog {
 		return f, err
 	}
-	return unsyncedFile{f}, nil
+	return u.wrap(f), nil
 }
 
-func (u unsyncedLogFS) ReuseForWrite(old, name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+func (u logFS) ReuseForWrite(old, name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	f, err := u.FS.ReuseForWrite(old, name, category)
 	if err != nil || category != pebbleLog {
 		return f, err
 	}
-	return unsyncedFile{f}, nil
+	return u.wrap(f), nil
 }
 
 type unsyncedFile struct{ vfs.File }

@@ -17,13 +17,17 @@ import (
 
 // Every engine does what benchmarks demand, in memory and in files.
 func TestEngines(t *testing.T) {
-	memoryOnly, filesOnly := []string{"map", "client", "go-memdb"}, []string{"append", "bbolt"}
+	memoryOnly, filesOnly := []string{"map", "client", "go-memdb"}, []string{"append", "bbolt", "kv-demand"}
 	for _, name := range slices.Sorted(maps.Keys(engines)) {
 		if !slices.Contains(filesOnly, name) {
 			t.Run(name+"/memory", func(t *testing.T) { testEngine(t, name, options{depth: 3}) })
 		}
 		if !slices.Contains(memoryOnly, name) {
-			for _, sync := range []syncPolicy{syncNever, syncAlways} {
+			policies := []syncPolicy{syncNever, syncAlways}
+			if slices.Contains(simulatingEngines, name) {
+				policies = append(policies, syncSimulated)
+			}
+			for _, sync := range policies {
 				o := options{dir: t.TempDir(), sync: sync, writers: 4, depth: 3}
 				t.Run(name+"/sync="+string(sync), func(t *testing.T) { testEngine(t, name, o) })
 			}

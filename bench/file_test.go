@@ -3,6 +3,7 @@ package bench
 import (
 	"fmt"
 	"runtime"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -60,10 +61,13 @@ func BenchmarkFilePut(b *testing.B) {
 	data := newDataset(size(200_000))
 	each(b, append([]string{"append"}, fileEngines...), func(b *testing.B, engine string) {
 		t := openFiles(b, engine, data)
-		for _, sync := range []syncPolicy{syncAlways, syncNever} {
-			measure := run
-			if sync == syncAlways {
-				measure = runSynced
+		for _, sync := range []syncPolicy{syncAlways, syncSimulated, syncNever} {
+			if sync == syncSimulated && !slices.Contains(simulatingEngines, engine) {
+				continue
+			}
+			measure := runSynced
+			if sync == syncNever {
+				measure = run
 			}
 			for _, n := range []int{1, 64} {
 				require.NoError(b, t.reopen(options{dir: t.options.dir, sync: sync, writers: n}))
@@ -81,22 +85,11 @@ func BenchmarkBuckets(b *testing.B) {
 	spread := map[string]func(options) (engine, error){"kv": openKVBuckets, "bbolt": openBboltBuckets, "pebble": openPebble}
 	each(b, []string{"kv", "pebble", "bbolt"}, func(b *testing.B, engine string) {
 		t := fillFiles(b, spread[engine], data)
-		require.NoError(b, t.reopen(options{dir: t.options.dir, sync: syncAlways, writers: writers}))
-		require.NoError(b, t.share(writers, 10*bucketCount, (*trial).puts)) // a first write can create a file
-		runSynced(b, fmt.Sprintf("goroutines=%d", writers), writers, t, (*trial).puts)
-		require.NoError(b, t.finish())
-	})
-}
-
-// BenchmarkOneGet is a short program: it opens a directory, reads one key, and closes it.
-func BenchmarkOneGet(b *testing.B) {
-	data := newDataset(size(200_000))
-	each(b, []string{"kv", "pebble", "bbolt", "buntdb", "badger"}, func(b *testing.B, engine string) {
-		t := openFiles(b, engine, data)
-		for b.Loop() {
-			require.NoError(b, t.reopen(t.options))
-			require.NoError(b, t.share(1, 1, (*trial).gets))
-			require.NoError(b, t.close())
+		for _, sync := range []syncPolicy{syncAlways, syncSimulated} {
+			require.NoError(b, t.reopen(options{dir: t.options.dir, sync: sync, writers: writers}))
+			require.NoError(b, t.share(writers, 10*bucketCount, (*trial).puts)) // a first write can create a file
+			runSynced(b, fmt.Sprintf("sync=%s/goroutines=%d", sync, writers), writers, t, (*trial).puts)
+			require.NoError(b, t.finish())
 		}
 	})
 }

@@ -31,12 +31,8 @@ func accounts() (names [][]byte) {
 	return names
 }
 
-func kvTransfers(b *testing.B, synced bool) transfer {
-	policy := kv.SyncNever()
-	if synced {
-		policy = kv.SyncAlways()
-	}
-	db, err := kv.Open(b.TempDir(), policy)
+func kvTransfers(b *testing.B, sync syncPolicy) transfer {
+	db, err := openDB(options{dir: b.TempDir(), sync: sync})
 	require.NoError(b, err)
 	b.Cleanup(func() { _ = db.Close() })
 	bucket, err := db.CreateBucket(b.Context(), kv.Config{Bucket: "accounts"})
@@ -66,9 +62,9 @@ func kvTransfers(b *testing.B, synced bool) transfer {
 }
 
 // bboltTransfers uses Batch if that is faster: with concurrent callers on a synced disk.
-func bboltTransfers(b *testing.B, synced bool, goroutines int) transfer {
+func bboltTransfers(b *testing.B, sync syncPolicy, goroutines int) transfer {
 	db, err := bolt.Open(filepath.Join(b.TempDir(), "db"), 0o600, &bolt.Options{
-		FreelistType: bolt.FreelistMapType, NoStatistics: true, NoSync: !synced, NoFreelistSync: true,
+		FreelistType: bolt.FreelistMapType, NoStatistics: true, NoSync: sync != syncAlways, NoFreelistSync: true,
 	})
 	require.NoError(b, err)
 	b.Cleanup(func() { _ = db.Close() })
@@ -80,8 +76,11 @@ func bboltTransfers(b *testing.B, synced bool, goroutines int) transfer {
 		return err
 	}))
 	commit := db.Update
-	if goroutines > 1 && synced {
+	if goroutines > 1 && sync != syncNever {
 		db.MaxBatchSize, commit = goroutines, db.Batch
+	}
+	if sync == syncSimulated {
+		commit = withSimulatedFsyncs(commit)
 	}
 	return func(from, to []byte) error {
 		return commit(func(tx *bolt.Tx) error {
@@ -95,16 +94,16 @@ func bboltTransfers(b *testing.B, synced bool, goroutines int) transfer {
 // BenchmarkTransact moves money between random accounts. With two accounts, all transactions want the same ones.
 func BenchmarkTransact(b *testing.B) {
 	names := accounts()
-	for _, synced := range []bool{false, true} {
+	for _, sync := range []syncPolicy{syncNever, syncAlways, syncSimulated} {
 		for _, accounts := range []int{len(names), 2} {
 			for _, goroutines := range []int{1, 64} {
 				for _, engine := range []string{"kv", "bbolt"} {
-					b.Run(fmt.Sprintf("sync=%t/accounts=%d/goroutines=%d/engine=%s", synced, accounts, goroutines, engine), func(b *testing.B) {
+					b.Run(fmt.Sprintf("sync=%s/accounts=%d/goroutines=%d/engine=%s", sync, accounts, goroutines, engine), func(b *testing.B) {
 						do := transfer(nil)
 						if engine == "kv" {
-							do = kvTransfers(b, synced)
+							do = kvTransfers(b, sync)
 						} else {
-							do = bboltTransfers(b, synced, goroutines)
+							do = bboltTransfers(b, sync, goroutines)
 						}
 						benchmarkTransfers(b, do, names[:accounts], goroutines)
 					})
