@@ -64,7 +64,12 @@ the background, and a power cut can lose the last writes.`
 			return err
 		}
 		defer l.Close()
-		return a.withDB(creating, func(db *kv.DB) error { return a.serveDB(db, l, credentials) }, policy)
+		dir, err := a.files(creating)
+		if err != nil {
+			return err
+		}
+		serve := func(db *kv.DB) error { return a.serveDB(db, l, credentials) }
+		return writeLoaded(dir, serve, policy, kv.LockTimeout(a.wait))
 	}
 }
 
