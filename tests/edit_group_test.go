@@ -272,3 +272,23 @@ func TestEditsUnderTrouble(t *testing.T) {
 		requireCount(t, b, int(written.Load()))
 	})
 }
+
+// An Edit that other writes interrupt counts retries, in its own attempts and in its transaction.
+func TestEditCountsRetries(t *testing.T) {
+	db := kv.New()
+	b := apitest.NewBucket(t, db, kv.Config{})
+	calls := 0
+	_, err := b.Edit(t.Context(), "n", func(old kv.Entry) ([]byte, error) {
+		calls++
+		if calls <= 2 {
+			_, err := b.PutString(t.Context(), "n", "10")
+			assert.NoError(t, err)
+		}
+		return increment(old)
+	})
+	require.NoError(t, err)
+	requireCount(t, b, 11)
+	m := db.Metrics().Buckets[b.Name()]
+	require.EqualValues(t, 2, m.Retries)
+	require.Zero(t, m.ConditionRejections)
+}

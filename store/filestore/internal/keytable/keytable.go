@@ -1,6 +1,7 @@
 // Package keytable encodes and searches key tables. A key table is the index of a sealed segment in
 // key order, in a file of its own. It is a function of that index, which never changes, so a table
-// is either valid or rejected by its checksums. docs/file-format.md specifies the bytes.
+// is either valid or rejected by its checksums. docs/internals/file-format.md specifies
+// the bytes.
 //
 //	block | block | ... | directory | u32: length of the directory
 //
