@@ -1,6 +1,7 @@
 package natstest
 
 import (
+	"fmt"
 	"os"
 	"testing"
 	"time"
@@ -64,5 +65,20 @@ func TestClusterProcessesAgreeOnMarkersAfterHistoryWasReduced(t *testing.T) {
 		c.requireCurrent(running)
 		assert.NoError(c, errOf(c.existingBucket(c.open()).Create(c.ctx, "k", nil)))
 		assert.NoError(c, errOf(running.Create(c.ctx, "other", nil)))
+	})
+}
+
+// A small cache is scrubbed at every start, which must not add files.
+func TestClusterCacheStaysSmallOverManyStarts(t *testing.T) {
+	onCluster(t, func(c *clusterTest) {
+		dir, other := c.filledCache(kv.Config{}, 100, 10), c.bucket(kv.Config{})
+		before := len(c.filesIn(dir))
+		for i := range 30 {
+			if i%2 == 0 {
+				c.put(other, fmt.Sprint("new", i), "value")
+			}
+			c.runBriefly(dir)
+		}
+		assert.LessOrEqual(c, len(c.filesIn(dir)), before+8)
 	})
 }
