@@ -2,6 +2,7 @@ package ondemand_test
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"strings"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/internal/testsize"
+	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 
@@ -220,7 +222,7 @@ func TestCorruptionOnDemand(t *testing.T) {
 			err := read(damaged)
 			if isKeyTable(file.Name) {
 				require.NoError(t, err, "%s at %d", file.Name, at)
-			} else if err != nil {
+			} else if err != nil && !errors.Is(err, store.ErrFormatVersion) { // the bit can be in the format version
 				require.ErrorIs(t, err, kv.ErrCorrupt, "%s at %d", file.Name, at)
 			}
 		}
