@@ -3,7 +3,7 @@
 // from one whose value is unknown.
 //
 //	gaps.go          histories that a smaller depth or an erasure has cut short
-//	losses.go        values that were dropped before their deadlines, and leave no other trace
+//	losses.go        values that were dropped before their deadlines, and markers that have expired
 //	keys.go          the keys of a loss, without their names
 //	tracker.go       holds gaps and losses for an engine, and saves them
 //	provisional.go   lets a burst of erasures share one save
@@ -38,6 +38,8 @@ type Gaps struct {
 	Intact uint64 `json:"intact,omitempty"`
 	// Kept is the number of versions at Intact. An earlier release can expire some without a write.
 	Kept int `json:"kept,omitempty"`
+	// NoneExpired means that at Intact not even the keys in Losses had been removed.
+	NoneExpired bool `json:"none_expired,omitempty"`
 
 	// NoDeadlinesUpTo says that no record has a TTL of its own, if it is the newest revision of the
 	// log. Any later write voids it, also that of a release that does not know the field. Package
@@ -47,7 +49,7 @@ type Gaps struct {
 }
 
 // None returns the Gaps of a new bucket.
-func None() *Gaps { return &Gaps{Losses: &Losses{Complete: true}} }
+func None() *Gaps { return &Gaps{Losses: &Losses{Complete: true, Deletions: true}} }
 
 // IsIntact reports whether it is certain that a log with a newest revision and so many versions has
 // removed no key, except those in Losses, and has evicted nothing.

@@ -11,17 +11,74 @@ import (
 // them from then on.
 //
 //	1 put a   2 put b   3 put a with a TTL, expired       a had a value from 1 until 3
+//
+// A loss with Deleted says the opposite: a delete marker has expired, so the keys may have had no
+// value at these revisions, although an older one is kept.
+//
+//	1 put a   2 delete a, expired   3 put b   4 put a     a had no value from 2 until 4
 type Loss struct {
 	Keys
 	From  uint64 `json:"from"`
 	To    uint64 `json:"to"`    // 0 if the loss is open: see Losses.Open
 	At    int64  `json:"at"`    // revision To was created at this time or before
 	Until int64  `json:"until"` // when the lost values would have expired, or never
+
+	Deleted bool `json:"deleted,omitempty"`
+}
+
+// Deletion returns the loss of a marker, given its revision and the next kept one of its key.
+func Deletion(marker, next uint64) Loss {
+	return Loss{From: marker, To: next, Until: never, Deleted: true}
+}
+
+// AnyDeletion returns the Deletion of any key at any revision before one.
+func AnyDeletion(before uint64) Loss {
+	l := Deletion(1, before)
+	l.Prefix = true
+	return l
+}
+
+// A List is a bounded list of losses.
+type List []Loss
+
+// Add adds the loss of a key at a time, unless it has ended, and returns it with its Keys.
+func (list *List) Add(key string, l Loss, now int64) (_ Loss, added bool) {
+	if l.Until <= now {
+		return l, false
+	}
+	l.Keys = keysOf(key)
+	*list = addLoss(withoutEnded(*list, now), l, maxLosses)
+	return l, true
+}
+
+// Values returns a copy of the losses of values that have not ended by a time.
+func (list List) Values(now int64) List {
+	return slices.DeleteFunc(slices.Clone(list), func(l Loss) bool { return l.Deleted || l.Until <= now })
+}
+
+// Deletions returns a copy of the losses of markers, or nil.
+func (list List) Deletions() (deletions List) {
+	for i := range list {
+		if list[i].Deleted {
+			deletions = append(deletions, list[i])
+		}
+	}
+	return deletions
+}
+
+// Covers reports whether a loss may concern a key at a revision.
+func (list List) Covers(key string, revision uint64) bool {
+	for i := range list {
+		if list[i].Covers(revision) && list[i].MayMatch(key) {
+			return true
+		}
+	}
+	return false
 }
 
 // Losses is the part of [Gaps] that lists the losses. It is immutable.
 type Losses struct {
-	List []Loss `json:"list,omitempty"`
+	List List `json:"list,omitempty"`
 	// Open means that the writer has stopped saving each loss. List then also has open losses, which
 	// extend to the newest revision of the log.
 	Open bool `json:"open,omitempty"`
@@ -34,6 +91,8 @@ type Losses struct {
 	// Complete means that the writer has recorded each loss when it dropped the value. Earlier
 	// releases have not, and they remove the field.
 	Complete bool `json:"complete,omitempty"`
+	// Deletions means the same for the losses of markers, which were introduced later.
+	Deletions bool `json:"deletions,omitempty"`
 }
 
 const (
@@ -52,8 +111,10 @@ func Eviction(revision uint64, at int64) Loss {
 // Covers reports whether the value may have been current at a revision.
 func (l *Loss) Covers(revision uint64) bool { return l.From <= revision && revision < l.To }
 
-// canMerge keeps permanent losses apart from those that end.
-func (l *Loss) canMerge(other *Loss) bool { return (l.Until == never) == (other.Until == never) }
+// canMerge keeps three kinds apart: permanent losses of values, those that end, and deletions.
+func (l *Loss) canMerge(other *Loss) bool {
+	return (l.Until == never) == (other.Until == never) && l.Deleted == other.Deleted
+}
 
 // merge makes l cover the keys, the revisions and the time of another loss.
 func (l *Loss) merge(other *Loss) {
@@ -87,7 +148,7 @@ func addLoss(list []Loss, l Loss, limit int) []Loss {
 	return list
 }
 
-// mergeMostSimilar merges two losses of a list that has at least three, and the others of the same
+// mergeMostSimilar merges two losses of a list that has at least four, and the others of the same
 // keys. It prefers the newest, which further losses are most likely to resemble.
 func mergeMostSimilar(list []Loss) []Loss {
 	first, second, best := 0, 0, -1
@@ -119,6 +180,9 @@ func withoutEnded(list []Loss, now int64) []Loss {
 // IsComplete reports whether s is not nil, and complete.
 func (s *Losses) IsComplete() bool { return s != nil && s.Complete }
 
+// HasDeletions reports whether s is not nil, and has recorded the losses of markers.
+func (s *Losses) HasDeletions() bool { return s != nil && s.Deletions }
+
 // isProvisional reports whether s, which can be nil, depends on the newest revision of the log.
 func (s *Losses) isProvisional() bool { return s != nil && (s.Open || s.Evicting) }
 
@@ -128,7 +192,7 @@ func (s *Losses) upTo(newest uint64, created int64) Losses {
 	if s == nil {
 		return Losses{}
 	}
-	closed := Losses{List: slices.Clone(s.List), Evicted: s.Evicted, Complete: s.Complete}
+	closed := Losses{List: slices.Clone(s.List), Evicted: s.Evicted, Complete: s.Complete, Deletions: s.Deletions}
 	for i := range closed.List {
 		if l := &closed.List[i]; s.Open && l.To == 0 {
 			l.To = newest
@@ -144,7 +208,7 @@ func (s *Losses) upTo(newest uint64, created int64) Losses {
 
 // Active returns the losses in s, which can be nil, that have not ended by now, for a log whose
 // newest revision was created by a time.
-func (s *Losses) Active(newest uint64, created, now int64) []Loss {
+func (s *Losses) Active(newest uint64, created, now int64) List {
 	closed := s.upTo(newest, created)
 	return withoutEnded(append(closed.List, closed.Evicted), now)
 }

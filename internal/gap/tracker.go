@@ -72,7 +72,7 @@ func (t *Tracker) Load(newest uint64, at int64, kept int) {
 		t.losses.List = addLoss(t.losses.List, l, maxLosses)
 	}
 	t.removed = !g.IsIntact(newest, kept)
-	t.expired = len(t.losses.List) > 0
+	t.expired = t.removed || !g.NoneExpired
 	t.savedLosses.Store(g.Losses)
 	t.unsaved = t.unsaved || g.Losses.isProvisional() // or they would extend to later revisions
 	t.lossSaves = 0
@@ -90,6 +90,7 @@ func (t *Tracker) ForSaving(g *Gaps) *Gaps {
 	}
 	next.Intact = 0
 	next.Kept = 0
+	next.NoneExpired = false
 	return &next
 }
 
@@ -107,6 +108,7 @@ func (t *Tracker) Final(newest uint64, kept int) (g *Gaps, needed bool) {
 	if !t.removed {
 		g.Intact = newest
 		g.Kept = kept
+		g.NoneExpired = !t.expired
 	}
 	t.Set(g)
 	return g, needed
@@ -130,23 +132,24 @@ func (t *Tracker) HasKeptKeys(pattern string) bool {
 }
 
 func (t *Tracker) hasLoss(pattern string) bool {
-	return slices.ContainsFunc(t.losses.List, func(l Loss) bool { return l.MayMatch(pattern) })
+	return slices.ContainsFunc(t.losses.List, func(l Loss) bool { return !l.Deleted && l.MayMatch(pattern) })
 }
 
 // AddLoss records the loss of a key at a time, unless it has ended.
 func (t *Tracker) AddLoss(key string, l Loss, now int64) {
-	if l.Until <= now {
+	l, added := t.losses.List.Add(key, l, now)
+	if !added {
 		return
 	}
-	l.Keys = keysOf(key)
-	t.losses.List = addLoss(withoutEnded(t.losses.List, now), l, maxLosses)
-	anticipates := func(open Loss) bool { return open.Until >= l.Until && open.includes(&l.Keys) }
+	anticipates := func(open Loss) bool {
+		return open.Deleted == l.Deleted && open.Until >= l.Until && open.includes(&l.Keys)
+	}
 	if slices.ContainsFunc(t.open, anticipates) {
 		return
 	}
 	t.unsaved = true
 	if t.lossSaves >= maxLossSaves {
-		t.anticipate(Loss{Keys: l.Keys, Until: l.Until}, now)
+		t.anticipate(Loss{Keys: l.Keys, Until: l.Until, Deleted: l.Deleted}, now)
 	}
 }
 
@@ -188,8 +191,29 @@ func (t *Tracker) SetComplete() {
 	t.savedLosses.Store(t.lossesToSave())
 }
 
-// Losses returns a copy of the losses that have not ended by a time.
-func (t *Tracker) Losses(now int64) []Loss { return t.losses.Active(0, 0, now) }
+// HasDeletions returns [Losses.Deletions].
+func (t *Tracker) HasDeletions() bool { return t.losses.Deletions }
+
+// AssumeDeletions adds losses of markers that were not recorded, and sets [Losses.Deletions]. The
+// next save includes both.
+func (t *Tracker) AssumeDeletions(assumed List) {
+	for _, l := range assumed {
+		t.losses.List = addLoss(t.losses.List, l, maxLosses)
+	}
+	t.losses.Deletions = true
+	t.savedLosses.Store(t.lossesToSave())
+}
+
+// Losses returns a copy of the losses of values that have not ended by a time.
+func (t *Tracker) Losses(now int64) List { return t.losses.Active(0, 0, now).Values(now) }
+
+// Deletions returns a copy of the losses of markers, or nil.
+func (t *Tracker) Deletions() List { return t.losses.List.Deletions() }
+
+// IsDeleted reports whether the loss of a marker may concern a key at a revision.
+func (t *Tracker) IsDeleted(key string, revision uint64) bool {
+	return t.losses.List.Deletions().Covers(key, revision)
+}
 
 // lossesToSave returns a copy of the losses, with those that are anticipated.
 func (t *Tracker) lossesToSave() *Losses {

@@ -25,6 +25,8 @@ type firstLine struct {
 	Version int     `json:"version"`
 	Config  any     `json:"config"` // for reading, a pointer to a struct
 	Newest  *uint64 `json:"newest"`
+
+	ExpiredMarkers bool `json:"expired_markers,omitempty"`
 }
 
 // A line is any other line: a revision, or only Records in the last line. All fields are pointers, so lines can be

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/revkv/kv/internal/gap"
+	"github.com/revkv/kv/internal/index"
 	"github.com/revkv/kv/internal/rule"
 	"github.com/revkv/kv/store"
 )
@@ -68,7 +69,7 @@ func (e *Engine) noteWrite(v, replaced *Version, now int64) {
 	if v.Deadline != 0 {
 		e.expiry.used = true // before it is linked, for the later writes of its change
 	}
-	if !e.expiry.used || replaced == nil || v.OutlastsOlder && !startsAfresh(v) {
+	if !e.expiry.used || replaced == nil || v.Has(index.OutlastsOlder) && !startsAfresh(v) {
 		return
 	}
 	e.noteTrim(replaced, v, rule.Trimmed(e.index.Depth(), v.Op, replaced.Kept()), now)
@@ -89,7 +90,7 @@ func (e *Engine) noteTrim(newest, added *Version, dropped int, now int64) {
 }
 
 // mayCauseLoss reports whether v may expire before an older value of its key.
-func mayCauseLoss(v *Version) bool { return v.Deadline != 0 && !v.OutlastsOlder }
+func mayCauseLoss(v *Version) bool { return v.Deadline != 0 && !v.Has(index.OutlastsOlder) }
 
 // noteExpiry records what the expiry of v is about to remove.
 func (e *Engine) noteExpiry(v, newest *Version) {
@@ -102,6 +103,8 @@ func (e *Engine) noteExpiry(v, newest *Version) {
 	}
 	if v == newest {
 		e.gaps.NoteExpiry(v.Key)
+	} else {
+		e.noteDeletion(v, newest)
 	}
 }
 
@@ -118,15 +121,17 @@ func (e *Engine) lossesByExpiry(v *Version, history []*Version, g *gap.Gaps, now
 	return e.lossesOf(history, horizon, now, now)
 }
 
-// losses returns a copy of the losses that have not ended, given the current Gaps, and whether they
-// are complete.
-func (e *Engine) losses(g *gap.Gaps) (list []gap.Loss, complete bool) {
+// losses returns a copy of the losses of values that have not ended, given the current Gaps, and
+// whether the writer has recorded them all.
+func (e *Engine) losses(g *gap.Gaps) (list gap.List, complete bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+	now := e.clock.now()
 	if e.readOnly == nil {
-		return e.gaps.Losses(e.clock.now()), e.gaps.IsComplete()
+		return e.gaps.Losses(now), e.gaps.IsComplete()
 	}
-	list = g.Losses.Active(e.index.Published(), e.lastCreated, e.clock.now()) // the writer has saved them
+	saved := g.Losses.Active(e.index.Published(), e.lastCreated, now)
+	list = append(saved, e.witness.losses...).Values(now)
 	if g.Losses.IsComplete() {
 		return list, true
 	}

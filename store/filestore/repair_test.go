@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 
@@ -217,15 +218,14 @@ func TestRepairThatFails(t *testing.T) {
 	}
 	for n := 1; ; n += 3 {
 		disk := x.disk.Everything()
-		failed := false
+		var failed atomic.Bool // some files are written concurrently
 		disk.Before(func(c crashfs.Call) {
-			if c.N >= n && c.Kind.Changes() && !failed {
-				failed = true
+			if c.N >= n && c.Kind.Changes() && failed.CompareAndSwap(false, true) {
 				disk.Fail(c.N, syscall.EIO)
 			}
 		})
 		_, err := filestore.Repair(t.Context(), "db", "new", filestore.ToolOptions{FS: disk})
-		if !failed {
+		if !failed.Load() {
 			require.NoError(t, err)
 			break
 		}
