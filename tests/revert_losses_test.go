@@ -139,7 +139,12 @@ func TestRollbackAfterImportOfAHeartbeat(t *testing.T) {
 		imported, err := db.ImportAs(t.Context(), "imported", strings.NewReader(export(t, b)))
 		require.NoError(t, err)
 		sleepAndSettle(time.Hour)
-		changes, err := imported.RevertAll(t.Context(), ">", then)
+
+		// An export does not say whether its missing revisions were heartbeats or permanent values.
+		changes, err := imported.ChangesSince(t.Context(), ">", then)
+		require.ErrorIs(t, err, kv.ErrHistoryTrimmed)
+		require.Len(t, changes, 1)
+		changes, err = imported.RevertAll(t.Context(), "mode", then)
 		require.NoError(t, err)
 		require.Len(t, changes, 1)
 	})

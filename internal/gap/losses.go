@@ -87,6 +87,9 @@ type Losses struct {
 	// revision of the log.
 	Evicted  Loss `json:"evicted,omitzero"`
 	Evicting bool `json:"evicting,omitempty"`
+	// UncutFrom says that no value was evicted while it had a successor with this revision or a later
+	// one. It is 0 if that is unknown. With Evicting, it follows the newest revision of the log.
+	UncutFrom uint64 `json:"uncut_from,omitempty"`
 
 	// Complete means that the writer has recorded each loss when it dropped the value. Earlier
 	// releases have not, and they remove the field.
@@ -190,9 +193,15 @@ func (s *Losses) isProvisional() bool { return s != nil && (s.Open || s.Evicting
 // revision was created by a time.
 func (s *Losses) upTo(newest uint64, created int64) Losses {
 	if s == nil {
-		return Losses{}
+		return Losses{UncutFrom: newest + 1}
 	}
-	closed := Losses{List: slices.Clone(s.List), Evicted: s.Evicted, Complete: s.Complete, Deletions: s.Deletions}
+	closed := *s
+	closed.List = slices.Clone(s.List)
+	closed.Open = false
+	closed.Evicting = false
+	if s.Evicting || s.UncutFrom == 0 {
+		closed.UncutFrom = newest + 1
+	}
 	for i := range closed.List {
 		if l := &closed.List[i]; s.Open && l.To == 0 {
 			l.To = newest
@@ -204,6 +213,12 @@ func (s *Losses) upTo(newest uint64, created int64) Losses {
 		closed.Evicted = Eviction(max(s.Evicted.To, newest), created)
 	}
 	return closed
+}
+
+// IsUncut reports whether it is certain that eviction has not taken the value before a revision from
+// the history of its key. s can be nil.
+func (s *Losses) IsUncut(revision uint64) bool {
+	return s != nil && !s.Evicting && s.UncutFrom > 0 && revision >= s.UncutFrom
 }
 
 // Active returns the losses in s, which can be nil, that have not ended by now, for a log whose

@@ -181,6 +181,19 @@ func (t *Tracker) NoteEviction(revision, newest uint64, at int64) {
 	t.evicting = true
 }
 
+// NoteCut records that an eviction has dropped the value before a revision of its key, or 0.
+func (t *Tracker) NoteCut(revision uint64) {
+	if t.losses.UncutFrom == 0 || revision < t.losses.UncutFrom {
+		return
+	}
+	t.losses.UncutFrom = revision + 1
+	t.unsaved = t.unsaved || !t.evicting
+	t.evicting = true
+}
+
+// IsUncut is [Losses.IsUncut].
+func (t *Tracker) IsUncut(revision uint64) bool { return t.losses.IsUncut(revision) }
+
 // IsComplete returns [Losses.Complete].
 func (t *Tracker) IsComplete() bool { return t.losses.Complete }
 

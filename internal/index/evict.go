@@ -13,7 +13,9 @@ func (c *Change) Evict(limit, before int64, maxBatch int) {
 		v := c.nextOldest()
 		if c.keeps(v) {
 			c.EvictedUntil = max(c.EvictedUntil, c.endOf(v))
-			if v.Op == store.Put && c.isNewest(v) {
+			if !c.isNewest(v) {
+				c.EvictedCut = max(c.EvictedCut, c.endOf(v))
+			} else if v.Op == store.Put {
 				c.EvictedKeys++
 			}
 			c.Drop(v)
