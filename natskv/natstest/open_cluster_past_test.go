@@ -1,0 +1,109 @@
+package natstest
+
+import (
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/pastmodel"
+	"github.com/revkv/kv/internal/testsize"
+	"github.com/revkv/kv/natskv"
+)
+
+// TestClusterPastModel checks that reads of the past are true or refused on a cluster.
+func TestClusterPastModel(t *testing.T) {
+	const evictionLag = 23 * time.Second
+	places := map[string]pastmodel.Place{
+		"same process": {Open: pastOfSameProcess, EvictionLag: evictionLag},
+		"new process":  {Open: pastOfNewProcess, EvictionLag: evictionLag},
+		"moved out":    {Open: pastMovedOut, EvictionLag: evictionLag},
+		"moved in":     {Open: pastMovedIn},
+	}
+	for name, place := range places {
+		t.Run(name, func(t *testing.T) { pastmodel.Run(t, place, testsize.Pick[uint64](40, 1000)) })
+	}
+}
+
+// The guard of a Create proves that the key had no value, whatever the missing revisions were.
+// This needs a NATS server, which delivers the guard with the message.
+func TestClusterUndoesCreateDespiteMissingRevisions(t *testing.T) {
+	ctx := t.Context()
+	js := connect(t)
+	b, err := openPastCluster(t, js).CreateBucket(ctx, kv.Config{Bucket: "b", History: 5})
+	require.NoError(t, err)
+	for _, key := range []string{"purged", "overridden"} {
+		_, err = b.PutString(ctx, key, "lost")
+		require.NoError(t, err)
+	}
+	_, err = b.Purge(ctx, "purged")
+	require.NoError(t, err)
+	override, err := b.PutString(ctx, "overridden", "temporary", kv.KeyTTL(time.Hour))
+	require.NoError(t, err)
+	created, err := b.Create(ctx, "new", []byte("value"))
+	require.NoError(t, err)
+
+	b, err = openPastCluster(t, js).Bucket(ctx, "b")
+	require.NoError(t, err)
+	_, err = b.Undo(ctx, "overridden", override)
+	require.ErrorIs(t, err, kv.ErrHistoryTrimmed)
+	_, err = b.Undo(ctx, "new", created)
+	require.NoError(t, err)
+	_, err = b.Get(ctx, "new")
+	require.ErrorIs(t, err, kv.ErrKeyNotFound)
+}
+
+// pastCluster starts an in-process server. Each call of open is like a new process that uses it.
+func pastCluster(t *testing.T) (open func() *kv.DB) {
+	storage := kv.New()
+	t.Cleanup(func() { require.NoError(t, storage.Close()) })
+	nc, err := natskv.Connect(storage)
+	require.NoError(t, err)
+	t.Cleanup(nc.Close)
+	return func() *kv.DB { return openPastCluster(t, jetStream(t, nc)) }
+}
+
+func openPastCluster(t *testing.T, js jetstream.JetStream) *kv.DB {
+	db, err := natskv.OpenCluster(t.Context(), js)
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = db.Close() })
+	return db
+}
+
+func pastOfSameProcess(t *testing.T) (*kv.DB, pastmodel.Handover) {
+	db := pastCluster(t)()
+	return db, func(*kv.Bucket) *kv.DB { return db }
+}
+
+func pastOfNewProcess(t *testing.T) (*kv.DB, pastmodel.Handover) {
+	open := pastCluster(t)
+	db := open()
+	return db, func(*kv.Bucket) *kv.DB {
+		require.NoError(t, db.Close())
+		return open()
+	}
+}
+
+func pastMovedOut(t *testing.T) (*kv.DB, pastmodel.Handover) {
+	return pastCluster(t)(), func(b *kv.Bucket) *kv.DB {
+		target := kv.New()
+		require.NoError(t, natskv.Move(t.Context(), target, b))
+		return target
+	}
+}
+
+func pastMovedIn(t *testing.T) (*kv.DB, pastmodel.Handover) {
+	source := kv.New()
+	return source, func(b *kv.Bucket) *kv.DB {
+		// A server counts more bytes for the same revisions.
+		config := b.Config()
+		config.MaxBytes = 0
+		_, err := source.UpdateBucket(t.Context(), config)
+		require.NoError(t, err)
+		target := pastCluster(t)()
+		require.NoError(t, natskv.Move(t.Context(), target, b))
+		return target
+	}
+}
