@@ -49,7 +49,7 @@ type Gaps struct {
 }
 
 // None returns the Gaps of a new bucket.
-func None() *Gaps { return &Gaps{Losses: &Losses{Complete: true, Deletions: true}} }
+func None() *Gaps { return &Gaps{Losses: &Losses{Complete: true, Deletions: true, UncutFrom: 1}} }
 
 // IsIntact reports whether it is certain that a log with a newest revision and so many versions has
 // removed no key, except those in Losses, and has evicted nothing.

@@ -181,9 +181,16 @@ func (t *Tracker) NoteEviction(revision, newest uint64, at int64) {
 	t.evicting = true
 }
 
+// AssumeCuts allows for evictions up to a revision, unless the log has recorded them.
+func (t *Tracker) AssumeCuts(newest uint64) {
+	if t.losses.UncutFrom == 0 {
+		t.losses.UncutFrom = newest + 1
+	}
+}
+
 // NoteCut records that an eviction has dropped the value before a revision of its key, or 0.
 func (t *Tracker) NoteCut(revision uint64) {
-	if t.losses.UncutFrom == 0 || revision < t.losses.UncutFrom {
+	if revision < t.losses.UncutFrom {
 		return
 	}
 	t.losses.UncutFrom = revision + 1
