@@ -39,7 +39,9 @@ func TestUndoInACacheAfterARestart(t *testing.T) {
 	for key, want := range map[string]error{"d": nil, "a": kv.ErrHistoryTrimmed} { // a evicts its own value
 		synctest.Test(t, func(t *testing.T) {
 			disk := crashfs.New()
-			db, b := openCache(t, disk, cacheOf(3))
+			cfg := cacheOf(3)
+			cfg.History = 5
+			db, b := openCache(t, disk, cfg)
 			fillCache(t, b, "a", "b", "c")
 			revision := fillCache(t, b, key)
 			crashed := disk.Everything()

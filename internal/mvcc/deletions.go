@@ -19,14 +19,20 @@ import (
 // view. It skips values that have expired, but no marker. It is not ok if one of the deletions makes
 // the result unknown.
 func (v *View) upTo(newest *Version, revision uint64, deletions gap.List) (x *Version, ok bool) {
+	deleted := false
 	for x = v.snapshot.At(newest, revision); x != nil; x = v.snapshot.At(x.Older(), revision) {
-		if x != newest && v.engine.mayBeDeleted(x, revision, deletions) {
-			return nil, false
-		}
-		if x.Op != store.Put || !v.expired(x) {
+		if x.Op != store.Put {
 			return x, true
 		}
-		revision = x.Revision - 1
+		deleted = deleted || x != newest && v.engine.mayBeDeleted(x, revision, deletions)
+		if v.expired(x) {
+			revision = x.Revision - 1
+			continue
+		}
+		if deleted {
+			return nil, false
+		}
+		return x, true
 	}
 	return nil, true
 }

@@ -18,7 +18,9 @@ func TestMoveKeepsADeletionWhoseMarkerHasExpired(t *testing.T) {
 		_, source := localBucket(t, kv.Config{Bucket: "B", History: 5, DeleteMarkerTTL: time.Minute},
 			kv.PutOp("token", []byte("revoked")), kv.DeleteOp("token"), kv.PutOp("token", []byte("new")))
 		time.Sleep(2 * time.Minute)
-		b, err := natskv.Move(ctx, clusterOn(t, js), source)
+		target := clusterOn(t, js)
+		require.NoError(t, natskv.Move(ctx, target, source))
+		b, err := target.Bucket(ctx, "B")
 		require.NoError(t, err)
 
 		_, err = b.Undo(ctx, "token", 3)
@@ -32,8 +34,8 @@ func TestMoveKeepsADeletionWhoseMarkerHasExpired(t *testing.T) {
 
 // The guard of a Create proves to a later process that the key was new.
 func TestUndoOfACreateInAnotherProcess(t *testing.T) {
-	onEachServer(t, func(t *testing.T, js jetstream.JetStream) {
-		ctx := t.Context()
+	inServerBubble(t, func(t *testing.T) {
+		ctx, js := t.Context(), connect(t)
 		first, err := clusterOn(t, js).CreateBucket(ctx, kv.Config{Bucket: "B", History: 2})
 		require.NoError(t, err)
 		for range 3 {

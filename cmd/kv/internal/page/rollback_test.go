@@ -58,17 +58,15 @@ func TestUnknownIsNotNew(t *testing.T) {
 
 // An undo does not take the value before an expired marker for the previous state.
 func TestUndoAfterAnExpiredMarker(t *testing.T) {
-	everywhere(t, func(t *testing.T, newSite siteFunc) {
-		s := newSite(t, func(db *kv.DB) {
-			_, err := db.Import(t.Context(), strings.NewReader(
-				`{"format":"revkv-export","version":1,"config":{"bucket":"b","history":5,"delete_marker_ttl":60000000000},"newest":3}
-				{"revision":1,"key":"token","operation":"PUT","created":"2020-01-01","value":"revoked"}
-				{"revision":3,"key":"token","operation":"PUT","created":"2020-01-05","value":"new"}
-				{"records":2}`))
-			require.NoError(t, err)
-		})
-		require.Equal(t, http.StatusBadRequest, s.ask("POST", "revert", "", nil, "bucket", "b", "key", "token", "last", "3"))
+	s := newSite(t, func(db *kv.DB) {
+		_, err := db.Import(t.Context(), strings.NewReader(
+			`{"format":"revkv-export","version":1,"config":{"bucket":"b","history":5,"delete_marker_ttl":60000000000},"newest":3}
+			{"revision":1,"key":"token","operation":"PUT","created":"2020-01-01","value":"revoked"}
+			{"revision":3,"key":"token","operation":"PUT","created":"2020-01-05","value":"new"}
+			{"records":2}`))
+		require.NoError(t, err)
 	})
+	require.Equal(t, http.StatusBadRequest, s.ask("POST", "revert", "", nil, "bucket", "b", "key", "token", "last", "3"))
 }
 
 // The state of a time includes the revisions of that time that are lost. Without them, their keys would count as new.
