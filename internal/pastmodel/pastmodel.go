@@ -39,6 +39,9 @@ type Place struct {
 
 	// EvictionLag is how long reads can return an evicted key.
 	EvictionLag time.Duration
+
+	// PermanentMarkers leaves out the KeyTTL of Delete. Config.DeleteMarkerTTL is still drawn.
+	PermanentMarkers bool
 }
 
 // Run tests the histories of the first seeds. It reports the first that has a wrong answer, without
@@ -76,13 +79,13 @@ func (p Place) examine(t *testing.T, s script) *exam {
 		written, err := first.CreateBucket(t.Context(), s.config)
 		require.NoError(t, err)
 		x.t = t
-		x.record = play(t, written, s, p.EvictionLag)
+		x.record = play(t, written, s, p)
 
 		second := handOver(written)
 		defer second.Close()
 		x.bucket, err = second.Bucket(t.Context(), bucketName)
 		require.NoError(t, err)
-		x.askAll(p.ReadOnly)
+		x.askAll(p)
 	})
 	return x
 }

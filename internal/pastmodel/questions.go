@@ -37,7 +37,7 @@ type exam struct {
 	wrong           string         // the first wrong answer
 }
 
-func (x *exam) askAll(readOnly bool) {
+func (x *exam) askAll(place Place) {
 	for revision := range x.record.last + 1 {
 		for _, key := range keys {
 			e, err := x.bucket.GetAt(x.t.Context(), key, revision)
@@ -48,7 +48,7 @@ func (x *exam) askAll(readOnly bool) {
 			x.askChangesSince(pattern, revision)
 		}
 	}
-	if readOnly {
+	if place.ReadOnly {
 		return
 	}
 	x.dryRun(x.askTxGetAt)
@@ -58,6 +58,9 @@ func (x *exam) askAll(readOnly bool) {
 	// These come last, because they write revisions that the record does not have.
 	for _, key := range keys {
 		x.askUndo(key)
+		if evicts(x.bucket.Config()) {
+			time.Sleep(place.EvictionLag)
+		}
 	}
 }
 
@@ -164,11 +167,9 @@ func (x *exam) askUndo(key string) {
 	}
 	require.NoError(x.t, err)
 	_, err = x.bucket.Undo(x.t.Context(), key, newest.Revision)
-	// On a cluster, Newest can return a key that the Undo of another has just evicted.
-	isEvicted := x.bucket.Config().Evict && errors.Is(err, kv.ErrRevisionMismatch)
 	// A server cannot restore a value that has less time left than the LimitMarkerTTL.
 	isUnsupported := x.bucket.Config().LimitMarkerTTL > time.Second && errors.Is(err, errors.ErrUnsupported)
-	if isEvicted || isUnsupported || isRejection(err) || !x.isAnswer("Undo", err) {
+	if isUnsupported || isRejection(err) || !x.isAnswer("Undo", err) {
 		return
 	}
 	x.check("Undo", key, newest.Revision-1, current(x.t, x.bucket, key))

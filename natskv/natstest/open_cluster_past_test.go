@@ -20,7 +20,10 @@ func TestClusterPastModel(t *testing.T) {
 		"same process": {Open: pastOfSameProcess, EvictionLag: evictionLag},
 		"new process":  {Open: pastOfNewProcess, EvictionLag: evictionLag},
 		"moved out":    {Open: pastMovedOut, EvictionLag: evictionLag},
-		"moved in":     {Open: pastMovedIn},
+
+		// Move does not tell a cluster that a marker has expired by its KeyTTL, so reads of the past
+		// there can return the deleted value.
+		"moved in": {Open: pastMovedIn, PermanentMarkers: true},
 	}
 	for name, place := range places {
 		t.Run(name, func(t *testing.T) { pastmodel.Run(t, place, testsize.Pick[uint64](40, 1000)) })
@@ -99,7 +102,7 @@ func pastMovedIn(t *testing.T) (*kv.DB, pastmodel.Handover) {
 	return source, func(b *kv.Bucket) *kv.DB {
 		// A server counts more bytes for the same revisions.
 		config := b.Config()
-		config.MaxBytes = 0
+		config.MaxBytes *= 100
 		_, err := source.UpdateBucket(t.Context(), config)
 		require.NoError(t, err)
 		target := pastCluster(t)()
