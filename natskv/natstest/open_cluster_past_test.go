@@ -100,7 +100,8 @@ func pastMovedOut(t *testing.T) (*kv.DB, pastmodel.Handover) {
 func pastMovedIn(t *testing.T) (*kv.DB, pastmodel.Handover) {
 	source := kv.New()
 	return source, func(b *kv.Bucket) *kv.DB {
-		// A server counts more bytes for the same revisions.
+		// A server counts more bytes for the same revisions. The limit is raised, not removed: a
+		// bucket that is moved after it has stopped evicting does not report its evicted values.
 		config := b.Config()
 		config.MaxBytes *= 100
 		_, err := source.UpdateBucket(t.Context(), config)
