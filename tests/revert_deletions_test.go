@@ -35,6 +35,23 @@ func TestExportKeepsADeletionWhoseMarkerHadItsOwnTTL(t *testing.T) {
 	})
 }
 
+// An open listing retains the expired value that precedes the marker.
+func TestDeletionHoldsBesideAnOpenListing(t *testing.T) {
+	apitest.Everywhere(t, func(t *testing.T, db *kv.DB) {
+		ctx := t.Context()
+		b := apitest.NewBucket(t, db, kv.Config{History: 5, DeleteMarkerTTL: time.Minute})
+		revise(t, b, "token", "revoked")
+		revise(t, b, "token", "temporary", kv.KeyTTL(time.Second))
+		deleted, err := b.Delete(ctx, "token")
+		require.NoError(t, err)
+		revise(t, b, "token", "new")
+		for range b.Entries(ctx, ">") {
+			sleepAndSettle(time.Hour)
+		}
+		require.ErrorIs(t, errOf(b.GetAt(ctx, "token", deleted)), kv.ErrHistoryTrimmed)
+	})
+}
+
 func TestUndoInACacheAfterARestart(t *testing.T) {
 	for key, want := range map[string]error{"d": nil, "a": kv.ErrHistoryTrimmed} { // a evicts its own value
 		synctest.Test(t, func(t *testing.T) {

@@ -46,16 +46,19 @@ func (e *Engine) mayBeDeleted(x *Version, revision uint64, deletions gap.List) b
 // noteDeletion records the deletion that dropping v would hide, which is not the newest version of
 // its key. If v is a value, the deletion before it now lasts until the next version.
 func (e *Engine) noteDeletion(v, newest *Version) {
-	if !v.Older().IsKept() || v.Op == store.Put && !e.gaps.IsDeleted(v.Key, v.Revision-1) {
+	if v.Op == store.Put && !e.gaps.IsDeleted(v.Key, v.Revision-1) {
 		return
 	}
-	next := newest
+	next, hidesValue := newest, false
 	for x := range newest.KeptVersions() {
 		if x.Revision > v.Revision {
 			next = x
 		}
+		hidesValue = hidesValue || x.Revision < v.Revision && isValue(x)
 	}
-	e.gaps.AddLoss(v.Key, gap.Deletion(v.Revision, next.Revision), e.clock.now())
+	if hidesValue {
+		e.gaps.AddLoss(v.Key, gap.Deletion(v.Revision, next.Revision), e.clock.now())
+	}
 }
 
 // lostMarkers returns the deletions that reads of the past in the view must allow for.

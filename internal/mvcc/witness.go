@@ -112,8 +112,10 @@ func (e *Engine) witnessRemovals(c *change) {
 			newest = e.index.Newest(v.Key)
 		}
 		history = history[:0]
-		for x := newest; x.IsKept(); x = x.Older() {
-			history = append(history, x)
+		for x := newest; x != nil; x = x.Older() {
+			if x.IsKept() { // open views retain others
+				history = append(history, x)
+			}
 		}
 		slices.Reverse(history)
 		e.witnessHistory(history, dropped, now)
