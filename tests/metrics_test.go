@@ -127,6 +127,10 @@ func TestMetricsAgreeWithTheDisk(t *testing.T) {
 	require.EqualValues(t, -1, kv.New().Metrics().DiskFree)
 }
 
+// onlyExplicitCompactions keeps background compaction from competing for the segment that Compact
+// seals.
+var onlyExplicitCompactions = kv.CompactAt(0.9)
+
 func TestMetricsCountGarbageAndCompactions(t *testing.T) {
 	const size = 10_000
 	onMeteredDisk(t, func(t *testing.T, disk *meteredDisk, db *kv.DB, b *kv.Bucket) {
@@ -142,7 +146,7 @@ func TestMetricsCountGarbageAndCompactions(t *testing.T) {
 			require.Zero(t, m.CompactionFailures)
 			require.Less(t, m.Buckets["b"].Garbage, int64(size/10))
 		}
-	})
+	}, onlyExplicitCompactions)
 }
 
 func TestMetricsCountFailedCompactions(t *testing.T) {
@@ -150,14 +154,17 @@ func TestMetricsCountFailedCompactions(t *testing.T) {
 		putSized(t, b, "k", 1000)
 		putSized(t, b, "k", 1000)
 		disk.readsFail.Store(true)
+		require.ErrorIs(t, b.Compact(t.Context()), syscall.EIO) // seals a segment, which can start a background attempt too
+		synctest.Wait()
+		before := db.Metrics()
 		for range 3 {
 			require.ErrorIs(t, b.Compact(t.Context()), syscall.EIO)
 			synctest.Wait()
 		}
 		m := db.Metrics()
-		require.EqualValues(t, 3, m.Compactions)
-		require.EqualValues(t, 3, m.CompactionFailures)
-	})
+		require.EqualValues(t, 3, m.Compactions-before.Compactions)
+		require.EqualValues(t, 3, m.CompactionFailures-before.CompactionFailures)
+	}, onlyExplicitCompactions)
 }
 
 // Only compaction takes time on this disk, so a Put takes as long as it is throttled.
