@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 	"time"
+	"weak"
 
 	"github.com/revkv/kv/store/filestore/internal/fsutil"
 )
@@ -57,9 +58,20 @@ func (r *reclaimer) schedule() {
 	delay := max(quiet, time.Until(r.last.Add(r.pause)))
 	r.due = time.Now().Add(delay)
 	if r.timer == nil {
-		r.timer = time.AfterFunc(delay, func() { env.reclaims.run(r) })
+		r.timer = time.AfterFunc(delay, r.weakRun())
 	} else {
 		r.timer.Reset(delay)
+	}
+}
+
+// weakRun returns the function of the timer. It does not keep the log alive, so a database that a
+// program has dropped without Close still releases its lock.
+func (r *reclaimer) weakRun() func() {
+	pointer := weak.Make(r)
+	return func() {
+		if r := pointer.Value(); r != nil {
+			r.set.env.reclaims.run(r)
+		}
 	}
 }
 
