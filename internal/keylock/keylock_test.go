@@ -80,3 +80,29 @@ func TestPassServesTheFirstWaiter(t *testing.T) {
 		require.Empty(t, table.locks)
 	})
 }
+
+func TestEachWaiterGetsItsWholeTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var table Table
+		unlock, err := table.Lock(t.Context(), "a", time.Minute)
+		require.NoError(t, err)
+
+		type result struct {
+			waited time.Duration
+			err    error
+		}
+		results := make([]result, 3)
+		for i := range results {
+			go func() {
+				began := time.Now()
+				_, err := table.Lock(t.Context(), "a", time.Minute)
+				results[i] = result{time.Since(began), err}
+			}()
+			time.Sleep(time.Second)
+		}
+		unlock() // the first waiter, for which the timer was set, keeps the lock
+		time.Sleep(time.Hour)
+		synctest.Wait()
+		require.Equal(t, []result{{3 * time.Second, nil}, {time.Minute, ErrTimeout}, {time.Minute, ErrTimeout}}, results)
+	})
+}

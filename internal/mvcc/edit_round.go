@@ -5,32 +5,29 @@ import (
 	"time"
 )
 
-// An editRound is the sequence of turns that Edits take within one group: see edit.go. The keys
-// take turns in rotation. Engine.mu guards it.
+// An editRound is the sequence of turns that Edits take within one group: see edit.go. One turn
+// runs at a time, and the keys take turns in rotation.
 type editRound struct {
 	engine    *Engine
-	holders   []*Edit       // whose writes are accepted, and who may pass their locks
-	running   *editTurn     // nil between turns, and after the round
-	over      chan struct{} // closed when a turn has ended and no other has begun
-	lastBegin time.Time     // no turn begins later
-	now       int64         // the time at which the last write was accepted
-	size      int           // of the writes of all turns
-}
+	request   request         // is part of the group, and gets its error
+	committed <-chan struct{} // closed when the group is committed
+	over      chan struct{}   // closed when a turn has ended and no other has begun
+	lastBegin time.Time       // no turn begins later
 
-// An editTurn is the place of an Edit in a group.
-type editTurn struct {
-	request
-	round *editRound
-	old   *Version        // a copy of the pending version of the key
-	done  <-chan struct{} // closed when the group is committed
-	ended bool            // the Edit has left the turn
+	// Engine.mu guards these. The Edit whose turn it is reads pending without it.
+	pending *Version // a copy of the newest version of that Edit's key
+	holders []*Edit  // their writes are accepted, so they can pass their locks
+	now     int64    // the time at which the last write was accepted
+	size    int      // of the writes of all turns
+	closed  bool     // the leader has stopped waiting
 }
 
 // runEdits gives turns to the Edits that wait behind holders, whose writes the group has accepted.
 // Engine.mu is held, but not while an Edit runs.
 func (e *Engine) runEdits(holders []*Edit, now int64) {
 	budget := e.turnBudget()
-	r := &editRound{engine: e, holders: holders, over: make(chan struct{}), lastBegin: time.Now().Add(budget), now: now}
+	r := &editRound{engine: e, over: make(chan struct{}), lastBegin: time.Now().Add(budget), holders: holders, now: now}
+	r.committed = e.queue.Join(&r.request)
 	if !r.beginTurn() {
 		return
 	}
@@ -43,75 +40,66 @@ func (e *Engine) runEdits(holders []*Edit, now int64) {
 		}
 		return nil
 	})
-	r.running = nil // revokes the turn of a slow function
+	r.closed = true
 }
 
 // beginTurn passes the lock of the next holder that can, and reports whether there was one.
 func (r *editRound) beginTurn() bool {
-	for len(r.holders) > 0 && r.running == nil {
-		r.running = r.passLock(r.holders[0])
+	for len(r.holders) > 0 {
+		holder := r.holders[0]
 		r.holders = slices.Delete(r.holders, 0, 1)
+		holder.passed = r.passLock(holder)
+		if holder.passed {
+			return true
+		}
 	}
-	return r.running != nil
+	return false
 }
 
-// passLock passes the lock of a holder to the next Edit, and returns the turn of that Edit. It
-// returns nil if the holder keeps the lock.
-func (r *editRound) passLock(holder *Edit) *editTurn {
+// passLock passes the lock of a holder to the next Edit, or returns false if the holder keeps it.
+func (r *editRound) passLock(holder *Edit) bool {
 	e := r.engine
-	if !holder.quick || !holder.lock.HasWaiters() || e.writable() != nil {
-		return nil
+	if !holder.quick || e.writable() != nil {
+		return false
 	}
-	pending := e.next.Last(holder.lock.Key())
-	if !e.next.Exists(pending) || e.expiredAt(pending, r.now) {
-		return nil
+	newest := e.next.Last(holder.lock.Key())
+	if !e.next.Exists(newest) || e.expiredAt(newest, r.now) {
+		return false
 	}
-	t := &editTurn{round: r}
-	t.old = e.copyAdded(int(pending.Revision - e.next.Added[0].Revision))
-	t.done = e.queue.Join(&t.request)
-	holder.passed = holder.lock.Pass(t)
-	if !holder.passed {
-		return nil
-	}
-	return t
+	r.pending = e.copyAdded(int(newest.Revision - e.next.Added[0].Revision))
+	return holder.lock.Pass(r)
 }
 
 // endTurn accepts the writes of an Edit, which are nil if its attempt has failed, and begins the
-// next turn. It does nothing, and returns false, if the turn was revoked.
-func (r *editRound) endTurn(ed *Edit, writes []Write) bool {
-	t := ed.turn
-	if r.running != t {
-		return false
+// next turn. It returns their revision, or 0 if they are left to an ordinary commit, which reports a
+// rejection too.
+func (r *editRound) endTurn(ed *Edit, writes []Write) (revision uint64) {
+	if r.closed {
+		return 0
 	}
-	r.running = nil
 	ended := time.Now()
 	r.now = max(r.now, ended.UnixNano())
 	r.size += sizeOf(writes)
-	if writes != nil {
-		t.Data.first = r.accept(writes, t.old)
+	if writes != nil && r.admits(writes) {
+		revision, _ = r.engine.accept(writes, origin{}, r.now)
 	}
-	if writes == nil || t.Data.first != 0 { // otherwise the Edit still needs the lock
+	if writes == nil || revision != 0 { // otherwise the Edit still needs the lock
 		r.holders = append(r.holders, ed)
 	}
 	if r.size >= maxGroup || ended.After(r.lastBegin) || !r.beginTurn() {
 		close(r.over)
 	}
-	return true
+	return revision
 }
 
-// accept accepts the write of an Edit that has read old, and returns its revision. It returns 0 if
-// the write is left to an ordinary commit, which reports a rejection too.
-func (r *editRound) accept(writes []Write, old *Version) (revision uint64) {
+// admits reports whether the write of the current turn can be part of the group.
+func (r *editRound) admits(writes []Write) bool {
 	e := r.engine
-	if sizeOf(writes) > maxTurnSize || e.expiredAt(old, r.now) {
-		return 0
+	if sizeOf(writes) > maxTurnSize || e.expiredAt(r.pending, r.now) {
+		return false
 	}
 	if e.IsPartial() && e.canExpire(&writes[0]) { // that needs all keys
-		return 0
+		return false
 	}
-	if e.queue.HasSubmitted() { // the caller may have submitted a write, which must come first
-		return 0
-	}
-	revision, _ = e.accept(writes, origin{}, r.now)
-	return revision
+	return !e.queue.HasSubmitted() // the caller may have submitted a write, which must come first
 }
