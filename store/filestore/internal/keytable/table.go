@@ -14,6 +14,7 @@ import (
 type Table struct {
 	Summary    ondemand.Summary
 	Tombstones int
+	Size       int64 // of the file
 
 	id     ID
 	base   base
@@ -26,7 +27,7 @@ func Read(r *format.Reader, id ID) (*Table, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := &Table{id: id}
+	t := &Table{Size: r.Size, id: id}
 	length := int64(binary.LittleEndian.Uint32(footer))
 	directory, err := t.readPart(r, nil, r.Size-footerLen-length, length)
 	if err != nil {
