@@ -274,5 +274,9 @@ func (d *directory) openSegment(bucket string, entry format.Segment) (*segment, 
 		seg.unrefQuietly()
 		return nil, err
 	}
+	if entry.Size > 0 {
+		seg.readKeyTable(d.env) // first, because a read is cheaper than a page fault (BenchmarkShort)
+		fsutil.MapReadOnly(seg.file, seg.size)
+	}
 	return seg, nil
 }

@@ -82,8 +82,8 @@ func (s *source) each(visit func(*format.Entry) error) (trimmed []uint64, err er
 }
 
 // summarize adds the records of a source to a summary.
-func (s *source) summarize(env *Env, summary *ondemand.Summary) error {
-	if table := s.keyTable(env); table != nil {
+func (s *source) summarize(summary *ondemand.Summary) error {
+	if table := s.seg.keys.Load(); table != nil {
 		summary.Merge(&table.Summary)
 		return nil
 	}
@@ -168,7 +168,7 @@ func (f *finder) find(sources []source, keys ondemand.Range, known *foundLocatio
 
 // searchSource adds the records of a source to a search, and applies its tombstones.
 func (f *finder) searchSource(s *search, from *source) error {
-	if table := from.keyTable(f.env); table != nil {
+	if table := from.seg.keys.Load(); table != nil {
 		f.spent += tableSearchCost
 		before := *s
 		err := from.seg.withKeyFile(f.env, func(r *format.Reader) error { return s.inTable(table, r, from.seg) })

@@ -31,27 +31,25 @@ const (
 	keyTableWorkers = 2
 )
 
-// deservesKeyTable reports whether the index of a source is in its file, and large enough.
-func (s *source) deservesKeyTable(env *Env) bool {
-	return env.OnDemand && s.index == nil && s.indexSize >= env.SegmentSize/keyTableShare
+// wantsKeyTable reports whether an index of a size gets a table.
+func (env *Env) wantsKeyTable(indexSize int64) bool {
+	return env.OnDemand && indexSize >= env.SegmentSize/keyTableShare
 }
 
-// keyTable returns the table of a source, or nil if it has no valid one. The first call reads it.
-func (s *source) keyTable(env *Env) *keytable.Table {
-	seg := s.seg
-	if !s.deservesKeyTable(env) || seg.keysTried.Swap(true) {
-		return seg.keys.Load()
+// readKeyTable sets s.keys if a sealed segment has a valid table.
+func (s *segment) readKeyTable(env *Env) {
+	if !env.wantsKeyTable(s.size - s.end) {
+		return
 	}
-	id, err := keytable.ReadID(&s.reader, seg.Salt, s.end)
+	id, err := keytable.ReadID(s.reader(), s.Salt, s.end)
 	if err != nil { // reading the index reports it
-		return nil
+		return
 	}
-	_ = seg.withKeyFile(env, func(r *format.Reader) error {
+	_ = s.withKeyFile(env, func(r *format.Reader) error {
 		table, err := keytable.Read(r, id)
-		seg.keys.Store(table)
+		s.keys.Store(table)
 		return err
 	})
-	return seg.keys.Load()
 }
 
 // withKeyFile calls read with the file of the segment's table. It gives up a table that is missing
@@ -86,7 +84,7 @@ func (l *Log) wantsKeyTables() bool {
 // next opening slower.
 func (l *Log) writeKeyTables() {
 	missing := slices.DeleteFunc(sourcesOf(l.set.sealed), func(s source) bool {
-		return !s.deservesKeyTable(l.env) || s.seg.keys.Load() != nil
+		return s.index != nil || !l.env.wantsKeyTable(s.indexSize) || s.seg.keys.Load() != nil
 	})
 	atonce.Do(min(keyTableWorkers, len(missing)), func(worker int) {
 		for i := worker; i < len(missing); i += keyTableWorkers {

@@ -40,7 +40,7 @@ func (t *Tail) startFinding(list *segmentList, m *format.Manifest) bool {
 		if !sources[i].seg.Extended { // it has no flags
 			continue
 		}
-		if err := sources[i].summarize(t.env, &f.summary); err != nil {
+		if err := sources[i].summarize(&f.summary); err != nil {
 			return false // decoding reports it
 		}
 	}
