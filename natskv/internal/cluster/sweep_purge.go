@@ -16,10 +16,10 @@ import (
 
 const (
 	// A server locks the stream for each purge, so other calls wait for those that are open. In the
-	// background, their number doubles for as long as a round takes at most twice as long as a single
-	// purge: it fills a slow link, but not the server. See BenchmarkExpiringMarkers.
+	// background, their number doubles for as long as a round takes little longer than the fastest
+	// one: it fills a slow link, but not the server. See BenchmarkExpiringMarkers.
 	maxSweepWindow = 128
-	maxRoundFactor = 2
+	maxRoundFactor = 1.5
 
 	// A denied permission is tested again after a pause that doubles, because the server and the
 	// client report each test as an error.
@@ -132,7 +132,7 @@ func (x *batch) purge(ctx context.Context, u urgency) (result sweepResult, err e
 	if u == forCaller {
 		window = maxSweepWindow
 	}
-	var single time.Duration
+	fastest := sweepTimeout
 	for rest := x.markers; len(rest) > 0; {
 		if err := x.interruption(ctx); err != nil {
 			return result, err
@@ -159,13 +159,11 @@ func (x *batch) purge(ctx context.Context, u urgency) (result sweepResult, err e
 			return result, err
 		}
 		b.sweeper.access.grant()
-		if window == 1 {
-			single = took
-		}
-		if u == forCaller || took <= maxRoundFactor*single {
+		fastest = min(fastest, took)
+		if u == forCaller || float64(took) <= maxRoundFactor*float64(fastest) {
 			window = min(2*window, maxSweepWindow)
 		} else {
-			window /= 2
+			window = max(window/2, 1)
 		}
 	}
 	return result, nil

@@ -81,6 +81,7 @@ func (c *network) measureExpiringMarkers(b *testing.B, cfg kv.Config) {
 	for name, durations := range took {
 		slices.Sort(durations)
 		b.ReportMetric(durations[len(durations)/2].Seconds()*1000, name+"-p50-ms")
+		b.ReportMetric(durations[len(durations)*95/100].Seconds()*1000, name+"-p95-ms")
 		b.ReportMetric(durations[len(durations)-1].Seconds()*1000, name+"-max-ms")
 	}
 }
