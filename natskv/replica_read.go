@@ -16,7 +16,7 @@ import (
 // A replicaRead is a read that either the replica or the server can answer.
 type replicaRead[T any] struct {
 	keys   []string // the keys or patterns that it involves
-	local  func(*replica.Copy) (T, error)
+	local  func(*replica.Local) (T, error)
 	remote func(jetstream.KeyValue) (T, error)
 }
 
@@ -26,7 +26,7 @@ func (read replicaRead[T]) run(ctx context.Context, r *Replica) (result T, err e
 	if r.replicator == nil {
 		return read.fromServer(ctx, r)
 	}
-	local := r.replicator.Copy()
+	local := r.replicator.Local()
 	why := ErrNotCopied // the replica cannot answer
 	failFast := local == nil && r.options.startOffline
 	if local.Has(read.keys) {
@@ -95,7 +95,7 @@ func (r *Replica) listed(ctx context.Context, keys []string) {
 		if !r.readsCopy(key) {
 			return false
 		}
-		local := r.replicator.Copy()
+		local := r.replicator.Local()
 		if local == nil {
 			return true
 		}
@@ -113,7 +113,7 @@ func (r *Replica) listed(ctx context.Context, keys []string) {
 func (r *Replica) Get(ctx context.Context, key string) (jetstream.KeyValueEntry, error) {
 	// The common case avoids the closures of replicaRead: see BenchmarkReplicaGet.
 	if f := r.replicator; f != nil {
-		if local := f.Copy(); local.IsFull() && !f.IsStale() {
+		if local := f.Local(); local.IsFull() && !f.IsStale() {
 			if e, err := local.Get(ctx, key); err == nil || !errors.Is(err, kv.ErrCorrupt) {
 				return local.Entry(e), err
 			}
@@ -136,7 +136,7 @@ func (r *Replica) readEntry(
 ) (jetstream.KeyValueEntry, error) {
 	return replicaRead[jetstream.KeyValueEntry]{
 		keys: []string{key},
-		local: func(c *replica.Copy) (jetstream.KeyValueEntry, error) {
+		local: func(c *replica.Local) (jetstream.KeyValueEntry, error) {
 			e, err := get(c.Bucket)
 			return c.Entry(e), err
 		},
@@ -152,7 +152,7 @@ func (r *Replica) readEntry(
 func (r *Replica) History(ctx context.Context, key string, opts ...jetstream.WatchOpt) ([]jetstream.KeyValueEntry, error) {
 	return replicaRead[[]jetstream.KeyValueEntry]{
 		keys: []string{key},
-		local: func(c *replica.Copy) ([]jetstream.KeyValueEntry, error) {
+		local: func(c *replica.Local) ([]jetstream.KeyValueEntry, error) {
 			entries, err := c.History(ctx, key, opts...)
 			for i, e := range entries {
 				entries[i] = c.Entry(e)
@@ -186,11 +186,11 @@ func (r *Replica) WatchAll(ctx context.Context, opts ...jetstream.WatchOpt) (jet
 // watches the server.
 func (r *Replica) WatchFiltered(ctx context.Context, keys []string, opts ...jetstream.WatchOpt) (jetstream.KeyWatcher, error) {
 	if r.replicator != nil {
-		r.replicator.AwaitFirstCopy(ctx)
+		r.replicator.AwaitFirstLocal(ctx)
 	}
 	return replicaRead[jetstream.KeyWatcher]{
 		keys: streamcfg.OrAll(keys),
-		local: func(c *replica.Copy) (jetstream.KeyWatcher, error) {
+		local: func(c *replica.Local) (jetstream.KeyWatcher, error) {
 			return r.replicator.Watch(ctx, c, keys, opts)
 		},
 		remote: func(b jetstream.KeyValue) (jetstream.KeyWatcher, error) {
@@ -207,7 +207,7 @@ func (r *Replica) WatchFiltered(ctx context.Context, keys []string, opts ...jets
 func (r *Replica) Keys(ctx context.Context, opts ...jetstream.WatchOpt) ([]string, error) {
 	return replicaRead[[]string]{
 		keys:  []string{allKeys},
-		local: func(c *replica.Copy) ([]string, error) { return c.Keys(ctx, opts...) },
+		local: func(c *replica.Local) ([]string, error) { return c.Keys(ctx, opts...) },
 		remote: func(b jetstream.KeyValue) ([]string, error) {
 			keys, err := b.Keys(ctx, opts...)
 			r.listed(ctx, keys)
@@ -235,7 +235,7 @@ func (r *Replica) listKeys(
 ) (jetstream.KeyLister, error) {
 	return replicaRead[jetstream.KeyLister]{
 		keys:  streamcfg.OrAll(filters),
-		local: func(c *replica.Copy) (jetstream.KeyLister, error) { return list(c.Bucket) },
+		local: func(c *replica.Local) (jetstream.KeyLister, error) { return list(c.Bucket) },
 		remote: func(b jetstream.KeyValue) (jetstream.KeyLister, error) {
 			lister, err := list(b)
 			if err != nil || r.replicator == nil {
@@ -285,7 +285,7 @@ func (l *gatedLister) forward(ctx context.Context, r *Replica) {
 func (r *Replica) Status(ctx context.Context) (jetstream.KeyValueStatus, error) {
 	return replicaRead[jetstream.KeyValueStatus]{
 		keys: []string{allKeys},
-		local: func(c *replica.Copy) (jetstream.KeyValueStatus, error) {
+		local: func(c *replica.Local) (jetstream.KeyValueStatus, error) {
 			status, err := c.Status(ctx)
 			return c.StatusOf(status), err
 		},

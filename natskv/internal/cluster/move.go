@@ -75,7 +75,7 @@ func (r *remote) Import(ctx context.Context, name string, export io.Reader) (str
 }
 
 // stage moves an export in by way of a local bucket, so that the engine validates the export and
-// applies its edits. That bucket is released before the database makes its own copy.
+// applies its edits. That bucket is released before the database fills its cache.
 func (r *remote) stage(ctx context.Context, name string, export io.Reader) (_ string, err error) {
 	staging, discard, err := r.openStaging()
 	if err != nil {

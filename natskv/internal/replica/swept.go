@@ -71,7 +71,7 @@ func (a *applier) dropSweptLocked() error {
 	}
 	var part kv.ReplicaPart
 	for key, revision := range markers {
-		held := seam.EngineOf(a.copy).HeldOf(key)
+		held := seam.EngineOf(a.local).HeldOf(key)
 		for i, v := range held {
 			if v.Revision != revision || !a.isExpiredMarker(v) {
 				continue
@@ -84,7 +84,7 @@ func (a *applier) dropSweptLocked() error {
 	if len(part.Lost) == 0 {
 		return nil
 	}
-	if err := a.copy.Apply(&part); err != nil {
+	if err := a.local.Apply(&part); err != nil {
 		return fmt.Errorf("write to the cache: %w", err)
 	}
 	return nil
@@ -99,7 +99,7 @@ func (a *applier) rollUpSwept(records []store.Replayed) {
 	seen := map[string]bool{}
 	for i := range records {
 		r := &records[i]
-		newest := seam.EngineOf(a.copy).HeldNewest(r.Key)
+		newest := seam.EngineOf(a.local).HeldNewest(r.Key)
 		if newest == nil || !a.isExpiredMarker(newest) || seen[r.Key] {
 			continue
 		}

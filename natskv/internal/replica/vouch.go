@@ -27,6 +27,6 @@ func (t *gapTracker) isNext(revision uint64) bool {
 // vouch passes the proofs for the pending messages up to a revision to the engine.
 func (a *applier) vouch(upTo uint64) {
 	n, _ := slices.BinarySearch(a.vouched, upTo+1)
-	seam.EngineOf(a.copy).Vouch(a.vouched[:n])
+	seam.EngineOf(a.local).Vouch(a.vouched[:n])
 	a.vouched = slices.Delete(a.vouched, 0, n)
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/revkv/kv/natskv/internal/adapter"
 )
 
-// A Copy is a complete local bucket. It serves reads.
-type Copy struct {
+// A Local is a complete local bucket. It serves reads.
+type Local struct {
 	*adapter.Bucket
 	replica *kv.Replica
 	keys    keySet
@@ -21,13 +21,13 @@ type Copy struct {
 }
 
 // IsFull reports whether there is a local bucket, and it holds all keys.
-func (c *Copy) IsFull() bool { return c != nil && c.keys.patterns == nil }
+func (c *Local) IsFull() bool { return c != nil && c.keys.patterns == nil }
 
 // Has reports whether there is a local bucket, and it holds all keys that match the patterns.
-func (c *Copy) Has(patterns []string) bool { return c != nil && c.keys.covers(patterns) }
+func (c *Local) Has(patterns []string) bool { return c != nil && c.keys.covers(patterns) }
 
 // Entry returns an entry of the local bucket under the bucket's name on the server. It accepts nil.
-func (c *Copy) Entry(e jetstream.KeyValueEntry) jetstream.KeyValueEntry {
+func (c *Local) Entry(e jetstream.KeyValueEntry) jetstream.KeyValueEntry {
 	if c.rename == "" || e == nil {
 		return e
 	}
@@ -36,7 +36,7 @@ func (c *Copy) Entry(e jetstream.KeyValueEntry) jetstream.KeyValueEntry {
 
 // StatusOf returns a status of the local bucket under the bucket's name on the server. It accepts
 // nil.
-func (c *Copy) StatusOf(s jetstream.KeyValueStatus) jetstream.KeyValueStatus {
+func (c *Local) StatusOf(s jetstream.KeyValueStatus) jetstream.KeyValueStatus {
 	if c.rename == "" || s == nil {
 		return s
 	}
