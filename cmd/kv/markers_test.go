@@ -107,3 +107,31 @@ func TestWriteReplacesExpiredHistory(t *testing.T) {
 		assert.Len(t, history, 1, write)
 	}
 }
+
+func TestWriteSweepsFullBucket(t *testing.T) {
+	t.Parallel()
+	p := newServer(t)
+	p.step("add B --transactions --history 5 --delete-marker-ttl 1ns --max-bucket-size 5000")
+	value := strings.Repeat("x", 1000)
+	p.step("put B live " + value)
+	for i := range 10 {
+		p.step(fmt.Sprintf("put B k%d %s", i, value))
+		p.step(fmt.Sprintf("del B k%d -f", i))
+	}
+	assert.Contains(t, p.step("!put B large "+strings.Repeat(value, 4)), "bucket full")
+	assert.Equal(t, value, p.kv("get", "B", "live", "--raw").out)
+}
+
+// A client that does not check keys can write a marker whose subject has a wildcard.
+func TestCompactSparesKeysThatMatchAMarker(t *testing.T) {
+	t.Parallel()
+	for _, flags := range []string{"", " --transactions"} {
+		p := newServer(t)
+		p.step("add B --history 5" + flags)
+		p.step("put B a.b live")
+		_, err := p.jetStream().PublishMsg(t.Context(), &nats.Msg{Subject: "$KV.B.a.*", Header: nats.Header{"KV-Operation": {"DEL"}}})
+		require.NoError(t, err)
+		p.step("compact B -f")
+		assert.Equal(t, "live", p.try("get", "B", "a.b", "--raw").out, flags)
+	}
+}

@@ -1,0 +1,75 @@
+package backend
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/natskv"
+)
+
+// The server keeps a key whose delete marker has expired until a database sweeps it. A bucket that
+// only commands write would fill up, so they sweep when they need room.
+
+// sweepBatch is how many keys are erased before a write is tried again.
+const sweepBatch = 256
+
+// A sweeper lets the concurrent writes to a bucket share their sweeps.
+type sweeper struct {
+	mu      sync.Mutex    // is held during a sweep
+	batches atomic.Uint64 // that have erased a key
+}
+
+// publishWithRoom publishes a message, and sweeps for as long as that makes room in a full bucket.
+func (b *Remote) publishWithRoom(ctx context.Context, msg *nats.Msg, opts []jetstream.PublishOpt) (*jetstream.PubAck, error) {
+	for {
+		batches := b.sweeper.batches.Load()
+		ack, err := b.server.js.PublishMsg(ctx, msg, opts...)
+		if !errors.Is(natskv.Cause(err), kv.ErrBucketFull) || !b.sweep(ctx, batches) {
+			return ack, err
+		}
+	}
+}
+
+// sweep erases a batch of keys, and reports whether any have gone since a count of sweeper.batches.
+func (b *Remote) sweep(ctx context.Context, since uint64) bool {
+	if !b.isDatabase || b.config.DeleteMarkerTTL == 0 {
+		return false
+	}
+	b.sweeper.mu.Lock()
+	defer b.sweeper.mu.Unlock()
+	if b.sweeper.batches.Load() != since {
+		return true
+	}
+	erased := false
+	for _, marker := range b.expiredMarkers(ctx) {
+		if b.erase(ctx, marker.Key, marker.Revision) != nil {
+			break
+		}
+		erased = true
+	}
+	if erased {
+		b.sweeper.batches.Add(1)
+	}
+	return erased
+}
+
+// expiredMarkers returns a batch of the delete markers that had expired before the call, and are
+// the newest revisions of their keys. After an error, it returns those that it has found.
+func (b *Remote) expiredMarkers(ctx context.Context) (markers []kv.Entry) {
+	began := b.Now()
+	for e, err := range b.messages(ctx, Watch{Pattern: ">", MetaOnly: true}) {
+		if err != nil || len(markers) == sweepBatch {
+			break
+		}
+		if e.Operation == kv.Delete && !e.Expires.IsZero() && !e.Expires.After(began) && isPurgeable(e.Key) {
+			markers = append(markers, e)
+		}
+	}
+	return markers
+}
