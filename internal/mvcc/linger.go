@@ -100,6 +100,22 @@ func (e *Engine) MarkersToErase(at int64, limit int, skip func(*Version) bool) (
 	return markers
 }
 
+// OverdueMarkers is MarkersToErase for a bucket without a history, where the origin should have
+// removed these markers by itself.
+func (e *Engine) OverdueMarkers(at int64, limit int, skip func(*Version) bool) (markers []*Version) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for v := range e.expiry.between(0, at) {
+		if len(markers) == limit {
+			break
+		}
+		if v.Op == store.Delete && v == v.Head() && (skip == nil || !skip(v)) {
+			markers = append(markers, v)
+		}
+	}
+	return markers
+}
+
 // ExpiredMarkers is MarkersToErase for released versions of natskv.
 func (e *Engine) ExpiredMarkers(limit int) map[string]uint64 {
 	found := map[string]uint64{}

@@ -307,3 +307,26 @@ func TestWriteOverExpiredMarkerKeepsConcurrentWrite(t *testing.T) {
 		assert.Subset(c, c.revisionsIn(b, "k"), []uint64{theirs, ours})
 	})
 }
+
+func TestSweepAfterHistoryWasReduced(t *testing.T) {
+	for name, limitMarkerTTL := range map[string]time.Duration{"plain": 0, "limit markers": time.Second} {
+		t.Run(name, func(t *testing.T) {
+			asEachUser(t, func(c *sweepTest) {
+				cfg := kv.Config{Bucket: "b", History: 5, DeleteMarkerTTL: time.Minute, LimitMarkerTTL: limitMarkerTTL}
+				p := c.process(cfg)
+				c.putAndDeleteAll(p.Bucket, "k", 300)
+				cfg.History = 1
+				require.NoError(c, errOf(p.db.UpdateBucket(c.ctx, cfg)))
+				c.put(p.Bucket, "k0", "live")
+				time.Sleep(3 * time.Minute)
+				assert.Equal(c, 1, c.messages())
+
+				purges := p.purges.Load()
+				c.putAndDeleteAll(p.Bucket, "later.", 10)
+				time.Sleep(3 * time.Minute)
+				assert.Equal(c, 1, c.messages())
+				assert.Equal(c, purges, p.purges.Load(), "the server expires these markers")
+			})
+		})
+	}
+}
