@@ -82,3 +82,12 @@ func TestClusterCacheStaysSmallOverManyStarts(t *testing.T) {
 		assert.LessOrEqual(c, len(c.filesIn(dir)), before+8)
 	})
 }
+
+func TestClusterCacheForgetsTheOldestValueOfABucketThatCanEvict(t *testing.T) {
+	onCluster(t, func(c *clusterTest) {
+		dir := c.filledCache(kv.Config{Evict: true, MaxBytes: 1 << 30}, 100, largeValue)
+		c.eraseKeys(c.existingBucket(c.open()), "k0")
+		c.runBriefly(dir)
+		assert.False(c, c.isOnDisk(dir, "value of k0"))
+	})
+}
