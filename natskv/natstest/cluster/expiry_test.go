@@ -241,7 +241,7 @@ func (p promise) checkIn(ctx context.Context, b *kv.Bucket) error {
 	return nil
 }
 
-// checkPromises stops the writers, and looks for their writes in each copy and in a new one.
+// checkPromises stops the writers, and looks for their writes in each cache and in a new one.
 func (r *expiryRun) checkPromises() {
 	await(r.t, "enough keys are rewritten", func() bool {
 		r.mu.Lock()
@@ -252,17 +252,33 @@ func (r *expiryRun) checkPromises() {
 	fresh := &site{bucket: ensureBucket(r.t, open(r.t, r.js), r.config)}
 	r.t.Logf("%d acknowledged rewrites, %d unknown outcomes", len(r.promises), r.unknown)
 	ctx := patient(r.t)
-	for _, s := range append([]*site{fresh}, r.sites...) {
+	for i, s := range append([]*site{fresh}, r.sites...) {
 		catchUp(r.t, s.bucket)
-		var lost []error
 		for _, p := range r.promises {
-			lost = append(lost, p.checkIn(ctx, s.bucket))
+			if err := p.checkIn(ctx, s.bucket); err != nil {
+				r.t.Errorf("site %d, where 0 is the new one: %v\n%s", i, err, r.describe(ctx, p))
+			}
 		}
-		require.NoError(r.t, errors.Join(lost...))
 	}
 }
 
-// catchUp waits until a copy has all acknowledged writes.
+// describe returns what the leader of the stream holds of a promised write.
+func (r *expiryRun) describe(ctx context.Context, p promise) string {
+	stream, err := r.js.Stream(ctx, "KV_"+r.bucket)
+	if err != nil {
+		return err.Error()
+	}
+	show := func(m *jetstream.RawStreamMsg, err error) string {
+		if err != nil {
+			return err.Error()
+		}
+		return fmt.Sprint(m.Sequence, " ", m.Subject, " ", m.Time, " ", m.Header)
+	}
+	return fmt.Sprintf("at its revision: %s\nnewest of its key: %s",
+		show(stream.GetMsg(ctx, p.revision)), show(stream.GetLastMsgForSubject(ctx, "$KV."+r.bucket+"."+p.key)))
+}
+
+// catchUp waits until a cache has all acknowledged writes.
 func catchUp(t *testing.T, b *kv.Bucket) {
 	t.Helper()
 	_, err := b.Transact(patient(t), func(tx *kv.Tx) error { return errorOf(tx.Get("absent")) })
