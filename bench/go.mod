@@ -10,7 +10,7 @@ require (
 	github.com/nats-io/nats-server/v2 v2.15.3
 	github.com/nats-io/nats.go v1.56.0
 	github.com/revkv/kv v0.0.0-20261229022555-c93b2a174863
-	github.com/revkv/kv/natskv v0.0.0-20261229002604-d4b7c1cf4fa5
+	github.com/revkv/kv/natskv v0.0.0-20261229022758-d7fb342acd51
 	github.com/tidwall/buntdb v1.3.0
 	go.etcd.io/bbolt v1.5.0
 )
