@@ -32,8 +32,8 @@ const (
 )
 
 // wantsKeyTable reports whether an index of a size gets a table.
-func (env *Env) wantsKeyTable(indexSize int64) bool {
-	return env.OnDemand && indexSize >= env.SegmentSize/keyTableShare
+func (e *Env) wantsKeyTable(indexSize int64) bool {
+	return e.OnDemand && indexSize >= e.SegmentSize/keyTableShare
 }
 
 // readKeyTable sets s.keys if a sealed segment has a valid table.
