@@ -70,13 +70,14 @@ func (r *diskRun) showsWrite(at int) bool {
 }
 
 // mayLoad reports whether a step is the first write to its bucket since a reopen. A load can call
-// the disk, and a read during that call would wait for the load forever.
+// the disk, and a read during that call would wait for the load forever. With LoadOnDemand, any read
+// after a reopen can load keys, which waits for the write that has called the disk.
 func (r *recording) mayLoad(at int) bool {
 	for _, earlier := range slices.Backward(r.steps[:at]) {
 		if earlier.Op.Do == "reopen" {
 			return true
 		}
-		if earlier.Op.Bucket == r.steps[at].Op.Bucket && slices.Contains(writes, earlier.Op.Do) {
+		if !loadsOnDemand && earlier.Op.Bucket == r.steps[at].Op.Bucket && slices.Contains(writes, earlier.Op.Do) {
 			return false
 		}
 	}
