@@ -14,19 +14,24 @@ type editRound struct {
 	over      chan struct{}   // closed when a turn has ended and no other has begun
 	lastBegin time.Time       // no turn begins later
 
-	// Engine.mu guards these. The Edit whose turn it is reads pending without it.
-	pending *Version // a copy of the newest version of that Edit's key
-	holders []*Edit  // their writes are accepted, so they can pass their locks
-	now     int64    // the time at which the last write was accepted
-	size    int      // of the writes of all turns
-	closed  bool     // the leader has stopped waiting
+	// Engine.mu guards these, but the Edit whose turn it is reads them without it.
+	pending   Version // a copy of the newest version of that Edit's key
+	value     []byte  // of pending; the original belongs to its writer
+	turnBegan time.Time
+
+	// Engine.mu guards these.
+	holders []*Edit // their writes are accepted, so they can pass their locks
+	now     int64   // the time at which the last write was accepted
+	size    int     // of the writes of all turns
+	closed  bool    // the leader has stopped waiting
 }
 
 // runEdits gives turns to the Edits that wait behind holders, whose writes the group has accepted.
 // Engine.mu is held, but not while an Edit runs.
 func (e *Engine) runEdits(holders []*Edit, now int64) {
 	budget := e.turnBudget()
-	r := &editRound{engine: e, over: make(chan struct{}), lastBegin: time.Now().Add(budget), holders: holders, now: now}
+	began := time.Now()
+	r := &editRound{engine: e, over: make(chan struct{}), lastBegin: began.Add(budget), turnBegan: began, holders: holders, now: now}
 	r.committed = e.queue.Join(&r.request)
 	if !r.beginTurn() {
 		return
@@ -66,7 +71,10 @@ func (r *editRound) passLock(holder *Edit) bool {
 	if !e.next.Exists(newest) || e.expiredAt(newest, r.now) {
 		return false
 	}
-	r.pending = e.copyAdded(int(newest.Revision - e.next.Added[0].Revision))
+	added := &e.next.Added[newest.Revision-e.next.Added[0].Revision]
+	r.value = append(r.value[:0], added.Value...)
+	r.pending = withoutValue(newest)
+	r.pending.Borrow(r.value)
 	return holder.lock.Pass(r)
 }
 
@@ -78,6 +86,7 @@ func (r *editRound) endTurn(ed *Edit, writes []Write) (revision uint64) {
 		return 0
 	}
 	ended := time.Now()
+	r.turnBegan = ended
 	r.now = max(r.now, ended.UnixNano())
 	r.size += sizeOf(writes)
 	if writes != nil && r.admits(writes) {
@@ -95,7 +104,7 @@ func (r *editRound) endTurn(ed *Edit, writes []Write) (revision uint64) {
 // admits reports whether the write of the current turn can be part of the group.
 func (r *editRound) admits(writes []Write) bool {
 	e := r.engine
-	if sizeOf(writes) > maxTurnSize || e.expiredAt(r.pending, r.now) {
+	if sizeOf(writes) > maxTurnSize || e.expiredAt(&r.pending, r.now) {
 		return false
 	}
 	if e.IsPartial() && e.canExpire(&writes[0]) { // that needs all keys
