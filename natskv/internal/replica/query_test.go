@@ -36,3 +36,16 @@ func TestListingTimeoutDuringDeliveries(t *testing.T) {
 		})
 	}
 }
+
+// An empty consumer proves that a revision is gone only on a member that has stored it.
+func TestLeaderHasReachedOnlyWhatItReported(t *testing.T) {
+	const reported = 7
+	s := &session{info: infoWithLeader("a")}
+	s.info.State.LastSeq = reported
+	require.True(t, s.hasReached(&consumer{onLeader: true}, reported))
+	require.False(t, s.hasReached(&consumer{onLeader: true}, reported+1))
+	require.False(t, s.hasReached(&consumer{}, reported))
+
+	s.info.Cluster = nil
+	require.True(t, s.hasReached(&consumer{onLeader: true}, reported+1), "one server has stored all that it has delivered")
+}
