@@ -2,6 +2,7 @@ package keylock
 
 import (
 	"context"
+	"math"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -104,5 +105,26 @@ func TestEachWaiterGetsItsWholeTimeout(t *testing.T) {
 		time.Sleep(time.Hour)
 		synctest.Wait()
 		require.Equal(t, []result{{3 * time.Second, nil}, {time.Minute, ErrTimeout}, {time.Minute, ErrTimeout}}, results)
+	})
+}
+
+func TestLongestTimeoutDoesNotOverflow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var table Table
+		results := make(chan error, 3)
+		for range cap(results) {
+			go func() {
+				unlock, err := table.Lock(t.Context(), "a", math.MaxInt64)
+				if err == nil {
+					time.Sleep(time.Hour)
+					unlock()
+				}
+				results <- err
+			}()
+			time.Sleep(time.Second)
+		}
+		for range cap(results) {
+			require.NoError(t, <-results)
+		}
 	})
 }

@@ -4,8 +4,9 @@ import "time"
 
 // A waiter is a call of Acquire that has found its key locked.
 type waiter struct {
-	deadline time.Duration // since Lock.began
-	woken    chan struct{} // buffered; receives when the result is set
+	arrived time.Duration // after Lock.began
+	timeout time.Duration
+	woken   chan struct{} // buffered; receives when the result is set
 
 	message any
 	err     error

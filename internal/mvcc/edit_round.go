@@ -15,9 +15,8 @@ type editRound struct {
 	lastBegin time.Time       // no turn begins later
 
 	// Engine.mu guards these, but the Edit whose turn it is reads them without it.
-	pending   Version // a copy of the newest version of that Edit's key
-	value     []byte  // of pending; the original belongs to its writer
-	turnBegan time.Time
+	pending Version // a copy of the newest version of that Edit's key
+	value   []byte  // of pending; the original belongs to its writer
 
 	// Engine.mu guards these.
 	holders []*Edit // their writes are accepted, so they can pass their locks
@@ -30,8 +29,7 @@ type editRound struct {
 // Engine.mu is held, but not while an Edit runs.
 func (e *Engine) runEdits(holders []*Edit, now int64) {
 	budget := e.turnBudget()
-	began := time.Now()
-	r := &editRound{engine: e, over: make(chan struct{}), lastBegin: began.Add(budget), turnBegan: began, holders: holders, now: now}
+	r := &editRound{engine: e, over: make(chan struct{}), lastBegin: time.Now().Add(budget), holders: holders, now: now}
 	r.committed = e.queue.Join(&r.request)
 	if !r.beginTurn() {
 		return
@@ -86,7 +84,6 @@ func (r *editRound) endTurn(ed *Edit, writes []Write) (revision uint64) {
 		return 0
 	}
 	ended := time.Now()
-	r.turnBegan = ended
 	r.now = max(r.now, ended.UnixNano())
 	r.size += sizeOf(writes)
 	if writes != nil && r.admits(writes) {
