@@ -10,7 +10,8 @@ import (
 // LoadOnDemand makes [Open] and [OpenReadOnly] load only the keys that a program uses. It is for
 // short runs on large buckets: a tool that reads or writes one key among a million takes
 // milliseconds instead of a second. All calls have the same results as without the option, except
-// that a [Live] reader can reject more positions with [ErrPositionLost] after a key was removed.
+// that a [Live] reader can reject more positions with [ErrPositionLost] after a key was removed
+// without leaving a marker.
 //
 // [DB.Bucket] then returns at once. Reads and writes of single keys load those keys, and listings and
 // watches the keys with their prefix. Every other call first loads the whole bucket, for example

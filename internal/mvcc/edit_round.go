@@ -16,7 +16,7 @@ type editRound struct {
 
 	// Engine.mu guards these, but the Edit whose turn it is reads them without it.
 	pending Version // a copy of the newest version of that Edit's key
-	value   []byte  // of pending; the original belongs to its writer
+	value   []byte  // a copy of the value of pending, which the next turn overwrites
 
 	// Engine.mu guards these.
 	holders []*Edit // their writes are accepted, so they can pass their locks

@@ -21,7 +21,7 @@ type follower struct {
 	position string
 }
 
-// catchUp applies the changes after the position, or all if that is lost. It reports which it was.
+// catchUp applies the changes after f.position. If that is lost, it reads all values again and returns true.
 func (f *follower) catchUp(t *testing.T, b *kv.Bucket) (resynced bool) {
 	w, err := b.Watch(t.Context(), f.prefix+">", kv.Resume(f.position))
 	if errors.Is(err, kv.ErrPositionLost) {
@@ -93,8 +93,8 @@ func TestResumeOnDemand(t *testing.T) {
 		for i := range followers {
 			followers[i] = follower{prefix: fmt.Sprintf("p%d.", i), values: map[string]string{}}
 		}
-		outcomes := map[bool]int{} // of catchUp
-		removed := false           // since the writer was opened; each reader then assumes what it cannot see
+		outcomes := map[bool]int{} // counts the results of catchUp
+		removed := false           // since the writer was opened; readers can then differ in the positions that they reject
 		for step := range steps {
 			key := onDemandKey(prefixes*rng.IntN(5) + rng.IntN(len(followers)))
 			switch rng.IntN(20) {
