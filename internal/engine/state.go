@@ -1,0 +1,57 @@
+package engine
+
+import (
+	"iter"
+
+	"github.com/revkv/kv/internal/engine/gap"
+)
+
+// stateAt returns the version that a key had at a revision, or nil, given its versions from the
+// newest to the oldest. Every read of the past uses this rule:
+//
+//   - A value that has expired counts as never written.
+//   - A marker deletes its key, even if it has expired.
+//
+// The result is not ok if one of the deletions makes it unknown.
+func (v *View) stateAt(versions iter.Seq[*Version], revision uint64, deletions gap.List) (state *Version, ok bool) {
+	var newest *Version
+	deleted := false
+	for x := range versions {
+		if newest == nil {
+			newest = x
+		}
+		if x.Revision > revision {
+			continue
+		}
+		if !isValue(x) {
+			return x, true
+		}
+		deleted = deleted || x != newest && v.engine.mayBeDeleted(x, revision, deletions)
+		if v.expired(x) {
+			revision = x.Revision - 1
+			continue
+		}
+		if deleted {
+			return nil, false
+		}
+		return x, true
+	}
+	return nil, true
+}
+
+// upTo is stateAt for a key of the view, given its newest version there.
+func (v *View) upTo(newest *Version, revision uint64, deletions gap.List) (state *Version, ok bool) {
+	return v.stateAt(v.versionsFrom(newest), revision, deletions)
+}
+
+// versionsFrom yields a version of the view, which can be nil, and then the older ones of its key.
+// They include expired versions.
+func (v *View) versionsFrom(newest *Version) iter.Seq[*Version] {
+	return func(yield func(*Version) bool) {
+		for x := newest; x != nil; x = v.snapshot.At(x.Older(), x.Revision) {
+			if !yield(x) {
+				return
+			}
+		}
+	}
+}
