@@ -57,15 +57,15 @@ type fileHeader struct {
 	Size int64
 }
 
-// writeFile adds a regular file to an archive. A name of more than 100 bytes is split at its slash.
-func writeFile(w io.Writer, name string, contents io.Reader, size int64) error {
+// Header returns the header of a regular file. A name of more than 100 bytes is split at its slash.
+func Header(name string, size int64) ([]byte, error) {
 	var b block
 	prefix := ""
 	if len(name) > len(b.name()) {
 		prefix, name, _ = strings.Cut(name, "/")
 	}
 	if len(name) > len(b.name()) || len(prefix) > len(b.prefix()) || size > maxFileSize {
-		return fmt.Errorf("filestore: file %q with %d bytes does not fit in a tar header", name, size)
+		return nil, fmt.Errorf("filestore: file %q with %d bytes does not fit in a tar header", name, size)
 	}
 	copy(b.name(), name)
 	copy(b.prefix(), prefix)
@@ -77,9 +77,17 @@ func writeFile(w io.Writer, name string, contents io.Reader, size int64) error {
 		putOctal(field, 0)
 	}
 	copy(b.checksum(), fmt.Sprintf("%06o\x00 ", b.sum()))
+	return b[:], nil
+}
 
+// writeFile adds a regular file to an archive.
+func writeFile(w io.Writer, name string, contents io.Reader, size int64) error {
+	header, err := Header(name, size)
+	if err != nil {
+		return err
+	}
 	zeros := make([]byte, padding(size))
-	member := io.MultiReader(bytes.NewReader(b[:]), io.LimitReader(contents, size), bytes.NewReader(zeros))
+	member := io.MultiReader(bytes.NewReader(header), io.LimitReader(contents, size), bytes.NewReader(zeros))
 	n, err := io.Copy(w, member) // io.CopyN would drop an error of the last write
 	if err == nil && n < blockSize+size+padding(size) {
 		return io.ErrUnexpectedEOF
