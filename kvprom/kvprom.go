@@ -3,8 +3,8 @@
 //
 //	prometheus.MustRegister(kvprom.NewCollector(db))
 //
-// The manual lists the metrics, and has alerting rules for them:
-// https://github.com/revkv/kv/blob/main/docs/monitoring.md
+// A bucket has 6 series, and 13 once it is loaded. examples/visits/alerts.yml has alerting rules,
+// and the manual lists the series: https://github.com/revkv/kv/blob/main/docs/service.md#monitor-it
 package kvprom
 
 import (

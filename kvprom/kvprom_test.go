@@ -91,7 +91,7 @@ func TestLint(t *testing.T) {
 }
 
 func TestManualNamesExactlyTheMetrics(t *testing.T) {
-	manual, err := os.ReadFile("../docs/monitoring.md")
+	manual, err := os.ReadFile("../docs/service.md")
 	require.NoError(t, err)
 	documented := map[string]bool{}
 	for _, name := range regexp.MustCompile(`revkv_\w+`).FindAllString(string(manual), -1) {

@@ -39,7 +39,8 @@ expires. If kv is killed, so is the command. ` + envFencingToken + ` gives the c
 a number that is greater than those of all earlier holders.
 
 Signals are forwarded to the command. After SIGINT, SIGTERM, SIGHUP or SIGQUIT,
-processes that outlast --grace are killed. The exit status is the command's.`
+processes that outlast --grace are killed. The exit status is the command's.
+"kv help locking" has the details.`
 	c.Example = "  kv lock Bucket1 nightly -- ./backup.sh\n" +
 		"  kv lock Bucket1 nightly --try --ttl 10s -- ./backup.sh\n" +
 		"  kv lock Bucket1 nightly --acquire-timeout 5m -- ./backup.sh --full"

@@ -116,6 +116,6 @@ func TestHelpFits(t *testing.T) {
 		for line := range strings.Lines(done(t, t.TempDir(), "", "help", cmd.Name())) {
 			require.LessOrEqual(t, len([]rune(strings.TrimRight(line, "\n"))), helpWidth, line)
 		}
-		require.NotEmpty(t, cmd.GroupID)
+		require.Equal(t, cmd.IsAdditionalHelpTopicCommand(), cmd.GroupID == "", cmd.Name())
 	}
 }

@@ -18,9 +18,6 @@ import (
 
 var update = flag.Bool("update", false, "update the output of the console sessions in the documents")
 
-// referencePage is the page of the manual that describes all commands.
-const referencePage = "../../docs/cli.md"
-
 // sessions matches the console sessions in a page.
 var sessions = regexp.MustCompile("(?s)(```console\n)(.*?)(```)")
 

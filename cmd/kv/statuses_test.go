@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -116,16 +115,16 @@ func TestReadingChangesNothing(t *testing.T) {
 	}
 }
 
-// Every command has an example, a script that tests it and a row in the reference.
+// Every command has an example, and a script that tests it.
 func TestCommands(t *testing.T) {
 	root := newRoot(&app{ui: &ui.Screen{Out: bufio.NewWriter(&bytes.Buffer{})}})
-	reference, err := os.ReadFile(referencePage)
-	require.NoError(t, err)
 	require.NotEmpty(t, root.Commands())
 	for _, cmd := range root.Commands() {
+		if cmd.IsAdditionalHelpTopicCommand() {
+			continue
+		}
 		name := cmd.Name()
 		require.FileExists(t, filepath.Join("testdata", "script", name+".txtar"))
-		require.Contains(t, string(reference), "\n| `"+name+"` |")
 		require.Contains(t, cmd.Example, "kv "+name)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestConsumerDifferences shows differences from a server on both sides. docs/consumers.md lists
+// TestConsumerDifferences shows differences from a server on both sides. natskv/doc.go lists
 // those that a client can act on. In addition:
 //
 //   - A revision that Erase or a smaller History removes frees its slot at once on a server. Here

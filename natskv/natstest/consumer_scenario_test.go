@@ -12,7 +12,7 @@ import (
 )
 
 // A scenario is a bucket, one consumer, and what clients do with them. The generator avoids the
-// differences that docs/consumers.md lists, and says so where it does.
+// differences that natskv/doc.go lists, and says so where it does.
 type scenario struct {
 	bucketConfig  jetstream.KeyValueConfig
 	config        jetstream.ConsumerConfig

@@ -13,7 +13,7 @@ import (
 	"github.com/revkv/kv/natskv"
 )
 
-// reserveSeat is the example of docs/cluster.md.
+// reserveSeat is an example of a transaction on a cluster.
 func reserveSeat(ctx context.Context, js jetstream.JetStream) error {
 	db, err := natskv.OpenCluster(ctx, js) // in place of kv.Open(dir)
 	if err != nil {

@@ -392,11 +392,11 @@ func TestReplicaWithOtherPackages(t *testing.T) {
 	require.Empty(t, holder)
 }
 
-// TestReplicaPermissions has a client with the permissions that docs/replica.md lists.
+// TestReplicaPermissions has a client with the permissions that docs/natskv.md lists.
 func TestReplicaPermissions(t *testing.T) { synctest.Test(t, testReplicaPermissions) }
 
 func testReplicaPermissions(t *testing.T) {
-	page, err := os.ReadFile("../../docs/replica.md")
+	page, err := os.ReadFile("../../docs/natskv.md")
 	require.NoError(t, err)
 	_, text, _ := strings.Cut(string(page), "permissions: {")
 	text, _, _ = strings.Cut(text, "}")

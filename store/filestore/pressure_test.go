@@ -200,7 +200,7 @@ func TestReserveOnSmallDisk(t *testing.T) {
 
 // Tiny values can be deleted on a full disk, although a marker takes as much space as it frees.
 // Each append waits for compaction: otherwise the number of segments varies, and their overhead can
-// exhaust the reserve (docs/durability.md).
+// exhaust the reserve (docs/service.md).
 func TestDeletionOfTinyValues(t *testing.T) {
 	t.Parallel()
 	testsize.SkipUnlessFull(t)

@@ -10,7 +10,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -21,17 +20,15 @@ import (
 
 var withPrometheus = flag.Bool("prometheus", false, "run the tests that need prometheus and promtool in PATH")
 
-// rulesOfManual returns a new directory whose file alerts.yml has the rules of the manual.
-func rulesOfManual(t *testing.T) (dir string) {
+// copyRules returns a new directory with a copy of alerts.yml.
+func copyRules(t *testing.T) (dir string) {
 	if !*withPrometheus {
 		t.Skip("needs -prometheus")
 	}
-	manual, err := os.ReadFile("../../../docs/monitoring.md")
+	rules, err := os.ReadFile("alerts.yml")
 	require.NoError(t, err)
-	block := regexp.MustCompile("(?ms)^```yaml\n(groups:.*?)^```$").FindSubmatch(manual)
-	require.NotNil(t, block, "the manual has no rules")
 	dir = t.TempDir()
-	require.NoError(t, os.WriteFile(filepath.Join(dir, "alerts.yml"), block[1], 0o600))
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "alerts.yml"), rules, 0o600))
 	return dir
 }
 
@@ -45,14 +42,14 @@ func promtool(t *testing.T, dir, input string, args ...string) string {
 }
 
 func TestAlertsFireOnlyOnTheirConditions(t *testing.T) {
-	dir := rulesOfManual(t)
+	dir := copyRules(t)
 	require.Contains(t, promtool(t, dir, "", "check", "rules", "alerts.yml"), "5 rules found")
 	require.NoError(t, os.CopyFS(dir, os.DirFS("testdata")))
 	promtool(t, dir, "", "test", "rules", "alerts_test.yml")
 }
 
 func TestPrometheusScrapesTheService(t *testing.T) {
-	dir := rulesOfManual(t)
+	dir := copyRules(t)
 	_, service := startService(t)
 	_, metrics := call(t, "GET", service+"/metrics")
 	promtool(t, dir, metrics, "check", "metrics")

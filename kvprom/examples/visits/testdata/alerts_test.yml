@@ -1,4 +1,4 @@
-# A test of the alerting rules in docs/monitoring.md. Each instance has one condition, or none.
+# A test of the alerting rules in ../alerts.yml. Each instance has one condition, or none.
 rule_files: [alerts.yml]
 tests:
   - interval: 1m
