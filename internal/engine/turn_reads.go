@@ -1,0 +1,115 @@
+package engine
+
+import (
+	"context"
+	"slices"
+	"sync/atomic"
+
+	"github.com/revkv/kv/internal/index"
+)
+
+// In a turn, the function of an Edit can receive a write that is not published yet. If it then reads
+// the bucket, it must not find an older state, or it would compute its result from that. A read does
+// not know its goroutine, so every read waits while such a function runs:
+//
+//	a read by the function   until the leader has given up on the turn, and has committed the group
+//	any other read           until the function returns, or the group is committed
+//
+// A read of a key that the group does not write has the same result either way, and does not wait.
+
+// turnReads holds up the reads during the turns of one group.
+type turnReads struct {
+	received atomic.Uint64 // the revision of the state that a running function has received, or 0
+	released chan struct{} // nil unless a read waits; guarded by Engine.mu
+}
+
+// beginTurns is called before the turns of a group, and endTurns after its commit. Engine.mu is held.
+func (e *Engine) beginTurns() { e.turnReads.Store(new(turnReads)) }
+func (e *Engine) endTurns()   { e.turnReads.Swap(nil).release() }
+
+// run calls a function that has received the state at a revision.
+func (r *turnReads) run(revision uint64, function func()) {
+	outer := r.received.Swap(revision) // a transaction can nest its edits
+	defer r.received.Store(outer)
+	function()
+}
+
+// release lets the waiting reads continue, after a turn or the group. Engine.mu is held.
+func (r *turnReads) release() {
+	if r.released != nil {
+		close(r.released)
+		r.released = nil
+	}
+}
+
+// HasTurns reports whether a read must call AwaitTurn. It is inlined into Get (BenchmarkSmall).
+func (e *Engine) HasTurns() bool { return e.turnReads.Load() != nil }
+
+// AwaitTurn waits until a read of some keys is not older than the state that a running function of
+// an Edit has received, or until ctx is done. A nil function selects all keys.
+func (e *Engine) AwaitTurn(ctx context.Context, selects func(key string) bool) error {
+	if !e.isTurnAhead() {
+		return nil
+	}
+	if err := e.mu.LockContext(ctx); err != nil {
+		return err
+	}
+	if !e.isTurnAheadIn(selects) {
+		e.mu.Unlock()
+		return nil
+	}
+	r := e.turnReads.Load()
+	if r.released == nil {
+		r.released = make(chan struct{})
+	}
+	released := r.released
+	e.mu.Unlock()
+	select {
+	case <-released:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// MustAwaitTurn reports whether AwaitTurn would wait.
+func (e *Engine) MustAwaitTurn(selects func(key string) bool) bool {
+	if !e.isTurnAhead() {
+		return false
+	}
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.isTurnAheadIn(selects)
+}
+
+// isTurnAhead reports whether a running function has received a state that is not published.
+func (e *Engine) isTurnAhead() bool {
+	r := e.turnReads.Load()
+	return r != nil && r.received.Load() > e.index.Published()
+}
+
+// isTurnAheadIn is isTurnAhead for some keys. Engine.mu is held.
+func (e *Engine) isTurnAheadIn(selects func(key string) bool) bool {
+	if !e.isTurnAhead() {
+		return false
+	}
+	return selects == nil || slices.ContainsFunc(e.next.Added, func(a index.Addition) bool { return selects(a.Key) })
+}
+
+// Run calls the function of the attempt.
+func (ed *Edit) Run(function func()) {
+	if ed.round == nil {
+		function()
+		return
+	}
+	ed.round.reads.run(ed.round.pending.Revision, function)
+}
+
+// RunEdit calls the function of an edit within the transaction.
+func (tx *Tx) RunEdit(function func()) {
+	if tx.turn == nil {
+		function()
+		return
+	}
+	tx.turn.reads.run(tx.revision, function)
+}
