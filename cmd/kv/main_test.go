@@ -116,6 +116,6 @@ func TestHelpFits(t *testing.T) {
 		for line := range strings.Lines(done(t, t.TempDir(), "", "help", cmd.Name())) {
 			require.LessOrEqual(t, len([]rune(strings.TrimRight(line, "\n"))), helpWidth, line)
 		}
-		require.Equal(t, cmd.IsAdditionalHelpTopicCommand(), cmd.GroupID == "", cmd.Name())
+		require.NotEmpty(t, cmd.GroupID)
 	}
 }

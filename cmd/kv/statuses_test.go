@@ -120,9 +120,6 @@ func TestCommands(t *testing.T) {
 	root := newRoot(&app{ui: &ui.Screen{Out: bufio.NewWriter(&bytes.Buffer{})}})
 	require.NotEmpty(t, root.Commands())
 	for _, cmd := range root.Commands() {
-		if cmd.IsAdditionalHelpTopicCommand() {
-			continue
-		}
 		name := cmd.Name()
 		require.FileExists(t, filepath.Join("testdata", "script", name+".txtar"))
 		require.Contains(t, cmd.Example, "kv "+name)

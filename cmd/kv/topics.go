@@ -20,17 +20,23 @@ var (
 	serversHelp string
 )
 
-// addHelpTopics adds the reference texts that are too long for the help of one command, or concern
-// several. The first line of a text is its title. Cobra lists a command that cannot run as a topic.
+// helpTopics are the reference texts that are too long for the help of one command, or concern
+// several. The first line of a text is its title.
+var helpTopics = map[string]string{
+	"edits":   editsHelp,
+	"formats": formatsHelp,
+	"limits":  limitsHelp,
+	"locking": lockingHelp,
+	"servers": serversHelp,
+}
+
+// addHelpTopics adds the topics below "kv help". Below the root, a mistyped command such as
+// "kv locking" would show a topic and succeed.
 func addHelpTopics(root *cobra.Command) {
-	for name, text := range map[string]string{
-		"edits":   editsHelp,
-		"formats": formatsHelp,
-		"limits":  limitsHelp,
-		"locking": lockingHelp,
-		"servers": serversHelp,
-	} {
+	root.InitDefaultHelpCmd()
+	help, _, _ := root.Find([]string{"help"})
+	for name, text := range helpTopics {
 		title, _, _ := strings.Cut(text, "\n")
-		root.AddCommand(&cobra.Command{Use: name, Short: title, Long: text})
+		help.AddCommand(&cobra.Command{Use: name, Short: title, Long: text})
 	}
 }
