@@ -3,6 +3,7 @@ package tests_test
 import (
 	"fmt"
 	"iter"
+	"math/rand/v2"
 	"testing"
 	"time"
 
@@ -66,4 +67,40 @@ func TestLoadRestoresAKeptKeyAsItWas(t *testing.T) {
 		after.Revision, after.Created = before.Revision, before.Created
 		require.Equal(t, before, after)
 	})
+}
+
+// The histories of repeated keys keep evicting values that the load has to write again.
+func TestLoadOfRepeatedKeysNeedsSpaceByMaxBytes(t *testing.T) {
+	const keys, size, maxBytes, input = 200, 1000, 256 << 10, 20 << 20
+	for name, option := range map[string]kv.LoadOption{"all": nil, "changes": kv.OnlyChanges()} {
+		t.Run(name, func(t *testing.T) {
+			dir, err := kv.Open(t.TempDir(), kv.SyncNever(), kv.SegmentSize(maxBytes))
+			require.NoError(t, err)
+			defer dir.Close()
+			for _, db := range []*kv.DB{kv.New(), dir} {
+				b := apitest.NewBucket(t, db, kv.Config{History: 3, MaxBytes: maxBytes, Evict: true})
+				random, last := rand.New(rand.NewPCG(1, 1)), map[string]int{}
+				valueOf := func(i int) []byte { return fmt.Appendf(nil, "%*d", size, i) }
+				before := heap()
+				pairs := func(yield func(string, []byte) bool) {
+					for i := range input / size {
+						key := fmt.Sprint("key.", random.IntN(keys))
+						last[key] = i
+						require.True(t, yield(key, valueOf(i)))
+					}
+					require.Less(t, heap()-before, int64(input/5))
+					require.NoError(t, b.Compact(t.Context()))
+					status, err := b.Status(t.Context())
+					require.NoError(t, err)
+					require.Less(t, status.DiskSize, int64(input/5))
+				}
+				require.NoError(t, errOf(b.Load(t.Context(), pairs, option)))
+				for key, i := range last {
+					e, err := b.Get(t.Context(), key)
+					require.NoError(t, err)
+					require.Equal(t, valueOf(i), e.Value)
+				}
+			}
+		})
+	}
 }
