@@ -1,0 +1,82 @@
+package index
+
+import (
+	"maps"
+	"sync"
+)
+
+// Notes holds a number for a few versions, by revision. A field of [Version] would cost memory for
+// all of them. A note lasts at least as long as its version is linked. The zero Notes is empty, and
+// safe for concurrent use.
+type Notes struct {
+	mu      sync.Mutex
+	numbers map[uint64]uint64
+	changes int // notes and removed versions since the last Prune
+}
+
+// Get returns the number of a revision, and whether it has one.
+func (n *Notes) Get(revision uint64) (number uint64, ok bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	number, ok = n.numbers[revision]
+	return number, ok
+}
+
+// Lower gives a revision a number, unless it has that or a smaller one. It reports whether it has.
+func (n *Notes) Lower(revision, number uint64) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if old, ok := n.numbers[revision]; ok && old <= number {
+		return false
+	}
+	if n.numbers == nil {
+		n.numbers = map[uint64]uint64{}
+	}
+	n.numbers[revision] = number
+	n.changes++
+	return true
+}
+
+// All returns a copy of the notes.
+func (n *Notes) All() map[uint64]uint64 {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return maps.Clone(n.numbers)
+}
+
+// Clear removes all notes.
+func (n *Notes) Clear() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.numbers = nil
+}
+
+// Prune removes the notes of published revisions that an index has unlinked. The index has all keys
+// of its log, and the lock is held.
+func (n *Notes) Prune(x *Index) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.prune(x)
+}
+
+// PruneIfDue counts versions that the index has dropped, and calls Prune if it takes constant time
+// for each of these and for each new note.
+func (n *Notes) PruneIfDue(x *Index, dropped int) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.changes += dropped
+	if len(n.numbers) > 0 && 2*n.changes > len(n.numbers) {
+		n.prune(x)
+	}
+}
+
+func (n *Notes) prune(x *Index) {
+	before := len(n.numbers)
+	maps.DeleteFunc(n.numbers, func(revision, _ uint64) bool {
+		return revision <= x.Published() && x.At(revision) == nil
+	})
+	if len(n.numbers) < before { // a map never shrinks
+		n.numbers = maps.Collect(maps.All(n.numbers))
+	}
+	n.changes = 0
+}
