@@ -1,10 +1,6 @@
 package engine
 
-import (
-	"iter"
-
-	"github.com/revkv/kv/internal/engine/gap"
-)
+import "iter"
 
 // stateAt returns the version that a key had at a revision, or nil, given its versions from the
 // newest to the oldest. Every read of the past uses this rule:
@@ -13,7 +9,7 @@ import (
 //   - A marker deletes its key, even if it has expired.
 //
 // The result is not ok if one of the deletions makes it unknown.
-func (v *View) stateAt(versions iter.Seq[*Version], revision uint64, deletions gap.List) (state *Version, ok bool) {
+func (v *View) stateAt(versions iter.Seq[*Version], revision uint64, deletions *deletions) (state *Version, ok bool) {
 	var newest *Version
 	deleted := false
 	for x := range versions {
@@ -26,7 +22,7 @@ func (v *View) stateAt(versions iter.Seq[*Version], revision uint64, deletions g
 		if !isValue(x) {
 			return x, true
 		}
-		deleted = deleted || x != newest && v.engine.mayBeDeleted(x, revision, deletions)
+		deleted = deleted || x != newest && deletions.mayEnd(x, revision)
 		if v.expired(x) {
 			revision = x.Revision - 1
 			continue
@@ -40,7 +36,7 @@ func (v *View) stateAt(versions iter.Seq[*Version], revision uint64, deletions g
 }
 
 // upTo is stateAt for a key of the view, given its newest version there.
-func (v *View) upTo(newest *Version, revision uint64, deletions gap.List) (state *Version, ok bool) {
+func (v *View) upTo(newest *Version, revision uint64, deletions *deletions) (state *Version, ok bool) {
 	return v.stateAt(v.versionsFrom(newest), revision, deletions)
 }
 

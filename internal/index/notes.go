@@ -3,19 +3,28 @@ package index
 import (
 	"maps"
 	"sync"
+	"sync/atomic"
 )
 
 // Notes holds a number for a few versions, by revision. A field of [Version] would cost memory for
 // all of them. A note lasts at least as long as its version is linked. The zero Notes is empty, and
 // safe for concurrent use.
 type Notes struct {
+	used atomic.Bool // false if there is no note
+
 	mu      sync.Mutex
 	numbers map[uint64]uint64
 	changes int // notes and removed versions since the last Prune
 }
 
+// IsEmpty reports whether there is no note.
+func (n *Notes) IsEmpty() bool { return !n.used.Load() }
+
 // Get returns the number of a revision, and whether it has one.
 func (n *Notes) Get(revision uint64) (number uint64, ok bool) {
+	if !n.used.Load() {
+		return 0, false
+	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	number, ok = n.numbers[revision]
@@ -32,6 +41,7 @@ func (n *Notes) Lower(revision, number uint64) bool {
 	if n.numbers == nil {
 		n.numbers = map[uint64]uint64{}
 	}
+	n.used.Store(true)
 	n.numbers[revision] = number
 	n.changes++
 	return true
@@ -49,10 +59,11 @@ func (n *Notes) Clear() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.numbers = nil
+	n.used.Store(false)
 }
 
 // Prune removes the notes of published revisions that an index has unlinked. The index has all keys
-// of its log, and the lock is held.
+// of its log, and no change is applied concurrently.
 func (n *Notes) Prune(x *Index) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -62,10 +73,13 @@ func (n *Notes) Prune(x *Index) {
 // PruneIfDue counts versions that the index has dropped, and calls Prune if it takes constant time
 // for each of these and for each new note.
 func (n *Notes) PruneIfDue(x *Index, dropped int) {
+	if !n.used.Load() {
+		return
+	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.changes += dropped
-	if len(n.numbers) > 0 && 2*n.changes > len(n.numbers) {
+	if 2*n.changes > len(n.numbers) {
 		n.prune(x)
 	}
 }
@@ -79,4 +93,5 @@ func (n *Notes) prune(x *Index) {
 		n.numbers = maps.Collect(maps.All(n.numbers))
 	}
 	n.changes = 0
+	n.used.Store(len(n.numbers) > 0)
 }

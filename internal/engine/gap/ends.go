@@ -1,0 +1,111 @@
+package gap
+
+import (
+	"cmp"
+	"encoding/binary"
+	"iter"
+	"slices"
+	"time"
+)
+
+// Ends lists the revisions of values, each with that of the delete marker that has ended it. The
+// marker has expired, or will. Each pair is a varint for the difference to the previous marker, and
+// one for the distance of the value from its marker.
+type Ends []byte
+
+const (
+	// maxEnds keeps the saved Gaps at about a megabyte. A loss of all keys covers the later markers.
+	maxEnds = 1 << 18
+	// endsPause is the least time between two saves of Ends after the first maxLossSaves. An open loss
+	// covers the markers that are written and expire in between.
+	endsPause = int64(30 * time.Second)
+)
+
+// All yields each value with its marker.
+func (ends Ends) All() iter.Seq2[uint64, uint64] {
+	return func(yield func(value, marker uint64) bool) {
+		var marker uint64
+		for rest := ends; ; {
+			step, n := binary.Uvarint(rest)
+			if n <= 0 {
+				return
+			}
+			distance, m := binary.Uvarint(rest[n:])
+			marker += step
+			if m <= 0 || !yield(marker-distance, marker) {
+				return
+			}
+			rest = rest[n+m:]
+		}
+	}
+}
+
+// An EndList is the argument of [Tracker.SetEnds].
+type EndList struct {
+	ends    Ends
+	omitted uint64 // the first marker that did not fit, or 0
+}
+
+// ListEnds encodes the markers of values.
+func ListEnds(markers map[uint64]uint64) (list EndList) {
+	type end struct{ value, marker uint64 }
+	sorted := make([]end, 0, len(markers))
+	for value, marker := range markers {
+		sorted = append(sorted, end{value, marker})
+	}
+	slices.SortFunc(sorted, func(a, b end) int {
+		return cmp.Or(cmp.Compare(a.marker, b.marker), cmp.Compare(a.value, b.value))
+	})
+	if len(sorted) > maxEnds {
+		list.omitted = sorted[maxEnds].marker
+		sorted = sorted[:maxEnds]
+	}
+	var previous uint64
+	for _, e := range sorted {
+		list.ends = binary.AppendUvarint(list.ends, e.marker-previous)
+		list.ends = binary.AppendUvarint(list.ends, e.marker-e.value)
+		previous = e.marker
+	}
+	return list
+}
+
+// NoteEnd records that a marker of a key expires which the saved Ends lack. It reports whether they
+// are to be saved before the next append. If not, an open loss is.
+func (t *Tracker) NoteEnd(key string, now int64) (isDue bool) {
+	if t.lossSaves < maxLossSaves || now-t.endsSetAt >= endsPause {
+		return true
+	}
+	t.cover(Loss{Keys: keysOf(key), Until: never, Deleted: true}, now)
+	return false
+}
+
+// HasEnds reports whether SetEnds would change nothing.
+func (t *Tracker) HasEnds(list EndList) bool {
+	return slices.Equal(t.losses.Ends, list.ends) && list.omitted == 0 && !slices.ContainsFunc(t.open, isDeletion)
+}
+
+// SetEnds makes a complete list part of the next save, in place of the open losses of markers.
+func (t *Tracker) SetEnds(list EndList, now int64) {
+	t.losses.Ends = list.ends
+	t.omittedEnds = list.omitted
+	t.endsSetAt = now
+	t.open = slices.DeleteFunc(t.open, isDeletion)
+	t.unsaved = true
+}
+
+// lossesOfEnds returns the open losses that are saved with the Ends.
+func (t *Tracker) lossesOfEnds() (list List) {
+	if len(t.losses.Ends) > 0 {
+		l := AnyDeletion(0)
+		l.Listed = true
+		list = append(list, l)
+	}
+	if t.omittedEnds > 0 {
+		l := AnyDeletion(0)
+		l.From = t.omittedEnds
+		list = append(list, l)
+	}
+	return list
+}
+
+func isDeletion(l Loss) bool { return l.Deleted }
