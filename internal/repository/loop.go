@@ -38,7 +38,12 @@ func (w *Writer) Save(ctx context.Context) (Saved, error) {
 	if err != nil && !errors.Is(err, ErrPartial) {
 		return Saved{}, w.describe(ctx, err)
 	}
-	return <-result, w.describe(ctx, err)
+	saved := <-result
+	notice := w.notice.Swap(nil)
+	if notice != nil {
+		saved.Warning = errors.Join(*notice, saved.Warning)
+	}
+	return saved, w.describe(ctx, err)
 }
 
 // describe adds the operation to an error, and replaces the cancellation by watch with its cause.

@@ -19,38 +19,57 @@ func (w *Writer) prune(ctx context.Context) (pruned bool, err error) {
 		return false, err
 	}
 	chains = slices.DeleteFunc(chains, func(c chain) bool { return c.number < w.heldBelow })
-	obsolete, err := w.countObsolete(chains)
-	if err != nil {
-		return false, err
-	}
+	obsolete, err := w.countObsolete(ctx, chains)
 	for _, c := range chains[:obsolete] {
 		removed, removeErr := w.remove(ctx, c)
 		pruned = pruned || removed
 		err = errors.Join(err, removeErr)
+		delete(w.checked, c.id)
 	}
 	return pruned, err
 }
 
-// countObsolete returns how many of the first chains are not needed.
-func (w *Writer) countObsolete(chains []chain) (int, error) {
-	obsolete := 0
+// countObsolete returns how many of the first chains are not needed. The count is also valid with
+// an error.
+func (w *Writer) countObsolete(ctx context.Context, chains []chain) (obsolete int, damage error) {
 	for i := 1; i < len(chains) && chains[i].number <= w.state.chain.number; i++ {
 		first, err := chains[i].readFullCopy()
 		if errors.Is(err, store.ErrCorrupt) {
 			continue
 		}
 		if err != nil {
-			return 0, err
+			return obsolete, err
 		}
 		if w.age()-first.age < w.Keep {
 			break
 		}
-		obsolete = i
+		err = w.checkFullCopy(ctx, chains[i], first)
+		if err == nil {
+			obsolete = i
+		}
+		damage = errors.Join(damage, err)
 	}
-	if obsolete == 0 {
-		return 0, nil
+	return obsolete, damage
+}
+
+// checkFullCopy makes sure that a full copy is intact and durable, before the last older one goes.
+func (w *Writer) checkFullCopy(ctx context.Context, c chain, first *pointFile) error {
+	if err, found := w.checked[c.id]; found {
+		return err
 	}
-	return obsolete, vfs.SyncDir(w.fsys, chains[obsolete].dir) // its writer may have been killed
+	err := c.checkPieces(ctx, first, w.step)
+	if errors.Is(err, store.ErrCorrupt) {
+		w.checked[c.id] = err
+		w.intact = w.intact && c.id != w.state.chain.id
+	}
+	if err != nil {
+		return err
+	}
+	if err := vfs.SyncDir(w.fsys, c.dir); err != nil { // its writer may have been killed
+		return err
+	}
+	w.checked[c.id] = nil
+	return nil
 }
 
 func (c chain) readFullCopy() (*pointFile, error) {
