@@ -96,6 +96,7 @@ var kvTable = deadlines.Table{
 	}),
 	"Bucket.Attach":       onBucket(func(ctx ctx, b *kv.Bucket) error { return b.Attach(ctx, deadlines.AttachmentName, []byte("1")) }),
 	"Bucket.Attachment":   onBucket(func(ctx ctx, b *kv.Bucket) error { return errOf(b.Attachment(ctx, deadlines.AttachmentName)) }),
+	"Bucket.ChangesFrom":  onBucket(func(ctx ctx, b *kv.Bucket) error { return errOf(b.ChangesFrom(ctx, key, b)) }),
 	"Bucket.ChangesSince": onBucket(func(ctx ctx, b *kv.Bucket) error { return errOf(b.ChangesSince(ctx, key, 1)) }),
 	"Bucket.Compact":      onBucket(func(ctx ctx, b *kv.Bucket) error { return b.Compact(ctx) }),
 	"Bucket.Create":       onBucket(func(ctx ctx, b *kv.Bucket) error { return errOf(b.Create(ctx, "new", nil)) }),
