@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"math"
 	"os"
 
@@ -34,8 +33,8 @@ const stdio = "-"
 func isStdout(name string) bool { return name == stdio || name == "/dev/stdout" }
 
 // writeFile calls write with a new file or with standard output. It never replaces an existing
-// file, and removes the new one after an error. The progress bar has a label and an estimated size,
-// which may be 0.
+// file, and the new one appears only when it is complete. The progress bar has a label and an
+// estimated size, which may be 0.
 func (a *app) writeFile(label, name string, size int64, write func(io.Writer) error) error {
 	if isStdout(name) {
 		if a.ui.OutTerminal {
@@ -50,20 +49,17 @@ func (a *app) writeFile(label, name string, size int64, write func(io.Writer) er
 		}
 		return errors.Join(write(file), file.Close())
 	}
-	file, err := os.OpenFile(name, os.O_CREATE|os.O_EXCL|os.O_WRONLY, privateMode)
-	if errors.Is(err, fs.ErrExist) {
-		return fmt.Errorf("%s exists, and is not replaced: name a new file", name)
-	}
+	file, err := createFile(name)
 	if err != nil {
 		return err
 	}
 	err = write(io.MultiWriter(file, a.ui.Progress(label, size)))
-	if err == nil {
-		err = file.Sync()
-	}
 	written, seekErr := file.Seek(0, io.SeekCurrent)
-	if err := errors.Join(err, seekErr, file.Close()); err != nil {
-		return errors.Join(err, os.Remove(name))
+	if err := errors.Join(err, seekErr); err != nil {
+		return errors.Join(err, file.discard())
+	}
+	if err := file.commit(); err != nil {
+		return err
 	}
 	a.ui.Remarkf("Wrote %s to %s", sizeText(written), name)
 	return a.shareLikeDatabase(name)
@@ -116,6 +112,11 @@ func (a *app) openTwice(label, name string) (load.Input, error) {
 	if file == nil {
 		return a.spooled(label, content)
 	}
+	return a.readTwice(label, file)
+}
+
+// readTwice is openTwice for an uncompressed regular file.
+func (a *app) readTwice(label string, file *os.File) (load.Input, error) {
 	size, err := file.Seek(0, io.SeekEnd) // both passes ignore data that is appended later
 	if err != nil {
 		return nil, err
@@ -142,13 +143,18 @@ func (a *app) spooled(label string, content io.Reader) (load.Input, error) {
 	}, nil
 }
 
-// temporaryFile creates a file that is removed when the command exits.
+// temporaryFile creates a file that is removed when the command exits. Except on Windows it has no
+// name, so that not even SIGKILL leaves its contents behind.
 func (a *app) temporaryFile() (*os.File, error) {
 	file, err := os.CreateTemp("", "kv-*")
-	if err == nil {
-		a.atEnd(func() error { return errors.Join(file.Close(), os.Remove(file.Name())) })
+	if err != nil {
+		return nil, err
 	}
-	return file, err
+	if err := os.Remove(file.Name()); err != nil { // Windows cannot remove an open file
+		a.atEnd(func() error { return os.Remove(file.Name()) })
+	}
+	a.atEnd(file.Close)
+	return file, nil
 }
 
 // inFile adds the name of a file to an error.

@@ -17,21 +17,18 @@
 //	redact.go     command lines without secrets
 //	directory.go  locating and opening the directory
 //	files.go      input and output files; private.go sets their modes
+//	signals.go    interrupting a command
 //	settings.go   the settings of streams, and notes about those that change
 package main
 
 import (
-	"context"
 	"os"
-	"os/signal"
-	"syscall"
 
 	"github.com/revkv/kv/cmd/kv/internal/ui"
 )
 
 func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	context.AfterFunc(ctx, stop) // a second signal kills the process
+	ctx, stop := interruptible()
 	status := run(ctx, os.Args[1:], ui.New(os.Stdin, os.Stdout, os.Stderr))
 	stop()
 	os.Exit(status)

@@ -7,9 +7,6 @@ import (
 	"path/filepath"
 )
 
-// privateMode is the mode of a new backup or export, which holds the same secrets as the database.
-const privateMode = 0o600
-
 // shareLikeDatabase lets the group of the database read new files and directories, if that group
 // can read the database.
 func (a *app) shareLikeDatabase(paths ...string) error {
@@ -17,7 +14,7 @@ func (a *app) shareLikeDatabase(paths ...string) error {
 	if a.onServer() {
 		return nil
 	}
-	database, err := os.Stat(filepath.Join(a.where(), "REVKV")) // its mode records kv.GroupAccess
+	database, err := os.Stat(filepath.Join(a.where(), markerName)) // its mode records kv.GroupAccess
 	if err != nil || database.Mode()&groupRead == 0 {
 		return nil
 	}

@@ -13,12 +13,21 @@ type Progress struct{ bar *progressbar.ProgressBar }
 // Progress shows a progress bar that counts bytes, until the next output. With a total it also
 // shows a percentage and the remaining time.
 func (s *Screen) Progress(what string, total int64) Progress {
+	return s.newProgress(what, total, progressbar.OptionShowBytes(true))
+}
+
+// FileProgress is Progress for a number of files, whose total [Progress.Set] provides.
+func (s *Screen) FileProgress(what string) Progress {
+	return s.newProgress(what, 0, progressbar.OptionShowCount())
+}
+
+func (s *Screen) newProgress(what string, total int64, unit progressbar.Option) Progress {
 	s.endProgress()
 	s.progress = progressbar.NewOptions64(cmp.Or(total, -1),
 		progressbar.OptionSetVisibility(s.ErrTerminal),
 		progressbar.OptionSetDescription(what),
 		progressbar.OptionSetWriter(s.Err),
-		progressbar.OptionShowBytes(true),
+		unit,
 		progressbar.OptionSetRenderBlankState(true),
 		progressbar.OptionThrottle(100*time.Millisecond),
 		progressbar.OptionSetSpinnerChangeInterval(0), // its goroutine would still draw after the end
