@@ -22,7 +22,26 @@ var errMoment = errors.New("a moment is yesterday, 10m, 14:18, 2026-12-22, 2026-
 
 // Parse parses a moment. A day, minute or second stands for its end, so that "yesterday" includes
 // all writes of that day.
-func Parse(text string, now time.Time) (Moment, error) {
+func Parse(text string, now time.Time) (Moment, error) { return parse(text, now, endOf) }
+
+// ParseStart is like Parse, but a day, minute or second stands for its start.
+func ParseStart(text string, now time.Time) (Moment, error) {
+	return parse(text, now, func(start time.Time, _ time.Duration) time.Time { return start })
+}
+
+// endOf returns the last instant of a day, minute or second.
+func endOf(start time.Time, length time.Duration) time.Time {
+	switch {
+	case length == day: // not always 24 hours
+		return start.AddDate(0, 0, 1).Add(-time.Nanosecond)
+	case start.Nanosecond() == 0:
+		return start.Add(length - time.Nanosecond)
+	}
+	return start
+}
+
+// parse parses a moment. If that is a period, choose selects an instant of it.
+func parse(text string, now time.Time, choose func(start time.Time, length time.Duration) time.Time) (Moment, error) {
 	if revision, err := strconv.ParseUint(text, 10, 64); err == nil {
 		return Moment{Revision: revision}, nil
 	}
@@ -45,13 +64,7 @@ func Parse(text string, now time.Time) (Moment, error) {
 		if err != nil {
 			continue
 		}
-		switch {
-		case f.precision == day: // not always 24 hours
-			t = t.AddDate(0, 0, 1).Add(-time.Nanosecond)
-		case t.Nanosecond() == 0:
-			t = t.Add(f.precision - time.Nanosecond)
-		}
-		return Moment{Time: t}, nil
+		return Moment{Time: choose(t, f.precision)}, nil
 	}
 	return Moment{}, errMoment
 }

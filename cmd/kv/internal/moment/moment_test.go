@@ -28,3 +28,15 @@ func TestParse(t *testing.T) {
 		require.Error(t, err, text)
 	}
 }
+
+func TestParseStart(t *testing.T) {
+	now := time.Date(2026, 12, 23, 15, 4, 5, 0, time.UTC)
+	for text, want := range map[string]string{
+		"10m": "2026-12-23T14:54:05Z", "yesterday": "2026-12-22T00:00:00Z", "14:18": "2026-12-23T14:18:00Z",
+		"2026-12-22 14:18:03": "2026-12-22T14:18:03Z",
+	} {
+		m, err := ParseStart(text, now)
+		require.NoError(t, err, text)
+		require.Equal(t, want, m.Time.Format(time.RFC3339Nano), text)
+	}
+}

@@ -1,0 +1,47 @@
+package backend
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+)
+
+// FirstSince returns a revision from which a watch delivers every entry that was created at or after
+// a time. It can deliver some older ones too.
+func FirstSince(ctx context.Context, b Bucket, t time.Time) (uint64, error) {
+	switch b := b.(type) {
+	case *Remote:
+		return b.firstSince(ctx, t)
+	case interface {
+		RevisionAt(context.Context, time.Time) (uint64, error)
+	}:
+		before, err := b.RevisionAt(ctx, t.Add(-time.Nanosecond))
+		return max(before, 1), err
+	}
+	return 1, nil
+}
+
+// firstSince bisects the revisions, so that it downloads only a few older messages.
+func (b *Remote) firstSince(ctx context.Context, t time.Time) (uint64, error) {
+	state := b.stream.CachedInfo().State
+	low, high := max(state.FirstSeq, 1), state.LastSeq+1
+	for low < high {
+		middle := low + (high-low)/2
+		next, err := b.stream.GetMsg(ctx, middle, jetstream.WithGetMsgSubject(b.subject(">")))
+		switch {
+		case errors.Is(err, jetstream.ErrMsgNotFound):
+			high = middle
+		case ctx.Err() != nil:
+			return 0, ctx.Err()
+		case err != nil: // the watch needs other permissions, and reports its own errors
+			return low, nil
+		case next.Time.Before(t):
+			low = next.Sequence + 1
+		default:
+			high = middle
+		}
+	}
+	return low, nil
+}
