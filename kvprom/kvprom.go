@@ -25,7 +25,7 @@ type collector struct{ db *kv.DB }
 
 func (collector) Describe(out chan<- *prometheus.Desc) {
 	describe(out, bucketCounters, bucketSizes, bucketCache)
-	describe(out, diskCounters, diskSpace, clusterCounters)
+	describe(out, storeHealth, diskCounters, diskSpace, clusterCounters)
 	out <- fsyncs
 	out <- roundTrips
 }
@@ -33,6 +33,7 @@ func (collector) Describe(out chan<- *prometheus.Desc) {
 func (c collector) Collect(out chan<- prometheus.Metric) { collectAll(out, c.db.Metrics()) }
 
 func collectAll(out chan<- prometheus.Metric, m kv.Metrics) {
+	collect(out, storeHealth, &m, nil) // any store can fail
 	hasDisk := len(m.Fsyncs.Bounds) > 0
 	if hasDisk {
 		out <- histogram(fsyncs, m.Fsyncs)

@@ -27,7 +27,7 @@ func (everything) Collect(out chan<- prometheus.Metric) {
 			Keys: 8, Markers: 9, Values: 10, Watchers: 11, Bytes: 12, DiskSize: 13, Garbage: 14,
 		}},
 		BytesWritten: 15, Compactions: 16, CompactionFailures: 17, Throttled: 18 * time.Second, DiskFree: 19,
-		UnknownOutcomes: 20, Resyncs: 21,
+		UnknownOutcomes: 20, Resyncs: 21, WriteFailures: 28, WriteWait: 29 * time.Second,
 		Fsyncs:     kv.Histogram{Count: 23, Sum: 24 * time.Second, Bounds: []time.Duration{time.Millisecond}, Counts: []uint64{22}},
 		RoundTrips: kv.Histogram{Count: 26, Sum: 27 * time.Second, Bounds: []time.Duration{time.Second}, Counts: []uint64{25}},
 	})
@@ -80,6 +80,8 @@ revkv_fsync_duration_seconds_count 23
 revkv_resyncs_total 21
 revkv_throttled_seconds_total 18
 revkv_unknown_outcomes_total 20
+revkv_write_failures_total 28
+revkv_write_wait_seconds 29
 revkv_written_bytes_total 15
 `, scrape(t, registryOf(everything{})))
 }

@@ -12,6 +12,11 @@ import (
 // lost. It writes nothing. Package filestore sets it when it is initialized.
 var Run func(ctx context.Context, backend store.Backend) error
 
+// RunWriter returns an error if a backend is a file store that is open for writing, and its disk
+// accepts no writes or the files of a bucket are missing. Such an error need not last. Package
+// filestore sets it too.
+var RunWriter func(ctx context.Context, backend store.Backend) error
+
 // RunLive returns an error if the directory of a *filestore.Live is lost or unreadable. Package
 // filestore sets it too.
 var RunLive func(live any) error

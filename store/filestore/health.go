@@ -9,6 +9,7 @@ import (
 	"github.com/revkv/kv/internal/diskcheck"
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore/internal/dirlock"
+	"github.com/revkv/kv/store/filestore/internal/wal"
 )
 
 func init() {
@@ -18,6 +19,13 @@ func init() {
 			return nil
 		}
 		return b.mu.Detach(ctx, b.checkDisk)
+	}
+	diskcheck.RunWriter = func(ctx context.Context, backend store.Backend) error {
+		b, ok := backend.(*Backend)
+		if !ok || b.env.ReadOnly {
+			return nil
+		}
+		return b.checking.Detach(ctx, b.checkFiles)
 	}
 	diskcheck.RunLive = func(live any) error { return live.(*Live).checkDirectory() }
 }
@@ -34,6 +42,52 @@ func (b *Backend) checkDisk() error {
 		}
 	}
 	return b.env.Lock.CheckPresent()
+}
+
+// checkFiles returns an error while the disk accepts no writes, or files of a bucket are missing.
+// It does not hold b.mu while it checks healthy buckets, of which there can be thousands.
+func (b *Backend) checkFiles() error {
+	if err := b.env.Lock.CheckMount(); err != nil {
+		return err
+	}
+	for name, log := range b.logs() {
+		if checkLog(log) == nil {
+			continue
+		}
+		if err := b.checkBucket(name); err != nil {
+			return fmt.Errorf("bucket %q: %w", name, err)
+		}
+	}
+	return nil
+}
+
+// logs returns the log of each bucket by name. Open can replace one that is closed.
+func (b *Backend) logs() map[string]*wal.Log {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	logs := make(map[string]*wal.Log, len(b.buckets))
+	for name, each := range b.buckets {
+		logs[name] = each.Log
+	}
+	return logs
+}
+
+// checkBucket is checkLog for the current log of a bucket.
+func (b *Backend) checkBucket(name string) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	found := b.buckets[name]
+	if found == nil || b.closed.Load() {
+		return nil
+	}
+	return checkLog(found.Log)
+}
+
+func checkLog(log *wal.Log) error {
+	if err := log.CheckFiles(); err != nil {
+		return err
+	}
+	return log.CheckRecovered()
 }
 
 // checkDirectory returns an error unless the directory still holds a database.

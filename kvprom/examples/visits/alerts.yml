@@ -19,6 +19,16 @@ groups:
         for: 10m
         annotations:
           summary: One in 100 fsyncs or round trips takes more than half a second.
+      - alert: RevkvWritesFailing
+        expr: increase(revkv_write_failures_total[5m]) > 0
+        for: 1m
+        annotations:
+          summary: The store fails writes, for example because the disk is full or read-only.
+      - alert: RevkvWritesHang
+        expr: revkv_write_wait_seconds > 15
+        for: 1m
+        annotations:
+          summary: A write or an fsync has waited for the disk for more than 15 seconds.
       - alert: RevkvWritesRejected
         expr: increase(revkv_bucket_limit_rejections_total[5m]) > 0
         for: 10m

@@ -43,7 +43,7 @@ func promtool(t *testing.T, dir, input string, args ...string) string {
 
 func TestAlertsFireOnlyOnTheirConditions(t *testing.T) {
 	dir := copyRules(t)
-	require.Contains(t, promtool(t, dir, "", "check", "rules", "alerts.yml"), "5 rules found")
+	require.Contains(t, promtool(t, dir, "", "check", "rules", "alerts.yml"), "7 rules found")
 	require.NoError(t, os.CopyFS(dir, os.DirFS("testdata")))
 	promtool(t, dir, "", "test", "rules", "alerts_test.yml")
 }

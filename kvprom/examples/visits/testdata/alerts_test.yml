@@ -18,6 +18,10 @@ tests:
       - {series: 'revkv_bucket_limit_rejections_total{instance="rejecting",bucket="b"}', values: 0+5x60}
       - {series: 'revkv_bucket_cache_age_seconds{instance="healthy",bucket="b"}', values: 10+0x60}
       - {series: 'revkv_bucket_cache_age_seconds{instance="stale",bucket="b"}', values: 0+60x60}
+      - {series: 'revkv_write_failures_total{instance="healthy"}', values: 0+0x30 1+0x30}
+      - {series: 'revkv_write_failures_total{instance="readonly"}', values: 0+1x60}
+      - {series: 'revkv_write_wait_seconds{instance="healthy"}', values: 0.5+0x60}
+      - {series: 'revkv_write_wait_seconds{instance="hung"}', values: 0+60x60}
     promql_expr_test:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 1h
@@ -29,3 +33,5 @@ tests:
           - {labels: '{alertname="RevkvSlowCommits",instance="network"}', value: 1}
           - {labels: '{alertname="RevkvWritesRejected",instance="rejecting"}', value: 1}
           - {labels: '{alertname="RevkvCacheStale",instance="stale"}', value: 1}
+          - {labels: '{alertname="RevkvWritesFailing",instance="readonly"}', value: 1}
+          - {labels: '{alertname="RevkvWritesHang",instance="hung"}', value: 1}

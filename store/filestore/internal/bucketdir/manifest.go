@@ -105,6 +105,19 @@ func WriteManifest(fsys vfs.FS, dir string, m *format.Manifest, prerequisite fun
 	return fsutil.Fatal(d.Sync())
 }
 
+// TryWrite returns an error unless a file can be written in the directory of a bucket. It uses the
+// name of the temporary manifest, which Open removes after a crash, so it must not run concurrently
+// with WriteManifest.
+func TryWrite(fsys vfs.FS, dir string) error {
+	temp := filepath.Join(dir, tempManifestName)
+	err := fsutil.WithFile(fsys.Create, temp, func(f vfs.File) error {
+		_, err := f.WriteAt([]byte{0}, 0)
+		return err
+	})
+	_ = fsys.Remove(temp) // otherwise the next manifest replaces it
+	return err
+}
+
 // DuplicateError returns the error for dir if another directory holds a bucket of the same name.
 func DuplicateError(dir, bucket string) error {
 	reason := fmt.Sprintf("duplicate bucket %q: two directories hold it; if one is a copy, move it away", bucket)

@@ -18,6 +18,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/revkv/kv/store"
@@ -173,6 +174,18 @@ func (l *Lock) CheckPresent() error {
 		return explainMissing(err)
 	}
 	return l.compareToken(contents)
+}
+
+// CheckMount returns an error if the file system is mounted read-only. It changes nothing.
+func (l *Lock) CheckMount() error {
+	f, err := l.fsys.OpenWrite(path(l.dir))
+	if errors.Is(err, syscall.EROFS) {
+		return err
+	}
+	if err == nil { // other errors concern only this file
+		fsutil.CloseQuietly(f)
+	}
+	return nil
 }
 
 func (l *Lock) compareToken(contents []byte) error {

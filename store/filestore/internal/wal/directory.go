@@ -28,6 +28,8 @@ type directory struct {
 	publisher progressPublisher
 	failure   atomic.Pointer[error] // the fatal error that stops all changes, or nil
 
+	appendFailure atomic.Pointer[error] // of an append since the disk was last tested, or nil
+
 	mu           ctxsync.Mutex // serializes changes, is held during I/O, and guards the fields below
 	manifest     *format.Manifest
 	lastSegment  uint64      // the greatest segment number in use

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"strconv"
+	"syscall"
 )
 
 // ErrPowerCut is the error of all calls after the power cut of StopAt.
@@ -141,8 +142,10 @@ func (d *FS) fault(c Call) *fault {
 	if f, ok := d.faults[c.N]; ok {
 		return &f
 	}
-	if d.lasting.err != nil && c.N >= d.lastingFrom && c.Kind.Changes() {
-		return &d.lasting
+	if d.lasting.err != nil && c.N >= d.lastingFrom {
+		if c.Kind.Changes() || c.Kind == OpenWrite && errors.Is(d.lasting.err, syscall.EROFS) {
+			return &d.lasting
+		}
 	}
 	return nil
 }
@@ -193,8 +196,8 @@ func (d *FS) FailShort(n, bytes int, err error) {
 	d.faults[n] = fault{err: err, bytes: bytes}
 }
 
-// FailFrom makes all changes from call n on fail with err, like a disk that has become read-only. A
-// nil err removes the fault.
+// FailFrom makes all changes from call n on fail with err, like a disk that has become read-only.
+// With syscall.EROFS, OpenWrite fails too. A nil err removes the fault.
 func (d *FS) FailFrom(n int, err error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
