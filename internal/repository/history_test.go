@@ -62,7 +62,7 @@ type history struct {
 	w       *Writer
 
 	now    model
-	states map[int64]model // by the time of each attempt, successful or not
+	states map[int64]model // by the second of each attempt, successful or not
 	acked  []time.Time
 }
 
@@ -209,7 +209,7 @@ func configOf(name string, b *modelBucket) kv.Config {
 // attempt saves a point a second later, and records what it must hold.
 func (h *history) attempt() (Saved, error) {
 	time.Sleep(time.Second)
-	h.states[time.Now().UnixNano()] = h.now.clone()
+	h.states[time.Now().Unix()] = h.now.clone()
 	saved, err := h.w.Save(h.ctx)
 	if err == nil {
 		h.acked = append(h.acked, saved.Time)
@@ -310,7 +310,7 @@ func (h *history) continueRestored() error {
 	h.counts["continued restores"]++
 	require.NoError(h.t, h.db.Close())
 	h.mount(disk)
-	h.now = h.states[p.nanos].clone()
+	h.now = h.states[p.time().Unix()].clone()
 	defer h.openDB()
 	if h.live == nil {
 		return nil
@@ -376,7 +376,7 @@ func (h *history) checkAll() error {
 		h.counts["pruned points"] += int(points[len(points)-1].number) - len(points)
 	}
 	for _, p := range points {
-		if err := h.check(p.time(), h.states[p.nanos]); err != nil {
+		if err := h.check(p.time(), h.states[p.time().Unix()]); err != nil {
 			return err
 		}
 	}

@@ -203,6 +203,41 @@ func TestCorruptionOfSavedBytesDoesNotEndTheBackupOfTheBucket(t *testing.T) {
 	})
 }
 
+func TestAZeroedFrameOfAStoppedDatabaseIsNotItsEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, true)
+		f.put("shop", "tea", "1")
+		f.save()
+		end := f.w.state.size()
+		f.put("shop", "tea", "2")
+		f.put("shop", "tea", "3")
+		crashed := f.disk.Strict()
+		edit(f, crashed, filesOf(crashed, ".seg")[0], func(data []byte) { clear(data[end:][:16]) })
+		f.mounted.FS = crashed
+		_, err := f.trySave()
+		assert.ErrorIs(f, err, ErrPartial)
+	})
+}
+
+func TestLongChainsEnd(t *testing.T) {
+	inProcess(t, func(f *fixture) {
+		f.put("shop", "tea", "1")
+		f.save()
+		f.w.state.points = minChainPoints
+		f.save()
+		require.Len(f, f.chains(), 1)
+		f.w.state.points++
+		f.save()
+		require.Len(f, f.chains(), 2)
+
+		for range minChainBytes>>20 + 1 {
+			f.put("shop", "tea", strings.Repeat("x", 1<<20))
+			f.save()
+		}
+		assert.Len(f, f.chains(), 3)
+	})
+}
+
 func TestAnUnreadableManifestIsNoDeletion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, true)
