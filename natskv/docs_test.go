@@ -29,7 +29,7 @@ func readFile(t *testing.T, name string) string {
 	return strings.ReplaceAll(string(text), "\r\n", "\n")
 }
 
-// CONTRIBUTING.md names only tests that exist.
+// The page on testing for contributors names only tests that exist.
 func TestManualNamesTests(t *testing.T) {
 	var tests string
 	for _, pattern := range []string{"*_test.go", "natstest/*_test.go", "internal/*/*_test.go"} {
@@ -39,7 +39,7 @@ func TestManualNamesTests(t *testing.T) {
 			tests += readFile(t, name)
 		}
 	}
-	_, section, _ := strings.Cut(readPage(t, "../CONTRIBUTING.md"), "\n### Compatibility with NATS\n")
+	_, section, _ := strings.Cut(readPage(t, "internals/testing.md"), "\n## Compatibility with NATS\n")
 	section, _, found := strings.Cut(section, "\n#")
 	require.True(t, found)
 	named := regexp.MustCompile("`(Test\\w+)`").FindAllStringSubmatch(section, -1)
