@@ -46,6 +46,8 @@ type locker struct {
 	abort  context.CancelCauseFunc // stops acquire with an error
 	lease  *lease.Lease            // nil until it is acquired
 
+	written      bool      // a write to the directory has succeeded
+	shared       bool      // the first one went through the holder of the directory
 	blocker      int       // the process that has the directory open for writing
 	blockedSince time.Time // zero unless the last write has waited for blocker in vain
 }

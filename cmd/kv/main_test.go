@@ -22,21 +22,27 @@ import (
 // TestMain makes this program and some helpers available to scripts.
 func TestMain(m *testing.M) {
 	_ = flag.Set("test.parallel", "16") // the tests mostly wait for renewals and timeouts
-	testscript.Main(m, map[string]func(){
-		"kv":     main,
-		"owner":  ownerMain,
-		"tell":   tellMain,
-		"pester": pesterMain,
-		"until":  untilMain,
+	testscript.Main(m, programs)
+}
 
-		"documented": documentedMain,
-	})
+var programs = map[string]func(){
+	"kv":     main,
+	"owner":  ownerMain,
+	"tell":   tellMain,
+	"pester": pesterMain,
+	"until":  untilMain,
+
+	"documented": documentedMain,
 }
 
 // TestScript runs a script for each command, and some others.
 func TestScript(t *testing.T) {
 	t.Parallel()
-	testscript.Run(t, testscript.Params{
+	testscript.Run(t, scriptParams())
+}
+
+func scriptParams() testscript.Params {
+	return testscript.Params{
 		Dir:                 "testdata/script",
 		RequireUniqueNames:  true,
 		RequireExplicitExec: false,
@@ -59,7 +65,7 @@ func TestScript(t *testing.T) {
 			"await":    awaitFile,
 			"status":   exitStatus,
 		},
-	})
+	}
 }
 
 // times matches the times in the output.

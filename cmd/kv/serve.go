@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/backend"
 	"github.com/revkv/kv/cmd/kv/internal/secret"
 	"github.com/revkv/kv/natskv"
 	"github.com/revkv/kv/store"
@@ -27,7 +28,8 @@ func (a *app) serve(c *command) {
 	c.Short = "Let NATS clients use the buckets"
 	c.Long = `Accept connections of NATS clients, such as the "nats" command line, until the
 command is interrupted. The directory stays locked, so other programs write
-through the server.
+through the server. Users who may write the directory can also use kv --dir,
+which needs no credentials.
 
 Only this computer can connect, and connections are not encrypted. By default
 every local program can read, change and delete all buckets. To require a token,
@@ -68,8 +70,8 @@ the background, and a power cut can lose the last writes.`
 		if err != nil {
 			return err
 		}
-		serve := func(db *kv.DB) error { return a.serveDB(db, l, credentials) }
-		return writeLoaded(dir, serve, policy, kv.LockTimeout(a.wait))
+		opening := backend.Opening{Dir: dir, Wait: a.wait, Options: []kv.OpenOption{policy}}
+		return opening.WriteAlone(func(db *kv.DB) error { return a.serveDB(db, l, credentials) })
 	}
 }
 
@@ -140,6 +142,7 @@ func (a *app) serveDB(db *kv.DB, l net.Listener, credentials natskv.Credentials)
 	stop := context.AfterFunc(a.ctx, func() { l.Close() })
 	defer stop()
 
+	_, shareErr := natskv.Share(db) // until db is closed
 	dir := a.where()
 	_ = info.write(dir) // it only improves a message
 	defer os.Remove(filepath.Join(dir, servedFile))
@@ -149,6 +152,9 @@ func (a *app) serveDB(db *kv.DB, l net.Listener, credentials natskv.Credentials)
 		a.ui.Remarkf("WARNING: no authentication, every program on this computer can read and change all buckets in %s", dir)
 	} else {
 		a.ui.Remarkf("Clients need the %s to use the buckets in %s", info.auth, dir)
+	}
+	if shareErr != nil {
+		a.ui.Remarkf("Note: other kv commands can write only with --server: %v", shareErr)
 	}
 	if err := s.Serve(l); !errors.Is(err, net.ErrClosed) {
 		return err

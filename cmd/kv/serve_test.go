@@ -186,8 +186,10 @@ func TestServeAuthentication(t *testing.T) {
 			require.Contains(t, refusal, "Authorization Violation")
 			require.NotContains(t, refusal, "secret")
 
-			// Commands that use the directory still read it, and say how to write.
+			// Commands that use the directory need no credentials. Without the socket they say how to write.
 			done(t, dir, "", "ls")
+			done(t, dir, "", "add", "Shared")
+			require.NoError(t, os.Remove(filepath.Join(dir, ".share.sock")))
 			r := runIn(t, dir, "", "add", "B", "--wait", "1ms")
 			require.Contains(t, r.err, "--server "+url)
 			require.Contains(t, r.err, c.need)

@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"net"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -63,11 +64,12 @@ func TestServerExport(t *testing.T) {
 	require.Equal(t, export.out, done(t, dir, "", "export", "B"))
 }
 
-// While a program has the directory open, the message names a way that works.
+// If a server cannot share its directory, the message names a way that works.
 func TestLockedRecommendsServer(t *testing.T) {
 	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "buckets")
 	url, _ := serve(t, dir)
+	require.NoError(t, os.Remove(filepath.Join(dir, ".share.sock")))
 	r := runIn(t, dir, "", "add", "B")
 	require.Equal(t, statusFailed, r.status)
 	require.Contains(t, r.err, "kv serve")

@@ -1,0 +1,62 @@
+package page
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/natskv"
+)
+
+// A job has overwritten 50 flags and added 5, in a service that keeps writing to another bucket.
+func TestBrowserBesideService(t *testing.T) {
+	t.Parallel()
+	browser := openBrowser(t)
+	s := newSite(t, func(*kv.DB) {})
+	db, err := kv.Open(s.source.Name, kv.SyncNever())
+	require.NoError(t, err)
+	defer db.Close()
+	flags := bucket(t, db, "flags", 5)
+	for _, job := range []struct {
+		keys  int
+		value string
+	}{{50, "good"}, {55, "bad"}} {
+		for i := range job.keys {
+			bucket(t, db, "flags", 5, fmt.Sprint("flag.", i), job.value)
+		}
+	}
+	visits := bucket(t, db, "visits", 5)
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	writer := make(chan error, 1)
+	go func() {
+		var err error
+		for ; err == nil; time.Sleep(20 * time.Millisecond) {
+			_, err = visits.PutString(ctx, "last", "now")
+		}
+		writer <- err
+	}()
+
+	w := open(t, browser, s.URL()+"#bucket=flags&at=50")
+	w.shows("this page is read-only")
+	w.shows("natskv.Share")
+	_, err = natskv.Share(db)
+	require.NoError(t, err)
+	w.press("Check again")
+
+	commits := func() uint64 { return db.Metrics().Buckets["flags"].Commits }
+	before := commits()
+	w.until(`text => { const link = [...document.querySelectorAll('a')].find(a => a.textContent === text); link?.click(); return Boolean(link) }`, "Revert to this…")
+	w.press("Change 55 keys")
+	w.shows("Reverted 55 keys to revision 50.")
+	require.Equal(t, before+1, commits())
+	changes, err := flags.ChangesSince(t.Context(), ">", 50)
+	require.NoError(t, err)
+	require.Empty(t, changes)
+	stop()
+	require.ErrorIs(t, <-writer, context.Canceled)
+}
