@@ -186,7 +186,7 @@ func directoryText(dir string) (string, error) {
 			return err
 		}
 		var data []byte
-		if !d.IsDir() {
+		if d.Type().IsRegular() {
 			if data, err = os.ReadFile(path); err != nil {
 				return err
 			}

@@ -43,7 +43,12 @@ func TestSharedScript(t *testing.T) {
 		script, err := txtar.ParseFile("testdata/script/" + name + ".txtar")
 		require.NoError(t, err)
 		script.Comment = startsServer.ReplaceAll(script.Comment, nil)
-		script.Comment = runsKV.ReplaceAll(script.Comment, []byte("hold\n$0"))
+		script.Comment = runsKV.ReplaceAllFunc(script.Comment, func(line []byte) []byte {
+			if bytes.Contains(line, []byte("--dir")) { // KV_DIR may be a backup
+				return line
+			}
+			return append([]byte("hold\n"), line...)
+		})
 		require.NoError(t, os.WriteFile(filepath.Join(params.Dir, name+".txtar"), txtar.Format(script), 0o666))
 	}
 	var held sync.Map
