@@ -26,7 +26,8 @@ type firstLine struct {
 	Config  any     `json:"config"` // for reading, a pointer to a struct
 	Newest  *uint64 `json:"newest"`
 
-	ExpiredMarkers bool `json:"expired_markers,omitempty"`
+	ExpiredMarkers bool   `json:"expired_markers,omitempty"`
+	Evicted        uint64 `json:"evicted,omitempty"`
 }
 
 // A line is any other line: a revision, or only Records in the last line. All fields are pointers, so lines can be

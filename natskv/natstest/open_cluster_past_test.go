@@ -17,13 +17,12 @@ import (
 func TestClusterPastModel(t *testing.T) {
 	const evictionLag = 23 * time.Second
 	places := map[string]pastmodel.Place{
-		"same process": {Open: pastOfSameProcess, EvictionLag: evictionLag},
-		"new process":  {Open: pastOfNewProcess, EvictionLag: evictionLag},
-		"moved out":    {Open: pastMovedOut, EvictionLag: evictionLag},
-
-		// Move does not tell a cluster that a marker has expired by its KeyTTL, so reads of the past
-		// there can return the deleted value.
-		"moved in": {Open: pastMovedIn, PermanentMarkers: true},
+		"same process":     {Open: pastOfSameProcess, EvictionLag: evictionLag},
+		"new process":      {Open: pastOfNewProcess, EvictionLag: evictionLag},
+		"moved out":        {Open: pastMovedOut, EvictionLag: evictionLag},
+		"moved in":         {Open: pastMovedIn},
+		"moved in and out": {Open: pastMovedInAndOut},
+		"served":           {Open: pastServed, EvictionLag: evictionLag},
 	}
 	for name, place := range places {
 		t.Run(name, func(t *testing.T) { pastmodel.Run(t, place, testsize.Pick[uint64](40, 1000)) })
@@ -68,8 +67,8 @@ func pastCluster(t *testing.T) (open func() *kv.DB) {
 	return func() *kv.DB { return openPastCluster(t, jetStream(t, nc)) }
 }
 
-func openPastCluster(t *testing.T, js jetstream.JetStream) *kv.DB {
-	db, err := natskv.OpenCluster(t.Context(), js)
+func openPastCluster(t *testing.T, js jetstream.JetStream, opts ...natskv.ClusterOption) *kv.DB {
+	db, err := natskv.OpenCluster(t.Context(), js, opts...)
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = db.Close() })
 	return db
@@ -100,14 +99,31 @@ func pastMovedOut(t *testing.T) (*kv.DB, pastmodel.Handover) {
 func pastMovedIn(t *testing.T) (*kv.DB, pastmodel.Handover) {
 	source := kv.New()
 	return source, func(b *kv.Bucket) *kv.DB {
-		// A server counts more bytes for the same revisions. The limit is raised, not removed: a
-		// bucket that is moved after it has stopped evicting does not report its evicted values.
+		// A server counts more bytes for the same revisions. Without a limit, the configuration no
+		// longer shows that the bucket has evicted.
 		config := b.Config()
-		config.MaxBytes *= 100
+		config.MaxBytes = 0
 		_, err := source.UpdateBucket(t.Context(), config)
 		require.NoError(t, err)
-		target := pastCluster(t)()
-		require.NoError(t, natskv.Move(t.Context(), target, b))
+		open := pastCluster(t)
+		require.NoError(t, natskv.Move(t.Context(), open(), b))
+		return open()
+	}
+}
+
+func pastMovedInAndOut(t *testing.T) (*kv.DB, pastmodel.Handover) {
+	source, moveIn := pastMovedIn(t)
+	return source, func(b *kv.Bucket) *kv.DB {
+		moved, err := moveIn(b).Bucket(t.Context(), b.Name())
+		require.NoError(t, err)
+		target := kv.New()
+		moveTo(t, target, moved)
 		return target
 	}
+}
+
+// pastServed writes to a local database, and asks a client of it.
+func pastServed(t *testing.T) (*kv.DB, pastmodel.Handover) {
+	served := kv.New()
+	return served, func(*kv.Bucket) *kv.DB { return openPastCluster(t, serve(t, served), natskv.UpgradeBuckets()) }
 }

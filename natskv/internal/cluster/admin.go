@@ -71,7 +71,7 @@ func (r *remote) Configure(ctx context.Context, cfg kv.Config) error {
 	if err := checkConfig(op, cfg); err != nil {
 		return err
 	}
-	if err := r.edit(ctx, op, cfg.Bucket, func(s *jetstream.StreamConfig) { configure(s, cfg) }); err != nil {
+	if err := r.reconfigure(ctx, op, cfg); err != nil {
 		return bucketError(op, cfg.Bucket, err)
 	}
 	if b := r.opened(cfg.Bucket); b != nil {

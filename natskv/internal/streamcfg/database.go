@@ -15,6 +15,11 @@ func IsDatabase(s *jetstream.StreamConfig) bool {
 	return onserver.IsDatabase(s.AllowAtomicPublish, s.AllowMsgTTL, s.Metadata)
 }
 
+// Evicts reports whether a stream drops its oldest messages to stay within its size.
+func Evicts(s *jetstream.StreamConfig) bool {
+	return s.Discard == jetstream.DiscardOld && s.MaxBytes > 0
+}
+
 // AsDatabase returns cfg with a record that its stream is the bucket of a database.
 func AsDatabase(cfg kv.Config) kv.Config {
 	set := stored[Settings](&cfg, settingsKey)

@@ -1,0 +1,135 @@
+package engine
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/revkv/kv/internal/rule"
+	"github.com/revkv/kv/internal/subject"
+)
+
+// An Annotation tells a follower what the engine knows of the revisions before a version, and the
+// kept versions do not show. Without it, the follower must assume the worst of each missing
+// revision: see follow/witness.go. With depth 2:
+//
+//	1 put a   2 put b   3 put a   4 put a       2 is "first trimmed=1": b is new, and 1 was only trimmed
+type Annotation struct {
+	IsFirst bool // the key had no version right before
+
+	// Trimmed is how many revisions right before the version are missing, but hide no key.
+	Trimmed uint64
+
+	// Ended is the revision of a marker that has expired, and may have deleted the previous value of the
+	// key; or 0.
+	Ended uint64
+}
+
+// The words of the text of an Annotation. Other releases read it, and ignore unknown words.
+const (
+	firstWord   = "first"
+	trimmedWord = "trimmed"
+	endedWord   = "ended"
+)
+
+// String returns the words that apply, separated by spaces.
+func (a Annotation) String() string {
+	var words []string
+	if a.IsFirst {
+		words = append(words, firstWord)
+	}
+	if a.Trimmed > 0 {
+		words = append(words, fmt.Sprint(trimmedWord, "=", a.Trimmed))
+	}
+	if a.Ended > 0 {
+		words = append(words, fmt.Sprint(endedWord, "=", a.Ended))
+	}
+	return strings.Join(words, " ")
+}
+
+// ParseAnnotation is the inverse of [Annotation.String].
+func ParseAnnotation(text string) (a Annotation) {
+	for word := range strings.FieldsSeq(text) {
+		name, value, _ := strings.Cut(word, "=")
+		number, _ := strconv.ParseUint(value, 10, 64) // 0 claims nothing
+		switch name {
+		case firstWord:
+			a.IsFirst = true
+		case trimmedWord:
+			a.Trimmed = number
+		case endedWord:
+			a.Ended = number
+		}
+	}
+	return a
+}
+
+// Annotate returns the text of the [Annotation] of a revision of key, for a follower that has got
+// none since another revision. It can be empty.
+func (e *Engine) Annotate(key string, revision, previous uint64) string {
+	if !rule.KeepsHistory(e.config.Load().Depth) { // no rollback is possible
+		return ""
+	}
+	a := Annotation{IsFirst: e.isFirst(key, revision), Ended: e.endBefore(key, revision)}
+	if revision > previous+1 && e.hasOnlyTrimmed(previous, revision) {
+		a.Trimmed = revision - previous - 1
+	}
+	return a.String()
+}
+
+// endBefore returns [Annotation.Ended] for a revision of key.
+func (e *Engine) endBefore(key string, revision uint64) uint64 {
+	history := e.historyOf(key, revision-1, nil)
+	if len(history) == 0 {
+		return 0
+	}
+	previous := history[len(history)-1]
+	if previous.Revision >= revision || !isValue(previous) {
+		return 0
+	}
+	if end := e.EndOf(previous); end < revision {
+		return end
+	}
+	return 0
+}
+
+// isFirst is BeginsAt for a version that need not be the newest. A history looks complete again when
+// a later version expires, and then only a loss shows that it was trimmed.
+func (e *Engine) isFirst(key string, revision uint64) bool {
+	if !e.BeginsAt(key, revision) {
+		return false
+	}
+	history := e.keptHistory(key)
+	if len(history) == 0 || history[0].Revision != revision || slices.ContainsFunc(history, e.Expired) {
+		return false
+	}
+	if len(history) == 1 {
+		return true
+	}
+	losses, _ := e.losses(e.currentGaps())
+	return !losses.Covers(key, revision-1)
+}
+
+// keptHistory returns the kept versions of a loaded key, oldest first, including expired ones.
+func (e *Engine) keptHistory(key string) []*Version {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	newest := e.index.Visible(key)
+	if newest == nil {
+		return nil
+	}
+	return newest.AppendOldest(nil, newest.Kept())
+}
+
+// hasOnlyTrimmed reports whether the revisions between two others are missing, and belong to keys
+// that still exist. No key may ever have been removed, because a client removes keys with Erase,
+// also in its PurgeDeletes, and that leaves no loss.
+func (e *Engine) hasOnlyTrimmed(previous, next uint64) bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if !e.ownsLog() || e.IsPartial() || !e.gaps.HasKeptKeys(subject.All.String()) {
+		return false
+	}
+	return e.index.CountAfter(previous) == e.index.CountAfter(next-1) // or some have just expired
+}
