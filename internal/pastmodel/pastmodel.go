@@ -1,6 +1,7 @@
 // Package pastmodel tests reads of the past. It plays random histories on buckets with random
 // settings, keeps a complete record of them, and then asks about every revision. Each answer must
-// be true or kv.ErrHistoryTrimmed. Only tests import this package.
+// be true or kv.ErrHistoryTrimmed, and a local database must not refuse a value that it retains.
+// Only tests import this package.
 package pastmodel
 
 import (
@@ -37,6 +38,12 @@ type Place struct {
 	// ReadOnly says that the database to ask rejects writes and transactions.
 	ReadOnly bool
 
+	// Exact says that a key can always go back if its value of that time is retained.
+	Exact bool
+
+	// Reconfigures adds calls of UpdateBucket and Erase to the histories.
+	Reconfigures bool
+
 	// EvictionLag is how long reads can return an evicted key.
 	EvictionLag time.Duration
 
@@ -72,30 +79,37 @@ func Run(t *testing.T, place Place, seeds uint64) {
 }
 
 func (p Place) examine(t *testing.T, s script) *exam {
-	x := &exam{asked: map[string]int{}, answered: map[string]int{}}
+	x := &exam{place: p, keys: s.keys, asked: map[string]int{}, answered: map[string]int{}}
 	synctest.Test(t, func(t *testing.T) {
 		first, handOver := p.Open(t)
 		defer first.Close()
 		written, err := first.CreateBucket(t.Context(), s.config)
 		require.NoError(t, err)
 		x.t = t
-		x.record = play(t, written, s, p)
+		x.record = play(t, first, written, s, p)
 
 		second := handOver(written)
 		defer second.Close()
 		x.bucket, err = second.Bucket(t.Context(), bucketName)
 		require.NoError(t, err)
-		x.askAll(p)
+		x.askAll()
 	})
 	return x
 }
 
-// shorten removes steps from a script as long as it still has a wrong answer.
+// shorten removes steps from a script as long as it still has a wrong answer. It tries long runs
+// first, and gives up after maxAttempts, because a crowd may need hundreds of steps.
 func (p Place) shorten(t *testing.T, s script) script {
-	for i := len(s.steps) - 1; i >= 0; i-- {
-		shorter := script{config: s.config, steps: slices.Delete(slices.Clone(s.steps), i, i+1)}
-		if p.examine(t, shorter).wrong != "" {
-			return p.shorten(t, shorter)
+	const maxAttempts = 200
+	attempts := 0
+	for run := len(s.steps) / 2; run > 0; run /= 2 {
+		for i := len(s.steps) - run; i >= 0 && attempts < maxAttempts; i -= run {
+			attempts++
+			shorter := s
+			shorter.steps = slices.Delete(slices.Clone(s.steps), i, i+run)
+			if p.examine(t, shorter).wrong != "" {
+				s = shorter
+			}
 		}
 	}
 	return s
