@@ -47,19 +47,23 @@ func (e *Engine) endOlder(v *Version) (isNew bool) {
 	return isNew
 }
 
-// anticipateEnds records the ends of the markers that expire next. So there is one save for each TTL
-// that passes, rather than for each marker.
-func (e *Engine) anticipateEnds() {
+// updateEnds lists the ends if that is due. It adds those of the markers that expire next, so there
+// is one save for each TTL that passes, rather than for each marker.
+func (e *Engine) updateEnds() {
+	if !e.ends.unlisted {
+		return
+	}
 	left := lookAhead
 	for v := range e.expiry.between(0, never) {
+		if left == 0 {
+			break
+		}
+		left--
 		if v.Op == store.Delete {
 			e.endOlder(v)
 		}
-		left--
-		if left == 0 {
-			return
-		}
 	}
+	e.listEnds()
 }
 
 // pruneEnds forgets the ends of the values that are gone, after so many more versions were dropped.
@@ -83,7 +87,7 @@ func (e *Engine) listEnds() {
 		}
 		return e.syncLog(context.Background()) // or a power cut could revive a value without its end
 	})
-	if err != nil {
+	if err != nil { // the log has failed, and accepts no tombstone either
 		return
 	}
 	e.ends.unlisted = false

@@ -73,6 +73,7 @@ func ListEnds(markers map[uint64]uint64) (list EndList) {
 // are to be saved before the next append. If not, an open loss is.
 func (t *Tracker) NoteEnd(key string, now int64) (isDue bool) {
 	if t.lossSaves < maxLossSaves || now-t.endsSetAt >= endsPause {
+		t.unsaved = true
 		return true
 	}
 	t.cover(Loss{Keys: keysOf(key), Until: never, Deleted: true}, now)
