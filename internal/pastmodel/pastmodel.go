@@ -54,21 +54,21 @@ type Place struct {
 // Run tests the histories of the first seeds. It reports the first that has a wrong answer, without
 // the steps that do not contribute to it.
 func Run(t *testing.T, place Place, seeds uint64) {
-	asked, answered := map[string]int{}, map[string]int{}
+	asked, answered := map[string]float64{}, map[string]float64{} // in histories, or crowds would prevail
 	var failed []uint64
 	for seed := range seeds {
 		x := place.examine(t, drawScript(seed))
 		for call := range x.asked {
-			asked[call] += x.asked[call]
-			answered[call] += x.answered[call]
+			asked[call]++
+			answered[call] += float64(x.answered[call]) / float64(x.asked[call])
 		}
 		if x.wrong != "" {
 			failed = append(failed, seed)
 		}
 	}
 	for _, call := range slices.Sorted(maps.Keys(asked)) {
-		share := float64(answered[call]) / float64(asked[call])
-		t.Logf("%s answers %.0f%% of %d questions", call, 100*share, asked[call])
+		share := answered[call] / asked[call]
+		t.Logf("%s answers %.0f%% of the questions about a history", call, 100*share)
 		assert.GreaterOrEqual(t, share, minShare(call), "%s refuses too often", call)
 	}
 	if len(failed) > 0 {
