@@ -25,8 +25,10 @@ func (e *Engine) noteEnd(v *Version) {
 	if v.Op == store.Put && !e.gaps.Deletions().Covers(v.Key, v.Revision-1) {
 		return
 	}
-	if isNew := e.endOlder(v); isNew && !e.journal.volatile && !e.ends.unlisted {
-		e.ends.unlisted = e.gaps.NoteEnd(v.Key, e.clock.now())
+	isNew := e.endOlder(v)
+	if isNew && !e.journal.volatile {
+		isDue := e.gaps.NoteEnd(v.Key, e.clock.now())
+		e.ends.unlisted = e.ends.unlisted || isDue
 	}
 	e.pruneEnds(0)
 }
@@ -37,8 +39,9 @@ func (e *Engine) endOlder(v *Version) (isNew bool) {
 		if !x.IsKept() {
 			continue
 		}
-		if isValue(x) && e.ends.markers.Lower(x.Revision, v.Revision) {
-			isNew = true
+		if isValue(x) {
+			lowered := e.ends.markers.Lower(x.Revision, v.Revision)
+			isNew = isNew || lowered
 		}
 		if x.Deadline == 0 { // it outlasts the older ones, and hides them
 			break

@@ -72,7 +72,8 @@ func (l *lapses) observe(c *change) {
 func (l *lapses) note(last *Version, from uint64) {
 	l.after.PruneIfDue(&l.engine.index, 0)
 	for x := last; x != nil; x = x.Older() {
-		if isNew := l.after.Lower(x.Revision, from); !isNew { // nor is it for the older ones
+		isNew := l.after.Lower(x.Revision, from)
+		if !isNew { // nor is it for the older ones
 			return
 		}
 	}
