@@ -188,7 +188,12 @@ func (r *remoteLock) publish(ctx context.Context, w Write, header nats.Header) (
 	if err != nil {
 		return 0, err
 	}
-	ack, err := r.remote.server.js.PublishMsg(ctx, msg, jetstream.WithExpectLastSequencePerSubject(w.Revision))
+	guardKey(msg, w.Revision)
+	sent := time.Now()
+	ack, err := r.remote.server.js.PublishMsg(ctx, msg)
+	if err == nil {
+		err = r.remote.verifyRollup(ctx, w, msg, sent)
+	}
 	if err != nil {
 		return 0, err
 	}
