@@ -46,20 +46,25 @@ func (r *remote) Create(ctx context.Context, cfg kv.Config) error {
 func (r *remote) createStream(ctx context.Context, op string, cfg kv.Config) error {
 	stream := newStream(cfg, r.wantedReplicas())
 	send := func(ctx context.Context) (jetstream.Stream, error) { return r.js.CreateStream(ctx, stream) }
-	err := r.change(ctx, op, cfg.Bucket, "STREAM.CREATE.", send)
+	err := r.create(ctx, op, cfg.Bucket, send)
 	if r.Replicas != 0 || !r.isSingleServer(ctx, stream, err) {
 		return err
 	}
 	stream.Replicas = 1
-	return r.change(ctx, op, cfg.Bucket, "STREAM.CREATE.", send)
+	return r.create(ctx, op, cfg.Bucket, send)
 }
 
-// change sends an idempotent request that changes the stream of a bucket.
-func (r *remote) change(ctx context.Context, op, name, api string, send func(context.Context) (jetstream.Stream, error)) error {
+// create sends an idempotent request that creates the stream of a bucket.
+func (r *remote) create(ctx context.Context, op, name string, send func(context.Context) (jetstream.Stream, error)) error {
 	if err := r.interruption(ctx); err != nil {
 		return err
 	}
-	_, err := retry(ctx, r, api+streamName(name), send)
+	_, err := retry(ctx, r, "STREAM.CREATE."+streamName(name), send)
+	return unknownIfInterrupted(op, name, err)
+}
+
+// unknownIfInterrupted converts the error of a call that has sent a change.
+func unknownIfInterrupted(op, name string, err error) error {
 	if isInterruption(err) {
 		return outcomeUnknown(op, name, err)
 	}
@@ -99,9 +104,32 @@ func (r *remote) edit(ctx context.Context, op, name string, change func(*jetstre
 	}
 	change(&info.Config)
 	defer r.announce(name, noticeChanged)
-	return r.change(ctx, op, name, "STREAM.UPDATE.", func(ctx context.Context) (jetstream.Stream, error) {
-		return r.js.UpdateStream(ctx, info.Config)
-	})
+	return r.updateStream(ctx, op, name, info)
+}
+
+// updateStream gives a stream the configuration in an info. It repeats the request only while the
+// stream is the same, so that it does not change a successor.
+func (r *remote) updateStream(ctx context.Context, op, name string, target *jetstream.StreamInfo) error {
+	if err := r.interruption(ctx); err != nil {
+		return err
+	}
+	send := func(ctx context.Context) (jetstream.Stream, error) { return r.js.UpdateStream(ctx, target.Config) }
+	for attempts := newAttempts(); ; {
+		_, err := request(ctx, r, "STREAM.UPDATE."+streamName(name), attempts.timeout, send)
+		if !isTransient(err) {
+			return unknownIfInterrupted(op, name, err)
+		}
+		if err := attempts.awaitNext(ctx, r, err); err != nil {
+			return unknownIfInterrupted(op, name, err)
+		}
+		info, err := r.info(ctx, name)
+		if err != nil {
+			return unknownIfInterrupted(op, name, err)
+		}
+		if !replica.IdentityOf(info).Matches(replica.IdentityOf(target)) {
+			return outcomeUnknown(op, name, "the bucket was recreated during the call")
+		}
+	}
 }
 
 func (r *remote) Delete(ctx context.Context, name string) error {

@@ -94,8 +94,7 @@ func (b *bucket) onPeerMessage(m *nats.Msg) {
 	case noticeRemoved:
 		b.removals.raise()
 	case noticeDeleted:
-		b.replicator.Doubt()
-		b.changes.raise()
+		b.suspectReplacement()
 	default:
 		b.changes.raise()
 	}
@@ -106,11 +105,9 @@ func (b *bucket) onAdvisory(m *nats.Msg) {
 	event, _, _ := strings.Cut(strings.TrimPrefix(m.Subject, advisorySubject), ".")
 	switch event {
 	case "DELETED": // a restore may follow, which the handles survive unless a check comes first
-		b.replicator.Doubt()
-		b.changes.raise()
+		b.suspectReplacement()
 	case "CREATED", "RESTORE_COMPLETE":
-		b.replicator.Doubt()
-		b.changes.raise()
+		b.suspectReplacement()
 		b.replicator.Repair()
 	case "UPDATED":
 		b.changes.raise()
@@ -125,8 +122,7 @@ func (b *bucket) onAdvisory(m *nats.Msg) {
 func (b *bucket) noteReconnect() uint64 {
 	n := b.remote.nc.Stats().Reconnects
 	if n != b.reconnects.Load() {
-		b.replicator.Doubt()
-		b.changes.raise()
+		b.suspectReplacement()
 		b.reconnects.Store(n)
 	}
 	return n

@@ -39,8 +39,7 @@ func (r *remote) awaitService(ctx context.Context, cause error, n int) error {
 		return cause
 	}
 	for _, b := range r.served() { // notices may have been lost, and the hub may return with other streams
-		b.replicator.Doubt()
-		b.changes.raise()
+		b.suspectReplacement()
 	}
 	for {
 		if err := r.pause(ctx, outagePause); err != nil {

@@ -48,24 +48,42 @@ func longer(timeout time.Duration) time.Duration { return min(timeout+timeout/8,
 // retry repeats an idempotent request until it has a response, its permission is denied, ctx is done
 // or the database closes. The subject of the request is api, without the prefix of the API.
 func retry[T any](ctx context.Context, r *remote, api string, send func(context.Context) (T, error)) (T, error) {
-	unserved := 0
-	for timeout := firstTimeout; ; {
-		result, err := request(ctx, r, api, timeout, send)
-		switch {
-		case errors.Is(err, errNoResponse):
-			timeout = longer(timeout)
-		case isUnserved(err):
-			unserved++
-			if err := r.awaitService(ctx, err, unserved); err != nil {
-				return result, err
-			}
-		case !hasCode(err, codeUnavailable, codeStreamOffline):
+	for attempts := newAttempts(); ; {
+		result, err := request(ctx, r, api, attempts.timeout, send)
+		if !isTransient(err) {
 			return result, err
 		}
-		if err := r.pause(ctx, retryPause); err != nil {
+		if err := attempts.awaitNext(ctx, r, err); err != nil {
 			return result, err
 		}
 	}
+}
+
+// isTransient reports whether a request may succeed if it is sent again.
+func isTransient(err error) bool {
+	return errors.Is(err, errNoResponse) || isUnserved(err) || hasCode(err, codeUnavailable, codeStreamOffline)
+}
+
+// attempts are the repetitions of a request.
+type attempts struct {
+	timeout  time.Duration // of the next one
+	unserved int
+}
+
+func newAttempts() *attempts { return &attempts{timeout: firstTimeout} }
+
+// awaitNext follows a transient error, and returns nil when the request should be sent again.
+func (a *attempts) awaitNext(ctx context.Context, r *remote, cause error) error {
+	if errors.Is(cause, errNoResponse) {
+		a.timeout = longer(a.timeout)
+	}
+	if isUnserved(cause) {
+		a.unserved++
+		if err := r.awaitService(ctx, cause, a.unserved); err != nil {
+			return err
+		}
+	}
+	return r.pause(ctx, retryPause)
 }
 
 // callAPI is retry for a request whose response the client does not return completely.

@@ -16,9 +16,10 @@ import (
 
 const (
 	// A server locks the stream for each purge, so other calls wait for those that are open. In the
-	// background, their number doubles for as long as a round takes little longer than the fastest
+	// background, their number grows for as long as a round takes little longer than the fastest
 	// one: it fills a slow link, but not the server. See BenchmarkExpiringMarkers.
 	maxSweepWindow = 128
+	sweepGrowth    = 4
 	maxRoundFactor = 1.5
 
 	// A denied permission is tested again after a pause that doubles, because the server and the
@@ -93,7 +94,7 @@ func (x *batch) mayPurge(ctx context.Context, u urgency) bool {
 		return false
 	}
 	if x.interruption(ctx) != nil {
-		return true // purge reports it
+		return true // the purges report it
 	}
 	first := x.markers[0]
 	denial := b.remote.findDenialOf(ctx, b.purgeMessage(b.purgeRequest(first.Key, first.Revision)))
@@ -123,8 +124,8 @@ func (x *batch) noteDenial(ctx context.Context, denial error) {
 	b.remote.Log.Warn("cluster: expired delete markers stay in the stream", "bucket", b.name, "reason", denial)
 }
 
-// purge erases the keys of the batch up to their markers, which spares every later write.
-func (x *batch) purge(ctx context.Context, u urgency) (result sweepResult, err error) {
+// purgeMarkers erases the keys of the batch up to their markers, which spares every later write.
+func (x *batch) purgeMarkers(ctx context.Context, u urgency) (result sweepResult, err error) {
 	b := x.bucket
 	swept := map[string]uint64{}
 	defer func() { b.reportSwept(swept) }()
@@ -134,13 +135,13 @@ func (x *batch) purge(ctx context.Context, u urgency) (result sweepResult, err e
 	}
 	fastest := sweepTimeout
 	for rest := x.markers; len(rest) > 0; {
-		if err := x.interruption(ctx); err != nil {
+		if err := x.beginRound(ctx); err != nil {
 			return result, err
 		}
 		round := rest[:min(window, len(rest))]
 		rest = rest[len(round):]
 		began := time.Now()
-		counts, errs := sendEach(round, func(v *mvcc.Version) (int, error) { return b.purgeOnce(ctx, v) })
+		counts, errs := sendEach(round, func(v *mvcc.Version) (int, error) { return x.purge(ctx, v.Key, v.Revision, sweepTimeout) })
 		took := time.Since(began)
 		for i, v := range round {
 			switch {
@@ -161,7 +162,7 @@ func (x *batch) purge(ctx context.Context, u urgency) (result sweepResult, err e
 		b.sweeper.access.grant()
 		fastest = min(fastest, took)
 		if u == forCaller || float64(took) <= maxRoundFactor*float64(fastest) {
-			window = min(2*window, maxSweepWindow)
+			window = min(sweepGrowth*window, maxSweepWindow)
 		} else {
 			window = max(window/2, 1)
 		}
@@ -179,20 +180,12 @@ func (x *batch) noteFailure(ctx context.Context, err error) {
 	x.bucket.sweeper.access.forget()
 }
 
-// purgeOnce erases a key up to a marker. It does not retry, because the next batch checks the
-// stream first.
-func (b *bucket) purgeOnce(ctx context.Context, marker *mvcc.Version) (purged int, err error) {
-	send := apiSender[purgeResponse](b.remote, b.purgeAPI(), b.purgeRequest(marker.Key, marker.Revision))
-	response, err := request(ctx, b.remote, b.purgeAPI(), sweepTimeout, send)
-	return response.Purged, err
-}
-
-// sendEach calls send concurrently for each marker, and returns the results in their order.
-func sendEach[T any](markers []*mvcc.Version, send func(*mvcc.Version) (T, error)) ([]T, []error) {
-	results, errs := make([]T, len(markers)), make([]error, len(markers))
+// sendEach calls send concurrently for each request, and returns the results in their order.
+func sendEach[R, T any](requests []R, send func(R) (T, error)) ([]T, []error) {
+	results, errs := make([]T, len(requests)), make([]error, len(requests))
 	var running sync.WaitGroup
-	for i, v := range markers {
-		running.Go(func() { results[i], errs[i] = send(v) })
+	for i, r := range requests {
+		running.Go(func() { results[i], errs[i] = send(r) })
 	}
 	running.Wait()
 	return results, errs

@@ -57,11 +57,20 @@ func (p *plan) addsRevisions() bool {
 	return false
 }
 
-// lacksPurges tests the permission to purge, with a subject that no key has.
+// lacksPurges tests the permission to purge, with a subject that no key has. Concurrent writes share a
+// denial.
 func (b *bucket) lacksPurges(ctx context.Context) bool {
+	if b.sweeper.testing.LockContext(ctx) != nil {
+		return false // the commit reports its own errors
+	}
+	defer b.sweeper.testing.Unlock()
+	if b.sweeper.denied.isWithin(minDenialPause) {
+		return true
+	}
 	request := b.purgeRequest("", 1)
 	request.Subject = peerSubject + b.name
 	if b.remote.findDenialOf(ctx, b.purgeMessage(request)) != nil {
+		b.sweeper.denied.set()
 		return true
 	}
 	if ctx.Err() == nil && b.remote.nc.IsConnected() {
