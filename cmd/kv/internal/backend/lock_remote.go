@@ -173,7 +173,6 @@ func (r *remoteLock) Update(ctx context.Context, key string, value []byte, last 
 // publishWithID omits lockHeader if it exceeds the size limit of the bucket. The lock is still
 // exclusive then, but the holder cannot recognize its write after a lost response.
 func (r *remoteLock) publishWithID(ctx context.Context, w Write) (uint64, error) {
-	const codeTooLarge = 10054
 	revision, err := r.publish(ctx, w, nats.Header{lockHeader: {r.id}})
 	if api, ok := errors.AsType[*jetstream.APIError](err); ok && api.ErrorCode == codeTooLarge || errors.Is(err, kv.ErrValueTooLarge) {
 		return r.publish(ctx, w, nil)
