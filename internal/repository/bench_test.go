@@ -163,16 +163,22 @@ func BenchmarkSpace(b *testing.B) {
 	}
 }
 
-// BenchmarkRestore compares the restore of the last of many points with that of an archive. With
-// 20 writes each, the chain is near both of its limits.
+// BenchmarkRestore compares the restore of the worst of many points, the last one of the longest
+// chain, with that of an archive. With 20 writes each, points are too large to stay in memory.
 func BenchmarkRestore(b *testing.B) {
 	for _, writes := range []int{1, 20} {
 		b.Run(fmt.Sprint(writes, "-writes"), func(b *testing.B) {
 			l := newWorkload(b, kv.SyncNever())
 			w := l.writer(false, unsynced)
+			var worst time.Time
+			longest := 0
 			for range *benchPoints {
 				l.overwrite(writes)
-				l.save(w)
+				saved := l.save(w)
+				if w.state.points >= longest {
+					worst = saved.Time
+					longest = w.state.points
+				}
 			}
 			archive, err := os.Create(filepath.Join(b.TempDir(), "archive"))
 			require.NoError(b, err)
@@ -187,12 +193,12 @@ func BenchmarkRestore(b *testing.B) {
 			archiveCPU, archiveTime := cost(func() { require.NoError(b, kv.Restore(b.Context(), archive, b.TempDir())) })
 			runtime.GC()
 			pointCPU, pointTime := cost(func() {
-				p, err := Open(b.Context(), l.repo, newest, nil)
+				p, err := Open(b.Context(), l.repo, worst, nil)
 				require.NoError(b, err)
 				defer p.Close()
 				require.NoError(b, kv.Restore(b.Context(), p, b.TempDir()))
 			})
-			b.ReportMetric(float64(w.state.points), "points-in-chain")
+			b.ReportMetric(float64(longest), "points-in-chain")
 			b.ReportMetric(archiveCPU.Seconds(), "archive-cpu-s")
 			b.ReportMetric(float64(pointCPU)/float64(archiveCPU), "cpu-ratio")
 			b.ReportMetric(float64(pointTime)/float64(archiveTime), "time-ratio")
