@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"path/filepath"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"time"
@@ -16,6 +18,8 @@ import (
 	"github.com/revkv/kv/internal/onserver"
 	"github.com/revkv/kv/internal/rule"
 	"github.com/revkv/kv/internal/seam"
+	"github.com/revkv/kv/store/filestore/format"
+	"github.com/revkv/kv/store/filestore/vfs"
 )
 
 // revertFrom restores the keys that match a pattern to their state in a backup.
@@ -56,7 +60,8 @@ func (a *app) revertFrom(pattern, name string, at *optional[moment.Moment], dryR
 // in it.
 func (a *app) planRevertFrom(pattern string, source backupSource) (plan revertPlan, renewed []string, err error) {
 	ctx := seam.OnRenewed(a.ctx, func(key string) { renewed = append(renewed, key) })
-	err = a.withBucket(reading, func(p backend.Backend, target backend.Bucket) error {
+	defer collectEagerly()()
+	err = a.withTarget(func(p backend.Backend, target backend.Bucket) error {
 		return a.withOldBucket(source, func(old *kv.Bucket) (err error) {
 			a.ui.Progress("compare", 0)
 			plan, err = a.compareWith(ctx, p, target, old, pattern)
@@ -64,6 +69,47 @@ func (a *app) planRevertFrom(pattern string, source backupSource) (plan revertPl
 		})
 	})
 	return plan, renewed, err
+}
+
+// collectEagerly keeps the heap near the size of the keys. By default, the values that were compared
+// would double it (BenchmarkRevertFrom).
+func collectEagerly() (restore func()) {
+	const percent = 40
+	previous := debug.SetGCPercent(percent)
+	return func() { debug.SetGCPercent(previous) }
+}
+
+// withTarget is withBucket for reading all values once.
+func (a *app) withTarget(f func(backend.Backend, backend.Bucket) error) error {
+	if a.onServer() {
+		return a.withBucket(reading, f)
+	}
+	dir, err := a.files(reading)
+	if err != nil {
+		return err
+	}
+	db, err := kv.OpenReadOnly(dir, kv.Live(), kv.LoadOnDemand(), kv.FileSystem(unmapped{}))
+	if err != nil {
+		return err
+	}
+	defer db.Close() // it is only read
+	p := backend.Directory(db)
+	b, err := p.Bucket(a.ctx, a.bucket)
+	if err != nil {
+		return a.missingBucket(p, err)
+	}
+	return f(p, b)
+}
+
+// unmapped reads segments without mapping them, so that their values do not stay resident.
+type unmapped struct{ vfs.OS }
+
+func (u unmapped) Open(name string) (vfs.File, error) {
+	f, err := u.OS.Open(name)
+	if err != nil || !format.IsSegment(filepath.Base(name)) {
+		return f, err
+	}
+	return struct{ vfs.File }{f}, nil
 }
 
 // compareWith returns the plan that gives the matching keys of target their state in old.
