@@ -2,12 +2,15 @@ package kv
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"iter"
+	"slices"
 
 	"github.com/revkv/kv/internal/diskcheck"
 	"github.com/revkv/kv/internal/engine"
 	"github.com/revkv/kv/internal/seam"
+	"github.com/revkv/kv/internal/subject"
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore"
 )
@@ -23,7 +26,8 @@ import (
 // A key whose value in old has expired is never a change, even if it has a value now: reverting it
 // would delete a lease that was renewed. Only a bucket of OpenReadOnly without [Live] knows which
 // of its keys have expired. If values expire in any other old bucket, ChangesFrom omits the keys
-// that old lacks and whose present values expire.
+// that old lacks and whose present values expire. If old is a partial replica, it omits the keys
+// that the replica does not follow.
 func (b *Bucket) ChangesFrom(ctx context.Context, pattern string, old *Bucket, opts ...ListOption) ([]Change, error) {
 	const op = "list changes"
 	if old == nil {
@@ -42,14 +46,19 @@ func (b *Bucket) ChangesFrom(ctx context.Context, pattern string, old *Bucket, o
 		return nil, err
 	}
 	defer before.view.Close()
-	c := comparison{before: before, now: now}
+	followed, err := old.followedKeys(op)
+	if err != nil {
+		return nil, err
+	}
+	c := comparison{before: before, now: now, followed: followed}
 	return c.changes(ctx)
 }
 
 // A comparison merges the listings of two buckets.
 type comparison struct {
 	before, now *listing
-	expiring    map[string]bool // see Bucket.expiringKeys; nil until it is needed
+	followed    []subject.Pattern // see Bucket.followedKeys
+	expiring    map[string]bool   // see Bucket.expiringKeys; nil until it is needed
 }
 
 func (c *comparison) changes(ctx context.Context) ([]Change, error) {
@@ -107,6 +116,9 @@ func (c *comparison) pairs() iter.Seq2[*engine.Version, *engine.Version] {
 // compare returns the change between a pair of versions.
 func (c *comparison) compare(ctx context.Context, before, now *engine.Version) (change Change, changed bool, err error) {
 	key := keyOfEither(before, now)
+	if !slices.ContainsFunc(c.followed, func(p subject.Pattern) bool { return p.Match(key) }) {
+		return Change{}, false, nil
+	}
 	change.Before, change.deadline, err = c.before.state(key, before)
 	if err != nil {
 		return Change{}, false, err
@@ -161,6 +173,29 @@ func (c *comparison) mayHaveExpired(ctx context.Context, now Entry) (expired boo
 		c.expiring, err = old.expiringKeys(ctx, &c.before.keys)
 	}
 	return c.expiring[now.Key], err
+}
+
+// followedKeys returns the patterns of the keys whose state a bucket knows: all, unless natskv has
+// recorded in the source of a replica that it is partial.
+func (b *Bucket) followedKeys(op string) ([]subject.Pattern, error) {
+	var source struct {
+		Only []string `json:"only"`
+	}
+	if data := b.source.Load(); data != nil {
+		_ = json.Unmarshal(*data, &source) // other adapters can have other formats
+	}
+	if len(source.Only) == 0 {
+		return []subject.Pattern{subject.All}, nil
+	}
+	patterns := make([]subject.Pattern, len(source.Only))
+	for i, text := range source.Only {
+		p, err := parsePattern(op, text, true)
+		if err != nil {
+			return nil, err
+		}
+		patterns[i] = p
+	}
+	return patterns, nil
 }
 
 // isSnapshot reports whether the database reads a directory without following its writer.

@@ -11,12 +11,14 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/nats-io/nats.go/jetstream"
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
 	"github.com/revkv/kv/internal/apitest"
+	"github.com/revkv/kv/natskv"
 )
 
 // openB creates a database with the bucket B, which stays open.
@@ -156,6 +158,29 @@ func TestRevertFromPreservesAttributesAndRepeatsNothing(t *testing.T) {
 			require.Contains(t, p.kv("revert", "B", "--from", archive, "--force").err, "Changed 1 key")
 		})
 	}
+}
+
+func TestPartialReplicaRestoresOnlyItsKeys(t *testing.T) {
+	t.Parallel()
+	p := newServer(t)
+	p.kv("add", "B")
+	for _, key := range []string{"price.tea", "visits"} {
+		p.kv("put", "B", key, "good")
+	}
+	js, err := jetstream.New(p.conn)
+	require.NoError(t, err)
+	dir := t.TempDir()
+	db, err := kv.Open(dir)
+	require.NoError(t, err)
+	defer db.Close()
+	replica, err := natskv.OpenReplica(t.Context(), db, js, "B", natskv.OnlyKeys("price.>"))
+	require.NoError(t, err)
+	require.NoError(t, replica.Refresh(t.Context()))
+	archive := archiveOf(t, dir)
+
+	p.kv("put", "B", "price.new", "bad")
+	p.kv("revert", "B", "--from", archive, "--force")
+	require.Equal(t, []string{"price.tea", "visits"}, strings.Fields(p.kv("ls", "B").out))
 }
 
 func TestDeadlinesThatAServerCannotTellApart(t *testing.T) {
