@@ -41,14 +41,8 @@ type Place struct {
 	// Exact says that a key can always go back if its value of that time is retained.
 	Exact bool
 
-	// Reconfigures adds calls of UpdateBucket and Erase to the histories.
-	Reconfigures bool
-
 	// EvictionLag is how long reads can return an evicted key.
 	EvictionLag time.Duration
-
-	// PermanentMarkers leaves out the KeyTTL of Delete. Config.DeleteMarkerTTL is still drawn.
-	PermanentMarkers bool
 }
 
 // Run tests the histories of the first seeds. It reports the first that has a wrong answer, without
