@@ -1,0 +1,123 @@
+// Flags is a complete small service: feature flags with a history, a readiness check, metrics,
+// continuous backups, and access for operators while it runs.
+//
+//	go run ./natskv/examples/flags -dir data -backups backups
+//	curl -X PUT localhost:8080/flags/checkout -d on
+//	curl localhost:8080/ready localhost:8080/metrics
+//	kv revert flags --dir data --at 10m
+//	kv revert flags --dir data --at 10m --from backups
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"flag"
+	"log"
+	"net"
+	"net/http"
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/kvbackup"
+	"github.com/revkv/kv/kvhttp"
+	"github.com/revkv/kv/natskv"
+)
+
+func main() {
+	dir := flag.String("dir", "data", "the directory of the database")
+	backups := flag.String("backups", "backups", "the directory of the backups, preferably on another disk")
+	address := flag.String("listen", "localhost:8080", "the address to listen on")
+	flag.Parse()
+	l, err := net.Listen("tcp", *address)
+	if err != nil {
+		log.Fatal(err)
+	}
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	if err := run(ctx, *dir, *backups, l); err != nil {
+		log.Fatal(err)
+	}
+}
+
+// run serves until ctx is done.
+func run(ctx context.Context, dir, backups string, l net.Listener) (err error) {
+	db, err := kv.Open(dir)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, db.Close()) }()
+
+	flags, err := db.EnsureBucket(ctx, kv.Config{Bucket: "flags", History: 10})
+	if err != nil {
+		return err
+	}
+
+	backup, err := kvbackup.Start(db, backups, kvbackup.Options{Keep: 24 * time.Hour})
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, backup.Close()) }()
+
+	shared, err := natskv.Share(db) // kv --dir and kv ui can now write
+	if err != nil {
+		return err
+	}
+	defer shared.Close()
+
+	mux := http.NewServeMux()
+	mux.Handle("/flags/", http.StripPrefix("/flags", &kvhttp.Handler{Bucket: flags}))
+	mux.Handle("GET /ready", ready(db))
+	mux.Handle("GET /metrics", metrics(db, backup))
+	return serve(ctx, l, mux)
+}
+
+// ready tells a load balancer whether the database works.
+func ready(db *kv.DB) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		ctx, cancel := context.WithTimeout(r.Context(), 2*time.Second)
+		defer cancel()
+		if err := db.Ping(ctx); err != nil {
+			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+		}
+	}
+}
+
+// A report is the response of /metrics. For Prometheus, module kvprom has a collector.
+type report struct {
+	Database    kv.Metrics `json:"database"`
+	BackedUp    time.Time  `json:"backed_up"` // the backups contain every earlier write
+	BackupError string     `json:"backup_error,omitempty"`
+}
+
+func metrics(db *kv.DB, backup *kvbackup.Backup) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) {
+		backedUp, err := backup.Status()
+		r := report{Database: db.Metrics(), BackedUp: backedUp}
+		if err != nil {
+			r.BackupError = err.Error()
+		}
+		w.Header().Set("Content-Type", "application/json")
+		_ = json.NewEncoder(w).Encode(r) // fails only if the client has disconnected
+	}
+}
+
+// serve serves until ctx is done, and then gives the requests in progress a few seconds.
+func serve(ctx context.Context, l net.Listener, handler http.Handler) error {
+	const gracePeriod = 5 * time.Second
+	server := &http.Server{Handler: handler, ReadHeaderTimeout: 10 * time.Second}
+	failed := make(chan error, 1)
+	go func() { failed <- server.Serve(l) }()
+	select {
+	case err := <-failed:
+		return err
+	case <-ctx.Done():
+	}
+	grace, cancel := context.WithTimeout(context.Background(), gracePeriod)
+	defer cancel()
+	_ = server.Shutdown(grace) // Close cuts the remaining requests, such as event streams
+	return server.Close()
+}
