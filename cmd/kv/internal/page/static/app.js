@@ -74,6 +74,20 @@ async function refresh() {
 let stream
 /** @type {number | undefined} */
 let watchdog
+/** The data of the newest event, until it is shown. */
+let unshown = ''
+
+/** showServer shows the newest event. Busy buckets can cause events faster than the page redraws. */
+function showServer() {
+  if (!unshown) return
+  const server = JSON.parse(unshown)
+  unshown = ''
+  const before = JSON.stringify(bucket())
+  const wasDisconnected = state.disconnected
+  set({ server, disconnected: false })
+  selectDefault()
+  if (wasDisconnected || before !== JSON.stringify(bucket())) void refresh()
+}
 
 /**
  * connect subscribes to the state of the buckets. A hidden page does not, because browsers allow
@@ -86,14 +100,12 @@ function connect() {
   stream = new EventSource('events')
   stream.onmessage = event => {
     resetWatchdog()
-    const before = JSON.stringify(bucket())
-    const wasDisconnected = state.disconnected
-    set({ server: JSON.parse(event.data), disconnected: false })
-    selectDefault()
-    if (wasDisconnected || before !== JSON.stringify(bucket())) void refresh()
+    if (!unshown) setTimeout(showServer)
+    unshown = event.data
   }
   stream.addEventListener('alive', resetWatchdog)
   stream.onerror = () => {
+    showServer()
     set({ disconnected: true })
     if (stream?.readyState === EventSource.CLOSED) watchdog = setTimeout(connect, 2000)
   }
