@@ -3,6 +3,7 @@ package tests_test
 import (
 	"context"
 	"errors"
+	"maps"
 	"strconv"
 	"testing"
 	"testing/synctest"
@@ -32,6 +33,21 @@ func TestReadsWithinEdit(t *testing.T) {
 			return func(ctx context.Context, old kv.Entry) (string, error) {
 				e, err := b.GetAt(ctx, old.Key, old.Revision)
 				return string(e.Value), err
+			}
+		},
+		"Entries": func(b *kv.Bucket) read {
+			return func(ctx context.Context, old kv.Entry) (string, error) {
+				for e, err := range b.Entries(ctx, old.Key) {
+					return string(e.Value), err
+				}
+				return "", nil
+			}
+		},
+		"RevisionOf": func(b *kv.Bucket) read {
+			b.Position(1) // the first call waits for the commit
+			return func(_ context.Context, old kv.Entry) (string, error) {
+				_, err := b.RevisionOf(b.Position(old.Revision))
+				return string(old.Value), err
 			}
 		},
 		"Watch": func(b *kv.Bucket) read {
@@ -172,5 +188,72 @@ func TestEditsThatReadRarelyStall(t *testing.T) {
 		})
 		require.NoError(t, errors.Join(errs...))
 		require.Less(t, time.Since(began), n*slowFsync*11/10)
+	})
+}
+
+// A listing of other keys does not keep Edits from sharing an fsync.
+func TestEditsThatListOtherKeys(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, syncs := slowDisk(t, kv.Config{})
+		errs := editInLine(t, b, 100, func(_ int, old kv.Entry) ([]byte, error) {
+			for _, err := range b.Entries(t.Context(), "config.>") {
+				assert.NoError(t, err)
+			}
+			return increment(old)
+		})
+		require.NoError(t, errors.Join(errs...))
+		require.Less(t, syncs.Load(), int64(5))
+	})
+}
+
+// A function that is slow for once, while another goroutine reads, does not end the sharing.
+func TestRareSlowEditBesideReader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, syncs := slowDisk(t, kv.Config{})
+		errs := editInLine(t, b, 400, func(i int, old kv.Entry) ([]byte, error) {
+			if i%100 == firstTurn {
+				go func() { _, _ = b.Get(t.Context(), "n") }()
+				time.Sleep(3 * slowFsync)
+			}
+			return increment(old)
+		})
+		require.NoError(t, errors.Join(errs...))
+		require.Less(t, syncs.Load(), int64(20))
+	})
+}
+
+// A function does not find a key that the write it has received has evicted.
+func TestEditSeesEviction(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const maxBytes = 100
+		b, _ := slowDisk(t, kv.Config{MaxBytes: maxBytes, Evict: true})
+		errs := editInLine(t, b, 5, func(i int, old kv.Entry) ([]byte, error) {
+			switch i {
+			case firstTurn - 1:
+				return make([]byte, maxBytes-len(old.Key)), nil
+			case firstTurn:
+				_, err := b.Get(t.Context(), "first")
+				assert.ErrorIs(t, err, kv.ErrKeyNotFound)
+			}
+			return increment(old)
+		})
+		require.NoError(t, errors.Join(errs...))
+	})
+}
+
+// OnlyChanges does not skip a value that the write which the function has received has replaced.
+func TestLoadWithinEdit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, _ := slowDisk(t, kv.Config{})
+		written := -1
+		errs := editInLine(t, b, 5, func(i int, old kv.Entry) (_ []byte, err error) {
+			if i == firstTurn && written < 0 {
+				written, err = b.Load(t.Context(), maps.All(map[string][]byte{"n": []byte("1")}), kv.OnlyChanges())
+				assert.NoError(t, err)
+			}
+			return increment(old)
+		})
+		require.NoError(t, errors.Join(errs...))
+		require.Equal(t, 1, written)
 	})
 }

@@ -15,7 +15,8 @@ import (
 //	a read by the function   until the leader has given up on the turn, and has committed the group
 //	any other read           until the function returns, or the group is committed
 //
-// A read of a key that the group does not write has the same result either way, and does not wait.
+// A read of keys that the group does not write has the same result either way, and does not wait,
+// unless the group evicts.
 
 // turnReads holds up the reads during the turns of one group.
 type turnReads struct {
@@ -93,7 +94,10 @@ func (e *Engine) isTurnAheadIn(selects func(key string) bool) bool {
 	if !e.isTurnAhead() {
 		return false
 	}
-	return selects == nil || slices.ContainsFunc(e.next.Added, func(a index.Addition) bool { return selects(a.Key) })
+	if selects == nil || e.next.EvictedUpTo > 0 {
+		return true
+	}
+	return slices.ContainsFunc(e.next.Added, func(a index.Addition) bool { return selects(a.Key) })
 }
 
 // Run calls the function of the attempt.
