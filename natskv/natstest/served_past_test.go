@@ -250,7 +250,7 @@ func stopEvicting(t *testing.T, db *kv.DB) {
 
 // requireEvictionIsKnown checks a bucket after fillAndEvict and one more write.
 func requireEvictionIsKnown(t *testing.T, b *kv.Bucket, before, last uint64) {
-	_, err := b.ChangesSince(t.Context(), ">", before)
+	_, err := b.ChangesSince(t.Context(), "victim", before)
 	require.ErrorIs(t, err, kv.ErrHistoryTrimmed)
 	changes, err := b.ChangesSince(t.Context(), ">", last-1)
 	require.NoError(t, err, "a later change can be reverted")
