@@ -104,10 +104,18 @@ func (l *ledger) end(ctx context.Context) error {
 }
 
 // audit returns all receipts. It returns an error if one is missing or they do not match the
-// accounts.
+// accounts. It reads in a transaction, so that concurrent payments cause no mismatch.
 func (l *ledger) audit(ctx context.Context) (receipts []receipt, err error) {
+	_, err = l.bucket.Transact(ctx, func(tx *kv.Tx) error {
+		receipts, err = auditSnapshot(tx)
+		return err
+	})
+	return receipts, err
+}
+
+func auditSnapshot(tx *kv.Tx) (receipts []receipt, err error) {
 	owed, accounts := map[string]int{}, map[string]int{}
-	for e, err := range l.bucket.Entries(ctx, "receipt.*") { // in order of key, so in order of number
+	for e, err := range tx.Entries("receipt.*") { // in order of key, so in order of number
 		if err != nil {
 			return nil, err
 		}
@@ -121,7 +129,7 @@ func (l *ledger) audit(ctx context.Context) (receipts []receipt, err error) {
 		owed[r.customer] += r.amount
 		receipts = append(receipts, r)
 	}
-	for e, err := range l.bucket.Entries(ctx, "account.*") {
+	for e, err := range tx.Entries("account.*") {
 		if err != nil {
 			return nil, err
 		}
@@ -130,7 +138,11 @@ func (l *ledger) audit(ctx context.Context) (receipts []receipt, err error) {
 			return nil, fmt.Errorf("%s: %w", e.Key, err)
 		}
 	}
-	last, err := l.number(ctx, "receipts")
+	count, err := tx.Get("receipts")
+	if err != nil && !errors.Is(err, kv.ErrKeyNotFound) {
+		return nil, err
+	}
+	last, err := parse(count)
 	if err == nil && (last != len(receipts) || fmt.Sprint(owed) != fmt.Sprint(accounts)) {
 		err = fmt.Errorf("%d receipts for %v, the last being %d, and accounts with %v", len(receipts), owed, last, accounts)
 	}

@@ -18,6 +18,13 @@ func by(author string) kv.WriteOption {
 }
 
 func revertSettings(ctx context.Context, b *kv.Bucket, revision uint64, author string) error {
+	_, err := b.Transact(ctx, func(tx *kv.Tx) error {
+		_, _ = tx.Get("setting") // on a cluster, any read of a transaction updates a stale cache
+		return nil
+	})
+	if err != nil {
+		return err
+	}
 	changes, err := b.ChangesSince(ctx, "setting.>", revision)
 	if err != nil {
 		return err
