@@ -12,14 +12,20 @@ import (
 // longPause is the pause from which a few clients that poll each second can reach maxSteps.
 const longPause = 10 * time.Minute
 
+// maxClusterPause limits the default pause while a database of OpenCluster is open. That checks its
+// buckets every few seconds, so fake time costs real time.
+const maxClusterPause = 10*time.Minute + time.Second
+
 // pauses decides how long the callers of a run are paused, and records that.
 type pauses struct {
 	db      *kv.DB        // nil if Options.Pause is set
 	minimum time.Duration // Options.Pause, or the default for Options.Bucket
 
-	mu      sync.Mutex // guards the following fields
-	longest time.Duration
-	sum     time.Duration
+	mu         sync.Mutex // guards the following fields
+	longest    time.Duration
+	sum        time.Duration
+	hasCluster bool
+	shortened  bool // a pause was limited to maxClusterPause
 }
 
 func (p *pauses) init(o Options, db *kv.DB) {
@@ -48,9 +54,27 @@ func (p *pauses) next() time.Duration {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if p.hasCluster && p.db != nil && pause > maxClusterPause {
+		pause = maxClusterPause
+		p.shortened = true
+	}
 	p.longest = max(p.longest, pause)
 	p.sum += outage(pause)
 	return pause
+}
+
+// noteCluster records that the program has called OpenCluster.
+func (p *pauses) noteCluster() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.hasCluster = true
+}
+
+// wasShortened reports whether a pause has ended before the keys expired.
+func (p *pauses) wasShortened() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.shortened
 }
 
 // outage returns how long a connection stays lost: long enough for keys to expire and for other

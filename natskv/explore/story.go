@@ -10,16 +10,19 @@ import (
 )
 
 // addLine adds a line to the story, unless the same line was added since the last successful write.
-func (r *run) addLine(line string, write bool) {
+func (r *run) addLine(line string, write bool) { r.addLineOf("", line, write) }
+
+// addLineOf is addLine, but adds equal lines of different callers.
+func (r *run) addLineOf(caller, line string, write bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if write {
 		clear(r.printed)
 	}
-	if r.finished || r.failure != "" || r.printed[line] {
+	if r.finished || r.failure != "" || r.printed[caller+line] {
 		return
 	}
-	r.printed[line] = true
+	r.printed[caller+line] = true
 	r.lines = append(r.lines, fmt.Sprintf("%8.3fs  %s", time.Since(r.start).Seconds(), line))
 	if r.live {
 		fmt.Fprintln(os.Stderr, r.lines[len(r.lines)-1])

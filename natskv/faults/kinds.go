@@ -5,8 +5,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/natskv/internal/intercept"
 )
 
 // timeout is how long nats.go waits for a response if the context has no deadline.
@@ -34,8 +36,8 @@ func Fail(err error) Fault {
 // Close does not make the call and returns nats.ErrConnectionClosed. It closes a watcher:
 //
 //	faults.Nth(3, "Event", faults.Close) // after two events
-func Close(context.Context, *Call, func(context.Context) error) error {
-	return nats.ErrConnectionClosed
+func Close(ctx context.Context, _ *Call, _ func(context.Context) error) error {
+	return closed(ctx)
 }
 
 // LoseRequest does not make the call. The caller gets a timeout.
@@ -43,7 +45,7 @@ func LoseRequest(ctx context.Context, _ *Call, _ func(context.Context) error) er
 	ctx, cancel := untilTimeout(ctx)
 	defer cancel()
 	<-ctx.Done()
-	return ctx.Err()
+	return timedOut(ctx, ctx.Err())
 }
 
 // LoseAnswer makes the call, but the caller gets a timeout.
@@ -53,7 +55,7 @@ func LoseAnswer(ctx context.Context, c *Call, do func(context.Context) error) er
 	_ = do(ctx)
 	discard(c)
 	<-waiting.Done()
-	return waiting.Err()
+	return timedOut(ctx, waiting.Err())
 }
 
 // SendLate makes the call at the moment when the caller gets a timeout. This happens to writes
@@ -70,8 +72,11 @@ func SendLate(ctx context.Context, c *Call, do func(context.Context) error) erro
 
 // discard stops a watcher or lister that the caller does not receive.
 func discard(c *Call) {
-	if s, ok := c.Result.(interface{ Stop() error }); ok {
+	switch s := c.Result.(type) {
+	case interface{ Stop() error }:
 		_ = s.Stop()
+	case *kv.Watcher:
+		s.Stop()
 	}
 }
 
@@ -83,6 +88,10 @@ func Truncate(ctx context.Context, c *Call, do func(context.Context) error) erro
 	err := do(ctx)
 	if _, ok := ctx.Deadline(); !ok || err != nil {
 		return err
+	}
+	if intercept.CallOf(ctx) != nil && (c.Method == "Keys" || c.Method == "History") {
+		<-ctx.Done()
+		return ctx.Err() // a *kv.Bucket reports an incomplete listing
 	}
 	switch r := c.Result.(type) {
 	case []string:
@@ -141,7 +150,7 @@ func Delay(d time.Duration) Fault {
 			return err
 		case <-waiting.Done():
 			discard(c)
-			return waiting.Err()
+			return timedOut(ctx, waiting.Err())
 		}
 	}
 }

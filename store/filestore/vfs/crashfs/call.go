@@ -224,6 +224,10 @@ func (d *FS) SetRand(rng *rand.Rand) {
 // and returns syscall.ENOSPC. A Truncate beyond it does nothing and returns the same error.
 // Existing bytes stay. A negative capacity removes the limit, except that a file is never longer
 // than 64 GiB.
+//
+// Removing a file frees space only if the rest is below the capacity. So to fill the disk, pass the
+// total size of [FS.Files]: with 0, a database cannot use its reserve to delete keys. Overwriting
+// needs no space without [FS.SetCopyOnWrite], so writes to preallocated files still succeed.
 func (d *FS) SetCapacity(bytes int64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

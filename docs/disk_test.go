@@ -1,0 +1,57 @@
+package docs_test
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/store/filestore/vfs/crashfs"
+)
+
+func fill(t *testing.T, disk *crashfs.FS, b *kv.Bucket) {
+	require.NoError(t, b.Compact(t.Context())) // or garbage would make room
+	var used int64
+	for _, f := range disk.Files() {
+		used += f.Size
+	}
+	disk.SetCapacity(used)
+	disk.SetCopyOnWrite(1, 0) // or preallocated space would
+}
+
+func TestFilledDiskRejectsValuesAndAcceptsDeletes(t *testing.T) {
+	for name, policy := range map[string]kv.OpenOption{"synced": kv.SyncAlways(), "unsynced": kv.SyncNever()} {
+		for _, c := range []struct{ writes, keys int }{{0, 1}, {1, 1}, {50, 1}, {50, 50}, {700, 40}, {700, 700}} {
+			t.Run(fmt.Sprint(name, c), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					ctx := t.Context()
+					disk := crashfs.New()
+					db, err := kv.Open("data", kv.FileSystem(disk), policy)
+					require.NoError(t, err)
+					defer db.Close()
+					b, err := db.CreateBucket(ctx, kv.Config{Bucket: "b"})
+					require.NoError(t, err)
+					for i := range c.writes {
+						_, err := b.Put(ctx, fmt.Sprint(i%c.keys), make([]byte, 100))
+						require.NoError(t, err)
+					}
+
+					fill(t, disk, b)
+					for range 20 {
+						_, err = b.PutString(ctx, "new", "x")
+						require.ErrorIs(t, err, kv.ErrNotWritten)
+					}
+					for i := range min(c.keys, 20) {
+						_, err = b.Delete(ctx, fmt.Sprint(i))
+						require.NoError(t, err)
+					}
+					disk.SetCapacity(-1)
+					_, err = b.PutString(ctx, "new", "x")
+					require.NoError(t, err)
+				})
+			})
+		}
+	}
+}
