@@ -4,12 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"time"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/internal/share"
 	"github.com/revkv/kv/store"
+	"github.com/revkv/kv/store/filestore/format"
 )
 
 // shareInterval is how often a wait for the lock checks whether its holder has begun to share. It
@@ -48,12 +51,12 @@ func (o Opening) WriteAlone(f func(*kv.DB) error) error {
 
 // acquire returns either the locked database, or a connection to the holder of the lock.
 func (o Opening) acquire(ctx context.Context) (*kv.DB, *holderConn, error) {
-	var holder int
+	var holder string
 	var deadline time.Time
 	wait := min(o.Wait, 0) // kv.Open rejects a negative time
 	for {
 		db, err := o.open(wait)
-		locked, isLocked := errors.AsType[*store.LockedError](err)
+		_, isLocked := errors.AsType[*store.LockedError](err)
 		if !isLocked {
 			return db, nil, err
 		}
@@ -64,8 +67,9 @@ func (o Opening) acquire(ctx context.Context) (*kv.DB, *holderConn, error) {
 		if ctx.Err() != nil {
 			return nil, nil, ctx.Err()
 		}
-		if deadline.IsZero() || locked.PID != holder { // as with kv.LockTimeout, each holder gets the whole time
-			holder = locked.PID
+		current := o.holder()
+		if deadline.IsZero() || current != holder { // as with kv.LockTimeout, each holder gets the whole time
+			holder = current
 			deadline = time.Now().Add(o.Wait)
 		}
 		wait = min(time.Until(deadline), shareInterval)
@@ -77,6 +81,13 @@ func (o Opening) acquire(ctx context.Context) (*kv.DB, *holderConn, error) {
 		}
 		return nil, nil, fmt.Errorf("%w\nWriting through that process has failed: %w", err, dialErr)
 	}
+}
+
+// holder returns the contents of the lock file, which differ for each opening. Process IDs repeat,
+// for example in containers.
+func (o Opening) holder() string {
+	contents, _ := os.ReadFile(filepath.Join(o.Dir, format.MarkerName)) // then all holders look alike
+	return string(contents)
 }
 
 func (o Opening) open(wait time.Duration) (*kv.DB, error) {
