@@ -118,6 +118,7 @@ func (a *app) compareWith(ctx context.Context, p backend.Backend, target backend
 	if err != nil {
 		return plan, err
 	}
+	plan.bucket = a.identify(b)
 	if rule.KeepsHistory(int(target.Config().History)) { // only the undo needs it, and it loads all keys
 		plan.status, err = b.Status(ctx)
 	}

@@ -8,6 +8,9 @@ var (
 	// Directory returns the directory whose lock a *kv.DB holds, or why it holds none.
 	Directory func(db any) (string, error)
 
+	// Created returns the creation time of a *kv.Bucket, which Status would load all keys for.
+	Created func(bucket any) int64
+
 	// Flatten copies a *kv.Op to an Op, and Restore does the reverse.
 	Flatten, Restore func(op any, flat *Op)
 )
