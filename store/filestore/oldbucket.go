@@ -9,6 +9,7 @@ import (
 	"github.com/revkv/kv/internal/diskcheck"
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore/format"
+	"github.com/revkv/kv/store/filestore/internal/archive"
 	"github.com/revkv/kv/store/filestore/internal/dirlock"
 	"github.com/revkv/kv/store/filestore/internal/wal"
 	"github.com/revkv/kv/store/filestore/vfs"
@@ -52,6 +53,14 @@ func (o onlyBucket) Open(name string) (vfs.File, error) {
 		return nil, err
 	}
 	return struct{ vfs.File }{f}, nil
+}
+
+// isArchive reports whether a file system shows an archive, or one of its buckets.
+func isArchive(fsys vfs.FS) bool {
+	if o, ok := fsys.(onlyBucket); ok {
+		fsys = o.FS
+	}
+	return archive.IsMount(fsys)
 }
 
 // replay loads the log of a bucket a second time, and visits its records.

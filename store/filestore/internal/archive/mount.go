@@ -26,6 +26,12 @@ func Mount(ctx context.Context, r *io.SectionReader) (vfs.FS, error) {
 	return m, nil
 }
 
+// IsMount reports whether a file system is a result of Mount.
+func IsMount(fsys vfs.FS) bool {
+	_, ok := fsys.(*mount)
+	return ok
+}
+
 // A mount is the destination of Mount, and then its result.
 type mount struct {
 	readOnly

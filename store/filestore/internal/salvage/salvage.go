@@ -23,6 +23,9 @@ import (
 type Options struct {
 	// SkipUnreadable makes unreadable blocks count as corruption instead of failing the scan.
 	SkipUnreadable bool
+	// InArchive makes zeros after the frames of an active segment count as a torn tail. An archive
+	// has no preallocated space, so they stand for lost frames.
+	InArchive bool
 	// Progress is called for each read with the bytes read so far and the approximate total.
 	Progress func(done, total int64)
 	// CheckKey and CheckForeignKey return an error for a key that makes its record corrupt.

@@ -148,6 +148,9 @@ func (s *scan) readFrames(f *file, frames *format.Scanner, next func() (*format.
 		if isFalseEnd(f, frames, err) {
 			err = frames.Corrupt(frames.At, "expected a frame, found an unreadable block")
 		}
+		if err == io.EOF && s.scanner.opts.InArchive && frames.At < frames.Size {
+			err = format.ErrTorn
+		}
 		if err == io.EOF {
 			return
 		}
