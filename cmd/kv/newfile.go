@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -25,7 +26,7 @@ func createFile(name string) (*newFile, error) {
 	} else if !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	file, err := os.CreateTemp(filepath.Dir(name), fmt.Sprintf(".%.*s.partial-*", maxStem, filepath.Base(name)))
+	file, err := os.CreateTemp(parentOf(name), fmt.Sprintf(".%.*s.partial-*", maxStem, filepath.Base(name)))
 	if e, ok := errors.AsType[*fs.PathError](err); ok {
 		e.Path = name
 	}
@@ -33,6 +34,12 @@ func createFile(name string) (*newFile, error) {
 		return nil, err
 	}
 	return &newFile{File: file, name: name}, nil
+}
+
+// parentOf is filepath.Dir without cleaning, which misreads ".." after a symbolic link.
+func parentOf(name string) string {
+	dir, _ := filepath.Split(name)
+	return cmp.Or(dir, ".")
 }
 
 func existsError(name string) error {
@@ -54,7 +61,7 @@ func (f *newFile) commit() error {
 	if err != nil {
 		return errors.Join(err, os.Remove(f.Name()))
 	}
-	_ = vfs.SyncDir(vfs.OS{}, filepath.Dir(f.name)) // a directory can be writable, but not readable
+	_ = vfs.SyncDir(vfs.OS{}, parentOf(f.name)) // a directory can be writable, but not readable
 	return nil
 }
 

@@ -5,18 +5,28 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+	"time"
 )
 
+// hangupEcho is how long a further SIGHUP counts as the same one. Both a terminal that is closed and
+// its shell send one.
+const hangupEcho = time.Second
+
 // interruptible returns a context that SIGINT, SIGTERM and SIGHUP cancel, so that a command removes
-// its temporary files. A second SIGINT or SIGTERM kills the process.
+// its temporary files. A second signal kills the process.
 func interruptible() (context.Context, context.CancelFunc) {
 	signals := []os.Signal{os.Interrupt, syscall.SIGTERM}
+	echoes := make(chan os.Signal, 1)
 	if !signal.Ignored(syscall.SIGHUP) { // as under nohup
 		signals = append(signals, syscall.SIGHUP)
-		survive(syscall.SIGHUP) // both a terminal that is closed and its shell send one
+		signal.Notify(echoes, syscall.SIGHUP)
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), signals...)
-	context.AfterFunc(ctx, stop)
+	context.AfterFunc(ctx, func() {
+		stop()
+		time.Sleep(hangupEcho)
+		signal.Stop(echoes)
+	})
 	return ctx, stop
 }
 

@@ -6,8 +6,10 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"path/filepath"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -37,4 +39,39 @@ func TestSignalsLeaveNoTemporaryFile(t *testing.T) {
 		require.Equal(t, status, cmd.ProcessState.ExitCode(), "SIGHUP lets the command clean up")
 		require.True(t, isEmptyDirectory(temporary), sig)
 	}
+}
+
+func TestRepeatedHangupEndsABlockedCommand(t *testing.T) {
+	t.Parallel()
+	if signal.Ignored(syscall.SIGHUP) { // under nohup
+		survive(syscall.SIGHUP) // children then start with the default action
+	}
+	dir, b := openB(t, kv.Config{})
+	_, err := b.Put(t.Context(), "k", make([]byte, 1<<20)) // more than a pipe holds
+	require.NoError(t, err)
+	unread, out, err := os.Pipe()
+	require.NoError(t, err)
+	defer unread.Close()
+	cmd := exec.CommandContext(t.Context(), "kv", "get", "B", "k", "--raw", "--dir", dir)
+	cmd.Stdout = out
+	require.NoError(t, cmd.Start())
+	require.NoError(t, out.Close())
+	_, err = unread.Read(make([]byte, 1))
+	require.NoError(t, err)
+
+	go func() { _ = cmd.Wait() }() // a signal fails once that has returned
+	require.Eventually(t, func() bool { return cmd.Process.Signal(syscall.SIGHUP) != nil }, patience, 100*time.Millisecond)
+}
+
+// The parent of a symbolic link can be on another file system, or the only writable directory.
+func TestPartialFileIsInTheDirectoryOfItsName(t *testing.T) {
+	t.Parallel()
+	parent, link := t.TempDir(), filepath.Join(t.TempDir(), "link")
+	require.NoError(t, os.Mkdir(filepath.Join(parent, "sub"), 0o700))
+	require.NoError(t, os.Symlink(filepath.Join(parent, "sub"), link))
+	file, err := createFile(link + "/../backup.tar")
+	require.NoError(t, err)
+	require.FileExists(t, filepath.Join(parent, filepath.Base(file.Name())))
+	require.NoError(t, file.commit())
+	require.FileExists(t, filepath.Join(parent, "backup.tar"))
 }
