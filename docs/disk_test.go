@@ -11,8 +11,10 @@ import (
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 
-func fill(t *testing.T, disk *crashfs.FS, b *kv.Bucket) {
-	require.NoError(t, b.Compact(t.Context())) // or garbage would make room
+func fill(t *testing.T, disk *crashfs.FS, allBuckets ...*kv.Bucket) {
+	for _, b := range allBuckets {
+		require.NoError(t, b.Compact(t.Context())) // or garbage would make room
+	}
 	var used int64
 	for _, f := range disk.Files() {
 		used += f.Size
@@ -54,4 +56,28 @@ func TestFilledDiskRejectsValuesAndAcceptsDeletes(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestFilledDiskHasNoGarbageInAnyBucket(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		disk := crashfs.New()
+		db, err := kv.Open("data", kv.FileSystem(disk))
+		require.NoError(t, err)
+		defer db.Close()
+		quiet, err := db.CreateBucket(ctx, kv.Config{Bucket: "quiet"})
+		require.NoError(t, err)
+		busy, err := db.CreateBucket(ctx, kv.Config{Bucket: "busy"})
+		require.NoError(t, err)
+		for range 100 {
+			_, err = busy.Put(ctx, "k", make([]byte, 10_000))
+			require.NoError(t, err)
+		}
+
+		fill(t, disk, quiet, busy)
+		for _, b := range []*kv.Bucket{quiet, busy, quiet} {
+			_, err = b.PutString(ctx, "new", "x")
+			require.ErrorIs(t, err, kv.ErrNotWritten)
+		}
+	})
 }

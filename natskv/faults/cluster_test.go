@@ -272,3 +272,14 @@ func TestClusterFindsFaultsThroughWrappers(t *testing.T) {
 		require.Equal(t, []string{"Put b"}, inner.Calls())
 	})
 }
+
+func TestCommitWithoutRequestMeetsNoFault(t *testing.T) {
+	onCluster(t, func(t *testing.T, b, _ *kv.Bucket) {
+		ctx := t.Context()
+		own := errors.New("own error")
+		require.NoError(t, errorOf(b.Apply(ctx)))
+		require.NoError(t, errorOf(b.RevertAll(ctx, ">", 0)))
+		require.ErrorIs(t, errorOf(b.Transact(ctx, func(*kv.Tx) error { return own })), own)
+		require.ErrorIs(t, errorOf(b.Apply(ctx, kv.PutOp("k", nil))), kv.ErrOutcomeUnknown)
+	}, faults.Nth(1, "Commit", faults.LoseAnswer))
+}

@@ -40,7 +40,7 @@ func TestLostResponse(t *testing.T) {
 		require.ErrorIs(t, err, kv.ErrKeyExists) // the write of ann was applied
 
 		link.Restore()
-		seat, err := ann.Get(t.Context(), "seat.1") // so a program reads before it tries again
+		seat, err := ann.Get(t.Context(), "seat.1") // only with FreshReads does that settle the outcome
 		require.NoError(t, err)
 		require.Equal(t, "ann", string(seat.Value))
 	})

@@ -20,12 +20,16 @@ func embeddedServer(t testing.TB) jetstream.JetStream {
 	s.Start()
 	t.Cleanup(s.WaitForShutdown)
 	t.Cleanup(s.Shutdown)
-	nc, err := nats.Connect("", nats.InProcessServer(s))
+	nc, err := nats.Connect("nats://127.0.0.1:0", nats.InProcessServer(s)) // "" would report port 4222
 	require.NoError(t, err)
 	t.Cleanup(nc.Close)
 	js, err := jetstream.New(nc)
 	require.NoError(t, err)
 	return js
+}
+
+func TestEmbeddedServerNamesNoRealServer(t *testing.T) {
+	require.Equal(t, "nats://127.0.0.1:0", embeddedServer(t).Conn().ConnectedUrl())
 }
 
 func TestKitsTakeStreamsOfAServer(t *testing.T) {
