@@ -131,5 +131,10 @@ func (e *Engine) hasOnlyTrimmed(previous, next uint64) bool {
 	if !e.ownsLog() || e.IsPartial() || !e.gaps.HasKeptKeys(subject.All.String()) {
 		return false
 	}
-	return e.index.CountAfter(previous) == e.index.CountAfter(next-1) // or some have just expired
+	for v := range e.index.Between(previous, next-1) {
+		if v.IsKept() { // it has just expired, or the follower does not select it
+			return false
+		}
+	}
+	return true
 }
