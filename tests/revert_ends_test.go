@@ -136,3 +136,31 @@ func TestEndsLeaveWithTheirValues(t *testing.T) {
 		require.Less(t, growth, int64(400<<10))
 	})
 }
+
+// Each segment begins with the catalog entry. If that filled it, each write would start a new one.
+func TestEndsTakeNoSpaceInSegments(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const segmentSize, reissues, writes = 4 << 10, 2000, 200
+		disk := crashfs.New()
+		cfg := kv.Config{Bucket: "B", History: 3}
+		db, b := openCache(t, disk, cfg, kv.SyncNever())
+		for i := range reissues {
+			reissueKey(t, b, i, time.Minute)
+		}
+		sleepAndSettle(time.Hour)
+		require.NoError(t, db.Close())
+
+		_, b = openCache(t, disk, cfg, kv.SyncNever(), kv.SegmentSize(segmentSize))
+		sizeNow := func() int64 {
+			synctest.Wait()
+			status, err := b.Status(t.Context())
+			require.NoError(t, err)
+			return status.DiskSize
+		}
+		before := sizeNow()
+		for i := range writes {
+			revise(t, b, fmt.Sprint("new.", i), "value")
+		}
+		require.Less(t, sizeNow()-before, int64(writes*segmentSize/8))
+	})
+}

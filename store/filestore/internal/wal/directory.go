@@ -30,6 +30,8 @@ type directory struct {
 
 	appendFailure atomic.Pointer[error] // of an append since the disk was last tested, or nil
 
+	abridge atomic.Pointer[func([]byte) []byte] // see AbridgeConfigWith; or nil
+
 	mu           ctxsync.Mutex // serializes changes, is held during I/O, and guards the fields below
 	manifest     *format.Manifest
 	lastSegment  uint64      // the greatest segment number in use
@@ -65,6 +67,22 @@ func (d *directory) Manifest() *format.Manifest {
 // SetConfig replaces the configuration of the bucket. It also works on a closed log.
 func (d *directory) SetConfig(config []byte) error {
 	return d.editManifest(func(m *format.Manifest) { m.Config = slices.Clone(config) })
+}
+
+// maxWholeConfig is the size up to which the header of a segment has the whole configuration.
+const maxWholeConfig = 1 << 10
+
+// AbridgeConfigWith sets a function that shortens a large configuration for the headers of new
+// segments. A header counts towards the size of its segment, and only a repair reads it.
+func (d *directory) AbridgeConfigWith(abridge func(config []byte) []byte) { d.abridge.Store(&abridge) }
+
+// configForHeader returns the configuration for the header of a new segment. d.mu is held.
+func (d *directory) configForHeader() []byte {
+	abridge := d.abridge.Load()
+	if abridge == nil || len(d.manifest.Config) <= maxWholeConfig {
+		return d.manifest.Config
+	}
+	return (*abridge)(d.manifest.Config)
 }
 
 // RaiseNewest records in the manifest of a closed log that revisions up to newest were used.
@@ -201,7 +219,7 @@ func (d *directory) createSegment() (*segment, error) {
 		Number: d.lastSegment,
 		Salt:   rand.Uint32(),
 		Bucket: d.manifest.Bucket,
-		Config: d.manifest.Config,
+		Config: d.configForHeader(),
 	}
 	name := bucketdir.SegmentPath(d.path, header.Number)
 	file, err := fsutil.CreateNew(d.env.FS, name) // an unlisted file may have this name
