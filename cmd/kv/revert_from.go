@@ -252,7 +252,8 @@ func (a *app) backupAdvice() string {
 	if a.prefix != "" {
 		words = append(words, "--prefix", a.prefix)
 	}
-	return "To restore older values from a backup: " + a.command(append(words, "--from", "<backup>")...)
+	return "To restore older values from a backup: " + a.command(append(words, "--from", "<backup>")...) +
+		"\nWith a repository, add --at and a time before the mistake."
 }
 
 // isTrimmed reports whether err can mean that the bucket has not kept an older revision.
