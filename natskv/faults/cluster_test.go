@@ -280,6 +280,21 @@ func TestCommitWithoutRequestMeetsNoFault(t *testing.T) {
 		require.NoError(t, errorOf(b.Apply(ctx)))
 		require.NoError(t, errorOf(b.RevertAll(ctx, ">", 0)))
 		require.ErrorIs(t, errorOf(b.Transact(ctx, func(*kv.Tx) error { return own })), own)
+		require.ErrorIs(t, errorOf(b.Apply(ctx, kv.PutOp("a b", nil))), kv.ErrInvalidKey)
+		require.ErrorIs(t, errorOf(b.Put(ctx, "k", nil, kv.KeyTTL(-1))), kv.ErrInvalidOption)
 		require.ErrorIs(t, errorOf(b.Apply(ctx, kv.PutOp("k", nil))), kv.ErrOutcomeUnknown)
-	}, faults.Nth(1, "Commit", faults.LoseAnswer))
+	}, faults.Nth(1, "Commit", faults.LoseAnswer), faults.Each("Put", faults.LoseAnswer))
+}
+
+func TestCommitIsSelectedByAKeyThatItReads(t *testing.T) {
+	onCluster(t, func(t *testing.T, b, _ *kv.Bucket) {
+		order := func(reads string) error {
+			return errorOf(b.Transact(t.Context(), func(tx *kv.Tx) error {
+				_, _ = tx.Get(reads)
+				return tx.PutString("order", "1")
+			}))
+		}
+		require.NoError(t, order("price"))
+		require.ErrorIs(t, order("stock"), kv.ErrNotWritten)
+	}, faults.Each("Commit stock", faults.Fail(kv.ErrNotWritten)))
 }
