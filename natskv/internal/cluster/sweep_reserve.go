@@ -57,13 +57,16 @@ func (p *plan) addsRevisions() bool {
 	return false
 }
 
-// lacksPurges tests the permission to purge, with a subject that no key has. Concurrent writes share a
-// denial.
+// lacksPurges tests the permission to purge, with a subject that no key has. Concurrent writes share the
+// result.
 func (b *bucket) lacksPurges(ctx context.Context) bool {
 	if b.sweeper.testing.LockContext(ctx) != nil {
 		return false // the commit reports its own errors
 	}
 	defer b.sweeper.testing.Unlock()
+	if b.sweeper.access.isGranted() {
+		return false
+	}
 	if b.sweeper.denied.isWithin(minDenialPause) {
 		return true
 	}
