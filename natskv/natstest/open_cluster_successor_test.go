@@ -226,3 +226,30 @@ func TestClusterWritesShareAFailedSweep(t *testing.T) {
 		assert.Less(c, p.purges.Load(), int64(writers/4), "each sweep tests the permission")
 	})
 }
+
+func TestReplicaPurgeDeletesSparesRecreatedBucket(t *testing.T) {
+	withSuccessor(t, nil, "PUB $JS.API.STREAM.PURGE.", linkFaults["stall"], (*successorTest).recreate, func(s *successorTest) {
+		r, err := natskv.OpenReplica(s.ctx, kv.New(), s.js, "b")
+		require.NoError(s, err)
+		defer r.Close()
+		s.armed.Store(true)
+		require.ErrorIs(s, r.PurgeDeletes(s.ctx, jetstream.DeleteMarkersOlderThan(-1)), kv.ErrBucketDeleted)
+		require.LessOrEqual(s, s.lostValues(), 32)
+	})
+}
+
+func TestReplicaPurgeDeletesKeepsYoungMarkers(t *testing.T) {
+	onCluster(t, func(c *clusterTest) {
+		b := c.bucket(kv.Config{History: 5})
+		c.putAndDelete(b, "old")
+		time.Sleep(time.Hour)
+		marker := c.putAndDelete(b, "young")
+		value := c.put(b, "kept", "1")
+		r, err := natskv.OpenReplica(c.ctx, kv.New(), c.plain, "b")
+		require.NoError(c, err)
+		defer r.Close()
+		require.NoError(c, r.PurgeDeletes(c.ctx))
+		state := c.stream().CachedInfo().State
+		require.Equal(c, []uint64{2, marker, value}, []uint64{state.Msgs, state.FirstSeq, state.LastSeq})
+	})
+}
