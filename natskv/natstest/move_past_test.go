@@ -32,7 +32,8 @@ func TestMoveKeepsADeletionWhoseMarkerHasExpired(t *testing.T) {
 	})
 }
 
-// The guard of a Create proves to a later process that the key was new.
+// The guard of a Create or a Put proves to a later process that the key was new. The Put of a plain
+// client has none.
 func TestUndoOfACreateInAnotherProcess(t *testing.T) {
 	inServerBubble(t, func(t *testing.T) {
 		ctx, js := t.Context(), connect(t)
@@ -46,14 +47,20 @@ func TestUndoOfACreateInAnotherProcess(t *testing.T) {
 		require.NoError(t, err)
 		put, err := first.PutString(ctx, "put", "")
 		require.NoError(t, err)
+		client, err := js.KeyValue(ctx, "B")
+		require.NoError(t, err)
+		plain, err := client.PutString(ctx, "plain", "")
+		require.NoError(t, err)
 
 		second, err := clusterOn(t, js).Bucket(ctx, "B")
 		require.NoError(t, err)
 		_, err = second.Undo(ctx, "created", created)
 		require.NoError(t, err)
 		_, err = second.Undo(ctx, "put", put)
+		require.NoError(t, err)
+		_, err = second.Undo(ctx, "plain", plain)
 		require.ErrorIs(t, err, kv.ErrHistoryTrimmed)
-		_, err = first.Undo(ctx, "put", put) // this process has seen the key arrive
+		_, err = first.Undo(ctx, "plain", plain) // this process has seen the key arrive
 		require.NoError(t, err)
 	})
 }
