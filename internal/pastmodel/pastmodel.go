@@ -23,7 +23,7 @@ func minShare(call string) float64 {
 	if call == "EntriesAt" {
 		return 0.1 // any lost revision can make a listing incomplete
 	}
-	return 0.25
+	return 0.2
 }
 
 // A Handover takes the bucket that a history was written to, and returns the database to ask.
