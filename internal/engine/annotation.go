@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/revkv/kv/internal/engine/gap"
 	"github.com/revkv/kv/internal/rule"
 	"github.com/revkv/kv/internal/subject"
 )
@@ -72,7 +73,7 @@ func (e *Engine) Annotate(key string, revision, previous uint64) string {
 		return ""
 	}
 	a := Annotation{IsFirst: e.isFirst(key, revision), Ended: e.endBefore(key, revision)}
-	if revision > previous+1 && e.hasOnlyTrimmed(previous, revision) {
+	if revision > previous+1 && e.hasOnlyTrimmed(previous, revision) && !e.hasLossBetween(previous, revision) {
 		a.Trimmed = revision - previous - 1
 	}
 	return a.String()
@@ -137,4 +138,11 @@ func (e *Engine) hasOnlyTrimmed(previous, next uint64) bool {
 		}
 	}
 	return true
+}
+
+// hasLossBetween reports whether a lost value was current or has ended between two revisions. A
+// missing revision there can be a purge that has expired, before which the key had a value.
+func (e *Engine) hasLossBetween(previous, next uint64) bool {
+	losses, _ := e.losses(e.currentGaps())
+	return slices.ContainsFunc(losses, func(l gap.Loss) bool { return l.From < next && (l.To > previous || l.To == 0) })
 }

@@ -2,6 +2,7 @@ package natstest
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -126,4 +127,27 @@ func pastMovedInAndOut(t *testing.T) (*kv.DB, pastmodel.Handover) {
 func pastServed(t *testing.T) (*kv.DB, pastmodel.Handover) {
 	served := kv.New()
 	return served, func(*kv.Bucket) *kv.DB { return openPastCluster(t, serve(t, served), natskv.UpgradeBuckets()) }
+}
+
+// A value is not the first of its key only because the write that removed its history has expired.
+func TestServedDirectoryTakesNoOverwriteForANewKey(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, open := t.Context(), pastCluster(t)
+		b, err := open().CreateBucket(ctx, kv.Config{Bucket: "b", History: 5})
+		require.NoError(t, err)
+		_, err = b.PutString(ctx, "k", "permanent")
+		require.NoError(t, err)
+		good, err := b.PutString(ctx, "other", "")
+		require.NoError(t, err)
+		_, err = b.PutString(ctx, "k", "temporary", kv.KeyTTL(time.Minute))
+		require.NoError(t, err)
+		_, err = b.PutString(ctx, "k", "last")
+		require.NoError(t, err)
+		time.Sleep(2 * time.Minute)
+
+		b, err = open().Bucket(ctx, "b")
+		require.NoError(t, err)
+		_, err = b.ChangesSince(ctx, ">", good)
+		require.ErrorIs(t, err, kv.ErrHistoryTrimmed)
+	})
 }
