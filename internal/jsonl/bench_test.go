@@ -31,3 +31,14 @@ func BenchmarkReader(b *testing.B) {
 	}
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/1000, "ns/record")
 }
+
+// BenchmarkWriter writes one revision.
+func BenchmarkWriter(b *testing.B) {
+	w := NewWriter(io.Discard)
+	r := store.Record{Revision: 1, Operation: store.Put, Key: "orders.1", Value: bytes.Repeat([]byte("v"), 128), Created: 1e18}
+	for b.Loop() {
+		if err := w.Record(r); err != nil {
+			b.Fatal(err)
+		}
+	}
+}
