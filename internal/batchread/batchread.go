@@ -14,6 +14,7 @@ type Reader interface {
 // not affect each other. A scan begins with the zero Scan.
 type Scan struct {
 	Sequential bool  // set by the caller if it also reads the records around those of the batch
+	Ascending  bool  // set by the caller if it passes values, and its revisions ascend
 	Cold       bool  // the last batch was not in the page cache
 	Loaded     int64 // about how many bytes the scan has read from the disk
 }
