@@ -19,7 +19,7 @@ import (
 	"github.com/revkv/kv/internal/onepass"
 )
 
-// A pass concerns the whole process, so these tests do not run in parallel.
+var once = onepass.Option[kv.OpenOption]()
 
 // fill writes enough revisions of all kinds for several windows.
 func fill(t *testing.T, b *kv.Bucket) {
@@ -71,51 +71,48 @@ func export(t *testing.T, b *kv.Bucket) string {
 func TestResultsAreTheSame(t *testing.T) {
 	for _, compressed := range []bool{false, true} {
 		dir := t.TempDir()
-		files, err := kv.Open(dir, kv.SyncNever(), kv.SegmentSize(2<<20))
+		db, err := kv.Open(dir, once, kv.SegmentSize(2<<20))
 		require.NoError(t, err)
-		for _, db := range []*kv.DB{kv.New(), files} {
-			b := apitest.NewBucket(t, db, kv.Config{Bucket: "b", History: 3, Compression: compressed})
-			fill(t, b)
-			want, err := entries(t.Context(), b, nil)
+		b := apitest.NewBucket(t, db, kv.Config{Bucket: "b", History: 3, Compression: compressed})
+		fill(t, b)
+		read := func(opts ...kv.OpenOption) ([]kv.Entry, string) {
+			reader, err := kv.OpenReadOnly(dir, append(opts, kv.Live(), kv.LoadOnDemand())...)
 			require.NoError(t, err)
-			wantExport := export(t, b)
-
-			end := onepass.Begin()
-			compare := func(b *kv.Bucket, during func()) {
-				require.True(t, wantExport == export(t, b))
-				got, err := entries(t.Context(), b, during)
-				require.NoError(t, err)
-				require.Equal(t, want, got)
-			}
-			if db == files {
-				reader, err := kv.OpenReadOnly(dir, kv.Live(), kv.LoadOnDemand())
-				require.NoError(t, err)
-				reopened, err := reader.Bucket(t.Context(), b.Name())
-				require.NoError(t, err)
-				compare(reopened, nil)
-				require.NoError(t, reader.Close())
-			}
-			compare(b, func() { // a listing is a snapshot
-				for _, e := range want {
-					_, err := b.Purge(t.Context(), e.Key, kv.AnyKey())
-					require.NoError(t, err)
-				}
-				require.NoError(t, b.Compact(t.Context()))
-			})
-			end()
-			require.NoError(t, db.Close())
+			defer reader.Close()
+			reopened, err := reader.Bucket(t.Context(), b.Name())
+			require.NoError(t, err)
+			all, err := entries(t.Context(), reopened, nil)
+			require.NoError(t, err)
+			return all, export(t, reopened)
 		}
+		want, wantExport := read()
+		got, gotExport := read(once)
+		require.Equal(t, want, got)
+		require.True(t, wantExport == gotExport)
+
+		got, err = entries(t.Context(), b, func() { // a listing is a snapshot
+			var purges []kv.Op
+			for _, e := range want {
+				purges = append(purges, kv.PurgeOp(e.Key, kv.AnyKey()))
+			}
+			_, err := b.Apply(t.Context(), purges...)
+			require.NoError(t, err)
+			require.NoError(t, b.Compact(t.Context()))
+		})
+		require.NoError(t, err)
+		require.Equal(t, want, got)
+		require.NoError(t, db.Close())
 	}
 }
 
 func TestListingOmitsKeysThatExpireMeanwhile(t *testing.T) {
-	defer onepass.Begin()()
 	synctest.Test(t, func(t *testing.T) {
-		db := kv.New()
+		db, err := kv.Open(t.TempDir(), once)
+		require.NoError(t, err)
 		defer db.Close()
 		b := apitest.NewBucket(t, db, kv.Config{Bucket: "b"})
 		apitest.Put(t, b, "a", "c")
-		_, err := b.Put(t.Context(), "b", nil, kv.KeyTTL(time.Minute))
+		_, err = b.Put(t.Context(), "b", nil, kv.KeyTTL(time.Minute))
 		require.NoError(t, err)
 		got, err := entries(t.Context(), b, func() { time.Sleep(time.Hour) })
 		require.NoError(t, err)
@@ -125,9 +122,8 @@ func TestListingOmitsKeysThatExpireMeanwhile(t *testing.T) {
 }
 
 func TestIncompleteListingEndsWithAnError(t *testing.T) {
-	defer onepass.Begin()()
 	dir := t.TempDir()
-	db, err := kv.Open(dir)
+	db, err := kv.Open(dir, once)
 	require.NoError(t, err)
 	b := apitest.NewBucket(t, db, kv.Config{Bucket: "b"})
 	for _, key := range strings.Fields("h g f e d c b a") {
@@ -146,7 +142,7 @@ func TestIncompleteListingEndsWithAnError(t *testing.T) {
 	content, err := os.ReadFile(segments[0])
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(segments[0], bytes.Replace(content, []byte("value of d"), []byte("VALUE of d"), 1), 0o600))
-	db, err = kv.OpenReadOnly(dir)
+	db, err = kv.OpenReadOnly(dir, once)
 	require.NoError(t, err)
 	defer db.Close()
 	b, err = db.Bucket(t.Context(), b.Name())

@@ -237,9 +237,7 @@ func (d *directory) createSegment() (*segment, error) {
 		seg.remove()
 		return nil, err
 	}
-	// If each append is synced, writing through the mapping is slower than a system call, because
-	// each sync write-protects the pages again.
-	mapped := fsutil.Map(file, 2*d.env.SegmentSize, !d.env.syncsEachAppend())
+	mapped := seg.mapForAppends(d.env)
 	seg.preallocates = mapped || d.env.syncsEachAppend()
 	return seg, nil
 }
@@ -296,7 +294,7 @@ func (d *directory) openSegment(bucket string, entry format.Segment) (*segment, 
 	}
 	if entry.Size > 0 {
 		seg.readKeyTable(d.env) // first, because a read is cheaper than a page fault (BenchmarkShort)
-		fsutil.MapReadOnly(seg.file, seg.size)
+		seg.mapReadOnly(d.env)
 	}
 	return seg, nil
 }
