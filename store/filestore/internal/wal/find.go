@@ -239,8 +239,8 @@ func (s *search) inTable(table *keytable.Table, r *format.Reader, seg *segment) 
 	return nil
 }
 
-// foundLocations serve reads until the indexes are decoded. Compaction does not run before that, so
-// the records stay where they were found.
+// foundLocations serve reads until the indexes are decoded. Compaction does not run before that or
+// Close, so the records stay where they were found.
 type foundLocations struct {
 	byRevision sync.Map // of batchRecords
 }

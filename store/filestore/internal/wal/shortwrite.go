@@ -1,0 +1,101 @@
+package wal
+
+import (
+	"math/bits"
+
+	"github.com/revkv/kv/store"
+)
+
+// A log that finds keys on demand appends without decoding its indexes, as long as it changes
+// little. Each such program leaves a small segment. The one that finds enough of these merges them
+// in Close, and needs only their own indexes for that.
+//
+// But compaction sees garbage only in decoded indexes. So some of the merging programs decode them
+// all: about once for each half segment that is changed, and at least once in maxPeriod files. The
+// numbers of the files are the only counter that this needs. A program whose changes fill half a
+// segment after n repetitions decodes if it has to merge a file whose number is a multiple of n,
+// rounded to a power of two. Compaction prefers garbage to merges, so that file remains, and the
+// next programs decode too, until the garbage is gone.
+
+const (
+	// earlyShare is the ratio of the size of a segment to the bytes that can be appended and trimmed
+	// before the indexes are decoded. The segments of such programs are small enough to be merged.
+	earlyShare = 2 * minMerge
+	// maxPeriod is the number of files after which even the smallest changes decode the indexes.
+	// It also bounds the small segments of programs that exit without Close.
+	maxPeriod = 128
+)
+
+// prepareAppend decodes the indexes, unless compaction can wait. a.mu is held.
+func (a *appender) prepareAppend(recs []store.Record, trim []uint64) error {
+	found := a.set.readers.found.Load()
+	if found == nil || a.env.Reserve.IsDepleted() {
+		return a.set.loadIndexes()
+	}
+	a.earlyBytes += maxFrameSize(recs, trim)
+	for _, revision := range trim {
+		_, loc := found.lookUp(a.set.readers.current.Load(), revision)
+		a.earlyBytes += loc.bytes()
+		a.earlyTrimmed.Add(loc.bytes())
+	}
+	if a.earlyBytes > earlyLimit(a.set.rotateAt, a.set.toMerge) {
+		return a.set.loadIndexes()
+	}
+	return nil
+}
+
+// earlyLimit returns how many bytes a program can append and trim before it decodes the indexes.
+func earlyLimit(segmentSize int64, toMerge []*segment) int64 {
+	period := longestPeriod(toMerge)
+	if period == maxPeriod {
+		return 0
+	}
+	return min(segmentSize/earlyShare, segmentSize/2/period)
+}
+
+// longestPeriod returns the greatest power of two up to maxPeriod that divides the number of one of
+// the segments. An odd number counts as its predecessor, which may have gone to another kind of file.
+func longestPeriod(segments []*segment) int64 {
+	period := int64(1)
+	for _, seg := range segments {
+		even := seg.Number &^ 1
+		period = max(period, 1<<bits.TrailingZeros64(even|maxPeriod))
+	}
+	return period
+}
+
+// mergeAtClose merges the small segments if the log has appended without decoding the indexes.
+// After an error the next program retries. No append or compaction is running.
+func (l *Log) mergeAtClose() {
+	inputs := l.set.toMerge
+	hasAppended := l.set.active != nil
+	if inputs == nil || !hasAppended || !l.set.indexesPending.Load() || !l.canReplaceManifest() {
+		return
+	}
+	err := l.set.decodeOnly(inputs)
+	if err == nil {
+		err = l.compaction.rewrite(new(compactor), inputs)
+	}
+	l.compaction.countStep(err)
+	if err != nil && l.fatalError() == nil {
+		l.env.Logger.Warn("cannot merge small segments, will retry", "dir", l.path, "error", err)
+	}
+}
+
+func (d *directory) canReplaceManifest() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.checkManifestWritable() == nil
+}
+
+// decodeOnly locates the records of some adjacent segments, and applies their own tombstones.
+func (s *segmentSet) decodeOnly(segments []*segment) error {
+	s.dir.mu.Lock()
+	defer s.dir.mu.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	part := segmentList{sealed: segments, skipsReplay: true}
+	trimmed, err := part.decodeIndexes(s.dir.manifest, nil)
+	part.markDead(trimmed...)
+	return err
+}
