@@ -15,7 +15,6 @@ import (
 	"github.com/revkv/kv/store/filestore/format"
 	"github.com/revkv/kv/store/filestore/internal/bucketdir"
 	"github.com/revkv/kv/store/filestore/internal/fsutil"
-	"github.com/revkv/kv/store/filestore/vfs"
 )
 
 // A directory is the files of a bucket. It replaces the manifest, creates segments, keeps
@@ -248,13 +247,10 @@ func (d *directory) createDurableSegment() (*segment, error) {
 	if err != nil {
 		return nil, err
 	}
-	fileErr := seg.fsync()
-	dirErr := vfs.SyncDir(d.env.FS, d.path)
-	if err := errors.Join(fileErr, dirErr); err != nil {
-		seg.remove() // it is empty, so the failed sync loses nothing
+	if err := seg.makeDurable(); err != nil {
+		seg.remove()
 		return nil, err
 	}
-	seg.synced.Store(seg.end)
 	return seg, nil
 }
 

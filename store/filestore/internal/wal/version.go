@@ -56,6 +56,7 @@ func (s *segment) raiseVersion(v version) error {
 	}
 	s.Extended = v >= versionExtended
 	s.Compressed = v >= versionCompressed
+	s.synced.Store(0)
 	_, err := s.file.WriteAt(s.Encode(), 0)
 	return err
 }
