@@ -48,19 +48,22 @@ type Summary struct {
 	Newest           uint64
 	Earliest, Latest int64           // creation times
 	Flags            store.Operation // their union
-	HasDeadlines     bool
+	DeadlinesUpTo    uint64          // no later revision has a deadline; 0 if none has
 }
 
 // Add adds a record.
 func (s *Summary) Add(r *store.Record) {
-	s.Merge(&Summary{
-		Records:      1,
-		Newest:       r.Revision,
-		Earliest:     r.Created,
-		Latest:       r.Created,
-		Flags:        r.Operation &^ r.Operation.Kind(),
-		HasDeadlines: r.Deadline != 0,
-	})
+	one := Summary{
+		Records:  1,
+		Newest:   r.Revision,
+		Earliest: r.Created,
+		Latest:   r.Created,
+		Flags:    r.Operation &^ r.Operation.Kind(),
+	}
+	if r.Deadline != 0 {
+		one.DeadlinesUpTo = r.Revision
+	}
+	s.Merge(&one)
 }
 
 // Merge adds the records of another summary.
@@ -76,7 +79,7 @@ func (s *Summary) Merge(other *Summary) {
 	s.Earliest = min(s.Earliest, other.Earliest)
 	s.Latest = max(s.Latest, other.Latest)
 	s.Flags |= other.Flags
-	s.HasDeadlines = s.HasDeadlines || other.HasDeadlines
+	s.DeadlinesUpTo = max(s.DeadlinesUpTo, other.DeadlinesUpTo)
 }
 
 // A Delegate gives a log that embeds it a Log, and no exported method.

@@ -114,7 +114,7 @@ func (w *writer) endBlock() {
 func (w *writer) finish(s *ondemand.Summary, first base, tombstones int) []byte {
 	w.endBlock()
 	var hasDeadlines uint64
-	if s.HasDeadlines {
+	if s.DeadlinesUpTo > 0 {
 		hasDeadlines = 1
 	}
 	w.begin()

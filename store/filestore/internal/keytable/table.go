@@ -43,7 +43,9 @@ func Read(r *format.Reader, id ID) (*Table, error) {
 	t.Summary.Earliest = int64(d.uvarint())
 	t.Summary.Latest = int64(d.uvarint())
 	t.Summary.Flags = store.Operation(d.uvarint())
-	t.Summary.HasDeadlines = d.uvarint() != 0
+	if hasDeadlines := d.uvarint(); hasDeadlines != 0 {
+		t.Summary.DeadlinesUpTo = t.Summary.Newest
+	}
 	t.blocks = d.buf
 	if d.invalid || !matches {
 		return nil, r.Corrupt(0, "expected the key table of its segment, found another")
