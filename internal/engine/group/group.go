@@ -11,6 +11,9 @@
 // A caller of [Queue.Do] whose context is done leaves the queue, and the next request gets the
 // leader if necessary. A request that has joined a group stays until the group is committed.
 //
+// Without an fsync there is little to share, and a waiter that has slept may not get a processor for
+// milliseconds. So in a quick queue a caller first tries to commit alone: see quick.go.
+//
 // The requests of [Queue.Start] and [Queue.Submit] have no waiting caller, and never leave. The
 // queue starts a goroutine to lead for them, and to call their callbacks.
 package group
@@ -19,10 +22,8 @@ import (
 	"context"
 	"runtime"
 	"sync"
+	"sync/atomic"
 )
-
-// spins is how often the leader of a quick queue tries to take the lock before it sleeps.
-const spins = 2000
 
 // A Request waits in a queue. Commits read and change its Data.
 type Request[T any] struct {
@@ -53,6 +54,9 @@ type Queue[T any] struct {
 
 	committing chan struct{} // a lock that is held while the channel is full
 	shared     bool          // the last group had several requests; guarded by committing
+
+	hasQueued atomic.Bool  // first is not nil
+	spinners  atomic.Int32 // the calls of lockAlone that have found the lock held
 
 	mu          sync.Mutex // guards what follows, and the links of queued requests
 	first, last *Request[T]
@@ -101,6 +105,10 @@ func (q *Queue[T]) Unlock() { <-q.committing }
 // Do commits a request together with those of concurrent callers. An error is that of ctx, and
 // means that the request was not committed.
 func (q *Queue[T]) Do(ctx context.Context, r *Request[T]) error {
+	if q.quick && q.lockAlone() {
+		q.commitAlone(r)
+		return nil
+	}
 	if leader := q.add(r); leader {
 		return q.lead(ctx, r)
 	}
@@ -176,6 +184,7 @@ func (q *Queue[T]) add(r *Request[T]) (leader bool) {
 	}
 	if r.prev == nil {
 		q.first = r
+		q.hasQueued.Store(true)
 		return true
 	}
 	r.prev.next = r
@@ -240,6 +249,7 @@ func (q *Queue[T]) promote(r *Request[T]) {
 	q.first = r
 	if r == nil {
 		q.last = nil
+		q.hasQueued.Store(false)
 		return
 	}
 	r.prev = nil
@@ -267,12 +277,8 @@ func (q *Queue[T]) lead(ctx context.Context, r *Request[T]) error {
 
 // await waits for the previous group, and takes the lock.
 func (q *Queue[T]) await(ctx context.Context) error {
-	if q.quick {
-		for range spins {
-			if q.tryLock() {
-				return nil
-			}
-		}
+	if q.quick && q.spinAsLeader() {
+		return nil
 	}
 	if err := q.LockContext(ctx); err != nil {
 		return err

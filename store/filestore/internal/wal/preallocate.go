@@ -20,11 +20,16 @@ import (
 // up the segment. Otherwise the zeros could overwrite its bytes.
 const allocationStep = 1 << 19
 
+// busyStep replaces allocationStep in the background for a segment whose predecessor has filled up,
+// and is taken a whole step ahead. Its goroutine can wait several time slices for a processor, and
+// busy writers fill allocationStep in one (BenchmarkYCSB, p99.9 of workload A).
+const busyStep = 2 * allocationStep
+
 // allocationStopped is the value of segment.allocated after an error, such as a full disk. The
 // segment then does without preallocation, and writeIndex truncates the file.
 const allocationStopped = math.MaxInt64
 
-var zeros [allocationStep]byte
+var zeros [busyStep]byte
 
 // needsPreallocation reports whether frames that end at an offset outgrow the preallocated space.
 func (s *segment) needsPreallocation(end int64) bool {
@@ -64,21 +69,26 @@ func (a *appender) extendsAhead(seg *segment) bool {
 // An extension is a step of preallocation in the background.
 type extension struct {
 	running   ctxsync.Mutex // held until the step has ended
-	allocated int64         // segment.allocated before the step, and then after it
+	size      int64
+	allocated int64 // segment.allocated before the step, and then after it
 }
 
-// scheduleExtension starts to extend the active segment when half a step is left. Small files are
+// scheduleExtension starts to extend the active segment when little space is left. Small files are
 // left to the writer. a.mu is held.
 func (a *appender) scheduleExtension() {
 	seg := a.set.active
+	size, lead := int64(allocationStep), int64(allocationStep/2)
+	if seg.isBusy {
+		size, lead = busyStep, busyStep
+	}
 	left := seg.allocated - seg.end // negative if frames were appended without preallocation
-	if seg.extension != nil || left > allocationStep/2 || left < 0 {
+	if seg.extension != nil || left > lead || left < 0 {
 		return
 	}
 	if seg.allocated < allocationStep || seg.allocated >= a.set.rotateAt || !a.extendsAhead(seg) {
 		return
 	}
-	step := &extension{allocated: seg.allocated}
+	step := &extension{size: size, allocated: seg.allocated}
 	step.running.Lock()
 	if started := a.work.start(func() { step.run(seg) }); started {
 		seg.extension = step
@@ -91,7 +101,7 @@ func (e *extension) run(seg *segment) {
 	if seg.checkInPlace() != nil {
 		return // the append that needs the space reports the error
 	}
-	e.allocated = seg.extend(e.allocated, allocationStep)
+	e.allocated = seg.extend(e.allocated, e.size)
 }
 
 // awaitExtension waits for the extension in progress, if any, and adopts its space.
