@@ -96,6 +96,18 @@ func (b *bboltEngine) get(key string) (value []byte, err error) {
 	return value, err
 }
 
+func (b *bboltEngine) list(prefix string, visit func(string) error) error {
+	return b.db.View(func(tx *bolt.Tx) error {
+		cursor := tx.Bucket(bboltBucket).Cursor()
+		for key, _ := cursor.Seek(bytesOf(prefix)); key != nil && bytes.HasPrefix(key, bytesOf(prefix)); key, _ = cursor.Next() {
+			if err := visit(string(key)); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
 func (b *bboltEngine) scanRange(start string, limit int, visit func(string, []byte) error) error {
 	return b.db.View(func(tx *bolt.Tx) error {
 		cursor := tx.Bucket(bboltBucket).Cursor()

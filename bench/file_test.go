@@ -38,10 +38,10 @@ func BenchmarkFileGet(b *testing.B) {
 }
 
 // BenchmarkFileHeap opens a directory and reports the whole heap per key, including the keys and
-// values that the engine keeps in memory.
+// values that the engine keeps in memory. Mapped files and pebble's block cache are outside of it.
 func BenchmarkFileHeap(b *testing.B) {
 	data := newDataset(size(200_000))
-	each(b, []string{"kv", "buntdb"}, func(b *testing.B, engine string) {
+	each(b, []string{"kv", "buntdb", "bbolt", "pebble"}, func(b *testing.B, engine string) {
 		t := openFiles(b, engine, data)
 		for b.Loop() {
 			t.engine = nil // a closed engine may retain its data

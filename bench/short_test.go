@@ -13,18 +13,32 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-const (
-	// shortRuns includes two of the runs in which revkv merges the segments of earlier ones.
-	shortRuns = 17
-	// shortTime ends the runs of a slow engine early.
-	shortTime = 500 * time.Millisecond
+// A series of short runs ends after so many of them. For a slow engine it ends early: when it has
+// taken a time, and another for each run so far.
+type series struct {
+	runs          int
+	limit, perRun time.Duration
+	sync          syncPolicy
+}
+
+var (
+	shortReads = series{runs: 32, limit: 500 * time.Millisecond, sync: syncNever}
+	// shortWrites includes what engines do now and then: revkv reads all its indexes in about one run
+	// of a hundred, and pebble slows down while its small files accumulate.
+	shortWrites = series{runs: 1000, limit: time.Second, perRun: 20 * time.Millisecond, sync: syncAlways}
 )
 
+func (s series) continues(runs int, total time.Duration) bool {
+	const leastRuns = 2 // with -short
+	return runs < max(size(s.runs), leastRuns) && total < s.limit+time.Duration(runs)*s.perRun
+}
+
 // BenchmarkShort is a short program: it opens a directory, reads one key, lists a thousandth of the
-// keys or writes one key with a sync, and closes the directory. It reports the median of the runs.
+// keys or writes one key with a sync, and closes the directory. It reports the mean of the runs, and
+// their median and maximum.
 func BenchmarkShort(b *testing.B) {
-	scalable := []string{"kv", "kv-demand", "pebble"} // the others take too long to fill
-	benchmarkShort(b, "200k", 200_000, append(scalable, "bbolt", "buntdb", "badger"))
+	scalable := []string{"kv", "kv-demand", "bbolt", "pebble"} // the others take too long to fill
+	benchmarkShort(b, "200k", 200_000, append(scalable, "buntdb", "badger"))
 	benchmarkShort(b, "1M", 1_000_000, scalable)
 	if *huge {
 		benchmarkShort(b, "10M", 10_000_000, scalable)
@@ -38,6 +52,10 @@ func benchmarkShort(b *testing.B, label string, keys int, engines []string) {
 		listed := slices.DeleteFunc(slices.Clone(data.keys), func(key string) bool { return !strings.HasPrefix(key, prefix) })
 		slices.Sort(listed)
 		each(b, engines, func(b *testing.B, engine string) {
+			data := data
+			if engine == "bbolt" && keys >= 1_000_000 { // in random order, it would rewrite a page for each key
+				data = datasetOf(slices.Sorted(slices.Values(data.keys)))
+			}
 			t := openFiles(b, engine, data)
 			if engine == "kv-demand" {
 				for range len(data.keys) / 1_000_000 { // each Close has a limited time for key tables
@@ -47,11 +65,9 @@ func benchmarkShort(b *testing.B, label string, keys int, engines []string) {
 				require.NoError(b, syncFiles(t.options.dir))
 			}
 			rng := rand.New(rand.NewPCG(1, 2))
-			runShort(b, "get", t, syncNever, func() error { return t.verify(rng.IntN(len(data.keys))) })
-			if _, ok := t.engine.(lister); ok {
-				runShort(b, "list", t, syncNever, func() error { return t.list(listed, prefix) })
-			}
-			runShort(b, "put", t, syncAlways, func() error { return t.putNext(rng.IntN(len(data.keys))) })
+			runShort(b, "get", t, shortReads, func() error { return t.verify(rng.IntN(len(data.keys))) })
+			runShort(b, "list", t, shortReads, func() error { return t.list(listed, prefix) })
+			runShort(b, "put", t, shortWrites, func() error { return t.putNext(rng.IntN(len(data.keys))) })
 			require.NoError(b, t.reopen(t.options))
 			for i, version := range t.version {
 				if version > 0 {
@@ -73,14 +89,14 @@ func (t *trial) verify(i int) error {
 }
 
 // runShort measures runs that open the engine, work and close it.
-func runShort(b *testing.B, name string, t *trial, sync syncPolicy, work func() error) {
+func runShort(b *testing.B, name string, t *trial, s series, work func() error) {
 	b.Run("run="+name, func(b *testing.B) {
 		var times []time.Duration
 		var total time.Duration
 		runtime.GC() // not at the cost of this engine
-		for len(times) < shortRuns && total < shortTime {
+		for s.continues(len(times), total) {
 			began := time.Now()
-			require.NoError(b, t.reopen(options{dir: t.options.dir, sync: sync}))
+			require.NoError(b, t.reopen(options{dir: t.options.dir, sync: s.sync}))
 			require.NoError(b, work())
 			require.NoError(b, t.close())
 			took := time.Since(began)
@@ -88,7 +104,8 @@ func runShort(b *testing.B, name string, t *trial, sync syncPolicy, work func() 
 			total += took
 		}
 		slices.Sort(times)
-		b.ReportMetric(float64(times[len(times)/2]), "ns/op")
-		b.ReportMetric(float64(total)/float64(len(times)), "mean-ns")
+		b.ReportMetric(float64(total)/float64(len(times)), "ns/op")
+		b.ReportMetric(float64(times[len(times)/2]), "median-ns")
+		b.ReportMetric(float64(times[len(times)-1]), "max-ns")
 	})
 }

@@ -22,11 +22,7 @@ const (
 
 // keyFigures are the rows of the second table: the cases that are hardest for revkv's design.
 var keyFigures = []keyFigure{
-	{"p99.9 of YCSB B in a directory, 8 goroutines", inDirectory + "/workload=B/goroutines=8", tailSeconds, "pebble"},
-	{"p99.9 of YCSB D in a directory, 8 goroutines", inDirectory + "/workload=D/goroutines=8", tailSeconds, "pebble"},
-	{"p99.9 of YCSB A in a directory, 1 goroutine", inDirectory + "/workload=A/goroutines=1", tailSeconds, "pebble"},
-	{"p99.99 of YCSB A in a directory, 1 goroutine", inDirectory + "/workload=A/goroutines=1", farTailSeconds, "pebble"},
-	{"p99.9 of YCSB F in a directory, 1 goroutine", inDirectory + "/workload=F/goroutines=1", tailSeconds, "pebble"},
+	{"Bytes of heap per key of an open directory", "FileHeap/engine=kv", bytesPerKey, noPeer},
 	{"Bytes read from disk by a cold Get", coldFiles + "/engine=kv/read=get", bytesRead, "pebble"},
 	{"Cold scan of keys written in order, per entry", coldFiles + "/engine=kv/read=scan", seconds, "pebble"},
 	{"Cold range of keys written randomly, per entry", coldFiles + "/engine=kv/read=range", seconds, "pebble"},
@@ -66,7 +62,7 @@ func (r *results) writeKeyFigures(p printer) error {
 		return nil
 	}
 	p("## Key figures\n")
-	p("Tail latency, cold reads, scans and disk space, with the range of the rounds. Above 1, revkv is better.\n")
+	p("Memory, cold reads, scans and disk space, with the range of the rounds. Above 1, revkv is better.\n")
 	p.head("", "revkv", "ratio", "against")
 	for _, row := range rows {
 		p.row(row...)
