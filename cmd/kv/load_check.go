@@ -20,6 +20,7 @@ const maxInvalidShown = 5
 type checkResult struct {
 	last           map[uint64]position // the last pair of each key, by its hash to save memory
 	pairs          int
+	keys           int
 	duplicates     int
 	firstDuplicate string
 	invalid        int     // the number of invalid keys
@@ -46,6 +47,7 @@ func (l *loader) check(each func(load.Pair) error) error {
 	}
 	reset := func() { l.checkResult = checkResult{last: map[uint64]position{}} }
 	err = l.file.Each(reset, each)
+	l.keys = len(l.last)
 	switch {
 	case err != nil && err != errTrialLimit:
 		return err
@@ -55,7 +57,7 @@ func (l *loader) check(each func(load.Pair) error) error {
 		return err
 	case l.deleteOthers && l.file.Incomplete() != "":
 		return fmt.Errorf("%s, so --delete would delete keys that its source still has", l.file.Incomplete())
-	case l.deleteOthers && len(l.last) == 0:
+	case l.deleteOthers && l.keys == 0:
 		return errors.New("the file has no keys, and --delete would delete all")
 	}
 	return nil

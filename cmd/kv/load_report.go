@@ -65,11 +65,14 @@ func (l *loader) startDifferences(b backend.Bucket) {
 	l.differences = l.app.ui.NewTable("Differences in bucket "+b.Name(), "", "Key", "Value", "Before")
 }
 
-func (l *loader) addDifference(change string, w backend.Write, old kv.Entry) {
-	l.result.Differences++
-	if l.result.Differences <= maxDifferencesShown {
-		l.differences.Add(change, w.Key, ui.Cell(w.Value), ui.Cell(old.Value))
+// showsDifference reports whether the next difference gets a row.
+func (l *loader) showsDifference() bool { return l.result.Differences < maxDifferencesShown }
+
+func (l *loader) addDifference(change string, w backend.Write, before func() string) {
+	if l.showsDifference() {
+		l.differences.Add(change, w.Key, ui.Cell(w.Value), before())
 	}
+	l.result.Differences++
 }
 
 // A loadDocument is the result of load with --json.
@@ -97,7 +100,7 @@ func (l *loader) notes() []string {
 		}
 		notes = append(notes, note)
 	}
-	if len(l.last) == 0 {
+	if l.keys == 0 {
 		notes = append(notes, "the file has no keys")
 	}
 	if l.dryRun && l.ttl > 0 && l.limits.ChangesTTL(l.ttl) { // withBucket reports it after writes
@@ -138,7 +141,7 @@ func (l *loader) show() error {
 	a, r := l.app, &l.result
 	r.Bucket = a.bucket
 	r.Format = l.file.Format
-	r.Keys = len(l.last)
+	r.Keys = l.keys
 	r.Notes = l.notes()
 	if a.json {
 		return a.ui.JSON(r)

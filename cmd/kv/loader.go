@@ -29,6 +29,8 @@ type loader struct {
 	limits     backend.Limits
 
 	checkResult
+	lastPairs   []lastPair // in the order of the file
+	isFilling   bool       // see fillsEmptyBucket
 	result      loadDocument
 	differences *ui.Table             // the first differences, in a dry run
 	rewrites    func(key string) bool // if not nil, it selects the keys to write, changed or not
@@ -72,6 +74,7 @@ func (l *loader) run() error {
 		}
 		apply = edits.apply
 	}
+	a.beginPass() // not earlier, because parsers have their own budget of memory
 	how := writing
 	if l.dryRun {
 		how = reading

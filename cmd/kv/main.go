@@ -17,6 +17,7 @@
 //	redact.go     command lines without secrets
 //	directory.go  locating and opening the directory
 //	files.go      input and output files; private.go sets their modes
+//	onepass.go    the memory of commands that read or write a whole bucket
 //	signals.go    interrupting a command
 //	settings.go   the settings of streams, and notes about those that change
 package main

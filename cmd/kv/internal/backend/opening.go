@@ -24,6 +24,7 @@ type Opening struct {
 	Dir     string
 	Wait    time.Duration   // for the lock
 	Options []kv.OpenOption // apply if this process takes the lock
+	Tuning  []kv.OpenOption // also apply if it only reads the files
 }
 
 // Write calls f with a writable backend. If another process holds the lock and shares the directory,
@@ -35,7 +36,7 @@ func (o Opening) Write(ctx context.Context, f func(Files) error) error {
 	}
 	if conn != nil {
 		defer conn.Close()
-		return withShared(o.Dir, conn, f)
+		return withShared(o.Dir, conn, f, o.Tuning...)
 	}
 	return o.close(db, f(Directory(db)))
 }
@@ -91,7 +92,7 @@ func (o Opening) holder() string {
 }
 
 func (o Opening) open(wait time.Duration) (*kv.DB, error) {
-	return kv.Open(o.Dir, append(slices.Clip(o.Options), kv.LockTimeout(wait))...)
+	return kv.Open(o.Dir, append(slices.Concat(o.Options, o.Tuning), kv.LockTimeout(wait))...)
 }
 
 // close closes a database after a command that has returned err.

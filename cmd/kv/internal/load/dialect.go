@@ -97,7 +97,7 @@ func sampleRows(sample []byte, d dialect) (rows []row, hasBorders bool, err erro
 		if err != nil {
 			return rows, in.sawBorder, err
 		}
-		rows = append(rows, r)
+		rows = append(rows, r.clone())
 	}
 }
 
@@ -106,6 +106,12 @@ type row struct {
 	line       int // where it starts
 	cells      []string
 	afterBlank bool // a blank row or a border precedes it
+}
+
+// clone returns a row that stays valid after the next one is read.
+func (r row) clone() row {
+	r.cells = slices.Clone(r.cells)
+	return r
 }
 
 // cell returns a cell, or "" if the row is too short.
@@ -131,6 +137,7 @@ type rowReader struct {
 	input     *bufio.Reader
 	line      int // the last line read
 	sawBorder bool
+	cells     []string // of the last row; the next one overwrites them
 }
 
 // errOpenQuote means that a quote starts a cell and does not end it.
@@ -171,7 +178,7 @@ func (r *rowReader) readAny() (row, error) {
 		return next, err
 	}
 	separator := string(r.separator)
-	next.cells = make([]string, 0, 1+strings.Count(text, separator))
+	next.cells = r.cells[:0]
 	for more := true; more; {
 		var cell string
 		cell, text, more, err = r.cutCell(text, separator)
@@ -180,6 +187,7 @@ func (r *rowReader) readAny() (row, error) {
 		}
 		next.cells = append(next.cells, cell)
 	}
+	r.cells = next.cells
 	return next, nil
 }
 

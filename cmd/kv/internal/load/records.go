@@ -110,32 +110,56 @@ func (f *File) emitObject(line int, fields map[string]any, whole any) error {
 
 // emitRecord yields the pair of a record.
 func (f *File) emitRecord(line int, fields map[string]any, whole any) error {
+	key, err := f.nextKey(line, func(i int) string { return keyText(fields[f.names[i]]) })
+	if err != nil {
+		return err
+	}
+	if f.value == wholeRecord {
+		return f.emitValue(line, key, textOf(whole), isJSON(whole))
+	}
+	chosen, ok := fields[f.names[f.value]]
+	if !ok {
+		return f.missingValueError(line)
+	}
+	for name := range fields {
+		f.omitUnlessUsed(slices.Index(f.names, name), name)
+	}
+	return f.emitValue(line, key, textOf(chosen), isJSON(chosen))
+}
+
+// nextKey counts a record, and returns the parts of its key, given the text of each column. They are
+// valid until the next call.
+func (f *File) nextKey(line int, column func(i int) string) ([]string, error) {
 	f.records++
-	var key []string
+	key := f.keyParts[:0]
 	if f.Number {
-		key = []string{strconv.Itoa(f.records)}
+		key = append(key, strconv.Itoa(f.records))
 	}
 	for _, i := range f.key {
-		part := strings.TrimSpace(keyText(fields[f.names[i]]))
+		part := strings.TrimSpace(column(i))
 		if part == "" {
-			return f.suggestKeys(lineErrorf(line, "the key is missing: %s has neither text nor a number", quote(f.names[i])))
+			return nil, f.suggestKeys(lineErrorf(line, "the key is missing: %s has neither text nor a number", quote(f.names[i])))
 		}
 		key = append(key, part)
 	}
-	if f.value != wholeRecord {
-		chosen, ok := fields[f.names[f.value]]
-		if !ok {
-			return lineErrorf(line, "field %s is missing, which the first object has; --key and --value name other fields", quote(f.names[f.value]))
-		}
-		whole = chosen
-		for name := range fields {
-			if i := slices.Index(f.names, name); i != f.value && !slices.Contains(f.key, i) {
-				f.omit(name)
-			}
-		}
+	f.keyParts = key
+	return key, nil
+}
+
+func (f *File) missingValueError(line int) error {
+	return lineErrorf(line, "field %s is missing, which the first object has; --key and --value name other fields", quote(f.names[f.value]))
+}
+
+// omitUnlessUsed records a field of a record, unless its index is that of the key or the value.
+func (f *File) omitUnlessUsed(i int, name string) {
+	if i != f.value && !slices.Contains(f.key, i) {
+		f.omit(name)
 	}
-	value := textOf(whole)
-	f.isJSON = isJSON(whole)
+}
+
+// emitValue yields the pair of the record that nextKey has counted.
+func (f *File) emitValue(line int, key []string, value []byte, isJSON bool) error {
+	f.isJSON = isJSON
 	if f.encoded == f.records-1 && looksEncoded(key[0]) && looksEncoded(string(value)) {
 		f.encoded++
 	}

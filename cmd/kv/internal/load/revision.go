@@ -3,6 +3,7 @@ package load
 import (
 	"bytes"
 	"encoding/json"
+	"strconv"
 	"time"
 )
 
@@ -34,6 +35,11 @@ func (t *exportTime) UnmarshalJSON(data []byte) error {
 // readRevision returns the revision in a record of kv, or nil if the record has none of its fields.
 // Without Options.Revisions only the number is read, so that other fields cannot cause an error.
 func (f *File) readRevision(line int, fields map[string]any) (*Revision, error) {
+	if number, isNumber := fields["revision"].(json.Number); isNumber && f.Format == KV && !f.Revisions {
+		if n, err := strconv.ParseUint(number.String(), 10, 64); err == nil {
+			return &Revision{Number: n}, nil
+		}
+	}
 	names := []string{"revision"}
 	if f.Revisions {
 		names = append(append(names, "created"), revisionFields...)

@@ -15,6 +15,8 @@ import (
 	"golang.org/x/text/encoding/htmlindex"
 	"golang.org/x/text/encoding/ianaindex"
 	"golang.org/x/text/encoding/unicode"
+
+	"github.com/revkv/kv/cmd/kv/internal/ui"
 )
 
 const byteOrderMark = '\ufeff'
@@ -168,8 +170,53 @@ func (t *textReader) fill() error {
 		if r != byteOrderMark || !startsLine {
 			t.pending.WriteRune(r)
 		}
+		run := t.buffered()
+		run = run[:min(len(run), max(sampleSize-t.pending.Len(), 0))]
+		run = run[:plainLength(run)]
+		t.pending.Write(run)
+		_, _ = t.input.Discard(len(run)) // they are buffered
 	}
 	return nil
+}
+
+// buffered returns the input that can be consumed without a read.
+func (t *textReader) buffered() []byte {
+	data, _ := t.input.Peek(t.input.Buffered()) // it cannot fail
+	return data
+}
+
+// plainLength returns how many bytes continue a line with characters that are certainly valid.
+func plainLength(data []byte) int {
+	for n := ui.PrintableASCII(data); n < len(data); n += ui.PrintableASCII(data[n:]) {
+		r, size := utf8.DecodeRune(data[n:])
+		if r == '\n' || r == '\r' || r == utf8.RuneError {
+			return n
+		}
+		n += size
+	}
+	return len(data)
+}
+
+// takeLine offers the next line to accept without its end, if it is buffered and valid. A byte order
+// mark is not removed. It reports whether the line was accepted, and so is consumed.
+func (t *textReader) takeLine(accept func(line []byte) bool) bool {
+	if t.pending.Len() > 0 || t.previous != '\n' && t.previous != '\r' {
+		return false
+	}
+	data := t.buffered()
+	rest := data
+	if t.previous == '\r' {
+		rest = bytes.TrimPrefix(rest, []byte("\n"))
+	}
+	n := plainLength(rest)
+	isComplete := n < len(rest) && (rest[n] == '\n' || rest[n] == '\r')
+	if !isComplete || int64(n) >= t.remaining || !accept(rest[:n]) {
+		return false
+	}
+	t.previous = rune(rest[n])
+	t.line++
+	_, _ = t.input.Discard(len(data) - len(rest) + n + 1) // they are buffered
+	return true
 }
 
 // endValue resets the size limit for the next value, and returns the current line.

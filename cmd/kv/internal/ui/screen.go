@@ -14,8 +14,10 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/schollz/progressbar/v3"
 	"golang.org/x/term"
@@ -87,7 +89,26 @@ func (s *Screen) json(v any, indent string) error {
 
 // JSONWriter returns a writer for lines of JSON. The escapes of [Printable] are also those of JSON.
 func (s *Screen) JSONWriter() io.Writer {
-	return transform.NewWriter(printer{s}, runes.ReplaceIllFormed()) // never splits a character
+	return &jsonWriter{screen: s, careful: transform.NewWriter(printer{s}, runes.ReplaceIllFormed())}
+}
+
+// A jsonWriter is a printer for text that can be invalid, or end within a character.
+type jsonWriter struct {
+	screen  *Screen
+	careful io.Writer // never splits a character
+	mayHold bool      // careful may hold the start of one
+}
+
+func (w *jsonWriter) Write(text []byte) (int, error) {
+	if len(text) == 0 {
+		return 0, nil
+	}
+	if !w.mayHold && isPlain(text) {
+		w.screen.endProgress()
+		return w.screen.Out.Write(text)
+	}
+	w.mayHold = text[len(text)-1] >= utf8.RuneSelf
+	return w.careful.Write(text)
 }
 
 // A printer writes whole characters to Out.
@@ -130,15 +151,17 @@ func (s *Screen) Confirm(ctx context.Context, question string) error {
 
 // Interruptible returns a reader that fails when ctx is done. A read from a terminal or a pipe
 // cannot be canceled, so it continues in the background.
-func Interruptible(ctx context.Context, r io.Reader) io.Reader { return interruptible{ctx, r} }
+func Interruptible(ctx context.Context, r io.Reader) io.Reader { return &interruptible{ctx: ctx, r: r} }
 
 type interruptible struct {
-	ctx context.Context
-	r   io.Reader
+	ctx  context.Context
+	r    io.Reader
+	idle []byte // the buffer of the last read, if that has ended
 }
 
-func (i interruptible) Read(p []byte) (int, error) {
-	data := make([]byte, len(p))
+func (i *interruptible) Read(p []byte) (int, error) {
+	data := slices.Grow(i.idle[:0], len(p))[:len(p)]
+	i.idle = nil
 	done := make(chan error, 1)
 	go func() {
 		n, err := i.r.Read(data)
@@ -147,6 +170,7 @@ func (i interruptible) Read(p []byte) (int, error) {
 	}()
 	select {
 	case err := <-done:
+		i.idle = data
 		return copy(p, data), err
 	case <-i.ctx.Done():
 		return 0, i.ctx.Err()

@@ -1,0 +1,68 @@
+package main
+
+import (
+	"os"
+	"runtime"
+	"runtime/debug"
+	"runtime/metrics"
+	"sync"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/onepass"
+)
+
+// beginPass prepares the command for reading or writing a whole bucket once. Its memory then follows
+// the number of keys, and not the size of the values (bench/sqlite).
+func (a *app) beginPass() {
+	a.tuning = []kv.OpenOption{onepass.Option[kv.OpenOption]()}
+	if os.Getenv("GOGC") == "" && os.Getenv("GOMEMLIMIT") == "" {
+		a.atEnd(startPacer().stop)
+	}
+}
+
+// By default, the garbage of the values lets the heap grow to twice the size of the keys. A low
+// percentage throughout would cost many collections while the bucket grows. So the garbage may
+// reach a fixed size, within two percentages of the live heap.
+const (
+	garbageSize  = 90 << 20
+	minGCPercent = 40
+	maxGCPercent = 200
+)
+
+func gcPercentFor(live uint64) int {
+	return int(min(max(100*garbageSize/max(live, 1), minGCPercent), maxGCPercent))
+}
+
+// A pacer applies gcPercentFor after each collection.
+type pacer struct {
+	mu       sync.Mutex
+	previous int // the percentage before the start
+	stopped  bool
+}
+
+func startPacer() *pacer {
+	p := &pacer{previous: debug.SetGCPercent(maxGCPercent)}
+	p.adjust()
+	return p
+}
+
+func (p *pacer) adjust() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.stopped {
+		return
+	}
+	live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+	metrics.Read(live)
+	debug.SetGCPercent(gcPercentFor(live[0].Value.Uint64()))
+	garbage := new(*byte) // objects without pointers can share an allocation, and so outlive a collection
+	runtime.AddCleanup(garbage, (*pacer).adjust, p)
+}
+
+func (p *pacer) stop() error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.stopped = true
+	debug.SetGCPercent(p.previous)
+	return nil
+}
