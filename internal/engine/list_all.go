@@ -15,7 +15,7 @@ import (
 	"github.com/revkv/kv/internal/subject"
 )
 
-// This file lists a whole bucket of a database that is read once (bench/commands). It reads the
+// This file lists a whole bucket of a database that is read once (bench/sqlite). It reads the
 // values of a window of versions at a time, in the order of the log, where neighbours share a read.
 
 // A window has at least minWindow bytes. It grows with the number of keys, so that its records stay

@@ -3,7 +3,7 @@ package wal
 import "sync"
 
 // A scan in the order of the log reads neighbouring records with one call, together with the bytes
-// between them. Without a mapping, each read is a system call (bench/commands).
+// between them. Without a mapping, each read is a system call (bench/sqlite).
 
 const (
 	// maxSpan is the size of the largest such read.
