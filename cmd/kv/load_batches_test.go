@@ -40,7 +40,7 @@ func loadRows(t *testing.T, rows []string, flags ...string) (keys []string, mess
 func TestLoadWritesBatchesInTheOrderOfTheFile(t *testing.T) {
 	t.Parallel()
 	var rows []string
-	for i := range 3*maxFillWrites + 1 {
+	for i := range 5*maxBatchWrites + 1 {
 		rows = append(rows, fmt.Sprintf("k.%07d", i*7919%100_003))
 	}
 
