@@ -90,7 +90,8 @@ func peaks(t *testing.T, width int) (all []int) {
 		var messages strings.Builder
 		cmd := exec.Command("peak", append(strings.Fields(line), "--dir", "buckets")...)
 		cmd.Dir = dir
-		cmd.Env = append(os.Environ(), "GOGC=50", "GOMAXPROCS=2") // so that a busy machine adds little garbage
+		// The garbage then does not depend on how busy the machine is.
+		cmd.Env = append(os.Environ(), "GOGC=50", "GOMAXPROCS=2", "GODEBUG=gcstoptheworld=2")
 		cmd.Stderr = &messages
 		require.NoError(t, cmd.Run(), "%s: %s", line, &messages)
 		kB, err := strconv.Atoi(peak.FindStringSubmatch(messages.String())[1])
