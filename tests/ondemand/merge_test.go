@@ -35,6 +35,8 @@ type tool struct {
 	disk *crashfs.FS
 	opts []kv.OpenOption
 	kept map[string]uint64 // the only revision of each key that the files may have
+
+	compression bool
 }
 
 // newTool returns a tool whose bucket has values of a size. One key is erased, so only a tombstone
@@ -54,7 +56,9 @@ func newTool(t *testing.T, valueSize int, opts ...kv.OpenOption) *tool {
 }
 
 // on returns the tool with another disk.
-func (x *tool) on(disk *crashfs.FS) *tool { return &tool{disk, x.opts, maps.Clone(x.kept)} }
+func (x *tool) on(disk *crashfs.FS) *tool {
+	return &tool{disk, x.opts, maps.Clone(x.kept), x.compression}
+}
 
 func (x *tool) open() (*kv.DB, *kv.Bucket, error) {
 	opts := append([]kv.OpenOption{kv.FileSystem(x.disk), kv.SegmentSize(toolSegmentSize), kv.LoadOnDemand()}, x.opts...)
@@ -62,7 +66,11 @@ func (x *tool) open() (*kv.DB, *kv.Bucket, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	b, err := db.CreateBucket(context.Background(), kv.Config{Bucket: "b"})
+	cfg := kv.Config{Bucket: "b", Compression: x.compression}
+	b, err := db.CreateBucket(context.Background(), cfg)
+	if errors.Is(err, kv.ErrBucketExists) {
+		b, err = db.UpdateBucket(context.Background(), cfg)
+	}
 	if err != nil {
 		return nil, nil, errors.Join(err, db.Close())
 	}
@@ -137,18 +145,24 @@ func (x *tool) requireStored(t *testing.T, when ...any) {
 	require.Equal(t, x.revisions(), revisions, when...)
 }
 
-// watchDecoding returns a function that reports whether the runs since its last call have decoded
-// the index of the first segment. Otherwise a run only reads its header and identifies its key table.
-func (x *tool) watchDecoding() func() bool {
+// writeDecodes is a run that writes a value, and reports whether it has decoded the index of a segment
+// with a key table. Otherwise it only reads the header, and identifies the table.
+func (x *tool) writeDecodes(t *testing.T, key string, size int) bool {
+	t.Helper()
 	const readsWithoutIndex = 2
-	first := x.segments()[0].Name
+	tables := keyTables(x.disk)
+	require.NotEmpty(t, tables)
+	segment, _, _ := strings.Cut(filepath.Base(tables[0]), ".keys.")
 	var reads atomic.Int32
 	x.disk.Before(func(call crashfs.Call) {
-		if call.Kind == crashfs.ReadAt && strings.HasSuffix(call.Name, first) {
+		if call.Kind == crashfs.ReadAt && strings.HasSuffix(call.Name, segment) {
 			reads.Add(1)
 		}
 	})
-	return func() bool { return reads.Swap(0) > readsWithoutIndex }
+	defer x.disk.Before(nil)
+	require.NoError(t, x.run(func(b *kv.Bucket) error { return x.put(b, key, size) }))
+	require.GreaterOrEqual(t, int(reads.Load()), readsWithoutIndex)
+	return reads.Load() > readsWithoutIndex
 }
 
 // beforeMerge writes until the next write merges segments without decoding all indexes. These have
@@ -156,9 +170,8 @@ func (x *tool) watchDecoding() func() bool {
 func (x *tool) beforeMerge(t *testing.T) {
 	for i := range 100 {
 		trial := x.on(x.disk.Everything())
-		hasDecoded := trial.watchDecoding()
-		require.NoError(t, trial.write(onDemandKey(1)))
-		if len(trial.segments()) < len(x.segments()) && !hasDecoded() {
+		decodes := trial.writeDecodes(t, onDemandKey(1), 10)
+		if len(trial.segments()) < len(x.segments()) && !decodes {
 			return
 		}
 		require.NoError(t, x.write(onDemandKey(1+i%4)))
@@ -168,18 +181,61 @@ func (x *tool) beforeMerge(t *testing.T) {
 
 func TestShortWritesMergeWithoutDecoding(t *testing.T) {
 	const runs = 300
-	x := newTool(t, 10)
-	hasDecoded := x.watchDecoding()
+	x := newTool(t, 100)
 	decodings := 0
 	for i := range runs {
-		require.NoError(t, x.write(fmt.Sprint("new.", i)))
-		if hasDecoded() {
+		if x.writeDecodes(t, fmt.Sprint("new.", i), 10) {
 			decodings++
 		}
 		require.Less(t, len(x.segments()), 25)
 	}
 	assert.Positive(t, decodings, "compaction never sees the garbage")
 	assert.LessOrEqual(t, decodings, runs*4/100)
+	x.requireStored(t)
+}
+
+// Compaction would not merge the segments of a hot key with one that has a live record.
+// If Close did not either, the next runs would decode again.
+func TestShortWritesOfAHotKeyMerge(t *testing.T) {
+	x := newTool(t, 2000)
+	previous := false
+	for i := range 60 {
+		key := "hot"
+		if i%20 == 3 {
+			key = fmt.Sprint("cold.", i)
+		}
+		decodes := x.writeDecodes(t, key, 3500)
+		require.False(t, previous && decodes, "run %d", i)
+		previous = decodes
+	}
+	x.requireStored(t)
+}
+
+// Small files of compressed values can be too large for a merge, which may have to expand them.
+func TestMergeAllowsForCompression(t *testing.T) {
+	const valueSize = 60_000
+	x := newTool(t, 10)
+	x.compression = true
+	require.NoError(t, x.run(func(b *kv.Bucket) error {
+		for i := range 80 {
+			if err := x.put(b, fmt.Sprint("zeros.", i), valueSize); err != nil {
+				return err
+			}
+		}
+		return nil
+	}))
+	decodings := 0
+	for i := range 100 {
+		x.compression = i < 50
+		if x.writeDecodes(t, onDemandKey(i), 10) {
+			decodings++
+		}
+	}
+	assert.LessOrEqual(t, decodings, 10)
+	require.NoError(t, x.run(func(b *kv.Bucket) error { return b.Compact(t.Context()) }))
+	for _, f := range x.segments() {
+		assert.LessOrEqual(t, f.Size, int64(toolSegmentSize), f.Name)
+	}
 	x.requireStored(t)
 }
 

@@ -1,6 +1,9 @@
 package wal
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+	"math"
+)
 
 // minMerge is the minimum number of small segments that are worth merging.
 const minMerge = 8
@@ -101,20 +104,33 @@ func (p *planner) withNeighbors(i int) []*segment {
 	return p.sealed[from:to:to]
 }
 
-// chooseSmallSegments returns adjacent segments to merge into one of normal size. None of them has
-// more than half of their total size, so a record is copied only as often as the bucket doubles.
+// unmergeable stands for the size of a segment that no merge may include.
+const unmergeable = math.MaxInt64
+
+// chooseSmallSegments is chooseMerge for segments whose indexes are decoded.
 func (p *planner) chooseSmallSegments() []*segment {
-	limit := p.segmentSize
+	return p.chooseMerge(func(i int) int64 {
+		if p.sealed[i].corrupt != nil {
+			return unmergeable
+		}
+		return p.sealed[i].expandedSize()
+	})
+}
+
+// chooseMerge returns adjacent segments to merge into one of normal size, given the expanded size of
+// each. None of them has more than half of their total size, so a record is copied only as often as
+// the bucket doubles.
+func (p *planner) chooseMerge(sizeOf func(i int) int64) []*segment {
 	for from := 0; from+minMerge <= len(p.sealed); from++ {
 		var total, largest int64
 		to := from
 		for ; to < len(p.sealed); to++ {
-			seg := p.sealed[to]
-			if seg.corrupt != nil || total+seg.expandedSize() > limit {
+			size := sizeOf(to)
+			if size > p.segmentSize-total {
 				break
 			}
-			total += seg.expandedSize()
-			largest = max(largest, seg.expandedSize())
+			total += size
+			largest = max(largest, size)
 		}
 		if to-from >= minMerge && largest <= total/2 {
 			return p.sealed[from:to:to]

@@ -4,6 +4,7 @@ import (
 	"math/bits"
 
 	"github.com/revkv/kv/store"
+	"github.com/revkv/kv/store/filestore/format"
 )
 
 // A log that finds keys on demand appends without decoding its indexes, as long as it changes
@@ -64,12 +65,32 @@ func longestPeriod(segments []*segment) int64 {
 	return period
 }
 
-// mergeAtClose merges the small segments if the log has appended without decoding the indexes.
+// sizeInMerge returns an upper bound for the expanded size of a source. If its values are compressed,
+// only its index tells that, and a large one is not worth reading.
+func (s *source) sizeInMerge(env *Env) int64 {
+	if !s.seg.Compressed {
+		return s.reader.Size
+	}
+	if env.wantsKeyTable(s.indexSize) {
+		return unmergeable
+	}
+	var saved savings
+	_, err := s.each(func(e *format.Entry) error {
+		saved.add(e)
+		return nil
+	})
+	if err != nil {
+		return unmergeable
+	}
+	return s.reader.Size + saved.total
+}
+
+// mergeAtClose merges the small segments if the log has appended, and compaction has done nothing.
 // After an error the next program retries. No append or compaction is running.
 func (l *Log) mergeAtClose() {
 	inputs := l.set.toMerge
 	hasAppended := l.set.active != nil
-	if inputs == nil || !hasAppended || !l.set.indexesPending.Load() || !l.canReplaceManifest() {
+	if inputs == nil || !hasAppended || l.compaction.hasWorked() || !l.canReplaceManifest() {
 		return
 	}
 	err := l.set.decodeOnly(inputs)
@@ -82,14 +103,25 @@ func (l *Log) mergeAtClose() {
 	}
 }
 
+// hasWorked reports whether a step has ended since the opening.
+func (c *compaction) hasWorked() bool {
+	c.set.mu.Lock()
+	defer c.set.mu.Unlock()
+	return c.steps > 0 || c.err != nil
+}
+
 func (d *directory) canReplaceManifest() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.checkManifestWritable() == nil
 }
 
-// decodeOnly locates the records of some adjacent segments, and applies their own tombstones.
+// decodeOnly locates the records of some adjacent segments, and applies their own tombstones, unless
+// all indexes are decoded.
 func (s *segmentSet) decodeOnly(segments []*segment) error {
+	if !s.indexesPending.Load() {
+		return nil
+	}
 	s.dir.mu.Lock()
 	defer s.dir.mu.Unlock()
 	s.mu.Lock()
