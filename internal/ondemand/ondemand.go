@@ -49,6 +49,8 @@ type Summary struct {
 	Earliest, Latest int64           // creation times
 	Flags            store.Operation // their union
 	DeadlinesUpTo    uint64          // no later revision has a deadline; 0 if none has
+
+	Tombstones int // of the whole log; Add and Merge leave it alone
 }
 
 // Add adds a record.

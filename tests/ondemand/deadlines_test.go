@@ -4,12 +4,17 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
@@ -113,6 +118,80 @@ func TestDeadlineWithoutTombstoneLoads(t *testing.T) {
 		require.NoError(t, db.Close())
 		require.True(t, loads(t, disk, kv.Open))
 		require.False(t, loads(t, disk, kv.Open))
+	})
+}
+
+// A repair that lacks a tombstone brings the deadline back.
+func TestRepairRevivesADeadline(t *testing.T) {
+	ctx, dir, repaired := t.Context(), t.TempDir(), t.TempDir()
+	run := func(dir string, ops ...kv.Op) (loaded bool) {
+		db, err := kv.Open(dir, kv.SegmentSize(64<<10), kv.LoadOnDemand())
+		require.NoError(t, err)
+		b, err := db.CreateBucket(ctx, kv.Config{Bucket: "b"})
+		require.NoError(t, err)
+		_, err = b.Apply(ctx, ops...)
+		require.NoError(t, err)
+		loaded = db.Metrics().Buckets["b"].Loaded
+		require.NoError(t, db.Close())
+		return loaded
+	}
+	ops := []kv.Op{kv.PutOp("lease", nil, kv.KeyTTL(time.Hour))}
+	for i := range 300 {
+		ops = append(ops, kv.PutOp(onDemandKey(i), nil))
+	}
+	overwrite := kv.PutOp(onDemandKey(1), nil)
+	run(dir, ops...)
+	run(dir, kv.PutOp("lease", nil))
+	require.False(t, run(dir, kv.PutOp("new", nil)))
+
+	segments, err := filepath.Glob(filepath.Join(dir, "*", "*.seg"))
+	require.NoError(t, err)
+	require.NoError(t, os.Remove(segments[len(segments)-2]))
+	_, err = kv.Repair(ctx, dir, repaired, nil)
+	require.NoError(t, err)
+	require.True(t, run(repaired, overwrite))
+	require.True(t, run(repaired, overwrite), "also when the log has tombstones again")
+}
+
+// A compaction that ends during Close must not record what only unsynced appends make true.
+func TestPowerCutInCloseKeepsADeadline(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk, db, _ := withDeadline(t)
+		require.NoError(t, db.Close())
+		db, b := openBucket(t, disk, kv.SyncNever())
+		_, err := b.Put(t.Context(), onDemandKey(0), nil)
+		require.NoError(t, err)
+
+		var compacting atomic.Bool
+		var images []*crashfs.FS
+		release := make(chan struct{})
+		disk.Before(func(call crashfs.Call) {
+			switch {
+			case !strings.HasSuffix(call.Name, "00000001.seg"):
+			case call.Kind == crashfs.ReadAt && compacting.CompareAndSwap(false, true):
+				<-release
+			case call.Kind == crashfs.Remove:
+				images = append(images, disk.Strict())
+			}
+		})
+		var all sync.WaitGroup
+		all.Go(func() { _ = b.Compact(t.Context()) }) // Close interrupts it
+		synctest.Wait()
+		require.True(t, compacting.Load())
+		_, err = b.Put(t.Context(), "lease", nil)
+		require.NoError(t, err)
+		all.Go(func() { assert.NoError(t, db.Close()) })
+		synctest.Wait()
+		close(release)
+		all.Wait()
+
+		require.Len(t, images, 1)
+		db, b = openBucket(t, images[0], kv.LoadOnDemand())
+		defer db.Close()
+		lease, err := b.Get(t.Context(), "lease")
+		require.NoError(t, err)
+		require.NotZero(t, lease.Expires, "the overwrite is lost")
+		require.True(t, db.Metrics().Buckets["b"].Loaded)
 	})
 }
 

@@ -85,12 +85,14 @@ func (s *source) each(visit func(*format.Entry) error) (trimmed []uint64, err er
 func (s *source) summarize(summary *ondemand.Summary) error {
 	if table := s.seg.keys.Load(); table != nil {
 		summary.Merge(&table.Summary)
+		summary.Tombstones += table.Tombstones
 		return nil
 	}
-	_, err := s.each(func(e *format.Entry) error {
+	trimmed, err := s.each(func(e *format.Entry) error {
 		summary.Add(&e.Record)
 		return nil
 	})
+	summary.Tombstones += len(trimmed)
 	return err
 }
 

@@ -71,12 +71,23 @@ func (l *Log) eachOfSegment(seg *segment, visit func(*store.Record)) (err error)
 func (l *Log) SetConfigAtClose(config []byte) {
 	l.directory.mu.Lock()
 	defer l.directory.mu.Unlock()
-	if l.set.active == nil {
-		return
+	l.finalConfig = slices.Clone(config)
+}
+
+// sealAtClose seals the active segment. Only this manifest gets the final configuration, which can
+// describe appends that are not durable before. l.directory.mu is held.
+func (l *Log) sealAtClose() error {
+	before := l.manifest
+	if l.finalConfig != nil {
+		m := *before
+		m.Config = l.finalConfig
+		l.manifest = &m
 	}
-	m := *l.manifest
-	m.Config = slices.Clone(config)
-	l.manifest = &m
+	err := l.env.Reserve.Use(func() error { return l.appender.sealActive(nil) })
+	if err != nil {
+		l.manifest = before
+	}
+	return err
 }
 
 // WillResume precedes a Close that only releases memory. The next log of the directory then takes
