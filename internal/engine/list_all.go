@@ -34,6 +34,7 @@ const prefetchAhead = 8
 func (v *View) VersionsWithValues() iter.Seq2[*Version, []byte] {
 	return func(yield func(*Version, []byte) bool) {
 		var window []valued
+		reader := v.newWindowReader()
 		size := 0
 		for x := range v.Versions() {
 			window = append(window, valued{Version: x})
@@ -41,14 +42,14 @@ func (v *View) VersionsWithValues() iter.Seq2[*Version, []byte] {
 			if size < minWindow {
 				continue
 			}
-			v.readValues(window)
+			reader.read(window)
 			if !v.yieldWindow(window, yield) {
 				return
 			}
 			window = window[:0]
 			size = 0
 		}
-		v.readValues(window)
+		reader.read(window)
 		v.yieldWindow(window, yield)
 	}
 }
@@ -59,14 +60,14 @@ func (v *View) VersionsWithValues() iter.Seq2[*Version, []byte] {
 func (v *View) ListAll(ctx context.Context) iter.Seq2[*Version, []byte] {
 	return func(yield func(*Version, []byte) bool) {
 		listed := func(x *Version, value []byte) bool { return !v.lists(x) || yield(x, value) }
-		w := keyWindow{all: v.newestValues(ctx)}
+		w := keyWindow{all: v.newestValues(ctx), reader: v.newWindowReader()}
 		windowSize := max(minWindow, windowPerKey*len(w.all))
 		for rest := inKeyOrder(ctx, w.all); len(rest) > 0; {
 			n := 0
 			for size := 0; n < len(rest) && size < windowSize; n++ {
 				size += int(rest[n].size) + windowOverhead
 			}
-			if !v.yieldWindow(w.read(v, rest[:n]), listed) {
+			if !v.yieldWindow(w.read(rest[:n]), listed) {
 				return
 			}
 			rest = rest[n:]
@@ -147,13 +148,14 @@ type valued struct {
 
 // A keyWindow reads windows in the order of keys, and reuses its slices.
 type keyWindow struct {
+	reader       windowReader
 	all          []*Version
 	positions    []uint64 // an index of all in the upper half, and one of byKey in the lower
 	inLog, byKey []valued
 }
 
 // read returns some of the versions with their values. The slice is valid until the next call.
-func (w *keyWindow) read(v *View, refs []versionRef) []valued {
+func (w *keyWindow) read(refs []versionRef) []valued {
 	clear(w.byKey)
 	w.positions = slices.Grow(w.positions[:0], len(refs))[:len(refs)]
 	w.inLog = slices.Grow(w.inLog[:0], len(refs))[:len(refs)]
@@ -165,35 +167,42 @@ func (w *keyWindow) read(v *View, refs []versionRef) []valued {
 	for i, position := range w.positions {
 		w.inLog[i] = valued{Version: w.all[position>>32]}
 	}
-	v.readValues(w.inLog)
+	w.reader.read(w.inLog)
 	for i, position := range w.positions {
 		w.byKey[uint32(position)] = w.inLog[i]
 	}
 	return w.byKey
 }
 
-// readValues reads the small values of a window in the order of the log. Larger ones would gain
-// nothing. Each processor takes a part.
-func (v *View) readValues(window []valued) {
-	parts := runtime.GOMAXPROCS(0)
-	partSize := len(window)/parts + 1
-	atonce.Do(parts, func(i int) {
+// A windowReader reads windows in the order of the log. Each processor takes a part.
+type windowReader struct {
+	view  *View
+	scans []batchread.Scan // of each part
+}
+
+func (v *View) newWindowReader() windowReader {
+	return windowReader{v, slices.Repeat([]batchread.Scan{{Ascending: true}}, runtime.GOMAXPROCS(0))}
+}
+
+// read reads the small values of a window, and has the larger ones loaded into the page cache.
+func (r windowReader) read(window []valued) {
+	partSize := len(window)/len(r.scans) + 1
+	atonce.Do(len(r.scans), func(i int) {
 		from := min(i*partSize, len(window))
-		v.readPart(window[from:min(from+partSize, len(window))])
+		r.view.readPart(&r.scans[i], window[from:min(from+partSize, len(window))])
 	})
 }
 
-func (v *View) readPart(part []valued) {
+func (v *View) readPart(scan *batchread.Scan, part []valued) {
 	buffer := v.NewValueBuffer(&Range{Expected: len(part)})
 	defer buffer.Release()
-	scan := batchread.Scan{Ascending: true}
 	var versions [index.ReadAhead]*Version
 	for batch := range slices.Chunk(part, len(versions)) {
 		for i := range batch {
 			versions[i] = batch[i].Version
 			prefetch.Value(versions[i])
 		}
-		if !buffer.read(&scan, versions[:len(batch)]) {
+		if !buffer.read(scan, versions[:len(batch)]) {
 			return
 		}
 		for i := range batch {
