@@ -3,6 +3,7 @@ package main
 import (
 	"bytes"
 	"fmt"
+	"os"
 	"os/exec"
 	"strconv"
 	"strings"
@@ -58,22 +59,27 @@ func TestLoadWritesBatchesInTheOrderOfTheFile(t *testing.T) {
 
 func TestStashReturnsValuesFromMemoryAndItsFile(t *testing.T) {
 	t.Parallel()
-	a := new(app)
-	s := a.newStash()
-	valueOf := func(i int) []byte { return bytes.Repeat([]byte{byte(i)}, maxStashMemory/3+i) }
-	for i := range 6 {
-		require.NoError(t, s.put(strconv.Itoa(i), valueOf(i)))
-	}
-	require.NotNil(t, s.file)
-	for i := range 6 {
-		value, err := s.get(strconv.Itoa(i))
+	for _, hasFile := range []bool{true, false} {
+		a := new(app)
+		s := a.newStash()
+		if !hasFile {
+			s.newFile = func() (*os.File, error) { return nil, os.ErrNotExist }
+		}
+		valueOf := func(i int) []byte { return bytes.Repeat([]byte{byte(i)}, maxStashMemory/3+i) }
+		for i := range 6 {
+			s.put(strconv.Itoa(i), valueOf(i))
+		}
+		require.Equal(t, hasFile, s.inMemory <= maxStashMemory)
+		for i := range 6 {
+			value, err := s.get(strconv.Itoa(i))
+			require.NoError(t, err)
+			require.True(t, bytes.Equal(valueOf(i), value))
+		}
+		value, err := s.get("missing")
 		require.NoError(t, err)
-		require.True(t, bytes.Equal(valueOf(i), value))
-	}
-	value, err := s.get("missing")
-	require.NoError(t, err)
-	require.Nil(t, value)
-	for i := range a.cleanups {
-		require.NoError(t, a.cleanups[len(a.cleanups)-1-i]())
+		require.Nil(t, value)
+		for i := range a.cleanups {
+			require.NoError(t, a.cleanups[len(a.cleanups)-1-i]())
+		}
 	}
 }

@@ -9,13 +9,14 @@ import (
 const maxStashMemory = 1 << 20
 
 // A stash holds a value for each of some keys: the first ones in memory, and the others in a
-// temporary file.
+// temporary file, as far as that can be written.
 type stash struct {
 	newFile  func() (*os.File, error)
 	values   map[string]stashed
 	inMemory int
 	file     *os.File // nil until it is needed
 	fileSize int64
+	spillErr error // why the file takes no more values
 }
 
 type stashed struct {
@@ -29,12 +30,19 @@ func (a *app) newStash() *stash {
 }
 
 // put stores a copy of a value that is not empty.
-func (s *stash) put(key string, value []byte) error {
-	if s.inMemory+len(value) <= maxStashMemory {
-		s.inMemory += len(value)
-		s.values[key] = stashed{value: bytes.Clone(value)}
-		return nil
+func (s *stash) put(key string, value []byte) {
+	if s.inMemory+len(value) > maxStashMemory && s.spillErr == nil {
+		s.spillErr = s.spill(key, value)
+		if s.spillErr == nil {
+			return
+		}
 	}
+	s.inMemory += len(value)
+	s.values[key] = stashed{value: bytes.Clone(value)}
+}
+
+// spill stores a value in the file.
+func (s *stash) spill(key string, value []byte) error {
 	if s.file == nil {
 		file, err := s.newFile()
 		if err != nil {

@@ -26,7 +26,7 @@ func (a *app) beginPass() {
 const (
 	garbageSize  = 90 << 20
 	minGCPercent = 40
-	maxGCPercent = 200
+	maxGCPercent = 100
 )
 
 func gcPercentFor(live uint64) int {
