@@ -1,6 +1,7 @@
 package ondemand_test
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -149,8 +150,21 @@ func TestRepairRevivesADeadline(t *testing.T) {
 	require.NoError(t, os.Remove(segments[len(segments)-2]))
 	_, err = kv.Repair(ctx, dir, repaired, nil)
 	require.NoError(t, err)
-	require.True(t, run(repaired, overwrite))
+
+	db, err := kv.Open(repaired, kv.SegmentSize(64<<10), kv.LoadOnDemand())
+	require.NoError(t, err)
+	b, err := db.Bucket(ctx, "b")
+	require.NoError(t, err)
+	require.True(t, db.Metrics().Buckets["b"].Loaded)
+	_, err = b.Apply(ctx, overwrite)
+	require.NoError(t, err)
+	var archive bytes.Buffer // it has the files as a crash would leave them
+	require.NoError(t, db.Backup(ctx, &archive))
+	require.NoError(t, db.Close())
 	require.True(t, run(repaired, overwrite), "also when the log has tombstones again")
+	restored := t.TempDir()
+	require.NoError(t, kv.Restore(ctx, &archive, restored))
+	require.True(t, run(restored, overwrite), "also without Close")
 }
 
 // A compaction that ends during Close must not record what only unsynced appends make true.

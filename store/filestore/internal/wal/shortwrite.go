@@ -93,6 +93,9 @@ func (l *Log) mergeAtClose() {
 	if inputs == nil || !hasAppended || l.compaction.hasWorked() || !l.canReplaceManifest() {
 		return
 	}
+	if l.env.Reserve.IsDepleted() { // a merge frees little, and the seals of all logs need the space
+		return
+	}
 	err := l.set.decodeOnly(inputs)
 	if err == nil {
 		err = l.compaction.rewrite(new(compactor), inputs)
