@@ -52,10 +52,10 @@ func TestQuickQueueFallsBackToGroups(t *testing.T) {
 		}
 		var all sync.WaitGroup
 		for i := range 4 {
-			all.Go(func() { assert.NoError(t, q.Do(t.Context(), &Request[int]{Data: i + 1})) })
+			all.Go(func() { assert.NoError(t, q.Do(t.Context(), &Request[int]{Data: i + 1, Size: i})) })
 			synctest.Wait()
 		}
-		require.True(t, q.Contains(func(r *Request[int]) bool { return r.Data == 1 }), "it is committed alone")
+		require.True(t, q.Contains(func(r *Request[int]) bool { return r.Size == 0 }), "it is committed alone")
 		soon, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		require.ErrorIs(t, q.Do(soon, &Request[int]{Data: 5}), context.DeadlineExceeded)
