@@ -35,6 +35,7 @@ type largeBucket struct {
 	ctx              context.Context
 	keys             int
 	writer, observer *kv.Bucket
+	writerJS         jetstream.JetStream
 	observerJS       jetstream.JetStream
 	spareJS          jetstream.JetStream
 	plain            jetstream.KeyValue
@@ -47,8 +48,9 @@ func newLargeBucket(tb testing.TB, bed testbed, cfg kv.Config, keys int) *largeB
 	cfg.Bucket = rand.Text()[:8]
 	databases, plain := bed.clients(tb, distantLatency)
 	tb.Cleanup(func() { deleteBucket(tb, plain, cfg.Bucket) })
-	l := &largeBucket{tb: tb, ctx: tb.Context(), keys: keys, observerJS: databases[1], spareJS: databases[2]}
-	l.writer = ensureBucket(tb, open(tb, databases[0]), cfg)
+	l := &largeBucket{tb: tb, ctx: tb.Context(), keys: keys}
+	l.writerJS, l.observerJS, l.spareJS = databases[0], databases[1], databases[2]
+	l.writer = ensureBucket(tb, open(tb, l.writerJS), cfg)
 	l.plain = plainBucket(tb, plain, cfg.Bucket)
 	eventually(tb, func(ctx context.Context) (err error) {
 		l.stream, err = plain.Stream(ctx, "KV_"+cfg.Bucket)
@@ -163,17 +165,31 @@ var removalKinds = []removalKind{
 // traffic is what a connection has received. Bytes are those of headers and payloads.
 type traffic struct{ messages, bytes int }
 
-func receivedDuring(js jetstream.JetStream, f func()) traffic {
-	before := js.Conn().Stats()
-	f()
-	after := js.Conn().Stats()
-	return traffic{int(after.InMsgs - before.InMsgs), int(after.InBytes - before.InBytes)}
+func received(connections []jetstream.JetStream) (sum traffic) {
+	for _, js := range connections {
+		stats := js.Conn().Stats()
+		sum.messages += int(stats.InMsgs)
+		sum.bytes += int(stats.InBytes)
+	}
+	return sum
 }
 
-// measure returns the traffic of the observer until it holds what the stream holds.
+func receivedDuring(f func(), connections ...jetstream.JetStream) traffic {
+	before := received(connections)
+	f()
+	after := received(connections)
+	return traffic{after.messages - before.messages, after.bytes - before.bytes}
+}
+
+// measure returns the traffic of the observer until it holds what the stream holds. If delete markers
+// expire, it adds that of the writer, because a random timer decides which of the two sweeps them.
 func (k removalKind) measure(tb testing.TB, bed testbed, keys int) traffic {
 	l := newLargeBucket(tb, bed, k.cfg, keys)
-	return receivedDuring(l.observerJS, func() {
+	measured := []jetstream.JetStream{l.observerJS}
+	if k.cfg.DeleteMarkerTTL > 0 {
+		measured = append(measured, l.writerJS)
+	}
+	return receivedDuring(func() {
 		wait := func() {}
 		if k.write != nil {
 			wait = l.keepWriting(func(i int) error { return k.write(l, i) })
@@ -189,7 +205,7 @@ func (k removalKind) measure(tb testing.TB, bed testbed, keys int) traffic {
 			info, err := l.stream.Info(l.ctx)
 			return err == nil && uint64(status.Values) == info.State.Msgs
 		})
-	})
+	}, measured...)
 }
 
 // assertIndependent compares the traffic at two sizes. The margin covers the further steps of a
@@ -253,11 +269,11 @@ func TestTrafficOfAResumedCopy(t *testing.T) {
 		l.purge("newest")
 		require.NoError(t, l.overwrite(1))
 		time.Sleep(noticeTime)
-		return receivedDuring(l.spareJS, func() {
+		return receivedDuring(func() {
 			r := l.replica(db)
 			assert.ErrorIs(t, errorOf(r.Get(l.ctx, "newest")), jetstream.ErrKeyNotFound)
 			assert.Zero(t, r.State().Copies)
-		})
+		}, l.spareJS)
 	})
 }
 
@@ -320,12 +336,12 @@ func TestTrafficOfAPartialReplicaFollowsExpiry(t *testing.T) {
 	assertIndependent(t, func(t *testing.T, keys int) traffic {
 		l := newLargeBucket(t, bubbleTestbed{startInBubble(t)}, kv.Config{}, keys)
 		l.replica(kv.New(), natskv.OnlyKeys("user.*"))
-		return receivedDuring(l.spareJS, func() {
+		return receivedDuring(func() {
 			for i := range 20 {
 				require.NoError(t, errorOf(l.writer.Put(l.ctx, userKey(keys+i), nil, kv.KeyTTL(time.Second))))
 				time.Sleep(3 * time.Second)
 			}
-		})
+		}, l.spareJS)
 	})
 }
 
