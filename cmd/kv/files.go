@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"compress/gzip"
 	"errors"
 	"fmt"
@@ -47,13 +48,13 @@ func (a *app) writeFile(label, name string, size int64, write func(io.Writer) er
 		if err != nil {
 			return err
 		}
-		return errors.Join(write(file), file.Close())
+		return errors.Join(writeBuffered(file, write), file.Close())
 	}
 	file, err := createFile(name)
 	if err != nil {
 		return err
 	}
-	err = write(io.MultiWriter(file, a.ui.Progress(label, size)))
+	err = writeBuffered(io.MultiWriter(file, a.ui.Progress(label, size)), write)
 	written, seekErr := file.Seek(0, io.SeekCurrent)
 	if err := errors.Join(err, seekErr); err != nil {
 		return errors.Join(err, file.discard())
@@ -63,6 +64,16 @@ func (a *app) writeFile(label, name string, size int64, write func(io.Writer) er
 	}
 	a.ui.Remarkf("Wrote %s to %s", sizeText(written), name)
 	return a.shareLikeDatabase(name)
+}
+
+// writeBuffered calls write with a buffer for w, so that a line costs no system call (bench/sqlite).
+// What precedes an error reaches w too.
+func writeBuffered(w io.Writer, write func(io.Writer) error) error {
+	const bufferSize = 64 << 10
+	buffer := bufio.NewWriterSize(w, bufferSize)
+	err := write(buffer)
+	flushErr := buffer.Flush()
+	return cmp.Or(err, flushErr)
 }
 
 const gzipMagic = "\x1f\x8b"
