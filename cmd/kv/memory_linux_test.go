@@ -33,7 +33,8 @@ func peakMain() {
 	os.Exit(status)
 }
 
-const wideRows = 1000
+// wideRows is enough for a load to ask whether its bucket is empty.
+const wideRows = maxBatchWrites + 1
 
 // wideFiles are the first line, each row and the last line of some files. A row has a number and a
 // text.
@@ -80,7 +81,7 @@ func peaks(t *testing.T, width int) (all []int) {
 		w := bufio.NewWriter(file)
 		fmt.Fprint(w, parts[0])
 		for i := range wideRows {
-			fmt.Fprintf(w, parts[1], i*7%wideRows, text)
+			fmt.Fprintf(w, parts[1], i*3%wideRows, text)
 		}
 		fmt.Fprint(w, parts[2])
 		require.NoError(t, errors.Join(w.Flush(), file.Close()))

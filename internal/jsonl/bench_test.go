@@ -9,13 +9,18 @@ import (
 	"github.com/revkv/kv/store"
 )
 
-// BenchmarkReader reads an export as a Writer writes it.
+// BenchmarkReader reads an export as a Writer writes it. Lines with a flag have a parser of their own.
 func BenchmarkReader(b *testing.B) {
+	b.Run("common", func(b *testing.B) { benchmarkReader(b, store.Put, "orders.") })
+	b.Run("foreign-keys", func(b *testing.B) { benchmarkReader(b, store.Put|store.ForeignKey, "orders:") })
+}
+
+func benchmarkReader(b *testing.B, op store.Operation, prefix string) {
 	var text bytes.Buffer
 	w := NewWriter(&text)
-	_ = w.Header(config{Bucket: "B"}, 1<<20, false)
+	_ = w.Header(config{Bucket: "B"}, 1<<20, op != store.Put)
 	for i := range uint64(1000) {
-		_ = w.Record(store.Record{Revision: i + 1, Operation: store.Put, Key: fmt.Sprint("orders.", i), Value: bytes.Repeat([]byte("v"), 128), Created: int64(i)})
+		_ = w.Record(store.Record{Revision: i + 1, Operation: op, Key: fmt.Sprint(prefix, i), Value: bytes.Repeat([]byte("v"), 128), Created: int64(i)})
 	}
 	_ = w.Close()
 	b.SetBytes(int64(text.Len()))

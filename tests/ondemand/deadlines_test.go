@@ -37,7 +37,7 @@ func loads(t *testing.T, disk *crashfs.FS, open func(string, ...kv.OpenOption) (
 }
 
 // withDeadline returns a service whose bucket has one key with a TTL of a second. Its segment has
-// too little garbage to be compacted when that is gone.
+// too little garbage to be compacted when that is trimmed.
 func withDeadline(t *testing.T) (*crashfs.FS, *kv.DB, *kv.Bucket) {
 	disk := crashfs.New()
 	db, b := openBucket(t, disk)
@@ -105,7 +105,7 @@ func TestDeadlineLoadsUntilItIsGone(t *testing.T) {
 	})
 }
 
-// A key that has expired is not gone while its tombstone is missing from the files.
+// A key that has expired still counts while its tombstone is missing from the files.
 func TestDeadlineWithoutTombstoneLoads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk, db, _ := withDeadline(t)

@@ -359,7 +359,7 @@ func TestFaultDuringMerge(t *testing.T) {
 	}
 }
 
-// The merge is optional: on a full disk, Close succeeds with or without it.
+// On a full disk no write is lost, and the next run merges.
 func TestMergeOnAFullDisk(t *testing.T) {
 	start := newTool(t, 10)
 	start.beforeMerge(t)

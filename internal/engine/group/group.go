@@ -105,9 +105,11 @@ func (q *Queue[T]) Unlock() { <-q.committing }
 // Do commits a request together with those of concurrent callers. An error is that of ctx, and
 // means that the request was not committed.
 func (q *Queue[T]) Do(ctx context.Context, r *Request[T]) error {
-	if q.quick && q.lockAlone() {
-		q.commitAlone(r)
-		return nil
+	if q.quick {
+		if locked := q.lockAlone(); locked {
+			q.commitAlone(r)
+			return nil
+		}
 	}
 	if leader := q.add(r); leader {
 		return q.lead(ctx, r)
@@ -277,8 +279,10 @@ func (q *Queue[T]) lead(ctx context.Context, r *Request[T]) error {
 
 // await waits for the previous group, and takes the lock.
 func (q *Queue[T]) await(ctx context.Context) error {
-	if q.quick && q.spinAsLeader() {
-		return nil
+	if q.quick {
+		if locked := q.spinAsLeader(); locked {
+			return nil
+		}
 	}
 	if err := q.LockContext(ctx); err != nil {
 		return err

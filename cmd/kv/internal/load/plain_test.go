@@ -145,6 +145,7 @@ func BenchmarkEach(b *testing.B) {
 		{"pairs.csv", "key,value\n", "user.%022d,%0128[1]d\n"},
 		{"columns.csv", "id,name,city,note\n", "user.%022d,Zoë,\"Köln, DE\",%080[1]d\n"},
 		{"pairs.jsonl", "", `{"key":"user.%022d","value":"%0128[1]d"}` + "\n"},
+		{"revisions.jsonl", "", `{"bucket":"b","key":"user.%022d","value":"%0128[1]d","revision":1%[1]d,"created":"2026-01-02T15:04:05Z","operation":"PUT"}` + "\n"},
 		{"objects.jsonl", "", `{"id":"user.%022d","name":"Zoë","tags":[1,2],"note":"%080[1]d"}` + "\n"},
 	} {
 		b.Run(file.name, func(b *testing.B) {
@@ -163,7 +164,12 @@ func BenchmarkEach(b *testing.B) {
 
 // BenchmarkWrite writes 5,000 entries.
 func BenchmarkWrite(b *testing.B) {
-	e := kv.Entry{Key: "user.007.order.000000000007", Value: []byte(strings.Repeat("0a1b", 32))}
+	b.Run("text", func(b *testing.B) { benchmarkWrite(b, strings.Repeat("0a1b", 32)) })
+	b.Run("object", func(b *testing.B) { benchmarkWrite(b, `{"city":"Köln","id":7,"name":"Zoë","tags":[1,2]}`) })
+}
+
+func benchmarkWrite(b *testing.B, value string) {
+	e := kv.Entry{Key: "user.007.order.000000000007", Value: []byte(value)}
 	entries := func(yield func(kv.Entry, error) bool) {
 		for i := 0; i < benchmarkRows && yield(e, nil); i++ {
 		}

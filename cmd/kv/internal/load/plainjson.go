@@ -21,8 +21,12 @@ const maxPlainDepth = 32
 type plainParser struct {
 	rest  []byte
 	depth int
-	names *[16]knownName // of the top-level fields; can be nil
+	names *nameCache // of the top-level fields; can be nil
 }
+
+// A nameCache has the names of the fields of the previous record, by their index modulo its length.
+// Most records repeat them, and so need not allocate them.
+type nameCache [16]knownName
 
 type knownName struct{ name, quoted string }
 

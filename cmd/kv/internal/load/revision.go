@@ -35,7 +35,7 @@ func (t *exportTime) UnmarshalJSON(data []byte) error {
 // readRevision returns the revision in a record of kv, or nil if the record has none of its fields.
 // Without Options.Revisions only the number is read, so that other fields cannot cause an error.
 func (f *File) readRevision(line int, fields map[string]any) (*Revision, error) {
-	if number, isNumber := fields["revision"].(json.Number); isNumber && f.Format == KV && !f.Revisions {
+	if number, isNumber := fields["revision"].(json.Number); isNumber && f.Format == KV && !f.Revisions { // BenchmarkEach
 		if n, err := strconv.ParseUint(number.String(), 10, 64); err == nil {
 			return &Revision{Number: n}, nil
 		}

@@ -20,9 +20,9 @@ import (
 // up the segment. Otherwise the zeros could overwrite its bytes.
 const allocationStep = 1 << 19
 
-// busyStep replaces allocationStep in the background for a segment that was prepared while its
-// predecessor filled up, and is taken a whole step ahead. Its goroutine can wait several time slices
-// for a processor, and busy writers fill allocationStep in one (BenchmarkYCSB, p99.9 of workload A).
+// A segment that was prepared while its predecessor filled up has busy writers. It is extended by
+// busyStep as soon as no more than that is left. The extension can wait several time slices for a
+// processor, and the writers fill allocationStep in one (BenchmarkYCSB, p99.9 of workload A).
 const busyStep = 2 * allocationStep
 
 // allocationStopped is the value of segment.allocated after an error, such as a full disk. The

@@ -1,8 +1,6 @@
 package wal
 
 import (
-	"math/bits"
-
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore/format"
 )
@@ -15,8 +13,11 @@ import (
 // all: about once for each half segment that is changed, and at least once in maxPeriod files. The
 // numbers of the files are the only counter that this needs. A program whose changes fill half a
 // segment after n repetitions decodes if it has to merge a file whose number is a multiple of n,
-// rounded to a power of two. Compaction prefers garbage to merges, so that file remains, and the
-// next programs decode too, until the garbage is gone.
+// rounded up to a power of two. With segments of 32 MiB, one that changes 400 KiB has n = 41, and
+// decodes for the files 64, 128, 192 and so on.
+//
+// Compaction prefers garbage to merges, so that file remains, and the next programs decode too,
+// until the garbage is reclaimed.
 
 const (
 	// earlyShare is the ratio of the size of a segment to the bytes that can be appended and trimmed
@@ -55,12 +56,14 @@ func earlyLimit(segmentSize int64, toMerge []*segment) int64 {
 }
 
 // longestPeriod returns the greatest power of two up to maxPeriod that divides the number of one of
-// the segments. An odd number counts as its predecessor, which may have gone to another kind of file.
+// the segments. An odd number counts as its predecessor, which another kind of file may have taken.
 func longestPeriod(segments []*segment) int64 {
 	period := int64(1)
 	for _, seg := range segments {
 		even := seg.Number &^ 1
-		period = max(period, 1<<bits.TrailingZeros64(even|maxPeriod))
+		for period < maxPeriod && even%uint64(2*period) == 0 {
+			period *= 2
+		}
 	}
 	return period
 }
