@@ -30,8 +30,10 @@ const Unsettled = math.MaxUint64
 
 // Doubts are the losses of a bucket that its configuration does not suggest. 0 means none.
 type Doubts struct {
-	Markers uint64 // delete markers may have expired between the values of a key before this revision
-	Evicted uint64 // values that were current before this revision may have been evicted
+	// Delete markers may have expired between the values of a key before this revision.
+	Markers uint64 `json:"expired_markers,omitzero"`
+	// Values that were current before this revision may have been evicted.
+	Evicted uint64 `json:"evicted,omitzero"`
 }
 
 // Settled returns d with a revision in place of Unsettled, given the first and the last revision of
