@@ -3,10 +3,10 @@ package natskv
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"time"
 
-	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv"
@@ -15,8 +15,12 @@ import (
 	"github.com/revkv/kv/natskv/internal/broker"
 	"github.com/revkv/kv/natskv/internal/message"
 	"github.com/revkv/kv/natskv/internal/natsgo"
+	"github.com/revkv/kv/natskv/internal/replica"
 	"github.com/revkv/kv/natskv/internal/streamcfg"
 )
+
+// listTimeout is how long a server may take to begin the listing of a large bucket.
+const listTimeout = time.Minute
 
 // A copySource reads the entries of a bucket together with their headers and deadlines, which
 // jetstream.KeyValueEntry does not expose.
@@ -52,80 +56,102 @@ func (s *copySource) isPlain() bool { return s.handle != nil && !s.isDatabase }
 // from yields the entries from a revision on that the bucket holds at the time of the call.
 func (s *copySource) from(ctx context.Context, revision uint64) entries {
 	if s.handle == nil {
-		return initialEntries(ctx, s.KeyValue, jetstream.ResumeFromRevision(revision))
+		return s.watched(ctx, jetstream.ResumeFromRevision(revision))
 	}
-	return s.messages(ctx, nats.StartSequence(revision))
+	return s.listed(ctx, onserver.Query{Pattern: allKeys, From: revision})
 }
 
-// newest yields the newest entry of each key, without its value.
+// newest yields the newest entry of each key, without its value. A later entry of a key can follow.
 func (s *copySource) newest(ctx context.Context) entries {
 	if s.handle == nil {
-		return initialEntries(ctx, s.KeyValue, jetstream.MetaOnly())
+		return s.watched(ctx, jetstream.MetaOnly())
 	}
-	return s.messages(ctx, nats.DeliverLastPerSubject(), nats.HeadersOnly())
+	return s.listed(ctx, onserver.Query{Pattern: allKeys, MetaOnly: true})
 }
 
-func (s *copySource) messages(ctx context.Context, opts ...nats.SubOpt) entries {
+// listed reads a bucket of the client, whose own watchers omit the headers.
+func (s *copySource) listed(ctx context.Context, q onserver.Query) entries {
 	return func(yield func(jetstream.KeyValueEntry, error) bool) {
-		if err := s.readMessages(ctx, opts, yield); err != nil {
-			yield(nil, err)
+		stream := replica.StreamOf(s.handle.JetStream, s.handle.Stream, s.handle.ReadPrefix)
+		stream.Timeout = max(stream.Timeout, listTimeout)
+		for m, err := range stream.List(ctx, q) {
+			var e jetstream.KeyValueEntry
+			if err == nil {
+				e, err = s.entryOf(m)
+			}
+			if !yield(e, explainSource(err)) || err != nil {
+				return
+			}
 		}
 	}
 }
 
-// readMessages is a watch of the client that keeps the headers. It uses the same kind of consumer,
-// and therefore the same permissions.
-func (s *copySource) readMessages(ctx context.Context, opts []nats.SubOpt, yield func(jetstream.KeyValueEntry, error) bool) error {
-	opts = append(opts, nats.BindStream(s.handle.Stream), nats.OrderedConsumer(), nats.Context(ctx))
-	sub, err := s.handle.Push.SubscribeSync(s.handle.ReadPrefix+allKeys, opts...)
-	if err != nil {
-		return err
+// explainSource returns the error of Copy for one of a listing, and nil for nil.
+func explainSource(err error) error {
+	switch {
+	case errors.Is(err, onserver.ErrReplaced):
+		return fmt.Errorf("%v: %w", err, kv.ErrBucketDeleted)
+	case errors.Is(err, jetstream.ErrStreamNotFound):
+		return jetstream.ErrStreamNotFound
 	}
-	defer natsgo.StopWatcher(ctx, subscriptionWatcher{sub})
-	remaining, err := sub.InitialConsumerPending()
-	if err != nil {
-		return err
-	}
-	for ; remaining > 0; remaining-- {
-		m, err := sub.NextMsgWithContext(ctx)
-		if errors.Is(err, nats.ErrSlowConsumer) { // the ordered consumer fetches the messages again
-			remaining++
-			continue
-		}
-		if err != nil {
-			return whyClosed(ctx, s.KeyValue)
-		}
-		e, err := s.entryOf(m)
-		if err != nil {
-			return err
-		}
-		if !yield(e, nil) || e.Delta() == 0 {
-			break
-		}
-	}
-	return nil
+	return err
 }
 
-// A subscriptionWatcher lets natsgo.StopWatcher stop a subscription.
-type subscriptionWatcher struct{ *nats.Subscription }
-
-func (w subscriptionWatcher) Stop() error { return w.Unsubscribe() }
-
-func (s *copySource) entryOf(m *nats.Msg) (*message.Entry, error) {
-	meta, err := m.Metadata()
-	if err != nil {
-		return nil, err
+// watched reads any other bucket. If that wraps one of the client, its initial entries can end too
+// early while the server trims a history. Then further watches continue up to the revision that was
+// the last at first, and at least one looks for keys that were overwritten before their turn.
+func (s *copySource) watched(ctx context.Context, start jetstream.WatchOpt) entries {
+	return func(yield func(jetstream.KeyValueEntry, error) bool) {
+		var first *jetstream.StreamState // nil unless the entries are those of the client
+		var position uint64
+		for opts := []jetstream.WatchOpt{start}; ; {
+			from := position
+			for e, err := range initialEntries(ctx, s.KeyValue, opts...) {
+				if err == nil && position == 0 && natsgo.IsOfClient(e) {
+					first, err = s.state(ctx)
+				}
+				if !yield(e, err) || err != nil {
+					return
+				}
+				position = max(position, e.Revision())
+			}
+			if first == nil || position == from {
+				return
+			}
+			if position >= first.LastSeq && (from > 0 || s.hasKeptAll(ctx, first)) {
+				return
+			}
+			opts = []jetstream.WatchOpt{start, jetstream.ResumeFromRevision(position + 1)}
+		}
 	}
-	stored := archive.Message{Subject: m.Subject, Sequence: meta.Sequence.Stream, Time: meta.Timestamp.UnixNano(), Data: m.Data}
+}
+
+// state returns the state of the stream if the status of the bucket is that of the client, or else nil.
+func (s *copySource) state(ctx context.Context) (*jetstream.StreamState, error) {
+	status, err := s.Status(ctx)
+	if ofClient, ok := status.(*jetstream.KeyValueBucketStatus); ok && err == nil {
+		return new(ofClient.StreamInfo().State), nil
+	}
+	return nil, err
+}
+
+// hasKeptAll reports whether the stream is known to have removed no message since an earlier state.
+func (s *copySource) hasKeptAll(ctx context.Context, earlier *jetstream.StreamState) bool {
+	now, _ := s.state(ctx) // the next watch reports a lasting error
+	return now != nil && now.Msgs == earlier.Msgs+now.LastSeq-earlier.LastSeq
+}
+
+func (s *copySource) entryOf(m *onserver.Message) (jetstream.KeyValueEntry, error) {
+	stored := archive.Message{Subject: m.Subject, Sequence: m.Revision, Time: m.Created.UnixNano(), Data: m.Data}
 	if !s.isDatabase {
-		onserver.Header(m.Header).RemoveOwn()
+		m.Header.RemoveOwn()
 	}
 	r, _, err := message.ExactRecordOf(s.handle.ReadPrefix, &stored, broker.Headers(m.Header), s.isDatabase)
 	if err != nil {
 		return nil, err
 	}
 	e := message.EntryOf(s.Bucket(), &r)
-	e.Delta = meta.NumPending
+	e.Delta = m.Pending
 	return message.Delivered(&e), nil
 }
 
@@ -178,6 +204,7 @@ func (s *copySource) expiringEntry(ctx context.Context, key string) (*kv.Entry, 
 		if err != nil {
 			return nil, err
 		}
+		delete(s.expiring, newest.Key())
 		if e != nil && !e.Expires.IsZero() {
 			s.expiring[e.Key] = e
 		}

@@ -9,7 +9,6 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/revkv/kv/internal/mvcc"
 	"github.com/revkv/kv/natskv/internal/broker"
 	"github.com/revkv/kv/natskv/internal/replica"
 )
@@ -124,8 +123,9 @@ func (x *batch) noteDenial(ctx context.Context, denial error) {
 	b.remote.Log.Warn("cluster: expired delete markers stay in the stream", "bucket", b.name, "reason", denial)
 }
 
-// purgeMarkers erases the keys of the batch up to their markers, which spares every later write.
-func (x *batch) purgeMarkers(ctx context.Context, u urgency) (result sweepResult, err error) {
+// purgeMarkers erases the keys of the batch up to their markers, which spares every later write. It
+// begins no round after the context limit is done, but waits for as long as responses arrive.
+func (x *batch) purgeMarkers(ctx, limit context.Context, u urgency) (result sweepResult, err error) {
 	b := x.bucket
 	swept := map[string]uint64{}
 	defer func() { b.reportSwept(swept) }()
@@ -135,13 +135,13 @@ func (x *batch) purgeMarkers(ctx context.Context, u urgency) (result sweepResult
 	}
 	fastest := sweepTimeout
 	for rest := x.markers; len(rest) > 0; {
-		if err := x.beginRound(ctx); err != nil {
+		if err := x.beginRound(limit); err != nil {
 			return result, err
 		}
 		round := rest[:min(window, len(rest))]
 		rest = rest[len(round):]
 		began := time.Now()
-		counts, errs := sendEach(round, func(v *mvcc.Version) (int, error) { return x.purge(ctx, v.Key, v.Revision, sweepTimeout) })
+		counts, errs := x.send(ctx, purgesOf(round), sweepTimeout)
 		took := time.Since(began)
 		for i, v := range round {
 			switch {

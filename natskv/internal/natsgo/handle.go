@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"reflect"
 
-	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 )
 
@@ -12,7 +11,6 @@ import (
 // neither return nor send headers.
 type Handle struct {
 	JetStream   jetstream.JetStream
-	Push        nats.JetStreamContext // creates the consumers of watchers
 	Stream      string
 	ReadPrefix  string // precedes the key in the subject of a stored message
 	WritePrefix string // precedes the key in the subject of a write
@@ -21,15 +19,14 @@ type Handle struct {
 // HandleOf returns the handle of a bucket of the client. It returns nil for other buckets, and for
 // wrappers, which must see every call.
 func HandleOf(b jetstream.KeyValue) *Handle {
-	v := reflect.ValueOf(b)
-	if v.Kind() != reflect.Pointer || v.Type().Elem().PkgPath() != reflect.TypeFor[jetstream.KeyValue]().PkgPath() {
+	if !IsOfClient(b) {
 		return nil
 	}
+	v := reflect.ValueOf(b)
 	var h Handle
 	var putPrefix, apiPrefix string
 	var usesAPIPrefix bool
 	known := readField(v, "js", &h.JetStream) &&
-		readField(v, "pushJS", &h.Push) &&
 		readField(v, "streamName", &h.Stream) &&
 		readField(v, "pre", &h.ReadPrefix) &&
 		readField(v, "putPre", &putPrefix) &&
@@ -43,6 +40,12 @@ func HandleOf(b jetstream.KeyValue) *Handle {
 		h.WritePrefix = apiPrefix + h.WritePrefix
 	}
 	return &h
+}
+
+// IsOfClient reports whether package jetstream implements a bucket or an entry.
+func IsOfClient(value any) bool {
+	t := reflect.TypeOf(value)
+	return t != nil && t.Kind() == reflect.Pointer && t.Elem().PkgPath() == reflect.TypeFor[jetstream.KeyValue]().PkgPath()
 }
 
 // readField copies an unexported field, and reports whether it exists with that type.

@@ -23,8 +23,7 @@ func TestHandleOf(t *testing.T) {
 
 	h := natsgo.HandleOf(b)
 	require.NotNil(t, h)
-	require.NotNil(t, h.Push)
-	want := natsgo.Handle{JetStream: js, Push: h.Push, Stream: "KV_B", ReadPrefix: "$KV.B.", WritePrefix: "$JS.hub.API.$KV.B."}
+	want := natsgo.Handle{JetStream: js, Stream: "KV_B", ReadPrefix: "$KV.B.", WritePrefix: "$JS.hub.API.$KV.B."}
 	require.Equal(t, want, *h)
 	require.Nil(t, natsgo.HandleOf(&struct{ jetstream.KeyValue }{b}))
 }

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv/internal/onserver"
 )
 
 // A timeline feeds a gapTracker from a server that is 50 ms away, and whose clock is an hour ahead.
@@ -68,7 +70,7 @@ func TestRemovalsWaitForHotKeys(t *testing.T) {
 	asOf := l.serverTime()
 	_, ok := l.settled(2, asOf)
 	require.False(t, ok)
-	l.deliver(2*hotGrace, 4, true)
+	l.deliver(2*onserver.HotGrace, 4, true)
 	_, ok = l.settled(2, asOf)
 	require.False(t, ok)
 	l.deliver(0, 6, false)
