@@ -2,8 +2,6 @@ package natskv
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"maps"
 	"time"
 
@@ -18,9 +16,6 @@ import (
 	"github.com/revkv/kv/natskv/internal/replica"
 	"github.com/revkv/kv/natskv/internal/streamcfg"
 )
-
-// listTimeout is how long a server may take to begin the listing of a large bucket.
-const listTimeout = time.Minute
 
 // A copySource reads the entries of a bucket together with their headers and deadlines, which
 // jetstream.KeyValueEntry does not expose.
@@ -73,28 +68,17 @@ func (s *copySource) newest(ctx context.Context) entries {
 func (s *copySource) listed(ctx context.Context, q onserver.Query) entries {
 	return func(yield func(jetstream.KeyValueEntry, error) bool) {
 		stream := replica.StreamOf(s.handle.JetStream, s.handle.Stream, s.handle.ReadPrefix)
-		stream.Timeout = max(stream.Timeout, listTimeout)
+		stream.Timeout = max(stream.Timeout, replica.ListTimeout)
 		for m, err := range stream.List(ctx, q) {
 			var e jetstream.KeyValueEntry
 			if err == nil {
 				e, err = s.entryOf(m)
 			}
-			if !yield(e, explainSource(err)) || err != nil {
+			if !yield(e, replica.ClientError(err)) || err != nil {
 				return
 			}
 		}
 	}
-}
-
-// explainSource returns the error of Copy for one of a listing, and nil for nil.
-func explainSource(err error) error {
-	switch {
-	case errors.Is(err, onserver.ErrReplaced):
-		return fmt.Errorf("%v: %w", err, kv.ErrBucketDeleted)
-	case errors.Is(err, jetstream.ErrStreamNotFound):
-		return jetstream.ErrStreamNotFound
-	}
-	return err
 }
 
 // watched reads any other bucket. If that wraps one of the client, its initial entries can end too

@@ -209,7 +209,13 @@ func (r *Replica) Keys(ctx context.Context, opts ...jetstream.WatchOpt) ([]strin
 		keys:  []string{allKeys},
 		local: func(c *replica.Local) ([]string, error) { return c.Keys(ctx, opts...) },
 		remote: func(b jetstream.KeyValue) ([]string, error) {
-			keys, err := b.Keys(ctx, opts...)
+			keys, err := replica.ListKeys(ctx, b, []string{allKeys}, opts)
+			switch {
+			case err == replica.ErrNeedsClient:
+				keys, err = b.Keys(ctx, opts...)
+			case err == nil && len(keys) == 0:
+				err = jetstream.ErrNoKeysFound
+			}
 			r.listed(ctx, keys)
 			return keys, err
 		},
@@ -218,25 +224,33 @@ func (r *Replica) Keys(ctx context.Context, opts ...jetstream.WatchOpt) ([]strin
 
 // ListKeys lists the keys that have a value.
 func (r *Replica) ListKeys(ctx context.Context, opts ...jetstream.WatchOpt) (jetstream.KeyLister, error) {
-	return r.listKeys(ctx, nil, func(b jetstream.KeyValue) (jetstream.KeyLister, error) {
+	return r.listKeys(ctx, nil, opts, func(b jetstream.KeyValue) (jetstream.KeyLister, error) {
 		return b.ListKeys(ctx, opts...)
 	})
 }
 
 // ListKeysFiltered lists the keys that have a value and match one of the patterns.
 func (r *Replica) ListKeysFiltered(ctx context.Context, filters ...string) (jetstream.KeyLister, error) {
-	return r.listKeys(ctx, filters, func(b jetstream.KeyValue) (jetstream.KeyLister, error) {
+	return r.listKeys(ctx, filters, nil, func(b jetstream.KeyValue) (jetstream.KeyLister, error) {
 		return b.ListKeysFiltered(ctx, slices.Clone(filters)...) // the client modifies filters
 	})
 }
 
 func (r *Replica) listKeys(
-	ctx context.Context, filters []string, list func(jetstream.KeyValue) (jetstream.KeyLister, error),
+	ctx context.Context, filters []string, opts []jetstream.WatchOpt, list func(jetstream.KeyValue) (jetstream.KeyLister, error),
 ) (jetstream.KeyLister, error) {
 	return replicaRead[jetstream.KeyLister]{
 		keys:  streamcfg.OrAll(filters),
 		local: func(c *replica.Local) (jetstream.KeyLister, error) { return list(c.Bucket) },
 		remote: func(b jetstream.KeyValue) (jetstream.KeyLister, error) {
+			keys, err := replica.ListKeys(ctx, b, streamcfg.OrAll(filters), opts)
+			if err == nil {
+				r.listed(ctx, keys)
+				return listerOf(keys), nil
+			}
+			if err != replica.ErrNeedsClient {
+				return nil, err
+			}
 			lister, err := list(b)
 			if err != nil || r.replicator == nil {
 				return lister, err
@@ -249,6 +263,26 @@ func (r *Replica) listKeys(
 		},
 	}.run(ctx, r)
 }
+
+// A completeLister has all its keys from the beginning.
+type completeLister struct {
+	jetstream.KeyLister // nil; it supplies the methods that a later nats.go adds
+
+	keys chan string
+}
+
+func listerOf(keys []string) *completeLister {
+	l := &completeLister{keys: make(chan string, len(keys))}
+	for _, key := range keys {
+		l.keys <- key
+	}
+	close(l.keys)
+	return l
+}
+
+func (l *completeLister) Keys() <-chan string { return l.keys }
+
+func (l *completeLister) Stop() error { return nil }
 
 // gatedListerSize is the capacity of a lister's channel, as in the client.
 const gatedListerSize = 256

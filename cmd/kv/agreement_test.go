@@ -238,7 +238,9 @@ func (p *place) requestPage(method, target, body string) (status int, line strin
 	response, err := http.DefaultClient.Do(request)
 	require.NoError(p.t, err)
 	defer response.Body.Close()
-	for lines := bufio.NewScanner(response.Body); !strings.Contains(line, "{") && lines.Scan(); {
+	lines := bufio.NewScanner(response.Body)
+	lines.Buffer(nil, 1<<20)
+	for !strings.Contains(line, "{") && lines.Scan() {
 		line = lines.Text()
 	}
 	return response.StatusCode, line

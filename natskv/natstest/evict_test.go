@@ -298,3 +298,26 @@ func TestDurableConsumerResumesAfterEviction(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, acknowledged+1, acknowledgeNext(t, c))
 }
+
+// Only the backup remembers the evictions, because the configuration must stay that of the program.
+func TestRestoredPlainBucketAcceptsItsProgram(t *testing.T) {
+	t.Parallel()
+	ctx, db, dir := t.Context(), kv.New(), filepath.Join(t.TempDir(), "backup")
+	b, err := db.CreateBucket(ctx, kv.Config{Bucket: "b", History: 5, MaxBytes: 1000, Evict: true})
+	require.NoError(t, err)
+	for i := range 9 {
+		require.NoError(t, errOf(b.Put(ctx, fmt.Sprint("k", i), make([]byte, 300))))
+	}
+	require.NoError(t, errOf(db.UpdateBucket(ctx, kv.Config{Bucket: "b", History: 5})))
+	require.NoError(t, natskv.WriteBackup(ctx, b, dir))
+
+	for _, js := range []jetstream.JetStream{connectTo(t, start(t, t.TempDir())), overConnection(t)} {
+		require.NoError(t, restore(js.Conn(), dir))
+		assert.NoError(t, errOf(js.CreateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: "b", History: 5})))
+	}
+	imported, err := natskv.ImportBackup(ctx, kv.New(), "", dir)
+	require.NoError(t, err)
+	var export strings.Builder
+	require.NoError(t, imported.Export(ctx, &export))
+	assert.Contains(t, export.String(), `"evicted":`)
+}

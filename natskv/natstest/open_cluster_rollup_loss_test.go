@@ -117,14 +117,45 @@ func TestClusterConfirmsWriteThatHasSurvivedItsRollup(t *testing.T) {
 	})
 }
 
-func TestClusterReportsLossThatAnotherWriteHides(t *testing.T) {
-	asUserWithout(t, sweepUsers["no purges"], func(c *sweepTest) {
+func TestClusterReportsLossThatAnotherWriteHasReliedOn(t *testing.T) {
+	asEachUser(t, func(c *sweepTest) {
 		l := c.racingLink()
 		l.after = func() { assert.NoError(c, errOf(c.plainBucket().Create(c.ctx, "k", nil))) }
 		b := c.ensure(c.openWith(l.js), aging)
-		c.ageKey(b, 0)
+		c.ageKey(b, 400*time.Millisecond)
+		l.delay.Store(int64(400 * time.Millisecond))
 		l.loses.Store(true)
 		assert.ErrorIs(c, rollingWrites["Put"](c, b), kv.ErrOutcomeUnknown)
+	})
+}
+
+func TestClusterTrustsWriteThatWasOverwrittenAnyway(t *testing.T) {
+	for user, want := range map[string]error{"all permissions": nil, "no purges": nil, "no optional permissions": kv.ErrOutcomeUnknown} {
+		asUserWithout(t, sweepUsers[user], func(c *sweepTest) {
+			l := c.racingLink()
+			l.after = func() { assert.NoError(c, errOf(c.plainBucket().Put(c.ctx, "k", nil))) }
+			b := c.ensure(c.openWith(l.js), aging)
+			c.ageKey(b, 400*time.Millisecond)
+			l.delay.Store(int64(400 * time.Millisecond))
+			l.loses.Store(true)
+			assert.ErrorIs(c, rollingWrites["Put"](c, b), want, user)
+		})
+	}
+}
+
+// No message expires before the acknowledgement, so none is in doubt.
+func TestClusterPurgesEarlyOnASlowLink(t *testing.T) {
+	asUserWithout(t, []string{"$JS.API.DIRECT.GET.>"}, func(c *sweepTest) {
+		link := &distantLink{server: c.server}
+		js := jetStream(c, link.connect(c.T, nats.UserInfo("limited", "x")))
+		link.Delay(150 * time.Millisecond)
+		const ttl = 3 * time.Second
+		b := c.ensure(c.openWith(js), kv.Config{History: 64, TTL: ttl})
+		c.keepWriting(100*time.Millisecond, func(int) { c.publish("k", nil) })
+		for range 5 {
+			time.Sleep(ttl + time.Second)
+			assert.NoError(c, errOf(b.Put(c.ctx, "k", nil, kv.KeyTTL(2*time.Second))))
+		}
 	})
 }
 

@@ -2,12 +2,19 @@ package replica
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/revkv/kv"
 	"github.com/revkv/kv/internal/onserver"
 )
+
+// ListTimeout is how long a server may take to begin a listing for which the client sets no limit.
+const ListTimeout = time.Minute
 
 // StreamOf returns a stream for listings and purges without a replica. The prefix precedes the key in
 // the subjects of its messages.
@@ -17,6 +24,17 @@ func StreamOf(js jetstream.JetStream, name, prefix string) *onserver.Stream {
 		Conn: conn{js.Conn()}, API: APIPrefix(options) + ".", Timeout: options.DefaultTimeout,
 		Name: name, Prefix: prefix,
 	}
+}
+
+// ClientError returns the error for users in place of one of a stream, and nil for nil.
+func ClientError(err error) error {
+	switch {
+	case errors.Is(err, onserver.ErrReplaced):
+		return fmt.Errorf("%v: %w", err, kv.ErrBucketDeleted)
+	case errors.Is(err, jetstream.ErrStreamNotFound):
+		return jetstream.ErrStreamNotFound
+	}
+	return err
 }
 
 // conn implements [onserver.Conn].
