@@ -3,6 +3,7 @@ package natskv
 import (
 	"context"
 	"maps"
+	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -51,7 +52,7 @@ func (s *copySource) isPlain() bool { return s.handle != nil && !s.isDatabase }
 // from yields the entries from a revision on that the bucket holds at the time of the call.
 func (s *copySource) from(ctx context.Context, revision uint64) entries {
 	if s.handle == nil {
-		return s.watched(ctx, jetstream.ResumeFromRevision(revision))
+		return s.watched(ctx, revision)
 	}
 	return s.listed(ctx, onserver.Query{Pattern: allKeys, From: revision})
 }
@@ -59,7 +60,7 @@ func (s *copySource) from(ctx context.Context, revision uint64) entries {
 // newest yields the newest entry of each key, without its value. A later entry of a key can follow.
 func (s *copySource) newest(ctx context.Context) entries {
 	if s.handle == nil {
-		return s.watched(ctx, jetstream.MetaOnly())
+		return s.watched(ctx, 0)
 	}
 	return s.listed(ctx, onserver.Query{Pattern: allKeys, MetaOnly: true})
 }
@@ -67,12 +68,17 @@ func (s *copySource) newest(ctx context.Context) entries {
 // listed reads a bucket of the client, whose own watchers omit the headers.
 func (s *copySource) listed(ctx context.Context, q onserver.Query) entries {
 	return func(yield func(jetstream.KeyValueEntry, error) bool) {
-		stream := replica.StreamOf(s.handle.JetStream, s.handle.Stream, s.handle.ReadPrefix)
+		prefix, err := s.storedPrefix(ctx)
+		if err != nil {
+			yield(nil, err)
+			return
+		}
+		stream := replica.StreamOf(s.handle.JetStream, s.handle.Stream, prefix)
 		stream.Timeout = max(stream.Timeout, replica.ListTimeout)
 		for m, err := range stream.List(ctx, q) {
 			var e jetstream.KeyValueEntry
 			if err == nil {
-				e, err = s.entryOf(m)
+				e, err = s.entryOf(m, prefix)
 			}
 			if !yield(e, replica.ClientError(err)) || err != nil {
 				return
@@ -81,56 +87,28 @@ func (s *copySource) listed(ctx context.Context, q onserver.Query) entries {
 	}
 }
 
-// watched reads any other bucket. If that wraps one of the client, its initial entries can end too
-// early while the server trims a history. Then further watches continue up to the revision that was
-// the last at first, and at least one looks for keys that were overwritten before their turn.
-func (s *copySource) watched(ctx context.Context, start jetstream.WatchOpt) entries {
-	return func(yield func(jetstream.KeyValueEntry, error) bool) {
-		var first *jetstream.StreamState // nil unless the entries are those of the client
-		var position uint64
-		for opts := []jetstream.WatchOpt{start}; ; {
-			from := position
-			for e, err := range initialEntries(ctx, s.KeyValue, opts...) {
-				if err == nil && position == 0 && natsgo.IsOfClient(e) {
-					first, err = s.state(ctx)
-				}
-				if !yield(e, err) || err != nil {
-					return
-				}
-				position = max(position, e.Revision())
-			}
-			if first == nil || position == from {
-				return
-			}
-			if position >= first.LastSeq && (from > 0 || s.hasKeptAll(ctx, first)) {
-				return
-			}
-			opts = []jetstream.WatchOpt{start, jetstream.ResumeFromRevision(position + 1)}
-		}
+// storedPrefix returns what precedes the keys in the stream. The client expects a mirror in its own
+// domain to rename the subjects, and finds no key in one that does not.
+func (s *copySource) storedPrefix(ctx context.Context) (string, error) {
+	if isLocalMirror := !strings.HasSuffix(s.handle.WritePrefix, s.handle.ReadPrefix); !isLocalMirror {
+		return s.handle.ReadPrefix, nil
 	}
-}
-
-// state returns the state of the stream if the status of the bucket is that of the client, or else nil.
-func (s *copySource) state(ctx context.Context) (*jetstream.StreamState, error) {
-	status, err := s.Status(ctx)
-	if ofClient, ok := status.(*jetstream.KeyValueBucketStatus); ok && err == nil {
-		return new(ofClient.StreamInfo().State), nil
+	stream, err := s.handle.JetStream.Stream(ctx, s.handle.Stream)
+	if err != nil {
+		return "", err
 	}
-	return nil, err
+	if cfg := &stream.CachedInfo().Config; cfg.Mirror != nil && len(cfg.Mirror.SubjectTransforms) == 0 {
+		return streamcfg.SubjectsOf(cfg), nil
+	}
+	return s.handle.ReadPrefix, nil
 }
 
-// hasKeptAll reports whether the stream is known to have removed no message since an earlier state.
-func (s *copySource) hasKeptAll(ctx context.Context, earlier *jetstream.StreamState) bool {
-	now, _ := s.state(ctx) // the next watch reports a lasting error
-	return now != nil && now.Msgs == earlier.Msgs+now.LastSeq-earlier.LastSeq
-}
-
-func (s *copySource) entryOf(m *onserver.Message) (jetstream.KeyValueEntry, error) {
+func (s *copySource) entryOf(m *onserver.Message, prefix string) (jetstream.KeyValueEntry, error) {
 	stored := archive.Message{Subject: m.Subject, Sequence: m.Revision, Time: m.Created.UnixNano(), Data: m.Data}
 	if !s.isDatabase {
 		m.Header.RemoveOwn()
 	}
-	r, _, err := message.ExactRecordOf(s.handle.ReadPrefix, &stored, broker.Headers(m.Header), s.isDatabase)
+	r, _, err := message.ExactRecordOf(prefix, &stored, broker.Headers(m.Header), s.isDatabase)
 	if err != nil {
 		return nil, err
 	}

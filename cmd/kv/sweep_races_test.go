@@ -3,6 +3,8 @@ package main
 import (
 	"bytes"
 	"context"
+	"fmt"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -58,4 +60,47 @@ func TestCompactOfABusyBucketWithoutReads(t *testing.T) {
 	busy.flags = []string{"--server", strings.Replace(busy.flags[1], "//", "//ann:secret@", 1), "--timeout", "1h"}
 	busy.step("compact B -f")
 	assert.EqualValues(t, keys+1, p.stream().CachedInfo().State.Msgs, "the markers and the new value")
+}
+
+// Another client holds the only consumer, as it can from the end of the listing on.
+func TestCompactAndHistoryNeedNoFurtherConsumer(t *testing.T) {
+	t.Parallel()
+	const keys = 100
+	p := newServer(t)
+	p.step("add B --history 5")
+	ctx, js, cfg := t.Context(), p.jetStream(), p.stream().CachedInfo().Config
+	cfg.MaxConsumers = 1
+	require.NoError(t, js.DeleteStream(ctx, cfg.Name))
+	_, err := js.CreateStream(ctx, cfg)
+	require.NoError(t, err)
+	p.publishAll(keys, nil)
+	p.publishAll(keys, nats.Header{"KV-Operation": {"DEL"}})
+	p.before("STREAM.PURGE", func() {
+		p.publishAll(1, nil)
+		_, err := js.CreateConsumer(ctx, cfg.Name, jetstream.ConsumerConfig{Durable: "other"})
+		assert.NoError(t, err)
+	}).step("compact B -f")
+	assert.EqualValues(t, keys+1, p.stream().CachedInfo().State.Msgs, "the markers and the new value")
+	assert.Contains(t, p.kv("history", "B", "k0").out, "DELETE")
+}
+
+// The mirror keeps revisions that the bucket has trimmed, and answers about half of the direct gets.
+func TestHistoryBesideALongerMirror(t *testing.T) {
+	t.Parallel()
+	p := newServer(t)
+	p.step("add B --history 2")
+	mirror, err := p.jetStream().CreateKeyValue(t.Context(), jetstream.KeyValueConfig{
+		Bucket: "M", History: 10, Mirror: &jetstream.StreamSource{Name: "B"},
+	})
+	require.NoError(t, err)
+	for i := range 6 {
+		p.step(fmt.Sprint("put B k value", i))
+		require.Eventually(t, func() bool {
+			status, err := mirror.Status(t.Context())
+			return err == nil && status.Values() == uint64(i+1)
+		}, patience, time.Millisecond)
+	}
+	for range 30 {
+		assert.Equal(t, []string{"value4", "value5"}, regexp.MustCompile(`value\d`).FindAllString(p.kv("history", "B", "k").out, -1))
+	}
 }

@@ -16,11 +16,12 @@ type Conn interface {
 	Publish(subject string, data []byte) error
 	IsConnected() bool
 	IsClosed() bool
+	LastError() error
 
 	// CountReconnects returns how often the connection was restored.
 	CountReconnects() uint64
-	// Call sends a request, and returns the body of its response.
-	Call(ctx context.Context, subject string, body []byte) ([]byte, error)
+	// Call sends a request, and returns its response.
+	Call(ctx context.Context, subject string, body []byte) (*Message, error)
 	// Listen subscribes without a limit of pending messages. When the subscription ends, receive gets
 	// an empty message.
 	Listen(subject string, receive func(*Message)) (unsubscribe func(), err error)
@@ -48,6 +49,10 @@ type Stream struct {
 	Name    string        // of the stream
 	Prefix  string        // precedes the key in the subject of a stored message
 	Timeout time.Duration // for a response, unless the context has a deadline
+
+	// Patience is how long a listing that has begun waits during an outage. 0 means until its context
+	// is done.
+	Patience time.Duration
 }
 
 // Error codes with which a cluster rejects a request for a while.
@@ -104,7 +109,7 @@ func (s *Stream) send(ctx context.Context, api string, request, response any) (e
 			Description string `json:"description"`
 		}
 	}
-	if err := json.Unmarshal(reply, &failure); err != nil {
+	if err := json.Unmarshal(reply.Data, &failure); err != nil {
 		return fmt.Errorf("response to %s: %w", api, err)
 	}
 	if e := failure.Error; e != nil {
@@ -113,18 +118,19 @@ func (s *Stream) send(ctx context.Context, api string, request, response any) (e
 	if response == nil {
 		return nil
 	}
-	return json.Unmarshal(reply, response)
+	return json.Unmarshal(reply.Data, response)
 }
 
-// retry repeats an attempt during an outage or an election. Its timeout grows, in case the link is
-// slow.
+// retry repeats an attempt during an outage or an election, for s.Patience. Its timeout grows, in case
+// the link is slow.
 func (s *Stream) retry(ctx context.Context, attempt func(context.Context) error) error {
 	const firstTimeout, maxTimeout, pause = 5 * time.Second, time.Minute, 250 * time.Millisecond
+	began := time.Now()
 	for timeout := firstTimeout; ; {
 		limited, cancel := context.WithTimeout(ctx, timeout)
 		err := attempt(limited)
 		cancel()
-		if err == nil || !s.isTransient(err) {
+		if err == nil || !s.isTransient(err) || s.Patience > 0 && time.Since(began) >= s.Patience {
 			return err
 		}
 		if errors.Is(err, context.DeadlineExceeded) {

@@ -46,11 +46,12 @@ type consumer struct {
 	unsubscribe func()
 }
 
-// A delivery is a message of the stream, or a heartbeat.
+// A delivery is a message of the stream, or the heartbeat of an idle consumer. It is zero for the
+// control messages of flow control.
 type delivery struct {
 	message  *Message // nil for a heartbeat
 	position uint64   // the revision up to which the consumer has read
-	isIdle   bool     // the heartbeat is not due to flow control
+	isIdle   bool     // it is a heartbeat
 }
 
 type consumerConfig struct {

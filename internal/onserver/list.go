@@ -11,11 +11,11 @@ import (
 // messages. That count is too low while the server trims a history.
 //
 //  1. The consumer passes the last revision that the leader had before the listing. That yields every
-//     key that nobody has written meanwhile.
+//     key that nobody has written meanwhile. If no message is missing, the listing is complete.
 //  2. A key that was overwritten before its turn lies beyond that revision. So the consumer reads on
 //     until it has been idle, or has reached a later end of the stream without a gap.
 //  3. While keys are overwritten continuously, neither may happen. The listing then ends once the
-//     consumer has kept up with the writers for HotGrace.
+//     consumer has reported nothing pending, and does so again HotGrace later.
 
 const (
 	// ListHeartbeat is the shortest heartbeat that servers accept. A heartbeat tells how far a consumer
@@ -54,7 +54,7 @@ type Query struct {
 // message that the stream held throughout, and a message of every key that had one throughout. It can
 // include writes during the listing, so even without q.From a key can appear twice.
 //
-// Once it has begun, it waits during an outage, and then continues.
+// Once it has begun, it waits during an outage for s.Patience, and then continues.
 func (s *Stream) List(ctx context.Context, q Query) iter.Seq2[*Message, error] {
 	return func(yield func(*Message, error) bool) {
 		start, err := s.info(ctx)
@@ -97,6 +97,7 @@ type listing struct {
 
 	consumer *consumer // nil if it could not be replaced
 	position uint64    // every message up to here has arrived, is gone, or is not selected
+	received uint64    // the messages up to the last revision of start
 	held     backlog
 }
 
@@ -127,20 +128,36 @@ func (l *listing) close(ctx context.Context) {
 func (l *listing) reachStart(ctx context.Context) (isComplete bool, err error) {
 	mayCount := true
 	for l.position < l.start.State.Last {
-		// The count is exact if nothing was removed. That saves the wait for a heartbeat.
+		// The consumer's count is exact if nothing was removed. That saves the wait for a heartbeat.
 		if c := l.consumer; mayCount && c.onLeader && c.delivered >= c.announced {
 			now, err := l.currentInfo(ctx)
-			if err != nil || !now.hasLostSince(l.start) {
-				return true, err
+			if err != nil {
+				return false, err
+			}
+			if !now.hasLostSince(l.start) {
+				return true, nil
 			}
 			mayCount = false
 		}
 		d, err := l.advance(ctx)
-		if err != nil || d.isIdle && l.consumer.hasPassedSnapshot() {
-			return true, err
+		if err != nil {
+			return false, err
+		}
+		if d.isIdle && l.consumer.hasPassedSnapshot() {
+			return true, nil
 		}
 	}
-	return false, nil
+	return l.hasReceivedAll(), nil
+}
+
+// hasReceivedAll reports whether as many messages have arrived as the stream can have had at the start.
+func (l *listing) hasReceivedAll() bool {
+	state := &l.start.State
+	if l.query.From > 0 {
+		return l.received >= min(state.Messages, state.Last+1-l.query.From)
+	}
+	// Other consumers can deliver a key twice up to that revision.
+	return l.consumer.hasSnapshot && l.consumer.onLeader && l.received == state.Keys
 }
 
 // catchUp is the steps 2 and 3.
@@ -151,10 +168,16 @@ func (l *listing) catchUp(ctx context.Context, patience time.Duration) error {
 	}
 	began, end := time.Now(), now.State.Last
 	hasGap := false
-	var keptUpSince time.Time // by the clock of the server
+	var firstDrained time.Time // of the first message behind which nothing was pending
 	for hasGap || l.position < end {
 		if time.Since(began) > patience {
 			return errOutpaced
+		}
+		// Trimming lowers the count of a snapshot for good, by messages that were never part of it.
+		if hasGap && l.consumer.hasSnapshot {
+			if err := l.resume(ctx); err != nil {
+				return err
+			}
 		}
 		next := l.position + 1
 		d, err := l.advance(ctx)
@@ -165,14 +188,13 @@ func (l *listing) catchUp(ctx context.Context, patience time.Duration) error {
 			return nil
 		}
 		hasGap = hasGap || d.isIdle || d.position != next
-		// Trimming lowers the count of a snapshot for messages that were never part of it.
-		if d.isIdle || d.message.Pending > 0 || l.consumer.hasSnapshot && l.position < end {
+		if d.isIdle || d.message.Pending > 0 || l.consumer.hasSnapshot {
 			continue
 		}
-		if keptUpSince.IsZero() {
-			keptUpSince = d.message.Created
+		if firstDrained.IsZero() {
+			firstDrained = d.message.Created
 		}
-		if d.message.Created.Sub(keptUpSince) >= HotGrace {
+		if d.message.Created.Sub(firstDrained) >= HotGrace {
 			return nil
 		}
 	}
@@ -188,23 +210,30 @@ func (l *listing) advance(ctx context.Context) (delivery, error) {
 		waited += time.Since(began)
 		isNew := d.position > l.position
 		l.position = max(l.position, d.position)
-		switch {
-		case d.message != nil && isNew:
+		if d.message != nil && isNew {
 			return d, l.take(d.message)
-		case d.isIdle && l.position >= l.start.State.Last:
-			return d, nil
-		case d.isIdle: // its server lags, or pauses at each message of the snapshot that is gone
-			err = l.resume(ctx)
-		case err == errBroken:
-			err = l.resume(ctx)
-		case err == errSilent:
-			err = l.resumeUnlessSlow(ctx)
 		}
-		if err != nil {
-			return d, err
+		if d.isIdle && l.position >= l.start.State.Last {
+			return d, nil
+		}
+		if err := l.recover(ctx, d, err); err != nil {
+			return delivery{}, err
 		}
 	}
 	return delivery{}, errStalled
+}
+
+// recover follows a result of consumer.receive that has brought the listing nothing.
+func (l *listing) recover(ctx context.Context, d delivery, cause error) error {
+	switch {
+	case d.isIdle: // its server lags, or pauses at each message of the snapshot that is gone
+		return l.resume(ctx)
+	case cause == errBroken:
+		return l.resume(ctx)
+	case cause == errSilent:
+		return l.resumeUnlessSlow(ctx)
+	}
+	return cause
 }
 
 // resumeUnlessSlow follows a silence. On a slow link, the delayed messages arrive before a response.
@@ -257,18 +286,22 @@ func (l *listing) currentInfo(ctx context.Context) (now *info, err error) {
 	return now, err
 }
 
-// take yields a message, or holds it back. A listing could not catch up at the pace of a slow caller.
-// And a resumed consumer also delivers revisions that are not the newest of their keys.
+// take yields a message, or holds it back.
 func (l *listing) take(m *Message) error {
 	wantsNewest := l.query.From == 0
-	if m.Revision > l.start.State.Last || wantsNewest && !l.consumer.hasSnapshot {
+	isLater := m.Revision > l.start.State.Last
+	if !isLater {
+		l.received++
+	}
+	switch {
+	case wantsNewest && !l.consumer.hasSnapshot: // a newer message of its key may follow
 		l.held.add(m)
-		if !wantsNewest && l.held.bytes > maxBacklogBytes {
+	case isLater: // the listing might not catch up at the pace of its caller
+		l.held.add(m)
+		if !wantsNewest && l.held.bytes > maxBacklogBytes { // that risk is better than memory without a limit
 			return l.release()
 		}
-		return nil
-	}
-	if !l.yield(m) {
+	case !l.yield(m):
 		return errStopped
 	}
 	return nil

@@ -28,6 +28,11 @@ type script struct {
 
 type state struct{ messages, last uint64 }
 
+var (
+	unavailable    = state{}
+	errUnavailable = errors.New("no responders")
+)
+
 // A feed is what one consumer does.
 type feed struct {
 	announced  uint64
@@ -77,6 +82,7 @@ func (*script) NewInbox() string                  { return "inbox" }
 func (*script) Publish(string, []byte) error      { return nil }
 func (*script) IsConnected() bool                 { return true }
 func (*script) IsClosed() bool                    { return false }
+func (*script) LastError() error                  { return nil }
 func (*script) CountReconnects() uint64           { return 0 }
 func (*script) APIError(_, _ int, d string) error { return errors.New(d) }
 
@@ -86,14 +92,22 @@ func (s *script) Listen(_ string, receive func(*Message)) (func(), error) {
 	return func() { close(ended) }, nil
 }
 
-func (s *script) Call(_ context.Context, subject string, body []byte) ([]byte, error) {
+func (s *script) Call(_ context.Context, subject string, body []byte) (*Message, error) {
+	data, err := s.respond(subject, body)
+	return &Message{Data: data}, err
+}
+
+func (s *script) respond(subject string, body []byte) ([]byte, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
 	case strings.HasPrefix(subject, "STREAM.INFO"):
 		now := next(&s.states)
+		if now == unavailable {
+			return nil, errUnavailable
+		}
 		const format = `{"config": {"max_msgs_per_subject": 2}, "cluster": {"leader": "a", "replicas": [{}]},
-			"state": {"messages": %d, "last_seq": %d}}`
+			"state": {"messages": %d, "num_subjects": %[1]d, "last_seq": %[2]d}}`
 		return fmt.Appendf(nil, format, now.messages, now.last), nil
 	case strings.HasPrefix(subject, "CONSUMER.CREATE"):
 		var request struct{ Config consumerConfig }
@@ -167,8 +181,37 @@ func TestListing(t *testing.T) {
 			}}},
 			want: "b2 a50 a60", took: 50*time.Millisecond + HotGrace,
 		},
+		"the count of a snapshot stays too low": {
+			states: []state{{3, 3}, {3, 5}},
+			consumers: []feed{
+				{announced: 3, send: func(s *sender) {
+					s.message(3, "b", 0)
+					for revision := uint64(5); s.wait(HotGrace); revision += 2 {
+						s.message(revision, "c", 0)
+					}
+				}},
+				{announced: 1, send: func(s *sender) {
+					s.message(99, "a", 0)
+					s.idle(99)
+				}},
+			},
+			want: "b3 c5 a99", took: HotGrace + ListHeartbeat, resume: 6,
+		},
+		"later writes do not matter if every message has arrived": {
+			from: 1, states: []state{{2, 5}, {2, 99}},
+			consumers: []feed{{announced: 2, send: func(s *sender) {
+				s.message(2, "a", 1)
+				s.message(5, "b", 9)
+			}}},
+			want: "a2 b5",
+		},
+		"JetStream stops": {
+			states:    []state{{2, 2}, unavailable},
+			consumers: []feed{{announced: 2, send: func(s *sender) { s.message(1, "a", 1) }}},
+			want:      "a1", took: maxSilence + 10*time.Second, err: errUnavailable,
+		},
 		"the writers are faster": {
-			states: []state{{2, 2}, {2, 10}},
+			from: 1, states: []state{{2, 2}, {2, 10}},
 			consumers: []feed{{announced: 2, send: func(s *sender) {
 				s.message(2, "b", 1)
 				for revision := uint64(10); s.wait(time.Second); revision += 10 {
@@ -229,7 +272,7 @@ func TestListing(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				server := &script{states: test.states, consumers: test.consumers}
-				stream := &Stream{Conn: server, Timeout: time.Second}
+				stream := &Stream{Conn: server, Timeout: time.Second, Patience: 10 * time.Second}
 				began := time.Now()
 				var listed []string
 				var failure error

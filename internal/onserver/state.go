@@ -28,13 +28,15 @@ func (id Identity) Matches(other Identity) bool {
 type info struct {
 	Created time.Time
 	Config  struct {
-		History int `json:"max_msgs_per_subject"`
-		Limits  struct {
+		History      int  `json:"max_msgs_per_subject"`
+		AllowsDirect bool `json:"allow_direct"`
+		Limits       struct {
 			MaxAckPending int `json:"max_ack_pending"`
 		} `json:"consumer_limits"`
 	}
 	State struct {
 		Messages  uint64
+		Keys      uint64    `json:"num_subjects"`
 		FirstTime time.Time `json:"first_ts"`
 		Last      uint64    `json:"last_seq"`
 		LastTime  time.Time `json:"last_ts"`

@@ -3,6 +3,7 @@ package natstest
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"regexp"
@@ -98,14 +99,52 @@ func TestCopyHasKeysThatAreOverwrittenBeforeTheirTurn(t *testing.T) {
 	}
 }
 
-func TestCopyEndsWhileKeysAreAddedFasterThanItCopies(t *testing.T) {
+// The writers are faster than the copy, but touch none of its entries.
+func TestCopyIgnoresLaterKeys(t *testing.T) {
+	for _, wrapped := range []bool{false, true} {
+		onCluster(t, func(c *clusterTest) {
+			const keys, size = 500, 10 << 10
+			source := c.filledPlain(jetstream.KeyValueConfig{}, keys, size)
+			if wrapped {
+				source = wrapper{source}
+			}
+			var writing sync.Once
+			copied, err := c.copyKeys(source, func(natskv.CopyProgress) {
+				writing.Do(func() {
+					c.keepWriting(2*time.Millisecond, func(i int) { c.publish(fmt.Sprint("new", i%1500), make([]byte, size)) })
+				})
+				time.Sleep(10 * time.Millisecond)
+			})
+			require.NoError(c, err)
+			assert.Len(c, copied, keys)
+		})
+	}
+}
+
+// New keys arrive faster than they are copied, so the key "hot" is always overwritten before its turn.
+func TestCopyThatCannotCatchUpFails(t *testing.T) {
 	onCluster(t, func(c *clusterTest) {
-		const keys = 500
-		source := c.filledPlain(jetstream.KeyValueConfig{}, keys, 10<<10)
-		c.keepWriting(time.Millisecond, func(i int) { c.publish(fmt.Sprint("new", i), nil) })
-		copied, err := c.copyKeys(source, func(natskv.CopyProgress) { time.Sleep(10 * time.Millisecond) })
+		const size = 10 << 10
+		source := wrapper{c.filledPlain(jetstream.KeyValueConfig{}, 1000, size)}
+		c.keepWriting(5*time.Millisecond, func(i int) {
+			c.publish("hot", nil)
+			c.publish(fmt.Sprint("new", i), make([]byte, size))
+		})
+		time.Sleep(time.Millisecond)
+		_, err := c.copyKeys(source, func(natskv.CopyProgress) { time.Sleep(10 * time.Millisecond) })
+		assert.ErrorContains(c, err, "faster than it is copied")
+	})
+}
+
+func TestCopyReadsAMirror(t *testing.T) {
+	onCluster(t, func(c *clusterTest) {
+		c.filledPlain(jetstream.KeyValueConfig{}, 2, 1)
+		mirror, err := c.plain.CreateKeyValue(c.ctx, jetstream.KeyValueConfig{Bucket: "m", Mirror: &jetstream.StreamSource{Name: "b"}})
 		require.NoError(c, err)
-		assert.InDelta(c, keys, len(copied), 10)
+		time.Sleep(5 * time.Second)
+		copied, err := c.copyKeys(mirror, func(natskv.CopyProgress) {})
+		require.NoError(c, err)
+		assert.Equal(c, []string{"k0", "k1"}, copied)
 	})
 }
 
@@ -248,7 +287,11 @@ func TestPurgeDeletesTakesNoKeyForAPattern(t *testing.T) {
 	all := jetstream.DeleteMarkersOlderThan(-1)
 	for name, purgeDeletes := range map[string]func(*clusterTest) error{
 		"replica": func(c *clusterTest) error { return c.replicaOf(c.plain).PurgeDeletes(c.ctx, all) },
-		"wrapper": func(c *clusterTest) error { return c.replicaOf(wrappingJetStream{c.plain}).PurgeDeletes(c.ctx, all) },
+		"wrapper": func(c *clusterTest) error {
+			r := c.replicaOf(wrappingJetStream{c.plain})
+			assert.ErrorIs(c, r.PurgeDeletes(c.ctx, all), errors.ErrUnsupported)
+			return c.replicaOf(c.plain).PurgeDeletes(c.ctx, all)
+		},
 		"cluster": func(c *clusterTest) error {
 			b, err := c.open().Bucket(c.ctx, "b")
 			require.NoError(c, err)

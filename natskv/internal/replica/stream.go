@@ -42,12 +42,12 @@ type conn struct{ *nats.Conn }
 
 func (c conn) CountReconnects() uint64 { return c.Stats().Reconnects }
 
-func (c conn) Call(ctx context.Context, subject string, body []byte) ([]byte, error) {
+func (c conn) Call(ctx context.Context, subject string, body []byte) (*onserver.Message, error) {
 	reply, err := c.RequestWithContext(ctx, subject, body)
 	if err != nil {
 		return nil, err
 	}
-	return reply.Data, nil
+	return received(reply), nil
 }
 
 func (c conn) Listen(subject string, receive func(*onserver.Message)) (unsubscribe func(), err error) {

@@ -92,21 +92,29 @@ func (b *Remote) History(ctx context.Context, key string) ([]kv.Entry, error) {
 	return list, nil
 }
 
-// getRevisions requests up to n revisions of a key one by one, which costs the server less than a
-// consumer. It finds fewer if a mirror or a member that lags responds.
+// getRevisions requests the n revisions of a key one by one, which costs the server less than a
+// consumer, and needs no permission for one. A mirror or a member that lags can respond too, so it may
+// find fewer. Such a mirror can also have older ones, after which it reads on.
 func (b *Remote) getRevisions(ctx context.Context, key string, n int) (list []kv.Entry, _ error) {
-	for from := uint64(1); len(list) < n; {
+	const maxMisses = 8
+	from, misses, mayHaveOlder := uint64(1), 0, false
+	for misses < maxMisses && len(list) < n+kv.MaxHistory && (len(list) < n || mayHaveOlder) {
 		msg, err := b.stream.GetMsg(ctx, from, jetstream.WithGetMsgSubject(b.subject(key)))
-		if errors.Is(err, jetstream.ErrMsgNotFound) || err == nil && b.isFromMirror(msg) {
-			break
-		}
-		if err != nil {
+		switch {
+		case errors.Is(err, jetstream.ErrMsgNotFound) && len(list) >= n:
+			mayHaveOlder = false
+		case errors.Is(err, jetstream.ErrMsgNotFound):
+			misses++
+		case err != nil:
 			return nil, b.keyError("history", key, from, err)
+		default:
+			mayHaveOlder = mayHaveOlder || b.isFromMirror(msg)
+			list = append(list, b.entry(msg))
+			from = msg.Sequence + 1
+			misses = 0
 		}
-		list = append(list, b.entry(msg))
-		from = msg.Sequence + 1
 	}
-	return list, nil
+	return list[max(len(list)-n, 0):], nil
 }
 
 // isFromMirror reports whether another stream has answered a direct get. A server appends its name.

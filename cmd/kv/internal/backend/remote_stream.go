@@ -3,6 +3,7 @@ package backend
 import (
 	"cmp"
 	"context"
+	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
@@ -10,11 +11,15 @@ import (
 	"github.com/revkv/kv/internal/onserver"
 )
 
+// listPatience lets a listing survive the loss of a server in a cluster.
+const listPatience = 20 * time.Second
+
 // onServer returns the stream of the bucket, for listings and purges.
 func (b *Remote) onServer() *onserver.Stream {
 	s := b.server
 	return &onserver.Stream{
-		Conn: conn{s.conn}, API: cmp.Or(s.apiPrefix, jetstream.DefaultAPIPrefix), Timeout: s.timeout,
+		Conn: conn{s.conn}, API: cmp.Or(s.apiPrefix, jetstream.DefaultAPIPrefix),
+		Timeout: s.timeout, Patience: max(s.timeout, listPatience),
 		Name: streamName(b.Name()), Prefix: b.subject(""),
 	}
 }
@@ -24,12 +29,12 @@ type conn struct{ *nats.Conn }
 
 func (c conn) CountReconnects() uint64 { return c.Stats().Reconnects }
 
-func (c conn) Call(ctx context.Context, subject string, body []byte) ([]byte, error) {
+func (c conn) Call(ctx context.Context, subject string, body []byte) (*onserver.Message, error) {
 	reply, err := c.RequestWithContext(ctx, subject, body)
 	if err != nil {
 		return nil, err
 	}
-	return reply.Data, nil
+	return received(reply), nil
 }
 
 func (c conn) Listen(subject string, receive func(*onserver.Message)) (unsubscribe func(), err error) {
