@@ -74,7 +74,6 @@ func (s *copySource) listed(ctx context.Context, q onserver.Query) entries {
 			return
 		}
 		stream := replica.StreamOf(s.handle.JetStream, s.handle.Stream, prefix)
-		stream.Timeout = max(stream.Timeout, replica.ListTimeout)
 		for m, err := range stream.List(ctx, q) {
 			var e jetstream.KeyValueEntry
 			if err == nil {

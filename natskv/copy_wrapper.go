@@ -32,9 +32,11 @@ type watchedSource struct {
 	from  uint64 // 0 for the newest entry of each key
 	yield func(jetstream.KeyValueEntry, error) bool
 
-	start    *jetstream.StreamState // of the client's stream; nil for any other bucket
-	position uint64                 // the last revision that was yielded
-	received uint64                 // entries up to the end of start
+	isOfClient bool                  // the entries are those of the client
+	start      jetstream.StreamState // of the stream at the first of them; zero if it is unknown
+	position   uint64                // the last revision that was yielded
+	received   uint64                // entries up to the end of start
+	hasEnded   bool                  // all entries or an error were yielded, or the caller has left the loop
 }
 
 // watched yields the entries of a bucket that has no handle, from a revision on. With 0, it yields the
@@ -42,15 +44,12 @@ type watchedSource struct {
 func (s *copySource) watched(ctx context.Context, from uint64) entries {
 	return func(yield func(jetstream.KeyValueEntry, error) bool) {
 		w := &watchedSource{KeyValue: s.KeyValue, from: from, yield: yield}
-		size, ok := w.watch(ctx, from)
-		if !ok || w.start == nil {
-			return
-		}
-		for short, growing := 0, 0; short < shortWatches; {
+		size := w.watch(ctx, from)
+		for short, growing := 0, 0; w.isOfClient && !w.hasEnded && short < shortWatches; {
 			previous := size
-			size, ok = w.watch(ctx, w.position+1)
+			size = w.watch(ctx, w.position+1)
 			switch {
-			case !ok, size == 0:
+			case w.hasEnded, size == 0:
 				return
 			case size <= shortWatchBytes && w.position >= w.start.LastSeq:
 				short++
@@ -68,8 +67,8 @@ func (s *copySource) watched(ctx context.Context, from uint64) entries {
 	}
 }
 
-// watch yields the initial entries of one watch. It returns their size, and whether more can be needed.
-func (w *watchedSource) watch(ctx context.Context, from uint64) (size int, ok bool) {
+// watch yields the initial entries of one watch, and returns their size.
+func (w *watchedSource) watch(ctx context.Context, from uint64) (size int) {
 	var opts []jetstream.WatchOpt
 	if w.from == 0 {
 		opts = append(opts, jetstream.MetaOnly())
@@ -79,39 +78,38 @@ func (w *watchedSource) watch(ctx context.Context, from uint64) (size int, ok bo
 	}
 	for e, err := range initialEntries(ctx, w.KeyValue, opts...) {
 		if err == nil && w.position == 0 && natsgo.IsOfClient(e) {
-			err = w.readStart(ctx)
+			w.isOfClient = true
+			w.readStart(ctx)
 		}
 		if !w.yield(e, err) || err != nil {
-			return size, false
+			w.hasEnded = true
+			break
 		}
 		size += len(e.Value()) + entryOverhead
 		w.position = max(w.position, e.Revision())
-		if w.start == nil {
-			continue
-		}
 		if e.Revision() <= w.start.LastSeq {
 			w.received++
 		}
 		if w.hasAll() {
-			return size, false
+			w.hasEnded = true
+			break
 		}
 	}
-	return size, true
+	return size
 }
 
-// readStart sets start if the status of the bucket is that of the client.
-func (w *watchedSource) readStart(ctx context.Context) error {
+// readStart sets start if the wrapper returns the status of the client.
+func (w *watchedSource) readStart(ctx context.Context) {
 	status, err := w.Status(ctx)
 	if ofClient, ok := status.(*jetstream.KeyValueBucketStatus); ok && err == nil {
-		w.start = new(ofClient.StreamInfo().State)
+		w.start = ofClient.StreamInfo().State
 	}
-	return err
 }
 
 // hasAll reports whether every message of start has been yielded, or every revision since w.from.
 func (w *watchedSource) hasAll() bool {
-	if w.position < w.start.LastSeq {
+	if w.from == 0 || w.start.LastSeq < w.from || w.position < w.start.LastSeq {
 		return false
 	}
-	return w.from > 0 && w.received >= min(w.start.Msgs, w.start.LastSeq+1-w.from)
+	return w.received >= min(w.start.Msgs, w.start.LastSeq+1-w.from)
 }

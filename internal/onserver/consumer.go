@@ -56,7 +56,8 @@ type delivery struct {
 
 type consumerConfig struct {
 	Name           string        `json:"name"`
-	FilterSubject  string        `json:"filter_subject"`
+	FilterSubject  string        `json:"filter_subject,omitempty"`
+	FilterSubjects []string      `json:"filter_subjects,omitempty"`
 	DeliverSubject string        `json:"deliver_subject"`
 	DeliverPolicy  string        `json:"deliver_policy"`
 	Start          uint64        `json:"opt_start_seq,omitempty"`
@@ -77,6 +78,13 @@ func (s *Stream) consumerConfig(q Query, stream *info) consumerConfig {
 		DeliverPolicy: "by_start_sequence", Start: q.From, HeadersOnly: q.MetaOnly,
 		AckPolicy: "none", MaxDeliver: 1, ReplayPolicy: "instant",
 		FlowControl: true, Heartbeat: ListHeartbeat, Replicas: 1, MemoryStorage: true,
+	}
+	if len(q.Others) > 0 {
+		cfg.FilterSubjects = []string{cfg.FilterSubject}
+		cfg.FilterSubject = ""
+	}
+	for _, pattern := range q.Others {
+		cfg.FilterSubjects = append(cfg.FilterSubjects, s.Prefix+pattern)
 	}
 	if q.From == 0 {
 		cfg.DeliverPolicy = "last_per_subject"
@@ -101,7 +109,10 @@ func (s *Stream) consume(ctx context.Context, q Query, stream *info) (*consumer,
 		}
 		Cluster placement
 	}
-	api := "CONSUMER.CREATE." + s.Name + "." + cfg.Name + "." + cfg.FilterSubject
+	api := "CONSUMER.CREATE." + s.Name + "." + cfg.Name
+	if cfg.FilterSubject != "" { // permissions can depend on it
+		api += "." + cfg.FilterSubject
+	}
 	if err := s.call(ctx, api, map[string]any{"stream_name": s.Name, "config": cfg}, &created); err != nil {
 		c.unsubscribe() // a server deletes a consumer that nobody listens to
 		return nil, err

@@ -13,6 +13,7 @@ var ErrReadDenied = errors.New("the permission to get a message is denied")
 
 const (
 	codeNoMessage   = 10037
+	streamHeader    = "Nats-Stream"
 	timeStampHeader = "Nats-Time-Stamp"
 )
 
@@ -76,9 +77,17 @@ func (s *Stream) timeFromAny(ctx context.Context, revision uint64) (time.Time, e
 	if err != nil {
 		return time.Time{}, err
 	}
-	stamps := m.Header[timeStampHeader]
-	if len(stamps) == 0 { // a status
+	if m.Header.appended(streamHeader) != s.Name { // a status, or a mirror, which can be of an older stream
 		return time.Time{}, nil
 	}
-	return time.Parse(time.RFC3339Nano, stamps[len(stamps)-1]) // a server appends its own
+	return time.Parse(time.RFC3339Nano, m.Header.appended(timeStampHeader))
+}
+
+// appended returns the value that a server has appended to a header of a stored message, or "".
+func (h Header) appended(name string) string {
+	values := h[name]
+	if len(values) == 0 {
+		return ""
+	}
+	return values[len(values)-1]
 }

@@ -46,8 +46,9 @@ var (
 // A Query selects the messages of a listing.
 type Query struct {
 	Pattern  string
-	From     uint64 // the first revision; 0 for the newest message of each key
-	MetaOnly bool   // omit values
+	Others   []string // further patterns, none of which overlaps another
+	From     uint64   // the first revision; 0 for the newest message of each key
+	MetaOnly bool     // omit values
 }
 
 // List yields messages in order of revision. Unless it ends with an error, it has every matching

@@ -59,6 +59,12 @@ func (c *clusterTest) filledPlain(cfg jetstream.KeyValueConfig, keys, size int) 
 // A wrapper hides a bucket of the client.
 type wrapper struct{ jetstream.KeyValue }
 
+type withoutStatus struct{ jetstream.KeyValue }
+
+func (withoutStatus) Status(context.Context) (jetstream.KeyValueStatus, error) {
+	return nil, errors.ErrUnsupported
+}
+
 type wrappingJetStream struct{ jetstream.JetStream }
 
 func (js wrappingJetStream) KeyValue(ctx context.Context, name string) (jetstream.KeyValue, error) {
@@ -191,7 +197,7 @@ func TestListingsDoNotTrustTheCountOfTheServer(t *testing.T) {
 		keys, err := origin.Keys(c.ctx)
 		require.NoError(c, err)
 		assert.Equal(c, []string{"k0", "k2", "k3"}, keys)
-		lister, err := origin.ListKeysFiltered(c.ctx, "*")
+		lister, err := origin.ListKeysFiltered(c.ctx, "k0", "k1", "k2", "k3", "other.>")
 		require.NoError(c, err)
 		var listed []string
 		for key := range lister.Keys() {
@@ -201,7 +207,7 @@ func TestListingsDoNotTrustTheCountOfTheServer(t *testing.T) {
 
 		client, err := jetStream(c, link.connect(c.T)).KeyValue(c.ctx, "b")
 		require.NoError(c, err)
-		for _, source := range []jetstream.KeyValue{client, wrapper{client}} {
+		for _, source := range []jetstream.KeyValue{client, wrapper{client}, withoutStatus{c.plainBucket()}} {
 			copied, err := c.copyKeys(source, func(natskv.CopyProgress) {})
 			require.NoError(c, err)
 			assert.Equal(c, keys, copied)
@@ -273,6 +279,32 @@ func TestSlowPurgesAreSentOnce(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestLostPurgesCostOneTimeoutEach(t *testing.T) {
+	onCluster(t, func(c *clusterTest) {
+		const keys, lost = 600, 6
+		plain := c.filledPlain(jetstream.KeyValueConfig{History: 5}, keys, 1)
+		for i := range keys {
+			require.NoError(c, plain.Delete(c.ctx, fmt.Sprint("k", i)))
+		}
+		link, purges := &distantLink{server: c.server}, 0
+		link.EditRequests = func(data []byte) []byte {
+			return regexp.MustCompile(`PURGE\.KV_b _INBOX`).ReplaceAllFunc(data, func(purge []byte) []byte {
+				if purges++; purges%(keys/lost) == 0 {
+					return []byte("PURGE.KV_b _NOBOX") // nobody receives the response
+				}
+				return purge
+			})
+		}
+		js := jetStream(c, link.connect(c.T))
+		link.Delay(time.Millisecond)
+		b, err := c.openWith(js).Bucket(c.ctx, "b")
+		require.NoError(c, err)
+		began := time.Now()
+		require.NoError(c, b.PurgeDeletes(c.ctx, 0))
+		assert.InDelta(c, lost, time.Since(began).Seconds(), 2)
+	})
 }
 
 func (c *clusterTest) replicaOf(js jetstream.JetStream) *natskv.Replica {

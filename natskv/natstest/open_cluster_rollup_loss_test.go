@@ -117,39 +117,57 @@ func TestClusterConfirmsWriteThatHasSurvivedItsRollup(t *testing.T) {
 	})
 }
 
-func TestClusterReportsLossThatAnotherWriteHasReliedOn(t *testing.T) {
-	asEachUser(t, func(c *sweepTest) {
-		l := c.racingLink()
-		l.after = func() { assert.NoError(c, errOf(c.plainBucket().Create(c.ctx, "k", nil))) }
-		b := c.ensure(c.openWith(l.js), aging)
-		c.ageKey(b, 400*time.Millisecond)
-		l.delay.Store(int64(400 * time.Millisecond))
-		l.loses.Store(true)
-		assert.ErrorIs(c, rollingWrites["Put"](c, b), kv.ErrOutcomeUnknown)
-	})
+// loseAndThen returns the result of a Put that its rollup has removed, and that other writes follow.
+func (c *sweepTest) loseAndThen(writes func(jetstream.KeyValue)) error {
+	l := c.racingLink()
+	l.after = func() { writes(c.plainBucket()) }
+	b := c.ensure(c.openWith(l.js), aging)
+	c.ageKey(b, 400*time.Millisecond)
+	l.delay.Store(int64(400 * time.Millisecond))
+	l.loses.Store(true)
+	return rollingWrites["Put"](c, b)
 }
 
-func TestClusterTrustsWriteThatWasOverwrittenAnyway(t *testing.T) {
-	for user, want := range map[string]error{"all permissions": nil, "no purges": nil, "no optional permissions": kv.ErrOutcomeUnknown} {
-		asUserWithout(t, sweepUsers[user], func(c *sweepTest) {
-			l := c.racingLink()
-			l.after = func() { assert.NoError(c, errOf(c.plainBucket().Put(c.ctx, "k", nil))) }
-			b := c.ensure(c.openWith(l.js), aging)
-			c.ageKey(b, 400*time.Millisecond)
-			l.delay.Store(int64(400 * time.Millisecond))
-			l.loses.Store(true)
-			assert.ErrorIs(c, rollingWrites["Put"](c, b), want, user)
+func TestClusterReportsLossThatAnotherWriteHasReliedOn(t *testing.T) {
+	for name, writes := range map[string]func(*sweepTest, jetstream.KeyValue){
+		"Create": func(c *sweepTest, b jetstream.KeyValue) { assert.NoError(c, errOf(b.Create(c.ctx, "k", nil))) },
+		"Create and Purge": func(c *sweepTest, b jetstream.KeyValue) {
+			assert.NoError(c, errOf(b.Create(c.ctx, "k", nil)))
+			assert.NoError(c, b.Purge(c.ctx, "k"))
+		},
+		"the guard of another key": func(c *sweepTest, b jetstream.KeyValue) {
+			assert.NoError(c, errOf(c.plain.Publish(c.ctx, "$KV.b.x", nil, jetstream.WithExpectLastSequenceForSubject(0, "$KV.b.k"))))
+			assert.NoError(c, errOf(b.Put(c.ctx, "k", nil)))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			asEachUser(t, func(c *sweepTest) {
+				assert.ErrorIs(c, c.loseAndThen(func(b jetstream.KeyValue) { writes(c, b) }), kv.ErrOutcomeUnknown)
+			})
 		})
 	}
 }
 
-// No message expires before the acknowledgement, so none is in doubt.
+func TestClusterTrustsWriteThatWasOverwrittenAnyway(t *testing.T) {
+	asEachUser(t, func(c *sweepTest) {
+		assert.NoError(c, c.loseAndThen(func(b jetstream.KeyValue) { assert.NoError(c, errOf(b.Put(c.ctx, "k", nil))) }))
+	})
+}
+
+// A server can lose a write only if a message of its key expires while it is under way.
 func TestClusterPurgesEarlyOnASlowLink(t *testing.T) {
-	asUserWithout(t, []string{"$JS.API.DIRECT.GET.>"}, func(c *sweepTest) {
+	onCluster(t, func(c *clusterTest) {
+		const ttl, latency = 3 * time.Second, 150 * time.Millisecond
 		link := &distantLink{server: c.server}
-		js := jetStream(c, link.connect(c.T, nats.UserInfo("limited", "x")))
-		link.Delay(150 * time.Millisecond)
-		const ttl = 3 * time.Second
+		link.EditRequests = func(data []byte) []byte {
+			if bytes.Contains(data, []byte("Nats-Rollup: sub")) {
+				oldest := c.stream().CachedInfo().State.FirstTime
+				assert.Greater(c, time.Until(oldest.Add(ttl)), 2*latency)
+			}
+			return data
+		}
+		js := jetStream(c, link.connect(c.T))
+		link.Delay(latency)
 		b := c.ensure(c.openWith(js), kv.Config{History: 64, TTL: ttl})
 		c.keepWriting(100*time.Millisecond, func(int) { c.publish("k", nil) })
 		for range 5 {

@@ -124,8 +124,8 @@ func (x *batch) noteDenial(ctx context.Context, denial error) {
 }
 
 // purgeMarkers erases the keys of the batch up to their markers, which spares every later write. It
-// begins no round after the context limit is done, but waits for as long as responses arrive.
-func (x *batch) purgeMarkers(ctx, limit context.Context, u urgency) (result sweepResult, err error) {
+// begins no round after batchCtx is done, but waits for as long as responses arrive.
+func (x *batch) purgeMarkers(ctx, batchCtx context.Context, u urgency) (result sweepResult, err error) {
 	b := x.bucket
 	swept := map[string]uint64{}
 	defer func() { b.reportSwept(swept) }()
@@ -135,7 +135,7 @@ func (x *batch) purgeMarkers(ctx, limit context.Context, u urgency) (result swee
 	}
 	fastest := sweepTimeout
 	for rest := x.markers; len(rest) > 0; {
-		if err := x.beginRound(limit); err != nil {
+		if err := x.beginRound(batchCtx); err != nil {
 			return result, err
 		}
 		round := rest[:min(window, len(rest))]

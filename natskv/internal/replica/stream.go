@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
@@ -12,9 +11,6 @@ import (
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/internal/onserver"
 )
-
-// ListTimeout is how long a server may take to begin a listing for which the client sets no limit.
-const ListTimeout = time.Minute
 
 // StreamOf returns a stream for listings and purges without a replica. The prefix precedes the key in
 // the subjects of its messages.

@@ -13,8 +13,8 @@ import (
 // the first message that it sees of a key has not replaced one that it has missed. There are two:
 // the message was guarded as a Create is, or the feed had delivered everything before it.
 
-// IsGuardedAsNew reports whether a server has accepted a message only because its key had none.
-func IsGuardedAsNew(h nats.Header) bool {
+// isGuardedAsNew reports whether a server has accepted a message only because its key had none.
+func isGuardedAsNew(h nats.Header) bool {
 	return h.Get(jetstream.ExpectedLastSubjSeqHeader) == "0" && h.Get(jetstream.ExpectedLastSubjSeqSubjHeader) == ""
 }
 

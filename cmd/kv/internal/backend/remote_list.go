@@ -93,28 +93,24 @@ func (b *Remote) History(ctx context.Context, key string) ([]kv.Entry, error) {
 }
 
 // getRevisions requests the n revisions of a key one by one, which costs the server less than a
-// consumer, and needs no permission for one. A mirror or a member that lags can respond too, so it may
-// find fewer. Such a mirror can also have older ones, after which it reads on.
+// consumer, and needs no permission for one. It repeats a request that a mirror or a member that lags
+// may have answered, and returns fewer if that keeps happening.
 func (b *Remote) getRevisions(ctx context.Context, key string, n int) (list []kv.Entry, _ error) {
-	const maxMisses = 8
-	from, misses, mayHaveOlder := uint64(1), 0, false
-	for misses < maxMisses && len(list) < n+kv.MaxHistory && (len(list) < n || mayHaveOlder) {
+	const maxMisses = 16
+	for from, misses := uint64(1), 0; len(list) < n && misses < maxMisses; {
 		msg, err := b.stream.GetMsg(ctx, from, jetstream.WithGetMsgSubject(b.subject(key)))
-		switch {
-		case errors.Is(err, jetstream.ErrMsgNotFound) && len(list) >= n:
-			mayHaveOlder = false
-		case errors.Is(err, jetstream.ErrMsgNotFound):
+		if errors.Is(err, jetstream.ErrMsgNotFound) || err == nil && b.isFromMirror(msg) {
 			misses++
-		case err != nil:
-			return nil, b.keyError("history", key, from, err)
-		default:
-			mayHaveOlder = mayHaveOlder || b.isFromMirror(msg)
-			list = append(list, b.entry(msg))
-			from = msg.Sequence + 1
-			misses = 0
+			continue
 		}
+		if err != nil {
+			return nil, b.keyError("history", key, from, err)
+		}
+		list = append(list, b.entry(msg))
+		from = msg.Sequence + 1
+		misses = 0
 	}
-	return list[max(len(list)-n, 0):], nil
+	return list, nil
 }
 
 // isFromMirror reports whether another stream has answered a direct get. A server appends its name.
