@@ -32,11 +32,10 @@ type watchedSource struct {
 	from  uint64 // 0 for the newest entry of each key
 	yield func(jetstream.KeyValueEntry, error) bool
 
-	isOfClient bool                  // the entries are those of the client
-	start      jetstream.StreamState // of the stream at the first of them; zero if it is unknown
-	position   uint64                // the last revision that was yielded
-	received   uint64                // entries up to the end of start
-	hasEnded   bool                  // all entries or an error were yielded, or the caller has left the loop
+	start    jetstream.StreamState // of the client's stream at the first entry; zero for any other bucket
+	position uint64                // the last revision that was yielded
+	received uint64                // entries up to the end of start
+	hasEnded bool                  // all entries or an error were yielded, or the caller has left the loop
 }
 
 // watched yields the entries of a bucket that has no handle, from a revision on. With 0, it yields the
@@ -45,7 +44,7 @@ func (s *copySource) watched(ctx context.Context, from uint64) entries {
 	return func(yield func(jetstream.KeyValueEntry, error) bool) {
 		w := &watchedSource{KeyValue: s.KeyValue, from: from, yield: yield}
 		size := w.watch(ctx, from)
-		for short, growing := 0, 0; w.isOfClient && !w.hasEnded && short < shortWatches; {
+		for short, growing := 0, 0; w.start.LastSeq > 0 && !w.hasEnded && short < shortWatches; {
 			previous := size
 			size = w.watch(ctx, w.position+1)
 			switch {
@@ -78,7 +77,6 @@ func (w *watchedSource) watch(ctx context.Context, from uint64) (size int) {
 	}
 	for e, err := range initialEntries(ctx, w.KeyValue, opts...) {
 		if err == nil && w.position == 0 && natsgo.IsOfClient(e) {
-			w.isOfClient = true
 			w.readStart(ctx)
 		}
 		if !w.yield(e, err) || err != nil {

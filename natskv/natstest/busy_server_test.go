@@ -107,13 +107,11 @@ func TestCopyHasKeysThatAreOverwrittenBeforeTheirTurn(t *testing.T) {
 
 // The writers are faster than the copy, but touch none of its entries.
 func TestCopyIgnoresLaterKeys(t *testing.T) {
-	for _, wrapped := range []bool{false, true} {
+	for kind := range 3 {
 		onCluster(t, func(c *clusterTest) {
 			const keys, size = 500, 10 << 10
-			source := c.filledPlain(jetstream.KeyValueConfig{}, keys, size)
-			if wrapped {
-				source = wrapper{source}
-			}
+			b := c.filledPlain(jetstream.KeyValueConfig{}, keys, size)
+			source := []jetstream.KeyValue{b, wrapper{b}, withoutStatus{b}}[kind]
 			var writing sync.Once
 			copied, err := c.copyKeys(source, func(natskv.CopyProgress) {
 				writing.Do(func() {
@@ -207,7 +205,7 @@ func TestListingsDoNotTrustTheCountOfTheServer(t *testing.T) {
 
 		client, err := jetStream(c, link.connect(c.T)).KeyValue(c.ctx, "b")
 		require.NoError(c, err)
-		for _, source := range []jetstream.KeyValue{client, wrapper{client}, withoutStatus{c.plainBucket()}} {
+		for _, source := range []jetstream.KeyValue{client, wrapper{client}} {
 			copied, err := c.copyKeys(source, func(natskv.CopyProgress) {})
 			require.NoError(c, err)
 			assert.Equal(c, keys, copied)

@@ -135,6 +135,15 @@ func TestClusterReportsLossThatAnotherWriteHasReliedOn(t *testing.T) {
 			assert.NoError(c, errOf(b.Create(c.ctx, "k", nil)))
 			assert.NoError(c, b.Purge(c.ctx, "k"))
 		},
+		"the guard of the stream": func(c *sweepTest, b jetstream.KeyValue) {
+			last := c.stream().CachedInfo().State.LastSeq
+			assert.NoError(c, errOf(c.plain.Publish(c.ctx, "$KV.b.x", nil, jetstream.WithExpectLastSequence(last))))
+			assert.NoError(c, errOf(b.Put(c.ctx, "k", nil)))
+		},
+		"the guard of a pattern": func(c *sweepTest, b jetstream.KeyValue) {
+			assert.NoError(c, errOf(c.plain.Publish(c.ctx, "$KV.b.x", nil, jetstream.WithExpectLastSequenceForSubject(0, "$KV.b.*"))))
+			assert.NoError(c, errOf(b.Put(c.ctx, "k", nil)))
+		},
 		"the guard of another key": func(c *sweepTest, b jetstream.KeyValue) {
 			assert.NoError(c, errOf(c.plain.Publish(c.ctx, "$KV.b.x", nil, jetstream.WithExpectLastSequenceForSubject(0, "$KV.b.k"))))
 			assert.NoError(c, errOf(b.Put(c.ctx, "k", nil)))

@@ -18,6 +18,8 @@ import (
 // ErrNeedsClient means that a listing is left to the bucket's own method.
 var ErrNeedsClient = errors.New("the bucket is a wrapper, or the arguments are not plain patterns")
 
+var errOverlap = &jetstream.APIError{ErrorCode: jetstream.JSErrCodeOverlappingFilterSubjects}
+
 // ListKeys returns the keys on the server that have a value and match one of the patterns, in ascending
 // order. Unlike the listings of the client, it omits none while the server trims a history.
 func ListKeys(ctx context.Context, b jetstream.KeyValue, patterns []string, opts []jetstream.WatchOpt) ([]string, error) {
@@ -28,6 +30,9 @@ func ListKeys(ctx context.Context, b jetstream.KeyValue, patterns []string, opts
 	stream := StreamOf(handle.JetStream, handle.Stream, handle.ReadPrefix)
 	keys := map[string]bool{}
 	for m, err := range stream.List(ctx, onserver.Query{Pattern: patterns[0], Others: patterns[1:], MetaOnly: true}) {
+		if errors.Is(err, errOverlap) {
+			return nil, ErrNeedsClient // for its error
+		}
 		if err != nil {
 			return nil, ClientError(err)
 		}

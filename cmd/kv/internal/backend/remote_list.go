@@ -96,7 +96,7 @@ func (b *Remote) History(ctx context.Context, key string) ([]kv.Entry, error) {
 // consumer, and needs no permission for one. It repeats a request that a mirror or a member that lags
 // may have answered, and returns fewer if that keeps happening.
 func (b *Remote) getRevisions(ctx context.Context, key string, n int) (list []kv.Entry, _ error) {
-	const maxMisses = 16
+	const maxMisses = 64
 	for from, misses := uint64(1), 0; len(list) < n && misses < maxMisses; {
 		msg, err := b.stream.GetMsg(ctx, from, jetstream.WithGetMsgSubject(b.subject(key)))
 		if errors.Is(err, jetstream.ErrMsgNotFound) || err == nil && b.isFromMirror(msg) {

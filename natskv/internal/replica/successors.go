@@ -1,0 +1,88 @@
+package replica
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+)
+
+// If a server has lost a write, its key was empty until its successor, the next message of that key.
+// The loss makes no difference unless a message in between, or the successor, has relied on that.
+
+// successors is the part of receipts that finds such messages.
+type successors struct {
+	awaiting  map[string][]*Receipt // by subject
+	lastDoubt uint64                // the last revision that was missed, or whose guard can concern any key
+}
+
+// AwaitSuccessor makes the receipt of an expected commit follow one of its keys, given by its subject.
+func (r *Replicator) AwaitSuccessor(id, subject string) {
+	rs := &r.receipts
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	if rs.awaiting == nil {
+		rs.awaiting = map[string][]*Receipt{}
+	}
+	receipt := rs.open[id]
+	receipt.subjects = append(receipt.subjects, subject)
+	rs.awaiting[subject] = append(rs.awaiting[subject], receipt)
+}
+
+// WasOverwrittenAnyway reports whether the feed has delivered a commit, the successor of its write to a
+// subject, and all messages in between, and none of these can have relied on an empty key.
+func (r *Replicator) WasOverwrittenAnyway(id, subject string) bool {
+	rs := &r.receipts
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	receipt := rs.open[id]
+	return !receipt.Replaced && slices.Contains(receipt.overwritten, subject)
+}
+
+// followed records a message of the feed, in order of revision.
+func (rs *receipts) followed(revision uint64, m *nats.Msg) {
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	if len(rs.awaiting) == 0 {
+		return
+	}
+	id, _ := commitOf(m.Header)
+	own := rs.open[id]
+	if own != nil {
+		own.last = revision
+	}
+	emptyKey := keyFoundEmpty(m)
+	if m.Header.Get(jetstream.ExpectedLastSeqHeader) != "" || strings.ContainsAny(emptyKey, "*>") {
+		rs.lastDoubt = revision
+	}
+	rs.stopAwaiting(emptyKey, func(r *Receipt) bool { return r != own && r.last != 0 })
+	rs.stopAwaiting(m.Subject, func(r *Receipt) bool {
+		isSuccessor := r != own && r.last != 0
+		if isSuccessor && rs.lastDoubt <= r.last {
+			r.overwritten = append(r.overwritten, m.Subject)
+		}
+		return isSuccessor
+	})
+}
+
+// keyFoundEmpty returns the subject or the pattern that had no message according to a guard, or "".
+func keyFoundEmpty(m *nats.Msg) string {
+	if m.Header.Get(jetstream.ExpectedLastSubjSeqHeader) != "0" {
+		return ""
+	}
+	if other := m.Header.Get(jetstream.ExpectedLastSubjSeqSubjHeader); other != "" {
+		return other
+	}
+	return m.Subject
+}
+
+// stopAwaiting removes the receipts of a subject that are settled.
+func (s *successors) stopAwaiting(subject string, isSettled func(*Receipt) bool) {
+	rest := slices.DeleteFunc(s.awaiting[subject], isSettled)
+	if len(rest) == 0 {
+		delete(s.awaiting, subject)
+		return
+	}
+	s.awaiting[subject] = rest
+}
