@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv/natskv/internal/natsgo"
@@ -77,7 +78,7 @@ func (w *watchedSource) watch(ctx context.Context, from uint64) (size int) {
 	}
 	for e, err := range initialEntries(ctx, w.KeyValue, opts...) {
 		if err == nil && w.position == 0 && natsgo.IsOfClient(e) {
-			w.readStart(ctx)
+			err = w.readStart(ctx)
 		}
 		if !w.yield(e, err) || err != nil {
 			w.hasEnded = true
@@ -96,12 +97,19 @@ func (w *watchedSource) watch(ctx context.Context, from uint64) (size int) {
 	return size
 }
 
-// readStart sets start if the wrapper returns the status of the client.
-func (w *watchedSource) readStart(ctx context.Context) {
+// readStart sets start if the wrapper returns the status of the client. It returns only the errors of
+// a server, because a wrapper may refuse the call.
+func (w *watchedSource) readStart(ctx context.Context) error {
 	status, err := w.Status(ctx)
 	if ofClient, ok := status.(*jetstream.KeyValueBucketStatus); ok && err == nil {
 		w.start = ofClient.StreamInfo().State
 	}
+	_, isRejected := errors.AsType[jetstream.JetStreamError](err)
+	isUnanswered := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, nats.ErrTimeout) || errors.Is(err, nats.ErrNoResponders)
+	if isRejected || isUnanswered {
+		return err
+	}
+	return nil
 }
 
 // hasAll reports whether every message of start has been yielded, or every revision since w.from.

@@ -59,11 +59,12 @@ func (c *clusterTest) filledPlain(cfg jetstream.KeyValueConfig, keys, size int) 
 // A wrapper hides a bucket of the client.
 type wrapper struct{ jetstream.KeyValue }
 
-type withoutStatus struct{ jetstream.KeyValue }
-
-func (withoutStatus) Status(context.Context) (jetstream.KeyValueStatus, error) {
-	return nil, errors.ErrUnsupported
+type withoutStatus struct {
+	jetstream.KeyValue
+	err error
 }
+
+func (w withoutStatus) Status(context.Context) (jetstream.KeyValueStatus, error) { return nil, w.err }
 
 type wrappingJetStream struct{ jetstream.JetStream }
 
@@ -111,7 +112,7 @@ func TestCopyIgnoresLaterKeys(t *testing.T) {
 		onCluster(t, func(c *clusterTest) {
 			const keys, size = 500, 10 << 10
 			b := c.filledPlain(jetstream.KeyValueConfig{}, keys, size)
-			source := []jetstream.KeyValue{b, wrapper{b}, withoutStatus{b}}[kind]
+			source := []jetstream.KeyValue{b, wrapper{b}, withoutStatus{b, errors.New("not allowed")}}[kind]
 			var writing sync.Once
 			copied, err := c.copyKeys(source, func(natskv.CopyProgress) {
 				writing.Do(func() {
@@ -137,6 +138,13 @@ func TestCopyThatCannotCatchUpFails(t *testing.T) {
 		time.Sleep(time.Millisecond)
 		_, err := c.copyKeys(source, func(natskv.CopyProgress) { time.Sleep(10 * time.Millisecond) })
 		assert.ErrorContains(c, err, "faster than it is copied")
+	})
+}
+
+func TestCopyFailsIfTheServerDoesNotTellTheEndOfAWrapper(t *testing.T) {
+	onCluster(t, func(c *clusterTest) {
+		source := withoutStatus{c.filledPlain(jetstream.KeyValueConfig{}, 2, 1), nats.ErrTimeout}
+		assert.ErrorIs(c, errOf(c.copyKeys(source, func(natskv.CopyProgress) {})), nats.ErrTimeout)
 	})
 }
 

@@ -144,6 +144,13 @@ func TestClusterReportsLossThatAnotherWriteHasReliedOn(t *testing.T) {
 			assert.NoError(c, errOf(c.plain.Publish(c.ctx, "$KV.b.x", nil, jetstream.WithExpectLastSequenceForSubject(0, "$KV.b.*"))))
 			assert.NoError(c, errOf(b.Put(c.ctx, "k", nil)))
 		},
+		"the guard of a pattern later in a batch": func(c *sweepTest, _ jetstream.KeyValue) {
+			first := nats.Header{"Nats-Batch-Id": {"theirs"}, "Nats-Batch-Sequence": {"1"}}
+			assert.NoError(c, c.plain.Conn().PublishMsg(&nats.Msg{Subject: "$KV.b.k", Header: first}))
+			last := nats.Header{"Nats-Batch-Id": {"theirs"}, "Nats-Batch-Sequence": {"2"}, "Nats-Batch-Commit": {"1"}}
+			guard := jetstream.WithExpectLastSequenceForSubject(0, "$KV.b.*")
+			assert.NoError(c, errOf(c.plain.PublishMsg(c.ctx, &nats.Msg{Subject: "$KV.b.x", Header: last}, guard)))
+		},
 		"the guard of another key": func(c *sweepTest, b jetstream.KeyValue) {
 			assert.NoError(c, errOf(c.plain.Publish(c.ctx, "$KV.b.x", nil, jetstream.WithExpectLastSequenceForSubject(0, "$KV.b.k"))))
 			assert.NoError(c, errOf(b.Put(c.ctx, "k", nil)))

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -44,19 +45,23 @@ func (r *Replicator) WasOverwrittenAnyway(id, subject string) bool {
 func (rs *receipts) followed(revision uint64, m *nats.Msg) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	if len(rs.awaiting) == 0 {
+	if len(rs.awaiting) == 0 && m.Header.Get(BatchIDHeader) == "" {
 		return
 	}
-	id, _ := commitOf(m.Header)
+	id, position := commitOf(m.Header)
 	own := rs.open[id]
 	if own != nil {
 		own.last = revision
 	}
-	emptyKey := keyFoundEmpty(m)
-	if m.Header.Get(jetstream.ExpectedLastSeqHeader) != "" || strings.ContainsAny(emptyKey, "*>") {
+	if guardsManyKeys(m.Header) {
 		rs.lastDoubt = revision
 	}
-	rs.stopAwaiting(emptyKey, func(r *Receipt) bool { return r != own && r.last != 0 })
+	if rs.lastDoubt == revision && position > 1 { // the guard precedes a successor in its batch
+		for _, r := range rs.open {
+			r.overwritten = nil
+		}
+	}
+	rs.stopAwaiting(keyFoundEmpty(m), func(r *Receipt) bool { return r != own && r.last != 0 })
 	rs.stopAwaiting(m.Subject, func(r *Receipt) bool {
 		isSuccessor := r != own && r.last != 0
 		if isSuccessor && rs.lastDoubt <= r.last {
@@ -66,15 +71,19 @@ func (rs *receipts) followed(revision uint64, m *nats.Msg) {
 	})
 }
 
-// keyFoundEmpty returns the subject or the pattern that had no message according to a guard, or "".
+// guardsManyKeys reports whether a message has a guard of the stream, or of a pattern.
+func guardsManyKeys(h nats.Header) bool {
+	return h.Get(jetstream.ExpectedLastSeqHeader) != "" || h.Get(jetstream.ExpectedLastMsgIDHeader) != "" ||
+		strings.ContainsAny(h.Get(jetstream.ExpectedLastSubjSeqSubjHeader), "*>")
+}
+
+// keyFoundEmpty returns the subject that had no message according to a guard, or "".
 func keyFoundEmpty(m *nats.Msg) string {
-	if m.Header.Get(jetstream.ExpectedLastSubjSeqHeader) != "0" {
+	guard := m.Header.Get(jetstream.ExpectedLastSubjSeqHeader)
+	if guard == "" || strings.Trim(guard, "0") != "" {
 		return ""
 	}
-	if other := m.Header.Get(jetstream.ExpectedLastSubjSeqSubjHeader); other != "" {
-		return other
-	}
-	return m.Subject
+	return cmp.Or(m.Header.Get(jetstream.ExpectedLastSubjSeqSubjHeader), m.Subject)
 }
 
 // stopAwaiting removes the receipts of a subject that are settled.
