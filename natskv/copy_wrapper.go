@@ -3,6 +3,7 @@ package natskv
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
@@ -26,6 +27,12 @@ const (
 )
 
 var errOutpaced = errors.New("the source is written faster than it is copied, so a key may be missing")
+
+// unanswered are the errors of a request without a response.
+var unanswered = []error{
+	context.DeadlineExceeded, nats.ErrTimeout, nats.ErrNoResponders, nats.ErrDisconnected,
+	nats.ErrConnectionClosed, nats.ErrConnectionDraining, nats.ErrReconnectBufExceeded,
+}
 
 // A watchedSource is the state of copySource.watched.
 type watchedSource struct {
@@ -105,8 +112,7 @@ func (w *watchedSource) readStart(ctx context.Context) error {
 		w.start = ofClient.StreamInfo().State
 	}
 	_, isRejected := errors.AsType[jetstream.JetStreamError](err)
-	isUnanswered := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, nats.ErrTimeout) || errors.Is(err, nats.ErrNoResponders)
-	if isRejected || isUnanswered {
+	if isRejected || slices.ContainsFunc(unanswered, func(cause error) bool { return errors.Is(err, cause) }) {
 		return err
 	}
 	return nil

@@ -16,6 +16,13 @@ import (
 type successors struct {
 	awaiting  map[string][]*Receipt // by subject
 	lastDoubt uint64                // the last revision that was missed, or whose guard can concern any key
+	found     []successor           // in the current batch
+}
+
+// A successor is the first message of a subject after a commit.
+type successor struct {
+	of      *Receipt
+	subject string
 }
 
 // AwaitSuccessor makes the receipt of an expected commit follow one of its keys, given by its subject.
@@ -45,10 +52,10 @@ func (r *Replicator) WasOverwrittenAnyway(id, subject string) bool {
 func (rs *receipts) followed(revision uint64, m *nats.Msg) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	if len(rs.awaiting) == 0 && m.Header.Get(BatchIDHeader) == "" {
+	if len(rs.awaiting) == 0 && len(rs.found) == 0 {
 		return
 	}
-	id, position := commitOf(m.Header)
+	id, _ := commitOf(m.Header)
 	own := rs.open[id]
 	if own != nil {
 		own.last = revision
@@ -56,19 +63,23 @@ func (rs *receipts) followed(revision uint64, m *nats.Msg) {
 	if guardsManyKeys(m.Header) {
 		rs.lastDoubt = revision
 	}
-	if rs.lastDoubt == revision && position > 1 { // the guard precedes a successor in its batch
-		for _, r := range rs.open {
-			r.overwritten = nil
+	precedes := func(r *Receipt) bool { return r != own && r.last != 0 }
+	rs.stopAwaiting(keyFoundEmpty(m), precedes)
+	for _, r := range rs.awaiting[m.Subject] {
+		if precedes(r) {
+			rs.found = append(rs.found, successor{r, m.Subject})
 		}
 	}
-	rs.stopAwaiting(keyFoundEmpty(m), func(r *Receipt) bool { return r != own && r.last != 0 })
-	rs.stopAwaiting(m.Subject, func(r *Receipt) bool {
-		isSuccessor := r != own && r.last != 0
-		if isSuccessor && rs.lastDoubt <= r.last {
-			r.overwritten = append(r.overwritten, m.Subject)
+	rs.stopAwaiting(m.Subject, precedes)
+	if batchPlaceOf(m.Header).inside { // a server checks all guards of a batch before it stores any message
+		return
+	}
+	for _, s := range rs.found {
+		if rs.lastDoubt <= s.of.last {
+			s.of.overwritten = append(s.of.overwritten, s.subject)
 		}
-		return isSuccessor
-	})
+	}
+	rs.found = nil
 }
 
 // guardsManyKeys reports whether a message has a guard of the stream, or of a pattern.
