@@ -154,6 +154,13 @@ func (b *busyBucket) listings() map[string]func() string {
 	} {
 		listings[line] = func() string { return strings.ToLower(b.kv(strings.Fields(line)...).out) }
 	}
+	for _, flag := range []string{"--nats", "--to-dir"} {
+		listings["export B "+flag] = func() string {
+			dir := filepath.Join(b.t.TempDir(), "exported")
+			b.kv("export", "B", flag, dir)
+			return (&place{t: b.t, flags: []string{"--dir", dir}}).kv("ls", "B").out
+		}
+	}
 	return listings
 }
 
