@@ -19,6 +19,7 @@ import (
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/natskv"
+	"github.com/revkv/kv/natskv/internal/natsgo"
 )
 
 // A sweepTest has a user whose permissions can change.
@@ -47,6 +48,7 @@ func usersWithout(denied []string) []*server.User {
 
 func asUserWithout(t *testing.T, denied []string, test func(c *sweepTest)) {
 	synctest.Test(t, func(t *testing.T) {
+		t.Cleanup(func() { natsgo.EmptyTimerPool() }) // see onCluster
 		t.Cleanup(func() { time.Sleep(time.Minute) })
 		start(t, t.TempDir()) // sets the clock
 		options := &server.Options{JetStream: true, NoAuthUser: "all", Users: usersWithout(denied)}

@@ -23,6 +23,7 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/natskv"
+	"github.com/revkv/kv/natskv/internal/natsgo"
 )
 
 // A clusterTest is a server in a bubble, with a plain client.
@@ -36,6 +37,7 @@ type clusterTest struct {
 func onCluster(t *testing.T, test func(c *clusterTest)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
+		t.Cleanup(func() { natsgo.EmptyTimerPool() }) // a later test outside of a bubble must not get its timers
 		t.Cleanup(func() { time.Sleep(time.Minute) }) // the goroutines of the server end
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
