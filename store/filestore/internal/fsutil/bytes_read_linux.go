@@ -9,11 +9,3 @@ func BytesRead() int64 {
 	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &usage)
 	return int64(usage.Inblock) * blockSize
 }
-
-// MajorFaults returns the number of page faults of the process that have waited for a disk, or 0
-// if that is unknown.
-func MajorFaults() int64 {
-	var usage syscall.Rusage
-	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &usage)
-	return int64(usage.Majflt)
-}
