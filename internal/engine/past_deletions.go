@@ -13,8 +13,9 @@ import (
 //	1 put a   2 delete a   3 put b   4 put a       at revisions 2 and 3, a had no value
 //	1 put a                3 put b   4 put a       after the expiry, its state then is unknown
 //
-// The engine records that revision 1 ended at 2 (ends.go). A log that lacks this record, such as an
-// import, has losses instead. They assume that any missing revision in a range was such a marker.
+// The engine records that revision 1 ended at 2 (past_ends.go). A log that lacks this record, such
+// as an import, has losses instead. They assume that any missing revision in a range was such a
+// marker.
 
 // deletions is what a read of the state at a revision needs to know of expired markers.
 type deletions struct {

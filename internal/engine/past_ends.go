@@ -8,9 +8,9 @@ import (
 	"github.com/revkv/kv/store"
 )
 
-// ends records which values were deleted by markers that expire: see deletions.go. The log cannot
-// keep such a marker, because it would count towards the history depth. So the ends are saved with
-// the Gaps, before the tombstones of their markers.
+// ends records which values were deleted by markers that expire: see past_deletions.go. The log
+// cannot keep such a marker, because it would count towards the history depth. So the ends are saved
+// with the Gaps, before the tombstones of their markers.
 type ends struct {
 	markers  index.Notes // the revision of the first marker after a value
 	unlisted bool        // they must be saved before the next append; Engine.mu guards it
