@@ -3,16 +3,14 @@ package kv
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"iter"
 	"slices"
 
-	"github.com/revkv/kv/internal/diskcheck"
+	"github.com/revkv/kv/internal/database"
 	"github.com/revkv/kv/internal/engine"
 	"github.com/revkv/kv/internal/seam"
 	"github.com/revkv/kv/internal/subject"
 	"github.com/revkv/kv/store"
-	"github.com/revkv/kv/store/filestore"
 )
 
 // ChangesFrom is [Bucket.ChangesSince] with the earlier state taken from another bucket, usually
@@ -166,7 +164,7 @@ func (c *comparison) mayHaveExpired(ctx context.Context, now Entry) (expired boo
 	if !c.before.view.MayExpire() && old.engine.Counters().Expired.Load() == 0 {
 		return false, nil
 	}
-	if !old.db.isSnapshot() { // its expired values leave no trace
+	if !old.db.local.IsSnapshot() { // its expired values leave no trace
 		return !now.Expires.IsZero(), nil
 	}
 	if c.expiring == nil {
@@ -181,7 +179,7 @@ func (b *Bucket) followedKeys(op string) ([]subject.Pattern, error) {
 	var source struct {
 		Only []string `json:"only"`
 	}
-	if data := b.source.Load(); data != nil {
+	if data := b.local.Source(); data != nil {
 		_ = json.Unmarshal(*data, &source) // other adapters can have other formats
 	}
 	if len(source.Only) == 0 {
@@ -198,23 +196,17 @@ func (b *Bucket) followedKeys(op string) ([]subject.Pattern, error) {
 	return patterns, nil
 }
 
-// isSnapshot reports whether the database reads a directory without following its writer.
-func (db *DB) isSnapshot() bool {
-	_, inFiles := db.backend.(*filestore.Backend)
-	return inFiles && errors.Is(db.readOnly(), errOpenedReadOnly)
-}
-
 // expiringKeys returns the keys in a range whose newest revision in the files of a snapshot is a
 // value that expires, or has expired. The engine has dropped the latter, so it reads the log again.
 func (b *Bucket) expiringKeys(ctx context.Context, keys *engine.Range) (map[string]bool, error) {
-	hasTTL := b.cfg.Load().TTL > 0
+	hasTTL := b.config().TTL > 0
 	expiring := map[string]bool{}
-	err := diskcheck.Replay(ctx, b.db.backend, b.logName(), func(r store.Replayed) {
+	err := b.local.Replay(ctx, func(r store.Replayed) {
 		if r.Operation.Kind() == store.Put && (hasTTL || r.Deadline != 0) && keys.Contains(r.Key) {
 			expiring[r.Key] = true
 		} else {
 			delete(expiring, r.Key)
 		}
 	})
-	return expiring, storeError("list changes", err)
+	return expiring, database.StoreError("list changes", err)
 }
