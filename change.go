@@ -264,18 +264,18 @@ func (b *Bucket) ChangesFrom(ctx context.Context, pattern string, old *Bucket, o
 		return nil, err
 	}
 	defer before.view.Close()
-	followed, err := old.followedKeys(op)
+	known, err := old.knownKeys(op)
 	if err != nil {
 		return nil, err
 	}
-	c := comparison{before: before, now: now, followed: followed}
+	c := comparison{before: before, now: now, known: known}
 	return c.changes(ctx)
 }
 
 // A comparison merges the listings of two buckets.
 type comparison struct {
 	before, now *listing
-	followed    []subject.Pattern // see Bucket.followedKeys
+	known       []subject.Pattern // see Bucket.knownKeys
 	expiring    map[string]bool   // see Bucket.expiringKeys; nil until it is needed
 }
 
@@ -334,7 +334,7 @@ func (c *comparison) pairs() iter.Seq2[*engine.Version, *engine.Version] {
 // compare returns the change between a pair of versions.
 func (c *comparison) compare(ctx context.Context, before, now *engine.Version) (change Change, changed bool, err error) {
 	key := keyOfEither(before, now)
-	if !slices.ContainsFunc(c.followed, func(p subject.Pattern) bool { return p.Match(key) }) {
+	if !slices.ContainsFunc(c.known, func(p subject.Pattern) bool { return p.Match(key) }) {
 		return Change{}, false, nil
 	}
 	change.Before, change.deadline, err = c.before.state(key, before)
@@ -393,9 +393,9 @@ func (c *comparison) mayHaveExpired(ctx context.Context, now Entry) (expired boo
 	return c.expiring[now.Key], err
 }
 
-// followedKeys returns the patterns of the keys whose state a bucket knows: all, unless natskv has
+// knownKeys returns the patterns of the keys whose state a bucket knows: all, unless natskv has
 // recorded in the source of a replica that it is partial.
-func (b *Bucket) followedKeys(op string) ([]subject.Pattern, error) {
+func (b *Bucket) knownKeys(op string) ([]subject.Pattern, error) {
 	var source struct {
 		Only []string `json:"only"`
 	}

@@ -63,8 +63,8 @@ func (e *Engine) currentDeletions() gap.List {
 	switch {
 	case e.ownsLog():
 		return e.gaps.Deletions()
-	case g == nil && e.followed.Seen().MarkersLinger: // markers have only expired before the log was copied
-		copiedAt := e.followed.Seen().CopiedAt
+	case g == nil && e.followedLog.Seen().MarkersLinger: // markers have only expired before the log was copied
+		copiedAt := e.followedLog.Seen().CopiedAt
 		_, copied := e.revisionsAround(time.Unix(0, copiedAt), e.index.Published())
 		return e.assumedDeletions(copied, copiedAt)
 	case g == nil:
@@ -175,8 +175,8 @@ func (e *Engine) unrecordedDeletions() gap.List {
 // is held.
 func (e *Engine) assumedDeletions(newest uint64, until int64) gap.List {
 	var upTo uint64
-	if e.followed != nil { // also after a promotion
-		upTo = e.followed.Seen().Markers
+	if e.followedLog != nil { // also after a promotion
+		upTo = e.followedLog.Seen().Markers
 	}
 	if e.markersMayHaveExpired(until) && (e.IsPartial() || e.index.LastMissing(0, newest) > 0) {
 		upTo = max(upTo, newest)

@@ -77,7 +77,7 @@ func (e *Engine) currentGapsLocked() *gap.Gaps {
 		return g
 	}
 	if e.followsLog() { // a followed log can still lose versions
-		seen := e.followed.Seen()
+		seen := e.followedLog.Seen()
 		return e.inferGaps(seen.Unseen, seen.UnseenAt)
 	}
 	missing := e.lastMissing()

@@ -131,7 +131,7 @@ func (e *Engine) losses(g *gap.Gaps) (list gap.List, complete bool) {
 		return e.gaps.Losses(now), e.gaps.IsComplete()
 	}
 	saved := g.Losses.Active(e.index.Published(), e.lastCreated, now)
-	list = append(saved, e.followed.Seen().Losses...).Values(now)
+	list = append(saved, e.followedLog.Seen().Losses...).Values(now)
 	if g.Losses.IsComplete() {
 		return list, true
 	}
@@ -193,8 +193,8 @@ func (e *Engine) assumedEviction(g *gap.Gaps) uint64 {
 		return newest
 	case len(g.Depth) > 1 && g.Depth[0] == g.Depth[1]: // it may have stopped evicting: see gapsAfter
 		return g.Depth[0]
-	case e.followed != nil: // also after a promotion
-		return e.followed.Seen().Evicted
+	case e.followedLog != nil: // also after a promotion
+		return e.followedLog.Seen().Evicted
 	}
 	return 0
 }

@@ -114,7 +114,7 @@ func (q *Queue[T]) Do(ctx context.Context, r *Request[T]) error {
 	if leader := q.add(r); leader {
 		return q.lead(ctx, r)
 	}
-	leader, err := q.follow(ctx, r)
+	leader, err := q.awaitLeader(ctx, r)
 	if leader {
 		return q.lead(ctx, r)
 	}
@@ -196,8 +196,8 @@ func (q *Queue[T]) add(r *Request[T]) (leader bool) {
 	return false
 }
 
-// follow waits until a request is committed, its caller becomes the leader, or ctx is done.
-func (q *Queue[T]) follow(ctx context.Context, r *Request[T]) (leader bool, err error) {
+// awaitLeader waits until a request is committed, its caller becomes the leader, or ctx is done.
+func (q *Queue[T]) awaitLeader(ctx context.Context, r *Request[T]) (leader bool, err error) {
 	if done := ctx.Done(); done != nil {
 		select {
 		case leader = <-r.wake:

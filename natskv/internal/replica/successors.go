@@ -48,8 +48,8 @@ func (r *Replicator) WasOverwrittenAnyway(id, subject string) bool {
 	return !receipt.Replaced && slices.Contains(receipt.overwritten, subject)
 }
 
-// followed records a message of the feed, in order of revision.
-func (rs *receipts) followed(revision uint64, m *nats.Msg) {
+// noteDelivered records a message of the feed, in order of revision.
+func (rs *receipts) noteDelivered(revision uint64, m *nats.Msg) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	if len(rs.awaiting) == 0 && len(rs.found) == 0 {

@@ -44,7 +44,7 @@ func TestWasOverwrittenAnyway(t *testing.T) {
 				r.receipts.missed(uint64(i), uint64(i+1))
 				continue
 			}
-			r.receipts.followed(uint64(i+1), m)
+			r.receipts.noteDelivered(uint64(i+1), m)
 		}
 		assert.Equal(t, test.want, r.WasOverwrittenAnyway("own", "k"), name)
 		r.Forget("own")

@@ -34,8 +34,8 @@ type cachedBucket struct {
 	size    int
 }
 
-// follow caches the revisions that were written since its last call.
-func (c *valueCache) follow(ctx context.Context, src *Source, st *kv.Status) {
+// advance caches the revisions that were written since its last call.
+func (c *valueCache) advance(ctx context.Context, src *Source, st *kv.Status) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	name := st.Config.Bucket
