@@ -1,5 +1,5 @@
-// Package diskcheck gives package kv the health check of the file store, which is not part of that
-// package's API.
+// Package diskcheck gives package database the health check of the file store, which is not part of
+// that package's API.
 package diskcheck
 
 import (
