@@ -58,7 +58,7 @@ func (db *DB) Attached(ctx context.Context, choose func(cfg Config, has func(att
 	if err := checkContext(ctx); err != nil {
 		return nil, err
 	}
-	buckets, err := db.local.Sorted(ctx)
+	buckets, err := db.local().Sorted(ctx)
 	if err != nil {
 		return nil, err
 	}

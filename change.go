@@ -384,7 +384,7 @@ func (c *comparison) mayHaveExpired(ctx context.Context, now Entry) (expired boo
 	if !c.before.view.MayExpire() && old.engine.Counters().Expired.Load() == 0 {
 		return false, nil
 	}
-	if !old.db.local.IsSnapshot() { // its expired values leave no trace
+	if !old.db.local().IsSnapshot() { // its expired values leave no trace
 		return !now.Expires.IsZero(), nil
 	}
 	if c.expiring == nil {

@@ -21,7 +21,7 @@ func sectionOf(archive []byte) *io.SectionReader {
 
 func toolOptions() filestore.ToolOptions {
 	return filestore.ToolOptions{
-		CheckConfig: func(bucket string, data []byte) error { return CheckCatalogEntry(testAPI{}, bucket, data) },
+		CheckConfig: func(bucket string, data []byte) error { return CheckCatalogEntry(testRules{}, bucket, data) },
 	}
 }
 
@@ -32,7 +32,7 @@ func valueInArchive(t *testing.T, archive []byte) string {
 	require.NoError(t, err)
 	backend, err := filestore.Open(dir, filestore.Options{FS: fsys, ReadOnly: true})
 	require.NoError(t, err)
-	db, err := OpenReadOnly(testAPI{}, backend)
+	db, err := OpenReadOnly(testAPI, backend)
 	require.NoError(t, err)
 	defer db.Close()
 	return get(t, load(t, db, "b"), "k")
@@ -79,7 +79,7 @@ func TestCorruptArchiveIsNotMounted(t *testing.T) {
 }
 
 func TestMemoryHasNoBackup(t *testing.T) {
-	db := New(testAPI{})
+	db := New(testAPI)
 	require.ErrorIs(t, db.Backup(t.Context(), io.Discard), errors.ErrUnsupported)
 	_, err := db.Capturer()
 	require.ErrorIs(t, err, errors.ErrUnsupported)

@@ -17,7 +17,7 @@ type unusedOrigin struct{ follow.Origin }
 
 func openCacheIn(t *testing.T, fsys vfs.FS) *DB {
 	t.Helper()
-	db, err := OpenCache(testAPI{}, backendIn(t, fsys))
+	db, err := OpenCache(testAPI, backendIn(t, fsys))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, db.Close()) })
 	return db
@@ -27,7 +27,7 @@ func openCacheIn(t *testing.T, fsys vfs.FS) *DB {
 func cached(t *testing.T, db *DB, value string) *Bucket {
 	t.Helper()
 	b := hiddenReplica(t, db, value)
-	b.Replica().Forward(unusedOrigin{}, "timeline")
+	b.replica.Forward(unusedOrigin{}, "timeline")
 	require.NoError(t, b.Publish())
 	return b
 }
@@ -72,10 +72,10 @@ func TestReplaceByKeepsTheBucketAndExchangesItsLog(t *testing.T) {
 }
 
 func TestDropSparesALaterBucketOfTheName(t *testing.T) {
-	db := NewCache(testAPI{})
+	db := NewCache(testAPI)
 	old := cached(t, db, "old")
 	old.Drop()
-	require.ErrorIs(t, old.Engine().Err(), ErrBucketDeleted)
+	require.ErrorIs(t, old.engine.Err(), ErrBucketDeleted)
 
 	cached(t, db, "new")
 	old.Drop()
@@ -85,7 +85,7 @@ func TestDropSparesALaterBucketOfTheName(t *testing.T) {
 func TestDirectoryOfACacheCannotBeShared(t *testing.T) {
 	backend, err := filestore.Open(t.TempDir(), filestore.Options{})
 	require.NoError(t, err)
-	db, err := OpenCache(testAPI{}, backend)
+	db, err := OpenCache(testAPI, backend)
 	require.NoError(t, err)
 	defer db.Close()
 	_, err = db.LockedDirectory()

@@ -22,7 +22,7 @@ func TestCatalogEntryKeepsItsFormat(t *testing.T) {
 		},
 		catalog.Meta{Created: 9, Copied: true},
 	}
-	entry, err := decodeEntry(testAPI{}, []byte(stored))
+	entry, err := decodeEntry(testRules{}, []byte(stored))
 	require.NoError(t, err)
 	require.Equal(t, want, entry)
 	encoded, err := entry.encode()
@@ -31,7 +31,7 @@ func TestCatalogEntryKeepsItsFormat(t *testing.T) {
 }
 
 func TestCatalogEntryMustBelongToItsBucket(t *testing.T) {
-	check := func(bucket, entry string) error { return CheckCatalogEntry(testAPI{}, bucket, []byte(entry)) }
+	check := func(bucket, entry string) error { return CheckCatalogEntry(testRules{}, bucket, []byte(entry)) }
 	require.NoError(t, check("a", `{"bucket":"a"}`))
 	require.NoError(t, check("a-1", `{"bucket":"a","stored":"a-1"}`))
 	require.ErrorIs(t, check("b", `{"bucket":"a"}`), ErrInvalidConfig)
@@ -44,7 +44,7 @@ func TestReplacementOfALostCatalogEntry(t *testing.T) {
 		`{"bucket":"a","history":3,"importing":true,"trimmed":{}}`: 3,
 		`unreadable`: MaxHistory,
 	} {
-		entry, err := decodeEntry(testAPI{}, DefaultCatalogEntry(testAPI{}, "a", []byte(earlier)))
+		entry, err := decodeEntry(testRules{}, DefaultCatalogEntry(testRules{}, "a", []byte(earlier)))
 		require.NoError(t, err)
 		require.Equal(t, catalogEntry{Config: Config{Bucket: "a", History: history}}, entry)
 	}

@@ -18,14 +18,14 @@ import (
 )
 
 func TestBucketHasOneHandle(t *testing.T) {
-	db := New(testAPI{})
+	db := New(testAPI)
 	b := create(t, db, config("a"))
-	require.Same(t, b, b.Handle().(*testHandle).b)
-	require.Same(t, b.Handle(), load(t, db, "a").Handle())
+	require.Equal(t, "a", *b.Public().(*string))
+	require.Same(t, b.Public(), load(t, db, "a").Public())
 }
 
 func TestCreateKeepsAnExistingBucket(t *testing.T) {
-	db := New(testAPI{})
+	db := New(testAPI)
 	first := create(t, db, config("a"))
 	second, created, err := db.Create(t.Context(), Config{Bucket: "a", History: 5})
 	require.NoError(t, err)
@@ -52,7 +52,7 @@ func TestOneOfConcurrentCreatesCreates(t *testing.T) {
 }
 
 func TestUpdateCreatesOnlyIfAsked(t *testing.T) {
-	db := New(testAPI{})
+	db := New(testAPI)
 	_, err := db.Update(t.Context(), "update", config("a"), false)
 	require.ErrorIs(t, err, ErrBucketNotFound)
 	require.Empty(t, names(t, db))
@@ -81,7 +81,7 @@ func TestCatalogSurvivesAPowerCut(t *testing.T) {
 }
 
 func TestDeletedBucketStaysUnusable(t *testing.T) {
-	db := New(testAPI{})
+	db := New(testAPI)
 	old := create(t, db, config("a"))
 	put(t, old, "k", "old")
 	require.NoError(t, db.Delete(t.Context(), "a"))
@@ -100,7 +100,7 @@ func TestEndOfABucketEndsWaitingEdits(t *testing.T) {
 	for name, end := range ends {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				db := New(testAPI{})
+				db := New(testAPI)
 				edits := create(t, db, config("a")).Edits()
 				unlock, err := edits.Lock(t.Context(), "k", time.Hour)
 				require.NoError(t, err)
@@ -119,7 +119,7 @@ func TestEndOfABucketEndsWaitingEdits(t *testing.T) {
 }
 
 func TestClosedDatabaseRejectsCalls(t *testing.T) {
-	db := New(testAPI{})
+	db := New(testAPI)
 	b := create(t, db, config("a"))
 	require.NoError(t, db.Close())
 	require.NoError(t, db.Close())
@@ -150,7 +150,7 @@ func TestOnlyUsedBucketsAreLoaded(t *testing.T) {
 	other, err := db.find("other")
 	require.NoError(t, err)
 	require.True(t, other.IsUnused())
-	require.Zero(t, other.Engine().Published())
+	require.Zero(t, other.engine.Published())
 }
 
 func TestOpenRejectsAnInvalidCatalog(t *testing.T) {
@@ -162,7 +162,7 @@ func TestOpenRejectsAnInvalidCatalog(t *testing.T) {
 		log, err := backend.Create("a", []byte(entry))
 		require.NoError(t, err)
 		require.NoError(t, log.Close())
-		_, err = Open(testAPI{}, backend)
+		_, err = Open(testAPI, backend)
 		require.ErrorIs(t, err, want, entry)
 	}
 }
@@ -205,7 +205,7 @@ func TestSnapshotIsHealthyButReadOnly(t *testing.T) {
 	put(t, create(t, openIn(t, disk), config("a")), "k", "v")
 	backend, err := filestore.Open(testDir, filestore.Options{FS: disk, ReadOnly: true})
 	require.NoError(t, err)
-	db, err := OpenReadOnly(testAPI{}, backend)
+	db, err := OpenReadOnly(testAPI, backend)
 	require.NoError(t, err)
 	defer db.Close()
 

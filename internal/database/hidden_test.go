@@ -18,12 +18,12 @@ func hiddenReplica(t *testing.T, db *DB, value string) *Bucket {
 	b, err := db.CreateHidden(t.Context(), "replicate", config("a"), new([]byte("origin")))
 	require.NoError(t, err)
 	record := store.Record{Revision: 1, Created: 1, Operation: store.Put, Key: "k", Value: []byte(value)}
-	require.NoError(t, b.Replica().Apply(&follow.Part{Records: []store.Replayed{{Record: record}}}))
+	require.NoError(t, b.replica.Apply(&follow.Part{Records: []store.Replayed{{Record: record}}}))
 	return b
 }
 
 func TestHiddenBucketOnlyReservesItsName(t *testing.T) {
-	db := New(testAPI{})
+	db := New(testAPI)
 	b := hiddenReplica(t, db, "v")
 	require.True(t, b.IsHidden())
 	require.Empty(t, names(t, db))
@@ -41,11 +41,19 @@ func TestOpenDeletesHiddenBuckets(t *testing.T) {
 	disk := crashfs.New()
 	b := hiddenReplica(t, openIn(t, disk), "v")
 	require.NoError(t, b.ConfigureHidden(Config{Bucket: "a", History: 2}))
-	require.Empty(t, storedNames(t, openIn(t, disk.Everything())))
+	crashed := backendIn(t, disk.Everything())
+	left, err := crashed.Buckets()
+	require.NoError(t, err)
+	require.Len(t, left, 1)
+
+	db, err := Open(testAPI, crashed)
+	require.NoError(t, err)
+	defer db.Close()
+	require.Empty(t, storedNames(t, db))
 }
 
 func TestReplicaDoesNotReplaceAnOrdinaryBucket(t *testing.T) {
-	db := New(testAPI{})
+	db := New(testAPI)
 	create(t, db, config("a"))
 	_, err := db.CreateHidden(t.Context(), "replicate", config("a"), new([]byte("origin")))
 	require.ErrorIs(t, err, ErrBucketExists)
@@ -66,7 +74,7 @@ func TestPublishReplacesAReplicaAtomically(t *testing.T) {
 		images = append(images, disk.Strict())
 	})
 	require.NoError(t, replacement.Publish())
-	require.ErrorIs(t, old.Engine().Err(), ErrBucketDeleted)
+	require.ErrorIs(t, old.engine.Err(), ErrBucketDeleted)
 	require.NoError(t, db.Close())
 
 	var values []string

@@ -27,7 +27,7 @@ func TestImportIsDurable(t *testing.T) {
 	require.Equal(t, Config{Bucket: "renamed", History: 2}, *b.Config())
 	require.True(t, b.IsCopied())
 	require.Equal(t, "v", get(t, b, "k"))
-	require.EqualValues(t, 9, b.Engine().Published())
+	require.EqualValues(t, 9, b.engine.Published())
 }
 
 func TestFailedImportLeavesNothing(t *testing.T) {
