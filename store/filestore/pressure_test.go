@@ -99,6 +99,7 @@ func TestSteadyState(t *testing.T) {
 				b := newBucket(t, filestore.Options{FS: disk, SegmentSize: filestore.DefaultSegmentSize, Sync: sync})
 				rng := rand.New(rand.NewPCG(1, 1))
 				var live []uint64
+				rejected := 0
 				for i := range 4000 {
 					rec := b.record(1000)
 					if i < 1000 {
@@ -107,9 +108,15 @@ func TestSteadyState(t *testing.T) {
 						continue
 					}
 					key := rng.IntN(len(live))
-					require.NoError(t, b.try([]store.Record{rec}, live[key]), "overwrite %d", i)
+					err := b.try([]store.Record{rec}, live[key])
+					if isFull(err) { // rarely, in a race with background compaction; the error allows a retry
+						rejected++
+						err = b.try([]store.Record{rec}, live[key])
+					}
+					require.NoError(t, err, "overwrite %d", i)
 					live[key] = rec.Revision
 				}
+				require.LessOrEqual(t, rejected, 3, "overwrites that needed a retry")
 				b.check()
 				b.reopen()
 			})
