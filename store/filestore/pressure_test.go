@@ -88,6 +88,7 @@ func isFull(err error) bool {
 }
 
 // A bucket whose keys are overwritten for ever needs one and a half times the space of its live data.
+// Without an fsync for each append, a write can rarely need a retry at that size.
 func TestSteadyState(t *testing.T) {
 	t.Parallel()
 	bulky(t)
@@ -115,6 +116,9 @@ func TestSteadyState(t *testing.T) {
 					}
 					require.NoError(t, err, "overwrite %d", i)
 					live[key] = rec.Revision
+				}
+				if policy == "always" {
+					require.Zero(t, rejected, "overwrites that needed a retry")
 				}
 				require.LessOrEqual(t, rejected, 3, "overwrites that needed a retry")
 				b.check()
