@@ -5,8 +5,12 @@ import (
 	"math"
 )
 
-// minMerge is the minimum number of small segments that are worth merging.
-const minMerge = 8
+const (
+	// minMerge is the minimum number of small segments that are worth merging.
+	minMerge = 8
+	// maxSmallSegments is the number of small segments at which a new program waits for a merge.
+	maxSmallSegments = 64
+)
 
 // A planner chooses the segments that compaction rewrites. It changes nothing.
 type planner struct {
@@ -124,19 +128,33 @@ func (p *planner) chooseMerge(sizeOf func(i int) int64) []*segment {
 	for from := 0; from+minMerge <= len(p.sealed); from++ {
 		var total, largest int64
 		to := from
-		for ; to < len(p.sealed); to++ {
-			size := sizeOf(to)
+		for i := from; i < len(p.sealed); i++ {
+			size := sizeOf(i)
 			if size > p.segmentSize-total {
 				break
 			}
 			total += size
 			largest = max(largest, size)
+			if largest <= total/2 {
+				to = i + 1
+			}
 		}
-		if to-from >= minMerge && largest <= total/2 {
+		if to-from >= minMerge {
 			return p.sealed[from:to:to]
 		}
 	}
 	return nil
+}
+
+// mergeIsOverdue reports whether the log has too many small segments, and some can be merged.
+func (p *planner) mergeIsOverdue() bool {
+	small := 0
+	for _, seg := range p.sealed {
+		if seg.expandedSize() <= p.segmentSize/minMerge {
+			small++
+		}
+	}
+	return small >= maxSmallSegments && p.chooseSmallSegments() != nil
 }
 
 // isWorthRewriting reports whether a segment has at least half the share of garbage that starts

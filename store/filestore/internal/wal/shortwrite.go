@@ -1,30 +1,31 @@
 package wal
 
 import (
+	"math/bits"
+	"slices"
+
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore/format"
 )
 
 // A log that finds keys on demand appends without decoding its indexes, as long as it changes
-// little. Each such program leaves a small segment. The one that finds enough of these merges them
-// in Close, and needs only their own indexes for that.
+// little. Each such program leaves a small segment. The one that finds enough of these at the end of
+// the log merges them in Close, and needs only their own indexes for that.
 //
-// But compaction sees garbage only in decoded indexes. So some of the merging programs decode them
-// all: about once for each half segment that is changed, and at least once in maxPeriod files. The
-// numbers of the files are the only counter that this needs. A program whose changes fill half a
-// segment after n repetitions decodes if it has to merge a file whose number is a multiple of n,
-// rounded up to a power of two. With segments of 32 MiB, one that changes 400 KiB has n = 41, and
-// decodes for the files 64, 128, 192 and so on.
+// But compaction sees garbage only in decoded indexes. So the numbers of the files are divided into
+// periods, and a program decodes all indexes if it has to merge a file of an earlier period. A period
+// has maxPeriod files, or fewer if so many programs like this one would change more than half a
+// segment. With segments of 32 MiB, one that changes 400 KiB has periods of 64 files.
 //
-// Compaction prefers garbage to merges, so that file remains, and the next programs decode too,
-// until the garbage is reclaimed.
+// Each file is in an earlier period sooner or later, so no sequence of programs escapes this rule.
+// Compaction prefers garbage to merges, so that file remains, and the next programs decode too, until
+// the garbage is reclaimed.
 
 const (
 	// earlyShare is the ratio of the size of a segment to the bytes that can be appended and trimmed
 	// before the indexes are decoded. The segments of such programs are small enough to be merged.
 	earlyShare = 2 * minMerge
 	// maxPeriod is the number of files after which even the smallest changes decode the indexes.
-	// It also bounds the small segments of programs that exit without Close.
 	maxPeriod = 128
 )
 
@@ -34,64 +35,95 @@ func (a *appender) prepareAppend(recs []store.Record, trim []uint64) error {
 	if found == nil || a.env.Reserve.IsDepleted() {
 		return a.set.loadIndexes()
 	}
+	if isFirst := a.earlyBytes == 0; isFirst {
+		a.planMerge()
+	}
 	a.earlyBytes += maxFrameSize(recs, trim)
 	for _, revision := range trim {
 		_, loc := found.lookUp(a.set.readers.current.Load(), revision)
 		a.earlyBytes += loc.bytes()
 		a.earlyTrimmed.Add(loc.bytes())
 	}
-	if a.earlyBytes > earlyLimit(a.set.rotateAt, a.set.toMerge) {
+	if a.earlyBytes > a.earlyLimit() {
 		return a.set.loadIndexes()
 	}
 	return nil
 }
 
-// earlyLimit returns how many bytes a program can append and trim before it decodes the indexes.
-func earlyLimit(segmentSize int64, toMerge []*segment) int64 {
-	period := longestPeriod(toMerge)
-	if period == maxPeriod {
+// earlyLimit returns how many bytes the program can append and trim before it decodes the indexes.
+func (a *appender) earlyLimit() int64 {
+	if a.endedPeriod >= maxPeriod {
 		return 0
 	}
-	return min(segmentSize/earlyShare, segmentSize/2/period)
+	return a.set.rotateAt / max(earlyShare, 2*a.endedPeriod)
 }
 
-// longestPeriod returns the greatest power of two up to maxPeriod that divides the number of one of
-// the segments. An odd number counts as its predecessor, which another kind of file may have taken.
-func longestPeriod(segments []*segment) int64 {
-	period := int64(1)
-	for _, seg := range segments {
-		even := seg.Number &^ 1
-		for period < maxPeriod && even%uint64(2*period) == 0 {
-			period *= 2
+// planMerge sets a.toMerge and a.endedPeriod. a.mu is held.
+func (a *appender) planMerge() {
+	a.dir.mu.Lock()
+	defer a.dir.mu.Unlock()
+	a.set.mu.Lock()
+	p := a.compaction.planner()
+	sources := sourcesOf(p.sealed)
+	a.set.mu.Unlock()
+
+	sizes := lastExpandedSizes(a.env, sources, p.segmentSize)
+	p.sealed = p.sealed[len(p.sealed)-len(sizes):]
+	a.toMerge = p.chooseMerge(func(i int) int64 { return sizes[i] })
+	next := a.dir.lastSegment + 1
+	for _, seg := range a.toMerge {
+		a.endedPeriod = max(a.endedPeriod, periodBetween(seg.Number, next))
+	}
+}
+
+// periodBetween returns the length of the longest period, a power of two up to maxPeriod, that ends
+// between two different file numbers.
+func periodBetween(older, newer uint64) int64 {
+	highestDifference := bits.Len64(older^newer) - 1
+	return int64(min(uint64(1)<<highestDifference, maxPeriod))
+}
+
+// lastExpandedSizes returns upper bounds for the expanded sizes of the last sources, as many as fit
+// into one segment.
+//
+// For compressed values only the index tells that size. Reading a large one can double the time of a
+// short run, so that is done only for small files, and only if the last program has left such a file.
+func lastExpandedSizes(env *Env, sources []source, segmentSize int64) (sizes []int64) {
+	isDear := func(s *source) bool { return s.seg.Compressed && env.wantsKeyTable(s.indexSize) }
+	room := segmentSize
+	for i := len(sources) - 1; i >= 0; i-- {
+		s := &sources[i]
+		if isDear(s) && (s.reader.Size > segmentSize/minMerge || !isDear(&sources[len(sources)-1])) {
+			break
 		}
+		size, err := s.expandedSize()
+		if err != nil || size > room { // a search or compaction reports the error
+			break
+		}
+		room -= size
+		sizes = append(sizes, size)
 	}
-	return period
+	slices.Reverse(sizes)
+	return sizes
 }
 
-// sizeInMerge returns an upper bound for the expanded size of a source. If its values are compressed,
-// only its index tells that, and a large one is not worth reading.
-func (s *source) sizeInMerge(env *Env) int64 {
+// expandedSize returns the size that the file of a source would have without compression.
+func (s *source) expandedSize() (int64, error) {
 	if !s.seg.Compressed {
-		return s.reader.Size
-	}
-	if env.wantsKeyTable(s.indexSize) {
-		return unmergeable
+		return s.reader.Size, nil
 	}
 	var saved savings
 	_, err := s.each(func(e *format.Entry) error {
 		saved.add(e)
 		return nil
 	})
-	if err != nil {
-		return unmergeable
-	}
-	return s.reader.Size + saved.total
+	return s.reader.Size + saved.total, err
 }
 
 // mergeAtClose merges the small segments if the log has appended, and compaction has done nothing.
 // After an error the next program retries. No append or compaction is running.
 func (l *Log) mergeAtClose() {
-	inputs := l.set.toMerge
+	inputs := l.appender.toMerge
 	hasAppended := l.set.active != nil
 	if inputs == nil || !hasAppended || l.compaction.hasWorked() || !l.canReplaceManifest() {
 		return
