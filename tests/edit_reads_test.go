@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"math/rand/v2"
 	"strconv"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -188,6 +190,107 @@ func TestEditsThatReadRarelyStall(t *testing.T) {
 		})
 		require.NoError(t, errors.Join(errs...))
 		require.Less(t, time.Since(began), n*slowFsync*11/10)
+	})
+}
+
+// putsBesideEdits returns how many Puts one goroutine makes during 200 fsyncs, while others edit keys.
+func putsBesideEdits(t *testing.T, editors, keys int, edit func(b *kv.Bucket, key string) error) (puts int) {
+	synctest.Test(t, func(t *testing.T) {
+		b, _ := slowDisk(t, kv.Config{})
+		end := time.Now().Add(200 * slowFsync)
+		var all sync.WaitGroup
+		for i := range editors {
+			all.Go(func() {
+				rng := rand.New(rand.NewPCG(uint64(i), 1))
+				for time.Now().Before(end) {
+					assert.NoError(t, edit(b, "account."+strconv.Itoa(rng.IntN(keys))))
+				}
+			})
+		}
+		for ; time.Now().Before(end); puts++ {
+			_, err := b.PutString(t.Context(), "log", "")
+			require.NoError(t, err)
+		}
+		all.Wait()
+	})
+	return puts
+}
+
+// Functions that read do not delay other writers, however many keys they are spread over.
+func TestEditsThatReadDelayNoPut(t *testing.T) {
+	ctx := context.Background()
+	reading := func(b *kv.Bucket, key string) func(kv.Entry) ([]byte, error) {
+		return func(old kv.Entry) ([]byte, error) {
+			_, _ = b.Get(ctx, key)
+			return increment(old)
+		}
+	}
+	edits := map[string]func(b *kv.Bucket, key string) error{
+		"Edit": func(b *kv.Bucket, key string) error {
+			_, err := b.Edit(ctx, key, reading(b, key))
+			return err
+		},
+		"Tx.Edit": func(b *kv.Bucket, key string) error {
+			_, err := b.Transact(ctx, func(tx *kv.Tx) error { return tx.Edit(key, reading(b, key)) })
+			return err
+		},
+	}
+	alone := putsBesideEdits(t, 8, 1000, func(b *kv.Bucket, key string) error {
+		_, err := b.PutString(ctx, key, "")
+		return err
+	})
+	for name, edit := range edits {
+		for _, keys := range []int{1, 10, 50} {
+			assert.Greater(t, putsBesideEdits(t, 32, keys, edit), alone*8/10, "%s of %d keys", name, keys)
+		}
+	}
+}
+
+// The Edits of one key keep sharing fsyncs while the functions of another key read.
+func TestEditsThatReadLeaveOtherKeysAlone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const editors, rounds = 32, 50
+		b, _ := slowDisk(t, kv.Config{})
+		ctx, stop := context.WithCancel(t.Context())
+		var readers, counters sync.WaitGroup
+		for range 4 {
+			readers.Go(func() {
+				for ctx.Err() == nil {
+					_, _ = b.Edit(ctx, "other", func(old kv.Entry) ([]byte, error) {
+						_, _ = b.Get(ctx, "other")
+						return increment(old)
+					})
+				}
+			})
+		}
+		began := time.Now()
+		for range editors {
+			counters.Go(func() {
+				for range rounds {
+					_, err := b.Edit(ctx, "n", increment)
+					assert.NoError(t, err)
+				}
+			})
+		}
+		counters.Wait()
+		assert.Less(t, time.Since(began), 4*rounds*slowFsync)
+		stop()
+		readers.Wait()
+	})
+}
+
+// In a full bucket too, a read of a key that the group leaves alone does not wait.
+func TestEditsThatEvictShareFsync(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const n = 100
+		b, syncs := slowDisk(t, kv.Config{History: kv.MaxHistory, MaxBytes: 100, Evict: true})
+		errs := editInLine(t, b, n, func(_ int, old kv.Entry) ([]byte, error) {
+			_, _ = b.Get(t.Context(), "config")
+			return increment(old)
+		})
+		require.NoError(t, errors.Join(errs...))
+		requireCount(t, b, n)
+		require.Less(t, syncs.Load(), int64(n/5))
 	})
 }
 

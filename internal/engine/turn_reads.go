@@ -2,26 +2,32 @@ package engine
 
 import (
 	"context"
+	"runtime"
 	"slices"
+	"strings"
 	"sync/atomic"
 
 	"github.com/revkv/kv/internal/index"
 )
 
 // In a turn, the function of an Edit can receive a write that is not published yet. If it then reads
-// the bucket, it must not find an older state, or it would compute its result from that. A read does
-// not know its goroutine, so every read waits while such a function runs:
+// the bucket, it must not find an older state, or it would compute its result from that. The function
+// can read through other goroutines, so every read waits while it runs:
 //
 //	a read by the function   until the leader has given up on the turn, and has committed the group
 //	any other read           until the function returns, or the group is committed
 //
-// A read of keys that the group does not write has the same result either way, and does not wait,
-// unless the group evicts.
+// If the read is on the goroutine of the function, the turn cannot end, so the leader gives up at
+// once. A read of keys that the group neither writes nor evicts has the same result either way, and
+// does not wait.
 
 // turnReads holds up the reads during the turns of one group.
 type turnReads struct {
 	received atomic.Uint64 // the revision of the state that a running function has received, or 0
-	released chan struct{} // nil unless a read waits; guarded by Engine.mu
+
+	// Engine.mu guards these.
+	released chan struct{}      // nil unless a read waits
+	giveUp   context.CancelFunc // ends the leader's wait for the current turns
 }
 
 // beginTurns is called before the turns of a group, and endTurns after its commit. Engine.mu is held.
@@ -33,6 +39,22 @@ func (r *turnReads) run(revision uint64, function func()) {
 	outer := r.received.Swap(revision) // a transaction can nest its edits
 	defer r.received.Store(outer)
 	function()
+}
+
+// isWithinRun reports whether its caller is part of a function that turnReads.run has called. It
+// takes about a microsecond, and only a read that is about to wait calls it.
+func isWithinRun() bool {
+	const maxDepth = 64 // a deeper read waits for the leader's timeout
+	var callers [maxDepth]uintptr
+	frames := runtime.CallersFrames(callers[:runtime.Callers(0, callers[:])])
+	for more := true; more; {
+		var frame runtime.Frame
+		frame, more = frames.Next()
+		if strings.HasSuffix(frame.Function, "engine.(*turnReads).run") {
+			return true
+		}
+	}
+	return false
 }
 
 // release lets the waiting reads continue, after a turn or the group. Engine.mu is held.
@@ -63,8 +85,11 @@ func (e *Engine) AwaitTurn(ctx context.Context, selects func(key string) bool) e
 	if r.released == nil {
 		r.released = make(chan struct{})
 	}
-	released := r.released
+	released, giveUp := r.released, r.giveUp
 	e.mu.Unlock()
+	if isWithinRun() {
+		giveUp()
+	}
 	select {
 	case <-released:
 		return nil
@@ -94,10 +119,18 @@ func (e *Engine) isTurnAheadIn(selects func(key string) bool) bool {
 	if !e.isTurnAhead() {
 		return false
 	}
-	if selects == nil || e.next.EvictedUpTo > 0 {
+	if selects == nil {
 		return true
 	}
-	return slices.ContainsFunc(e.next.Added, func(a index.Addition) bool { return selects(a.Key) })
+	isWritten := func(a index.Addition) bool { return selects(a.Key) }
+	if slices.ContainsFunc(e.next.Added, isWritten) {
+		return true
+	}
+	if e.next.EvictedUpTo == 0 {
+		return false
+	}
+	isEvicted := func(v *Version) bool { return selects(v.Key) }
+	return slices.ContainsFunc(e.next.Dropped, isEvicted) || slices.ContainsFunc(e.next.Lost, isEvicted)
 }
 
 // Run calls the function of the attempt.
