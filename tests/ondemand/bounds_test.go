@@ -71,9 +71,9 @@ func (j job) key(rng *rand.Rand, run, write int) string {
 	return onDemandKey(rng.IntN(toolKeys))
 }
 
-// runJob runs a job in a bubble, and records the sizes of the values. Each fsync takes a millisecond,
-// so no step in the background can end while a run that exits at once makes its last write.
-func (x *tool) runJob(t *testing.T, j job, keys []string, sizes map[string]int) {
+// runJob runs a job, in the bubble of the tool. Each fsync takes a millisecond, so a step in the
+// background does not end before a run that exits at once.
+func (x *tool) runJob(t *testing.T, j job, keys []string) {
 	x.disk.Before(func(call crashfs.Call) {
 		if call.Kind == crashfs.Sync || call.Kind == crashfs.SyncDir {
 			time.Sleep(time.Millisecond)
@@ -85,7 +85,6 @@ func (x *tool) runJob(t *testing.T, j job, keys []string, sizes map[string]int) 
 		revision, err := b.Put(context.Background(), key, make([]byte, j.ValueSize))
 		require.NoError(t, err)
 		x.kept[key] = revision
-		sizes[key] = j.ValueSize
 	}
 	if j.Ending == exitsLater {
 		time.Sleep(time.Second)
@@ -119,52 +118,59 @@ func (x *tool) requireBounds(t *testing.T, sizes map[string]int, excessSegments 
 	require.LessOrEqual(t, small, int64(maxSmallFiles), when)
 }
 
-// Whatever short runs write, and however they end, files and garbage stay bounded. A history repeats
-// one job, or a few in a fixed or a random order.
+// Whatever short runs write, and however they end, files and garbage stay bounded.
 func TestShortRunsStayBounded(t *testing.T) {
-	const runs = 260
-	for seed := range testsize.Pick[uint64](4, 100) {
-		rng := rand.New(rand.NewPCG(seed, 4))
-		jobs := make([]job, max(1, rng.IntN(4)))
-		for i := range jobs {
-			jobs[i] = randomJob(rng)
-		}
-		valueSize, inOrder := []int{10, 300, 3000}[rng.IntN(3)], rng.IntN(2) == 0
-		x := newTool(t, valueSize, kv.SyncNever())
-		x.compression = rng.IntN(2) == 0
-		excess := int64(excessOfMixedJobs)
-		if len(jobs) == 1 {
-			excess = excessOfOneJob
-		}
-		sizes := map[string]int{}
-		for key := range x.kept {
-			sizes[key] = valueSize
-		}
-		for run := range runs {
-			j := jobs[run%len(jobs)]
-			if !inOrder {
-				j = jobs[rng.IntN(len(jobs))]
-			}
-			keys := make([]string, j.Writes)
-			for i := range keys {
-				keys[i] = j.key(rng, run, i)
-			}
-			synctest.Test(t, func(t *testing.T) { x.runJob(t, j, keys, sizes) })
-			x.requireBounds(t, sizes, excess, fmt.Sprintf("seed %d, run %d of %+v, compression %t", seed, run, jobs, x.compression))
-		}
-		x.requireStored(t, "seed %d", seed)
+	for seed := range testsize.Pick[uint64](6, 100) {
+		synctest.Test(t, func(t *testing.T) { testHistoryOfRuns(t, seed) })
 	}
+}
+
+// testHistoryOfRuns repeats one job, or a few in a fixed or a random order.
+func testHistoryOfRuns(t *testing.T, seed uint64) {
+	const runs = 260
+	rng := rand.New(rand.NewPCG(seed, 4))
+	jobs := make([]job, max(1, rng.IntN(4)))
+	for i := range jobs {
+		jobs[i] = randomJob(rng)
+	}
+	excess := int64(excessOfMixedJobs)
+	if len(jobs) == 1 {
+		excess = excessOfOneJob
+	}
+	inOrder := rng.IntN(2) == 0
+	valueSize := []int{10, 300, 3000}[rng.IntN(3)]
+	x := newTool(t, valueSize, kv.SyncNever())
+	x.compression = rng.IntN(2) == 0
+	sizes := map[string]int{}
+	for key := range x.kept {
+		sizes[key] = valueSize
+	}
+	for run := range runs {
+		j := jobs[run%len(jobs)]
+		if !inOrder {
+			j = jobs[rng.IntN(len(jobs))]
+		}
+		keys := make([]string, j.Writes)
+		for i := range keys {
+			keys[i] = j.key(rng, run, i)
+			sizes[keys[i]] = j.ValueSize
+		}
+		x.runJob(t, j, keys)
+		x.requireBounds(t, sizes, excess, fmt.Sprintf("seed %d, run %d of %+v, compression %t", seed, run, jobs, x.compression))
+	}
+	x.requireStored(t, "seed %d", seed)
 }
 
 // The files of these runs are compressed, and their indexes are large enough for a key table.
 func TestCompressedRunsAreMerged(t *testing.T) {
-	j := job{Writes: 20, ValueSize: 64, Keys: "one per run", Ending: closes}
-	x := newTool(t, 10, kv.SyncNever())
-	x.compression = true
-	for run := range 60 {
-		keys := slices.Repeat([]string{fmt.Sprintf("jobs.%055d", run)}, j.Writes)
-		synctest.Test(t, func(t *testing.T) { x.runJob(t, j, keys, map[string]int{}) })
-		require.Less(t, len(x.segments()), 25, "run %d", run)
-	}
-	x.requireStored(t)
+	synctest.Test(t, func(t *testing.T) {
+		j := job{Writes: 20, ValueSize: 64, Ending: closes}
+		x := newTool(t, 10, kv.SyncNever())
+		x.compression = true
+		for run := range 100 {
+			x.runJob(t, j, slices.Repeat([]string{fmt.Sprintf("jobs.%055d", run)}, j.Writes))
+			require.Less(t, len(x.segments()), 25, "run %d", run)
+		}
+		x.requireStored(t)
+	})
 }

@@ -24,6 +24,14 @@ type planner struct {
 
 // chooseForGarbage returns the segments that background compaction rewrites next, or nil.
 func (p *planner) chooseForGarbage() []*segment {
+	if inputs := p.chooseToReclaim(); inputs != nil {
+		return inputs
+	}
+	return p.chooseSmallSegments()
+}
+
+// chooseToReclaim returns segments to rewrite for their dead records or tombstones, or nil.
+func (p *planner) chooseToReclaim() []*segment {
 	worst := p.worstSegment(0, p.isWorthRewriting)
 	if worst >= 0 && p.excessGarbage() > 0 {
 		return p.withNeighbors(worst)
@@ -31,7 +39,7 @@ func (p *planner) chooseForGarbage() []*segment {
 	if seg := p.chooseForTombstones(); seg != nil {
 		return []*segment{seg}
 	}
-	return p.chooseSmallSegments()
+	return nil
 }
 
 // worstSegment returns the index of the eligible segment with the largest share of garbage, or -1

@@ -120,15 +120,18 @@ func (s *source) expandedSize() (int64, error) {
 	return s.reader.Size + saved.total, err
 }
 
-// mergeAtClose merges the small segments if the log has appended, and compaction has done nothing.
-// After an error the next program retries. No append or compaction is running.
+// mergeAtClose merges small segments if the first append has found that due. After an error the next
+// program retries. No append or compaction is running.
 func (l *Log) mergeAtClose() {
-	inputs := l.appender.toMerge
 	hasAppended := l.set.active != nil
-	if inputs == nil || !hasAppended || l.compaction.hasWorked() || !l.canReplaceManifest() {
+	if l.appender.toMerge == nil || !hasAppended || !l.canReplaceManifest() {
 		return
 	}
 	if l.env.Reserve.IsDepleted() { // a merge frees little, and the seals of all logs need the space
+		return
+	}
+	inputs := l.compaction.remainingMerge(l.appender.toMerge)
+	if inputs == nil {
 		return
 	}
 	err := l.set.decodeOnly(inputs)
@@ -141,11 +144,19 @@ func (l *Log) mergeAtClose() {
 	}
 }
 
-// hasWorked reports whether a step has ended since the opening.
-func (c *compaction) hasWorked() bool {
+// remainingMerge returns the planned merge, unless compaction has run since. Then it chooses anew,
+// because a short program has time for one step only, and each can leave garbage for the next.
+func (c *compaction) remainingMerge(planned []*segment) []*segment {
 	c.set.mu.Lock()
 	defer c.set.mu.Unlock()
-	return c.steps > 0 || c.err != nil
+	if c.steps == 0 && c.err == nil {
+		return planned
+	}
+	p := c.planner()
+	if c.err != nil || p.chooseToReclaim() != nil { // the next program must decode too
+		return nil
+	}
+	return p.chooseSmallSegments()
 }
 
 func (d *directory) canReplaceManifest() bool {
