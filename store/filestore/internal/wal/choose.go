@@ -24,6 +24,9 @@ type planner struct {
 
 // chooseForGarbage returns the segments that background compaction rewrites next, or nil.
 func (p *planner) chooseForGarbage() []*segment {
+	if inputs := p.chooseOverdueMerge(); inputs != nil {
+		return inputs
+	}
 	if inputs := p.chooseToReclaim(); inputs != nil {
 		return inputs
 	}
@@ -154,15 +157,22 @@ func (p *planner) chooseMerge(sizeOf func(i int) int64) []*segment {
 	return nil
 }
 
-// mergeIsOverdue reports whether the log has too many small segments, and some can be merged.
-func (p *planner) mergeIsOverdue() bool {
+// chooseOverdueMerge is chooseSmallSegments before the first append of a program, if earlier ones
+// have left too many small segments.
+func (p *planner) chooseOverdueMerge() []*segment {
+	if p.active != nil {
+		return nil
+	}
 	small := 0
 	for _, seg := range p.sealed {
 		if seg.expandedSize() <= p.segmentSize/minMerge {
 			small++
 		}
 	}
-	return small >= maxSmallSegments && p.chooseSmallSegments() != nil
+	if small < maxSmallSegments {
+		return nil
+	}
+	return p.chooseSmallSegments()
 }
 
 // isWorthRewriting reports whether a segment has at least half the share of garbage that starts
