@@ -116,7 +116,7 @@ func (e *Engine) loadEnds(g *gap.Gaps) {
 	if e.IsPartial() { // it has no view of the past, and cannot prune
 		e.ends.markers.Clear()
 	}
-	for value, marker := range g.Losses.Ends.All() {
-		e.ends.markers.Lower(value, marker)
+	if saved := g.Losses.Ends; len(saved) > 0 {
+		e.ends.markers.LowerAll(saved.All())
 	}
 }

@@ -1,6 +1,7 @@
 package index
 
 import (
+	"iter"
 	"maps"
 	"sync"
 	"sync/atomic"
@@ -14,18 +15,31 @@ type Notes struct {
 
 	mu      sync.Mutex
 	numbers map[uint64]uint64
+	unread  iter.Seq2[uint64, uint64] // the notes of LowerAll that are not in numbers yet, or nil
 	changes int // notes and removed versions since the last Prune
 }
 
 // IsEmpty reports whether there is no note.
 func (n *Notes) IsEmpty() bool { return !n.used.Load() }
 
+// lock locks n.mu, and reads the unread notes.
+func (n *Notes) lock() {
+	n.mu.Lock()
+	if n.unread == nil {
+		return
+	}
+	for revision, number := range n.unread {
+		n.lower(revision, number)
+	}
+	n.unread = nil
+}
+
 // Get returns the number of a revision, and whether it has one.
 func (n *Notes) Get(revision uint64) (number uint64, ok bool) {
 	if !n.used.Load() {
 		return 0, false
 	}
-	n.mu.Lock()
+	n.lock()
 	defer n.mu.Unlock()
 	number, ok = n.numbers[revision]
 	return number, ok
@@ -33,8 +47,21 @@ func (n *Notes) Get(revision uint64) (number uint64, ok bool) {
 
 // Lower gives a revision a number, unless it has that or a smaller one. It reports whether it has.
 func (n *Notes) Lower(revision, number uint64) bool {
-	n.mu.Lock()
+	n.lock()
 	defer n.mu.Unlock()
+	return n.lower(revision, number)
+}
+
+// LowerAll is Lower for a sequence that is not empty and never changes. It reads that only when a
+// note is needed, which most short runs never do.
+func (n *Notes) LowerAll(notes iter.Seq2[uint64, uint64]) {
+	n.lock()
+	defer n.mu.Unlock()
+	n.unread = notes
+	n.used.Store(true)
+}
+
+func (n *Notes) lower(revision, number uint64) bool {
 	if old, ok := n.numbers[revision]; ok && old <= number {
 		return false
 	}
@@ -49,7 +76,7 @@ func (n *Notes) Lower(revision, number uint64) bool {
 
 // All returns a copy of the notes.
 func (n *Notes) All() map[uint64]uint64 {
-	n.mu.Lock()
+	n.lock()
 	defer n.mu.Unlock()
 	return maps.Clone(n.numbers)
 }
@@ -59,13 +86,14 @@ func (n *Notes) Clear() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.numbers = nil
+	n.unread = nil
 	n.used.Store(false)
 }
 
 // Prune removes the notes of published revisions that an index has unlinked. The index has all keys
 // of its log, and no change is applied concurrently.
 func (n *Notes) Prune(x *Index) {
-	n.mu.Lock()
+	n.lock()
 	defer n.mu.Unlock()
 	n.prune(x)
 }
@@ -76,7 +104,7 @@ func (n *Notes) PruneIfDue(x *Index, dropped int) {
 	if !n.used.Load() {
 		return
 	}
-	n.mu.Lock()
+	n.lock()
 	defer n.mu.Unlock()
 	n.changes += dropped
 	if 2*n.changes > len(n.numbers) {

@@ -12,4 +12,10 @@ func init() {
 		}
 		return ""
 	}
+	diskcheck.Buckets = func(backend store.Backend) ([]store.Bucket, error) {
+		if b, ok := backend.(*Backend); ok {
+			return b.sharedBuckets()
+		}
+		return backend.Buckets()
+	}
 }

@@ -2,10 +2,12 @@ package format
 
 import (
 	"bytes"
+	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"hash/crc32"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -43,7 +45,8 @@ func (m *Manifest) Encode() ([]byte, error) {
 	}
 	body = append(body, '\n')
 	checksum := crc32.Checksum(body, castagnoli)
-	text := fmt.Appendf(nil, "%s%d %08x\n%s", firstLine, m.version(), checksum, body)
+	text := fmt.Appendf(nil, "%s%d %08x\n", firstLine, m.version(), checksum)
+	text = append(text, body...)
 	if len(text) > MaxManifest {
 		return nil, fmt.Errorf("the manifest of bucket %q has %d bytes, the limit is %d", m.Bucket, len(text), MaxManifest)
 	}
@@ -71,11 +74,15 @@ func ParseManifest(name string, text []byte) (*Manifest, error) {
 	if got := fmt.Sprintf("%08x", crc32.Checksum(body, castagnoli)); got != sum {
 		return nil, corrupt("expected a manifest with checksum %.8q, found %s", sum, got)
 	}
+	body, config := cutConfig(body)
 	m := new(Manifest)
 	d := json.NewDecoder(bytes.NewReader(body))
 	d.DisallowUnknownFields()
 	if err := d.Decode(m); err != nil {
 		return nil, corrupt("expected a manifest in JSON: %v", err)
+	}
+	if config != nil {
+		m.Config = config
 	}
 	if reason := m.defect(); reason != "" {
 		return nil, corrupt("%s", reason)
@@ -84,6 +91,23 @@ func ParseManifest(name string, text []byte) (*Manifest, error) {
 		return nil, corrupt("expected version %d, found %d", want, version)
 	}
 	return m, nil
+}
+
+// cutConfig decodes the configuration in the JSON of a manifest, and returns the JSON with an empty
+// one. It can have a megabyte, which a json.Decoder would scan twice and copy three times
+// (BenchmarkParseManifest). If the field is not spelled as Encode does, config is nil.
+func cutConfig(body []byte) (rest, config []byte) {
+	const field, quote = `,"config":"`, `"`
+	before, after, _ := bytes.Cut(body, []byte(field))
+	encoded, after, found := bytes.Cut(after, []byte(quote))
+	if !found {
+		return body, nil
+	}
+	config, err := base64.StdEncoding.AppendDecode(nil, encoded)
+	if err != nil {
+		return body, nil
+	}
+	return slices.Concat(before, []byte(field+quote), after), config
 }
 
 // firstLine is the beginning of manifests and lock files. The version follows.

@@ -159,3 +159,40 @@ func FuzzManifest(f *testing.F) {
 		require.Equal(t, m, again)
 	})
 }
+
+// The configuration is found however the JSON spells it, and hides no error in the rest.
+func TestManifestSpellings(t *testing.T) {
+	parse := func(body string) (*Manifest, error) {
+		text := fmt.Appendf(nil, "%s%d %08x\n%s", firstLine, Version, crc32.Checksum([]byte(body), castagnoli), body)
+		return ParseManifest("m", text)
+	}
+	for _, body := range []string{
+		`{"bucket":"b","config":"/w==","newest":1}`,
+		`{"config":"/w==","bucket":"b","newest":1}`,
+		`{"bucket":"b", "config": "/w==", "newest":1}`,
+		`{"bucket":"b","config":"\/w==","newest":1}`,
+	} {
+		m, err := parse(body)
+		require.NoError(t, err, body)
+		require.Equal(t, &Manifest{Bucket: "b", Config: []byte{0xff}, Newest: 1}, m, body)
+	}
+	for _, body := range []string{
+		`{"bucket":"b","config":"/w=","newest":1}`,
+		`{"bucket":"b","config":"/w==`,
+		`{"bucket":"b","config":"/w==","later":1}`,
+		`{"bucket":"b","segments":[{"number":1,"config":"/w=="}]}`,
+	} {
+		_, err := parse(body)
+		require.ErrorIs(t, err, store.ErrCorrupt, body)
+	}
+}
+
+func BenchmarkParseManifest(b *testing.B) {
+	text, err := (&Manifest{Bucket: "b", Config: make([]byte, 1<<20)}).Encode()
+	require.NoError(b, err)
+	b.ReportAllocs()
+	for b.Loop() {
+		_, err = ParseManifest("m", text)
+	}
+	require.NoError(b, err)
+}
