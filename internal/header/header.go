@@ -56,6 +56,9 @@ func Clone(headers map[string][]string) (own map[string][]string) {
 
 // Encode returns valid headers as text, or "" if there are none. Names without values are left out.
 func Encode(headers map[string][]string) string {
+	if len(headers) == 0 { // sorting would allocate (BenchmarkClusterOpen)
+		return ""
+	}
 	var text strings.Builder
 	for _, name := range slices.Sorted(maps.Keys(headers)) {
 		for _, value := range headers[name] {
