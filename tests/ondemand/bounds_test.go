@@ -21,7 +21,7 @@ import (
 const (
 	maxSmallFiles = 70
 	// Garbage exceeds its share by so many segments, if the runs are alike and if they differ.
-	excessOfOneJob, excessOfMixedJobs = 2, 8
+	excessOfOneJob, excessOfMixedJobs = 4, 8
 )
 
 // smallLogSegment is the size at which a tool with less than 2 MiB of data seals a segment.

@@ -160,19 +160,20 @@ func (p *planner) chooseMerge(sizeOf func(i int) int64) []*segment {
 // chooseOverdueMerge is chooseSmallSegments before the first append of a program, if earlier ones
 // have left too many small segments.
 func (p *planner) chooseOverdueMerge() []*segment {
-	if p.active != nil {
+	if p.active != nil || !p.hasTooManySmallSegments() {
 		return nil
 	}
+	return p.chooseSmallSegments()
+}
+
+func (p *planner) hasTooManySmallSegments() bool {
 	small := 0
 	for _, seg := range p.sealed {
 		if seg.expandedSize() <= p.segmentSize/minMerge {
 			small++
 		}
 	}
-	if small < maxSmallSegments {
-		return nil
-	}
-	return p.chooseSmallSegments()
+	return small >= maxSmallSegments
 }
 
 // isWorthRewriting reports whether a segment has at least half the share of garbage that starts

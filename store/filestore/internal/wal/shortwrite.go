@@ -19,7 +19,7 @@ import (
 //
 // Each file is in an earlier period sooner or later, so no sequence of programs escapes this rule.
 // Compaction prefers garbage to merges, so that file remains, and the next programs decode too, until
-// the garbage is reclaimed.
+// the garbage is reclaimed. Programs that exit before any step has ended reach maxSmallSegments.
 
 const (
 	// earlyShare is the ratio of the size of a segment to the bytes that can be appended and trimmed
@@ -65,11 +65,16 @@ func (a *appender) planMerge() {
 	a.set.mu.Lock()
 	p := a.compaction.planner()
 	sources := sourcesOf(p.sealed)
+	overdue := p.hasTooManySmallSegments()
 	a.set.mu.Unlock()
 
 	sizes := lastExpandedSizes(a.env, sources, p.segmentSize)
 	p.sealed = p.sealed[len(p.sealed)-len(sizes):]
 	a.toMerge = p.chooseMerge(func(i int) int64 { return sizes[i] })
+	if overdue && a.toMerge != nil { // only with decoded indexes can the append wait for the merge
+		a.endedPeriod = maxPeriod
+		return
+	}
 	next := a.dir.lastSegment + 1
 	for _, seg := range a.toMerge {
 		a.endedPeriod = max(a.endedPeriod, periodBetween(seg.Number, next))
