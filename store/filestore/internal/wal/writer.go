@@ -5,6 +5,7 @@ import (
 
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore/format"
+	"github.com/revkv/kv/store/filestore/internal/hook"
 )
 
 // A segmentWriter writes appends to the active segment, and builds its index.
@@ -98,6 +99,9 @@ func (w *segmentWriter) write(env *Env, seg *segment, recs []store.Record, block
 func (w *segmentWriter) encode(seg *segment, recs []store.Record, blocks [][]byte) []byte {
 	w.frame.Reset()
 	w.pending.locations = w.pending.locations[:0]
+	if len(recs) > 1 {
+		w.reserve(recs, blocks)
+	}
 	for i := range recs {
 		start := w.frame.Len()
 		if blocks != nil && blocks[i] != nil {
@@ -113,6 +117,19 @@ func (w *segmentWriter) encode(seg *segment, recs []store.Record, blocks [][]byt
 	}
 	w.frame.Trim(w.pending.trimmed)
 	return w.frame.Finish(seg.Salt, seg.end, seg.unsynced())
+}
+
+// reserve allocates the buffers of an append at once. Growing them record by record would allocate
+// five times the frame (BenchmarkLargeBatch).
+func (w *segmentWriter) reserve(recs []store.Record, blocks [][]byte) {
+	size := maxFrameSize(recs, w.pending.trimmed)
+	for i, block := range blocks {
+		if block != nil {
+			size -= int64(len(recs[i].Value) - len(block))
+		}
+	}
+	hook.GrowFrame(&w.frame, int(size)) // at most format.MaxFrame
+	w.pending.locations = slices.Grow(w.pending.locations, len(recs))
 }
 
 // releaseLargeAppend releases the buffers of the last append if it was very large.
