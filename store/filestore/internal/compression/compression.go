@@ -3,8 +3,11 @@
 package compression
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
+	"slices"
+	"sync"
 
 	"github.com/klauspost/compress/s2"
 )
@@ -17,16 +20,34 @@ const (
 	MinValue = 32
 	// maxUnchecked is the greatest length that Decode allocates before it has checked the block.
 	maxUnchecked = 64 << 10
+
+	// maxPooled is the length of the longest value that Encode compresses in a reused buffer.
+	maxPooled = 64 << 10
 )
 
 var errBlock = errors.New("expected a compressed value, found other bytes")
+
+// buffers has the memory in which Encode compresses. Package s2 needs more than the length of the
+// value, which a batch would otherwise hold for each of its blocks (BenchmarkLargeBatch).
+var buffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // Encode returns the block of a value, or nil if the value takes less space without compression.
 func Encode(value []byte) []byte {
 	if len(value) < MinValue {
 		return nil
 	}
-	block := s2.Encode(nil, value)
+	if len(value) > maxPooled {
+		return encodeIn(nil, value)
+	}
+	buf := buffers.Get().(*[]byte)
+	defer buffers.Put(buf)
+	*buf = slices.Grow(*buf, s2.MaxEncodedLen(len(value)))
+	return bytes.Clone(encodeIn(*buf, value))
+}
+
+// encodeIn is Encode with a result in the capacity of buf, if that is enough.
+func encodeIn(buf, value []byte) []byte {
+	block := s2.Encode(buf[:cap(buf)], value)
 	if len(value)-len(block) < minSaving {
 		return nil
 	}
