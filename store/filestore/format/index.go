@@ -182,13 +182,12 @@ func newIndex(name string, body []byte, at int64) *Index {
 // it can be called again.
 func (x Index) Each(found func(e *Entry) error) (trimmed []uint64, err error) {
 	var e Entry // declared once, because it escapes
-	var ok bool
-	for e, ok = x.Next(); ok; e, ok = x.Next() {
+	for x.next(&e) {
 		if err := found(&e); err != nil {
 			return nil, err
 		}
 	}
-	trimmed, ok = x.Trimmed()
+	trimmed, ok := x.Trimmed()
 	if !ok {
 		return nil, &store.CorruptError{File: x.name, Offset: x.limit, Reason: "expected an index, found other bytes"}
 	}
@@ -198,38 +197,72 @@ func (x Index) Each(found func(e *Entry) error) (trimmed []uint64, err error) {
 // Next returns the next entry. ok is false after the last one, and if the index is invalid. Trimmed
 // tells the two apart.
 func (x *Index) Next() (e Entry, ok bool) {
+	ok = x.next(&e)
+	return e, ok
+}
+
+// next is Next without a copy of the entry (BenchmarkOpen).
+func (x *Index) next(e *Entry) bool {
 	if x.Len == 0 || x.invalid {
-		return e, false
+		return false
 	}
 	x.Len--
-	op := x.byte()
+	*e = Entry{}
+	if !x.parse(e) {
+		x.fail()
+	}
+	return !x.invalid
+}
+
+// parse consumes an entry, and reports whether it is valid. e must be empty.
+func (x *Index) parse(e *Entry) bool {
+	buf := x.buf
+	if len(buf) == 0 {
+		return false
+	}
+	op := buf[0]
+	step, at := uvarintAt(buf, 1)
+	elapsed, at := uvarintAt(buf, at)
 	e.Operation = store.Operation(op &^ formatFlags)
-	e.Revision = x.last.revision + x.uvarint()
-	e.Created = x.last.created + x.varint()
+	e.Revision = x.last.revision + step
+	e.Created = x.last.created + signed(elapsed)
+	if !e.valid() || e.Revision <= x.last.revision {
+		return false
+	}
 	if op&flagDeadline != 0 {
-		e.Deadline = e.Created + x.varint()
+		var ttl uint64
+		ttl, at = uvarintAt(buf, at)
+		e.Deadline = e.Created + signed(ttl)
 		if e.Deadline == 0 {
-			x.fail()
+			return false
 		}
 	}
-	gap := x.uvarint() // between the previous record and this one
-	keyLen := x.uvarint()
-	valueLen := x.uvarint()
-	e.ValueSize = int(valueLen)
-	if op&flagCompressed != 0 && !e.markCompressed(x.uvarint()) {
-		x.fail()
-	}
-	e.Key = aliasString(x.bytes(keyLen))
-	if x.invalid || !e.valid() || e.Revision <= x.last.revision || gap > uint64(x.limit) || valueLen > MaxFrame {
-		x.fail()
-		return e, false
+	gap, at := uvarintAt(buf, at) // between the previous record and this one
+	keyLen, at := uvarintAt(buf, at)
+	valueLen, at := uvarintAt(buf, at)
+	if gap > uint64(x.limit) || valueLen > MaxFrame {
+		return false
 	}
 	e.Offset = x.last.end + int64(gap)
-	x.last.set(&e)
-	if x.last.end > x.limit {
-		x.fail()
+	e.ValueSize = int(valueLen)
+	if op&flagCompressed != 0 {
+		var size uint64
+		size, at = uvarintAt(buf, at)
+		if !e.markCompressed(size) {
+			return false
+		}
 	}
-	return e, !x.invalid
+	if at == badOffset {
+		return false
+	}
+	rest := buf[at:]
+	if keyLen > uint64(len(rest)) {
+		return false
+	}
+	e.Key = aliasString(rest[:keyLen])
+	x.buf = rest[keyLen:]
+	x.last.set(e)
+	return x.last.end <= x.limit
 }
 
 // Trimmed returns the tombstones in the order of their appends. ok is false if the index is

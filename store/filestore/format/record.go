@@ -65,51 +65,67 @@ func (e *Entry) markCompressed(size uint64) bool {
 	return true
 }
 
-func uvarintLen(x uint64) int { return (bits.Len64(x|1) + 6) / 7 }
+// uvarintLen returns the length of the varint of x. Most have one byte (BenchmarkOpen).
+func uvarintLen(x uint64) int {
+	if x < 0x80 {
+		return 1
+	}
+	return int(uint8(bits.Len64(x)+6) / 7)
+}
 
 // errRecord is the error for bytes that are not a record.
 var errRecord = errors.New("expected a record, found other bytes")
 
-// parseRecord decodes the record at the beginning of buf, except for its offset. It returns the
-// value as it is stored, and does not look into it: see decodeValue. Key and value share the memory
-// of buf.
-func parseRecord(buf []byte) (e Entry, stored []byte, err error) {
+// parse decodes the record at the beginning of buf, except for its offset. It returns the length of
+// the record, and the value as it is stored, which it does not look into: see decodeValue. Key and
+// value share the memory of buf.
+//
+// e must be empty. Filling it in place saves copies (BenchmarkFileGet).
+func (e *Entry) parse(buf []byte) (stored []byte, length int, err error) {
 	if len(buf) < minRecord {
-		return e, nil, errRecord
+		return nil, 0, errRecord
 	}
-	d := decoder{buf: buf[checksumLen:]}
-	op := d.byte()
+	op := buf[checksumLen]
 	e.Operation = store.Operation(op &^ formatFlags)
-	e.Created = int64(d.uint64())
+	e.Created = int64(binary.LittleEndian.Uint64(buf[checksumLen+1:]))
+	at := recordPrefixLen
 	if op&flagDeadline != 0 {
-		e.Deadline = int64(d.uint64())
-		if e.Deadline == 0 {
-			return e, nil, errRecord
+		if len(buf) < minRecord+timeLen {
+			return nil, 0, errRecord
 		}
+		e.Deadline = int64(binary.LittleEndian.Uint64(buf[at:]))
+		if e.Deadline == 0 {
+			return nil, 0, errRecord
+		}
+		at += timeLen
 	}
-	e.Revision = d.uvarint()
-	keyLen := d.uvarint()
-	valueLen := d.uvarint()
-	key := d.bytes(keyLen)
-	stored = d.bytes(valueLen)
-	if d.invalid || !e.valid() {
-		return e, nil, errRecord
+	e.Revision, at = uvarintAt(buf, at)
+	keyLen, at := uvarintAt(buf, at)
+	valueLen, at := uvarintAt(buf, at)
+	if at == badOffset || !e.valid() {
+		return nil, 0, errRecord
 	}
-	length := len(buf) - len(d.buf)
+	left := uint64(len(buf) - at)
+	if keyLen > left || valueLen > left-keyLen {
+		return nil, 0, errRecord
+	}
+	valueAt := at + int(keyLen)
+	length = valueAt + int(valueLen)
 	want := binary.LittleEndian.Uint32(buf)
 	if got := crc32.Checksum(buf[checksumLen:length], castagnoli); got != want {
-		return e, nil, fmt.Errorf("expected a record with checksum %08x, found %08x", want, got)
+		return nil, 0, fmt.Errorf("expected a record with checksum %08x, found %08x", want, got)
 	}
-	e.Key = aliasString(key)
+	stored = buf[valueAt:length:length]
+	e.Key = aliasString(buf[at:valueAt])
 	e.ValueSize = len(stored)
 	if op&flagCompressed == 0 {
-		return e, stored, nil
+		return stored, length, nil
 	}
 	size, err := compression.Len(stored)
 	if err != nil || !e.markCompressed(uint64(size)) {
-		return e, nil, errRecord
+		return nil, 0, errRecord
 	}
-	return e, stored, nil
+	return stored, length, nil
 }
 
 // decodeValue returns the value of a record, given the bytes that are stored for it.
@@ -154,15 +170,15 @@ func (e *Entry) valid() bool {
 // ParseRecord decodes a record that fills buf and has the given revision. Key and value share the
 // memory of buf, except that a compressed value is decompressed into new memory.
 func ParseRecord(buf []byte, revision uint64) (rec store.Record, err error) {
-	e, value, err := parseRecord(buf)
+	var e Entry
+	value, length, err := e.parse(buf)
 	if err == nil && !e.isPlain() {
 		value, err = e.decodeValue(value)
 	}
-	if err == nil && (e.Revision != revision || e.Size() != int64(len(buf))) {
+	if err == nil && (e.Revision != revision || length != len(buf)) {
 		err = fmt.Errorf("expected revision %d in %d bytes, found revision %d in %d",
-			revision, len(buf), e.Revision, e.Size())
+			revision, len(buf), e.Revision, length)
 	}
-	rec = e.Record
-	rec.Value = value
-	return rec, err
+	e.Value = value
+	return e.Record, err
 }
