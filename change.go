@@ -116,8 +116,8 @@ func (c *Change) Revert(opts ...PutOption) Op {
 // reached the revision, the error matches [ErrFutureRevision].
 func (b *Bucket) ChangesSince(ctx context.Context, pattern string, revision uint64, opts ...ListOption) ([]Change, error) {
 	const op = "list changes"
-	l, err := b.list(ctx, op, pattern, opts, revision)
-	if err != nil {
+	l := &listing{b: b, changes: true}
+	if err := l.begin(ctx, op, pattern, opts, revision); err != nil {
 		return nil, err
 	}
 	defer l.view.Close()
