@@ -38,6 +38,10 @@ suspended. If it cannot be renewed, the command is terminated before the key
 expires. If kv is killed, so is the command. ` + envFencingToken + ` gives the command
 a number that is greater than those of all earlier holders.
 
+Keep locks in a bucket of their own. In a directory, a key with a TTL, such as a
+lock or the marker that it leaves, makes later writes to that bucket load all
+its keys.
+
 Signals are forwarded to the command. After SIGINT, SIGTERM, SIGHUP or SIGQUIT,
 processes that outlast --grace are killed. The exit status is the command's.
 "kv help locking" has the details.`
