@@ -4,9 +4,9 @@ package group
 // numbers, with the p99.9 of workloads A, D and F.
 
 const (
-	// aloneSpins takes about 0.1 ms, which outlasts an interrupt or a page fault of the commit in
-	// progress. Only a caller that finds the queue empty spins that long.
-	aloneSpins = 50_000
+	// aloneSpins takes under 10 µs, and outlasts a few commits. With half as many, p99.9 is several
+	// times as long. More would raise p99.99, and the CPU time of each write while a commit blocks.
+	aloneSpins = 4000
 	// maxSpinners is how many callers do so at a time. More of them are better served by a group.
 	maxSpinners = 2
 	// leaderSpins outlasts an ordinary commit.
