@@ -1,4 +1,4 @@
-// The race detector changes what slices.Grow and sync.Pool allocate.
+// The race detector changes what slices.Grow allocates.
 
 //go:build !race
 
@@ -78,9 +78,10 @@ func sharedApplyAllocation(t testing.TB) float64 {
 	return float64(after.TotalAlloc-before.TotalAlloc) / (keys * size)
 }
 
-// Package gob allocates each value twice, and Apply once more. The rest is the cost of the keys.
+// The server allocates each value once, package gob twice, and Apply once more. The rest is the cost
+// of the keys.
 func TestSharedApplyAllocatesLittle(t *testing.T) {
-	require.Less(t, sharedApplyAllocation(t), 4.8)
+	require.Less(t, sharedApplyAllocation(t), 6.0)
 }
 
 // BenchmarkSharedApply reports the allocated bytes per byte of values.

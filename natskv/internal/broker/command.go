@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 )
 
 // Limits of what a client may send.
@@ -60,7 +59,6 @@ func (c *Conn) executeAll(r io.Reader) error {
 	in := bufio.NewReaderSize(r, maxLine)
 	for {
 		if cap(c.payload) > maxIdleBuffer && in.Buffered() == 0 {
-			largePayloads.Put(new(c.payload))
 			c.payload = nil
 		}
 		if err := c.execute(in); err != nil {
@@ -174,19 +172,10 @@ func (c *Conn) publish(in io.Reader, args []string, hasHeader bool) error {
 	return nil
 }
 
-// largePayloads has the buffers that idle clients have given up. A client that streams large
-// messages looks idle after each one (BenchmarkSharedApply).
-var largePayloads sync.Pool // of *[]byte
-
 // readPayload reads size bytes and the line ending after them. The result is valid until the next
 // call.
 func (c *Conn) readPayload(in io.Reader, size int) ([]byte, error) {
 	total := size + len(crlf)
-	if total > max(cap(c.payload), maxIdleBuffer) {
-		if reused, ok := largePayloads.Get().(*[]byte); ok {
-			c.payload = *reused
-		}
-	}
 	c.payload = slices.Grow(c.payload[:0], total)[:total]
 	if _, err := io.ReadFull(in, c.payload); err != nil {
 		return nil, err
