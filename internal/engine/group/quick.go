@@ -22,6 +22,9 @@ func (q *Queue[T]) lockAlone() bool {
 	if q.tryLock() {
 		return true
 	}
+	if !q.spins {
+		return false
+	}
 	spinners := q.spinners.Add(1)
 	defer q.spinners.Add(-1)
 	if spinners > maxSpinners {
