@@ -16,7 +16,7 @@ type Notes struct {
 	mu      sync.Mutex
 	numbers map[uint64]uint64
 	unread  iter.Seq2[uint64, uint64] // the notes of LowerAll that are not in numbers yet, or nil
-	changes int // notes and removed versions since the last Prune
+	changes int                       // notes and removed versions since the last Prune
 }
 
 // IsEmpty reports whether there is no note.

@@ -187,12 +187,13 @@ func TestManifestSpellings(t *testing.T) {
 	}
 }
 
-func BenchmarkParseManifest(b *testing.B) {
-	text, err := (&Manifest{Bucket: "b", Config: make([]byte, 1<<20)}).Encode()
-	require.NoError(b, err)
+func BenchmarkManifest(b *testing.B) {
+	m := &Manifest{Bucket: "b", Config: make([]byte, 1<<20)}
 	b.ReportAllocs()
 	for b.Loop() {
+		text, err := m.Encode()
+		require.NoError(b, err)
 		_, err = ParseManifest("m", text)
+		require.NoError(b, err)
 	}
-	require.NoError(b, err)
 }

@@ -3,13 +3,15 @@ package wal
 import (
 	"encoding/binary"
 	"math"
+	"slices"
 )
 
 const (
 	// minMerge is the minimum number of small segments that are worth merging.
 	minMerge = 8
-	// maxSmallSegments is the number of small segments at which a new program waits for a merge.
-	maxSmallSegments = 64
+	// maxUnmerged is the number of segments that await a merge at which that is overdue. It then goes
+	// before garbage, and an append waits for it: see compaction.throttle.
+	maxUnmerged = 64
 )
 
 // A planner chooses the segments that compaction rewrites. It changes nothing.
@@ -24,8 +26,8 @@ type planner struct {
 
 // chooseForGarbage returns the segments that background compaction rewrites next, or nil.
 func (p *planner) chooseForGarbage() []*segment {
-	if inputs := p.chooseOverdueMerge(); inputs != nil {
-		return inputs
+	if p.mergeIsOverdue() {
+		return p.chooseSmallSegments()
 	}
 	if inputs := p.chooseToReclaim(); inputs != nil {
 		return inputs
@@ -157,23 +159,19 @@ func (p *planner) chooseMerge(sizeOf func(i int) int64) []*segment {
 	return nil
 }
 
-// chooseOverdueMerge is chooseSmallSegments before the first append of a program, if earlier ones
-// have left too many small segments.
-func (p *planner) chooseOverdueMerge() []*segment {
-	if p.active != nil || !p.hasTooManySmallSegments() {
-		return nil
-	}
-	return p.chooseSmallSegments()
-}
-
-func (p *planner) hasTooManySmallSegments() bool {
-	small := 0
-	for _, seg := range p.sealed {
-		if seg.expandedSize() <= p.segmentSize/minMerge {
-			small++
+// mergeIsOverdue reports whether maxUnmerged segments await a merge.
+func (p *planner) mergeIsOverdue() bool {
+	rest, unmerged := *p, 0
+	for unmerged+len(rest.sealed) >= maxUnmerged {
+		inputs := rest.chooseSmallSegments()
+		if inputs == nil {
+			break
 		}
+		unmerged += len(inputs)
+		end := slices.Index(rest.sealed, inputs[0]) + len(inputs)
+		rest.sealed = rest.sealed[end:]
 	}
-	return small >= maxSmallSegments
+	return unmerged >= maxUnmerged
 }
 
 // isWorthRewriting reports whether a segment has at least half the share of garbage that starts

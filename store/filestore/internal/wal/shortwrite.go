@@ -18,8 +18,8 @@ import (
 // segment. With segments of 32 MiB, one that changes 400 KiB has periods of 64 files.
 //
 // Each file is in an earlier period sooner or later, so no sequence of programs escapes this rule.
-// Compaction prefers garbage to merges, so that file remains, and the next programs decode too, until
-// the garbage is reclaimed. Programs that exit before any step has ended reach maxSmallSegments.
+// Compaction prefers garbage to a merge that is not overdue, so that file remains, and the next
+// programs decode too, until the garbage is reclaimed.
 
 const (
 	// earlyShare is the ratio of the size of a segment to the bytes that can be appended and trimmed
@@ -44,8 +44,14 @@ func (a *appender) prepareAppend(recs []store.Record, trim []uint64) error {
 		a.earlyBytes += loc.bytes()
 		a.earlyTrimmed.Add(loc.bytes())
 	}
-	if a.earlyBytes > a.earlyLimit() {
-		return a.set.loadIndexes()
+	if a.earlyBytes <= a.earlyLimit() {
+		return nil
+	}
+	if err := a.set.loadIndexes(); err != nil {
+		return err
+	}
+	if a.set.active != nil { // when that was started, compaction could not run
+		a.compaction.throttle()
 	}
 	return nil
 }
@@ -65,20 +71,24 @@ func (a *appender) planMerge() {
 	a.set.mu.Lock()
 	p := a.compaction.planner()
 	sources := sourcesOf(p.sealed)
-	overdue := p.hasTooManySmallSegments()
 	a.set.mu.Unlock()
 
 	sizes := lastExpandedSizes(a.env, sources, p.segmentSize)
 	p.sealed = p.sealed[len(p.sealed)-len(sizes):]
 	a.toMerge = p.chooseMerge(func(i int) int64 { return sizes[i] })
-	if overdue && a.toMerge != nil { // only with decoded indexes can the append wait for the merge
-		a.endedPeriod = maxPeriod
-		return
+	if a.toMerge != nil {
+		a.endedPeriod = periodBetween(firstSinceLastMerge(a.toMerge), a.dir.lastSegment+1)
 	}
-	next := a.dir.lastSegment + 1
-	for _, seg := range a.toMerge {
-		a.endedPeriod = max(a.endedPeriod, periodBetween(seg.Number, next))
+}
+
+// firstSinceLastMerge returns the least number of the last segments whose numbers ascend. The output
+// of a merge precedes a segment with a lower number, and its program has checked the earlier files.
+func firstSinceLastMerge(segments []*segment) uint64 {
+	i := len(segments) - 1
+	for i > 0 && segments[i-1].Number < segments[i].Number {
+		i--
 	}
+	return segments[i].Number
 }
 
 // periodBetween returns the length of the longest period, a power of two up to maxPeriod, that ends
