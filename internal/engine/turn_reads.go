@@ -2,32 +2,26 @@ package engine
 
 import (
 	"context"
-	"runtime"
 	"slices"
-	"strings"
 	"sync/atomic"
 
 	"github.com/revkv/kv/internal/index"
 )
 
 // In a turn, the function of an Edit can receive a write that is not published yet. If it then reads
-// the bucket, it must not find an older state, or it would compute its result from that. The function
-// can read through other goroutines, so every read waits while it runs:
+// the bucket, it must not find an older state, or it would compute its result from that. A read does
+// not know its goroutine, so every read waits while such a function runs:
 //
 //	a read by the function   until the leader has given up on the turn, and has committed the group
 //	any other read           until the function returns, or the group is committed
 //
-// If the read is on the goroutine of the function, the turn cannot end, so the leader gives up at
-// once. A read of keys that the group neither writes nor evicts has the same result either way, and
-// does not wait.
+// A read of keys that the group does not write has the same result either way, and does not wait,
+// unless the group evicts.
 
 // turnReads holds up the reads during the turns of one group.
 type turnReads struct {
 	received atomic.Uint64 // the revision of the state that a running function has received, or 0
-
-	// Engine.mu guards these.
-	released chan struct{}      // nil unless a read waits
-	giveUp   context.CancelFunc // ends the leader's wait for the current turns
+	released chan struct{} // nil unless a read waits; guarded by Engine.mu
 }
 
 // beginTurns is called before the turns of a group, and endTurns after its commit. Engine.mu is held.
@@ -39,22 +33,6 @@ func (r *turnReads) run(revision uint64, function func()) {
 	outer := r.received.Swap(revision) // a transaction can nest its edits
 	defer r.received.Store(outer)
 	function()
-}
-
-// isWithinRun reports whether its caller is part of a function that turnReads.run has called. It
-// takes about a microsecond, and only a read that is about to wait calls it.
-func isWithinRun() bool {
-	const maxDepth = 64 // a deeper read waits for the leader's timeout
-	var callers [maxDepth]uintptr
-	frames := runtime.CallersFrames(callers[:runtime.Callers(0, callers[:])])
-	for more := true; more; {
-		var frame runtime.Frame
-		frame, more = frames.Next()
-		if strings.HasSuffix(frame.Function, "engine.(*turnReads).run") {
-			return true
-		}
-	}
-	return false
 }
 
 // release lets the waiting reads continue, after a turn or the group. Engine.mu is held.
@@ -85,11 +63,8 @@ func (e *Engine) AwaitTurn(ctx context.Context, selects func(key string) bool) e
 	if r.released == nil {
 		r.released = make(chan struct{})
 	}
-	released, giveUp := r.released, r.giveUp
+	released := r.released
 	e.mu.Unlock()
-	if isWithinRun() {
-		giveUp()
-	}
 	select {
 	case <-released:
 		return nil
@@ -119,18 +94,10 @@ func (e *Engine) isTurnAheadIn(selects func(key string) bool) bool {
 	if !e.isTurnAhead() {
 		return false
 	}
-	if selects == nil {
+	if selects == nil || e.next.EvictedUpTo > 0 {
 		return true
 	}
-	isWritten := func(a index.Addition) bool { return selects(a.Key) }
-	if slices.ContainsFunc(e.next.Added, isWritten) {
-		return true
-	}
-	if e.next.EvictedUpTo == 0 {
-		return false
-	}
-	isEvicted := func(v *Version) bool { return selects(v.Key) }
-	return slices.ContainsFunc(e.next.Dropped, isEvicted) || slices.ContainsFunc(e.next.Lost, isEvicted)
+	return slices.ContainsFunc(e.next.Added, func(a index.Addition) bool { return selects(a.Key) })
 }
 
 // Run calls the function of the attempt.

@@ -51,13 +51,13 @@ type Queue[T any] struct {
 	commit func(first *Request[T])
 	limit  int
 	quick  bool
-	spins  bool // it is quick, and a commit can continue on another processor while a caller spins
 
 	committing chan struct{} // a lock that is held while the channel is full
 	shared     bool          // the last group had several requests; guarded by committing
 
-	hasQueued atomic.Bool  // first is not nil
-	spinners  atomic.Int32 // the calls of lockAlone that have found the lock held
+	hasQueued   atomic.Bool  // first is not nil
+	spinners    atomic.Int32 // the calls of lockAlone that have found the lock held
+	leaderSlept atomic.Bool  // the last call of spinAsLeader has failed
 
 	mu          sync.Mutex // guards what follows, and the links of queued requests
 	first, last *Request[T]
@@ -72,8 +72,7 @@ type Queue[T any] struct {
 // small ones. If commits are quick, leaders do not yield to gather requests. If other goroutines
 // keep the processors busy, each yield takes a time slice of the scheduler.
 func New[T any](commit func(first *Request[T]), limit int, quick bool) *Queue[T] {
-	spins := quick && runtime.GOMAXPROCS(0) > 1
-	return &Queue[T]{commit: commit, limit: limit, quick: quick, spins: spins, committing: make(chan struct{}, 1)}
+	return &Queue[T]{commit: commit, limit: limit, quick: quick, committing: make(chan struct{}, 1)}
 }
 
 // Lock waits for the commit in progress, and excludes others until Unlock.
@@ -281,7 +280,7 @@ func (q *Queue[T]) lead(ctx context.Context, r *Request[T]) error {
 
 // await waits for the previous group, and takes the lock.
 func (q *Queue[T]) await(ctx context.Context) error {
-	if q.spins {
+	if q.quick {
 		if locked := q.spinAsLeader(); locked {
 			return nil
 		}

@@ -4,9 +4,10 @@ package group
 // numbers, with the p99.9 of workloads A, D and F.
 
 const (
-	// aloneSpins takes under 10 µs, and outlasts a few commits. With half as many, p99.9 is several
-	// times as long. More would raise p99.99, and the CPU time of each write while a commit blocks.
-	aloneSpins = 4000
+	// aloneSpins takes about 15 µs, and outlasts a few commits. With a quarter of that, p99.9 is ten
+	// times as long. Only a caller that finds the queue empty spins that long, and only if the last
+	// leader has not had to sleep: behind commits that block, it would waste the time for each write.
+	aloneSpins = 8000
 	// maxSpinners is how many callers do so at a time. More of them are better served by a group.
 	maxSpinners = 2
 	// leaderSpins outlasts an ordinary commit.
@@ -22,7 +23,7 @@ func (q *Queue[T]) lockAlone() bool {
 	if q.tryLock() {
 		return true
 	}
-	if !q.spins {
+	if q.leaderSlept.Load() {
 		return false
 	}
 	spinners := q.spinners.Add(1)
@@ -48,11 +49,10 @@ func (q *Queue[T]) commitAlone(r *Request[T]) {
 }
 
 // spinAsLeader tries for a moment to take the lock, and reports whether it has.
-func (q *Queue[T]) spinAsLeader() bool {
-	for range leaderSpins {
-		if q.tryLock() {
-			return true
-		}
+func (q *Queue[T]) spinAsLeader() (locked bool) {
+	for i := 0; i < leaderSpins && !locked; i++ {
+		locked = q.tryLock()
 	}
-	return false
+	q.leaderSlept.Store(!locked)
+	return locked
 }

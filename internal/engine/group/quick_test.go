@@ -16,7 +16,7 @@ import (
 func TestQuickQueueKeepsTheOrderOfACaller(t *testing.T) {
 	const callers, requests = 4, 600
 	q, committed := groups()
-	q.quick, q.spins = true, true
+	q.quick = true
 	var all sync.WaitGroup
 	for caller := range callers {
 		all.Go(func() {
@@ -44,7 +44,7 @@ func TestQuickQueueKeepsTheOrderOfACaller(t *testing.T) {
 func TestQuickQueueFallsBackToGroups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q, committed := groups()
-		q.quick, q.spins = true, true
+		q.quick = true
 		commit := q.commit
 		q.commit = func(first *Request[int]) {
 			time.Sleep(time.Minute)
@@ -68,7 +68,7 @@ func TestQuickQueueFallsBackToGroups(t *testing.T) {
 
 func TestQuickQueueSurvivesAPanic(t *testing.T) {
 	q, committed := groups()
-	q.quick, q.spins = true, true
+	q.quick = true
 	commit := q.commit
 	q.commit = func(*Request[int]) { panic("commit") }
 	require.Panics(t, func() { _ = q.Do(t.Context(), &Request[int]{}) })

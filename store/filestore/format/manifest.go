@@ -39,10 +39,11 @@ const MaxManifest = 16 << 20
 
 // Encode returns the text of a manifest: a line with the version and a checksum, then JSON.
 func (m *Manifest) Encode() ([]byte, error) {
-	body, err := m.encodeJSON()
+	body, err := json.Marshal(m)
 	if err != nil {
 		return nil, err
 	}
+	body = append(body, '\n')
 	checksum := crc32.Checksum(body, castagnoli)
 	text := fmt.Appendf(nil, "%s%d %08x\n", firstLine, m.version(), checksum)
 	text = append(text, body...)
@@ -50,26 +51,6 @@ func (m *Manifest) Encode() ([]byte, error) {
 		return nil, fmt.Errorf("the manifest of bucket %q has %d bytes, the limit is %d", m.Bucket, len(text), MaxManifest)
 	}
 	return text, nil
-}
-
-// configField precedes the configuration in the JSON of a manifest.
-const configField = `,"config":"`
-
-// encodeJSON returns the JSON of a manifest, with a line break. It inserts the configuration itself,
-// for the same reason as cutConfig removes it.
-func (m *Manifest) encodeJSON() ([]byte, error) {
-	rest := *m
-	rest.Config = m.Config[:0]
-	text, err := json.Marshal(&rest)
-	if err != nil || len(m.Config) == 0 {
-		return append(text, '\n'), err
-	}
-	at := bytes.Index(text, []byte(configField)) + len(configField)
-	body := make([]byte, 0, len(text)+base64.StdEncoding.EncodedLen(len(m.Config))+len("\n"))
-	body = append(body, text[:at]...)
-	body = base64.StdEncoding.AppendEncode(body, m.Config)
-	body = append(body, text[at:]...)
-	return append(body, '\n'), nil
 }
 
 // version returns the greatest version of a segment.
@@ -114,10 +95,10 @@ func ParseManifest(name string, text []byte) (*Manifest, error) {
 
 // cutConfig decodes the configuration in the JSON of a manifest, and returns the JSON with an empty
 // one. It can have a megabyte, which a json.Decoder would scan twice and copy three times
-// (BenchmarkManifest). If the field is not spelled as Encode does, config is nil.
+// (BenchmarkParseManifest). If the field is not spelled as Encode does, config is nil.
 func cutConfig(body []byte) (rest, config []byte) {
-	const quote = `"`
-	before, after, _ := bytes.Cut(body, []byte(configField))
+	const field, quote = `,"config":"`, `"`
+	before, after, _ := bytes.Cut(body, []byte(field))
 	encoded, after, found := bytes.Cut(after, []byte(quote))
 	if !found {
 		return body, nil
@@ -126,7 +107,7 @@ func cutConfig(body []byte) (rest, config []byte) {
 	if err != nil {
 		return body, nil
 	}
-	return slices.Concat(before, []byte(configField+quote), after), config
+	return slices.Concat(before, []byte(field+quote), after), config
 }
 
 // firstLine is the beginning of manifests and lock files. The version follows.

@@ -187,13 +187,12 @@ func TestManifestSpellings(t *testing.T) {
 	}
 }
 
-func BenchmarkManifest(b *testing.B) {
-	m := &Manifest{Bucket: "b", Config: make([]byte, 1<<20)}
+func BenchmarkParseManifest(b *testing.B) {
+	text, err := (&Manifest{Bucket: "b", Config: make([]byte, 1<<20)}).Encode()
+	require.NoError(b, err)
 	b.ReportAllocs()
 	for b.Loop() {
-		text, err := m.Encode()
-		require.NoError(b, err)
 		_, err = ParseManifest("m", text)
-		require.NoError(b, err)
 	}
+	require.NoError(b, err)
 }
