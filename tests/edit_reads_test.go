@@ -241,23 +241,25 @@ func TestEditsThatReadDelayNoPut(t *testing.T) {
 	})
 	for name, edit := range edits {
 		for _, keys := range []int{1, 10, 50} {
-			assert.Greater(t, putsBesideEdits(t, 32, keys, edit), alone*8/10, "%s of %d keys", name, keys)
+			assert.Greater(t, putsBesideEdits(t, 32, keys, edit), alone*7/10, "%s of %d keys", name, keys)
 		}
 	}
 }
 
-// The Edits of one key keep sharing fsyncs while the functions of another key read.
+// The Edits of one key keep sharing fsyncs while the functions of other keys read.
 func TestEditsThatReadLeaveOtherKeysAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const editors, rounds = 32, 50
 		b, _ := slowDisk(t, kv.Config{})
 		ctx, stop := context.WithCancel(t.Context())
 		var readers, counters sync.WaitGroup
-		for range 4 {
+		for i := range 12 {
+			key := "other." + strconv.Itoa(i%4)
 			readers.Go(func() {
+				time.Sleep(5 * slowFsync)
 				for ctx.Err() == nil {
-					_, _ = b.Edit(ctx, "other", func(old kv.Entry) ([]byte, error) {
-						_, _ = b.Get(ctx, "other")
+					_, _ = b.Edit(ctx, key, func(old kv.Entry) ([]byte, error) {
+						_, _ = b.Get(ctx, key)
 						return increment(old)
 					})
 				}

@@ -15,8 +15,8 @@ import (
 //	a read by the function   until the leader has given up on the turn, and has committed the group
 //	any other read           until the function returns, or the group is committed
 //
-// A read of keys that the group does not write has the same result either way, and does not wait,
-// unless the group evicts.
+// A read of keys that the group neither writes nor evicts has the same result either way, and does
+// not wait.
 
 // turnReads holds up the reads during the turns of one group.
 type turnReads struct {
@@ -94,10 +94,18 @@ func (e *Engine) isTurnAheadIn(selects func(key string) bool) bool {
 	if !e.isTurnAhead() {
 		return false
 	}
-	if selects == nil || e.next.EvictedUpTo > 0 {
+	if selects == nil {
 		return true
 	}
-	return slices.ContainsFunc(e.next.Added, func(a index.Addition) bool { return selects(a.Key) })
+	isWritten := func(a index.Addition) bool { return selects(a.Key) }
+	if slices.ContainsFunc(e.next.Added, isWritten) {
+		return true
+	}
+	if e.next.EvictedUpTo == 0 {
+		return false
+	}
+	isEvicted := func(v *Version) bool { return selects(v.Key) }
+	return slices.ContainsFunc(e.next.Dropped, isEvicted) || slices.ContainsFunc(e.next.Lost, isEvicted)
 }
 
 // Run calls the function of the attempt.
