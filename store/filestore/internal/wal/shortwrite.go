@@ -44,16 +44,22 @@ func (a *appender) prepareAppend(recs []store.Record, trim []uint64) error {
 		a.earlyBytes += loc.bytes()
 		a.earlyTrimmed.Add(loc.bytes())
 	}
-	if a.earlyBytes <= a.earlyLimit() {
-		return nil
-	}
-	if err := a.set.loadIndexes(); err != nil {
-		return err
-	}
-	if a.set.active != nil { // when that was started, compaction could not run
-		a.compaction.throttle()
+	if a.earlyBytes > a.earlyLimit() {
+		return a.set.loadIndexes()
 	}
 	return nil
+}
+
+// endEarlyAppends precedes an append after some without decoded indexes. Once these are decoded, it
+// makes up for the wait at the start of the active segment, when compaction could not run.
+func (a *appender) endEarlyAppends() {
+	if a.set.indexesPending.Load() {
+		return
+	}
+	a.earlyBytes = 0
+	if a.set.active != nil {
+		a.compaction.throttle()
+	}
 }
 
 // earlyLimit returns how many bytes the program can append and trim before it decodes the indexes.
