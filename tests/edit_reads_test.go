@@ -219,34 +219,35 @@ func putsBesideEdits(t *testing.T, editors, keys int, edit func(b *kv.Bucket, ke
 // Functions that read do not delay other writers, however many keys they are spread over.
 func TestEditsThatReadDelayNoPut(t *testing.T) {
 	ctx := context.Background()
-	reading := func(b *kv.Bucket, key string) func(kv.Entry) ([]byte, error) {
-		return func(old kv.Entry) ([]byte, error) {
-			_, _ = b.Get(ctx, key)
-			return increment(old)
-		}
-	}
-	edits := map[string]func(b *kv.Bucket, key string) error{
-		"Edit": func(b *kv.Bucket, key string) error {
-			_, err := b.Edit(ctx, key, reading(b, key))
-			return err
-		},
-		"Tx.Edit": func(b *kv.Bucket, key string) error {
-			_, err := b.Transact(ctx, func(tx *kv.Tx) error { return tx.Edit(key, reading(b, key)) })
-			return err
+	get := func(b *kv.Bucket, key string) { _, _ = b.Get(ctx, key) }
+	reads := map[string]func(b *kv.Bucket, key string){
+		"Get":    get,
+		"Status": func(b *kv.Bucket, _ string) { _, _ = b.Status(ctx) },
+		"Get on another goroutine": func(b *kv.Bucket, key string) {
+			var reader sync.WaitGroup
+			reader.Go(func() { get(b, key) })
+			reader.Wait()
 		},
 	}
 	alone := putsBesideEdits(t, 8, 1000, func(b *kv.Bucket, key string) error {
 		_, err := b.PutString(ctx, key, "")
 		return err
 	})
-	for name, edit := range edits {
+	for name, read := range reads {
+		edit := func(b *kv.Bucket, key string) error {
+			_, err := b.Edit(ctx, key, func(old kv.Entry) ([]byte, error) {
+				read(b, key)
+				return increment(old)
+			})
+			return err
+		}
 		for _, keys := range []int{1, 10, 50} {
 			assert.Greater(t, putsBesideEdits(t, 32, keys, edit), alone*7/10, "%s of %d keys", name, keys)
 		}
 	}
 }
 
-// The Edits of one key keep sharing fsyncs while the functions of other keys read.
+// The Edits of a key share fsyncs although the functions of other keys have been reading.
 func TestEditsThatReadLeaveOtherKeysAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const editors, rounds = 32, 50
@@ -256,7 +257,6 @@ func TestEditsThatReadLeaveOtherKeysAlone(t *testing.T) {
 		for i := range 12 {
 			key := "other." + strconv.Itoa(i%4)
 			readers.Go(func() {
-				time.Sleep(5 * slowFsync)
 				for ctx.Err() == nil {
 					_, _ = b.Edit(ctx, key, func(old kv.Entry) ([]byte, error) {
 						_, _ = b.Get(ctx, key)
@@ -265,6 +265,7 @@ func TestEditsThatReadLeaveOtherKeysAlone(t *testing.T) {
 				}
 			})
 		}
+		time.Sleep(400 * slowFsync)
 		began := time.Now()
 		for range editors {
 			counters.Go(func() {

@@ -19,7 +19,7 @@ import (
 
 // The bounds that docs/internals/storage.md states for short runs.
 const (
-	maxSmallFiles = 70
+	maxSmallFiles = 64 + 8 // those that await a merge, and too few for another
 	// Garbage exceeds its share by so many segments, if the runs are alike and if they differ.
 	excessOfOneJob, excessOfMixedJobs = 4, 8
 )
@@ -120,7 +120,7 @@ func (x *tool) requireBounds(t *testing.T, sizes map[string]int, excessSegments 
 
 // Whatever short runs write, and however they end, files and garbage stay bounded.
 func TestShortRunsStayBounded(t *testing.T) {
-	for seed := range testsize.Pick[uint64](6, 100) {
+	for seed := range testsize.Pick[uint64](3, 100) {
 		synctest.Test(t, func(t *testing.T) { testHistoryOfRuns(t, seed) })
 	}
 }

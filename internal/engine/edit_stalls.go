@@ -1,0 +1,73 @@
+package engine
+
+import "time"
+
+// The countdown in edit_round.go limits the stalls of one key. But the stalls of many keys add up,
+// and a countdown ends with its lock. So stalls also pause the turns of all Edits in the bucket.
+// That must not end the sharing of fsyncs for functions that do not read, so a pause depends on the
+// credit of a key:
+//
+//	positive   its turns have ended in time     no pause
+//	zero       nothing is known                 the pause
+//	negative   it has caused a pause            one pause more, so that the others get to go first
+
+const (
+	// pausePerStall is the ratio of a pause to the leader's wait in a stall. One stall in that time is
+	// free, and at most maxPauses accumulate.
+	pausePerStall = 20
+	maxPauses     = 10
+
+	// A turn that ends in time earns its key one credit.
+	stallCost = 20
+	maxCredit = 3 * stallCost
+	// maxCredited is the number of keys at which all credit is forgotten.
+	maxCredited = 1024
+)
+
+// stalls decides which keys of a bucket get turns, given their hashes. Engine.mu guards it.
+type stalls struct {
+	credit      map[uint32]int
+	pause       time.Duration // after the last stall
+	pausedUntil time.Time
+}
+
+// allowsTurn reports whether a key can have a turn now.
+func (s *stalls) allowsTurn(key uint32) bool {
+	switch credit := s.credit[key]; {
+	case credit > 0:
+		return true
+	case credit < 0:
+		return time.Since(s.pausedUntil) >= s.pause
+	}
+	return time.Since(s.pausedUntil) >= 0
+}
+
+// noteInTime records a turn that has not stalled.
+func (s *stalls) noteInTime(key uint32) {
+	credit := max(s.credit[key], 0) + 1
+	s.setCredit(key, min(credit, maxCredit))
+}
+
+// noteStall records a turn for which the leader has waited in vain.
+func (s *stalls) noteStall(key uint32, waited time.Duration) {
+	if s.credit[key] > stallCost {
+		s.credit[key] -= stallCost
+		return
+	}
+	now := time.Now()
+	s.pause = pausePerStall * waited
+	left := max(s.pausedUntil.Sub(now), -s.pause) + s.pause
+	s.pausedUntil = now.Add(min(left, maxPauses*s.pause))
+	if isFree := left == 0; isFree && s.credit[key] >= 0 {
+		delete(s.credit, key)
+		return
+	}
+	s.setCredit(key, -1)
+}
+
+func (s *stalls) setCredit(key uint32, credit int) {
+	if s.credit == nil || len(s.credit) >= maxCredited {
+		s.credit = map[uint32]int{}
+	}
+	s.credit[key] = credit
+}
