@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"runtime"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -125,21 +126,51 @@ func compareChanges(t *testing.T, c pastCase) {
 	require.Positive(t, partial, "every question has loaded all keys")
 }
 
-// BenchmarkChangeOfOneKey is the read of "kv undo" among 100,000 keys.
-func BenchmarkChangeOfOneKey(b *testing.B) {
-	const keys = 100_000
-	ctx, dir := b.Context(), b.TempDir()
+// deleteOneOf returns a directory whose bucket has so many keys, and then deletes one of them.
+func deleteOneOf(tb testing.TB, keys int) (dir string) {
+	ctx, dir := tb.Context(), tb.TempDir()
 	db, err := kv.Open(dir, kv.LoadOnDemand())
-	require.NoError(b, err)
+	require.NoError(tb, err)
 	bucket, err := db.CreateBucket(ctx, kv.Config{Bucket: "b", History: 2})
-	require.NoError(b, err)
+	require.NoError(tb, err)
 	var ops []kv.Op
 	for i := range keys {
 		ops = append(ops, kv.PutOp(onDemandKey(i), nil))
 	}
 	_, err = bucket.Apply(ctx, append(ops, kv.DeleteOp(onDemandKey(7)))...)
-	require.NoError(b, err)
-	require.NoError(b, db.Close())
+	require.NoError(tb, err)
+	require.NoError(tb, db.Close())
+	return dir
+}
+
+func TestChangeOfOneKeyDoesNotTaxALaterLoad(t *testing.T) {
+	const keys = 50_000
+	ctx, dir := t.Context(), deleteOneOf(t, keys)
+	allocatedByLoad := func(askFirst bool) float64 {
+		db, err := kv.OpenReadOnly(dir, kv.LoadOnDemand())
+		require.NoError(t, err)
+		defer db.Close()
+		b, err := db.Bucket(ctx, "b")
+		require.NoError(t, err)
+		if askFirst {
+			_, err = b.ChangesSince(ctx, onDemandKey(7), keys)
+			require.NoError(t, err)
+		}
+		require.False(t, db.Metrics().Buckets["b"].Loaded)
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		_, err = b.Status(ctx)
+		require.NoError(t, err)
+		runtime.ReadMemStats(&after)
+		return float64(after.TotalAlloc - before.TotalAlloc)
+	}
+	require.Less(t, allocatedByLoad(true), 1.1*allocatedByLoad(false))
+}
+
+// BenchmarkChangeOfOneKey is the read of "kv undo" among 100,000 keys.
+func BenchmarkChangeOfOneKey(b *testing.B) {
+	const keys = 100_000
+	ctx, dir := b.Context(), deleteOneOf(b, keys)
 	b.ReportAllocs()
 	for b.Loop() {
 		db, err := kv.OpenReadOnly(dir, kv.LoadOnDemand())
