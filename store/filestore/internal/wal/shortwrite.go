@@ -107,8 +107,8 @@ func periodBetween(older, newer uint64) int64 {
 // lastExpandedSizes returns upper bounds for the expanded sizes of the last sources, as many as fit
 // into one segment.
 //
-// For compressed values only the index tells that size. Reading a large one can double the time of a
-// short run, so that is done only for small files, and only if the last program has left such a file.
+// For compressed values only the index tells that size. A short run otherwise decodes no large index,
+// so that is done only for small files, and only if the last program has left such a file.
 func lastExpandedSizes(env *Env, sources []source, segmentSize int64) (sizes []int64) {
 	isDear := func(s *source) bool { return s.seg.Compressed && env.wantsKeyTable(s.indexSize) }
 	room := segmentSize
