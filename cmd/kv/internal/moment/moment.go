@@ -18,10 +18,13 @@ type Moment struct {
 	Revision uint64
 }
 
-var errMoment = errors.New("a moment is yesterday, 10m, 14:18, 2026-12-22, 2026-12-22 14:18, or a revision of the bucket such as 7")
+var errMoment = errors.New("a moment is yesterday, 10m, 14:18, 2026-12-22, 2026-12-22 14:18, or a revision of the bucket such as 7; " +
+	"a time can end with UTC or an offset such as +02:00")
 
 // Parse parses a moment. A day, minute or second stands for its end, so that "yesterday" includes
-// all writes of that day.
+// all writes of that day. A time with a fraction is an instant, unless the fraction is zero and
+// does not have nine digits. A time without a zone is in the location of now, and is rejected if it
+// occurs twice there.
 func Parse(text string, now time.Time) (Moment, error) { return parse(text, now, endOf) }
 
 // ParseStart is like Parse, but a day, minute or second stands for its start.
@@ -53,16 +56,32 @@ func parse(text string, now time.Time, choose func(start time.Time, length time.
 	if d, err := Duration(article.ReplaceAllString(ago, "1 ")); err == nil && d >= 0 {
 		return Moment{Time: now.Add(-d)}, nil
 	}
+	return parseTime(words, now, choose)
+}
+
+// parseTime parses a date, a time of day, or both, in lower case.
+func parseTime(words string, now time.Time, choose func(start time.Time, length time.Duration) time.Time) (Moment, error) {
+	words, zone := cutZone(words)
+	if zone != nil {
+		now = now.In(zone)
+	}
 	today := now.Format(time.DateOnly)
 	words = strings.Replace(words, "yesterday", now.AddDate(0, 0, -1).Format(time.DateOnly), 1)
 	words = strings.Replace(words, "today", today, 1)
 	if clock.MatchString(words) {
 		words = today + " " + words
 	}
+	words = strings.ToUpper(words)
 	for _, f := range formats {
-		t, err := time.ParseInLocation(f.layout, strings.ToUpper(words), now.Location())
+		t, err := time.ParseInLocation(f.layout, words, now.Location())
 		if err != nil {
 			continue
+		}
+		if other, repeated := otherOccurrence(t); repeated && f.precision != day {
+			return Moment{}, ambiguousError(words, t, other)
+		}
+		if nanoseconds.MatchString(words) {
+			return Moment{Time: t}, nil
 		}
 		return Moment{Time: choose(t, f.precision)}, nil
 	}
@@ -75,7 +94,6 @@ var formats = []struct {
 	layout    string
 	precision time.Duration
 }{
-	{time.RFC3339, time.Second},
 	{time.DateTime, time.Second},
 	{"2006-01-02T15:04:05", time.Second},
 	{"2006-01-02 15:04", time.Minute},
@@ -85,7 +103,9 @@ var formats = []struct {
 
 var (
 	article = regexp.MustCompile(`^(an?|last) `)
-	clock   = regexp.MustCompile(`^[0-9]{1,2}:[0-9]{2}(:[0-9]{2})?$`)
+	clock   = regexp.MustCompile(`^[0-9]{1,2}:[0-9]{2}(:[0-9]{2}([.,][0-9]+)?)?$`)
+
+	nanoseconds = regexp.MustCompile(`[.,][0-9]{9}$`)
 )
 
 // Duration is time.ParseDuration with the days, weeks, months and years of "nats kv", and with
