@@ -19,6 +19,7 @@ import (
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
 	"github.com/revkv/kv/cmd/kv/internal/secret"
+	"github.com/revkv/kv/cmd/kv/internal/ui"
 	"github.com/revkv/kv/natskv"
 	"github.com/revkv/kv/store"
 )
@@ -137,7 +138,7 @@ func (a *app) serveDB(db *kv.DB, l net.Listener, credentials natskv.Credentials)
 	s.OnCut(func(client string, reason error) {
 		logging.Lock()
 		defer logging.Unlock()
-		a.ui.Remarkf("%s  disconnected %s: %v", time.Now().Format(time.DateTime), client, reason)
+		a.ui.Remarkf("%s  disconnected %s: %v", ui.Time(time.Now()), client, reason)
 	})
 	stop := context.AfterFunc(a.ctx, func() { l.Close() })
 	defer stop()

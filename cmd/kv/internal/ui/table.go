@@ -167,7 +167,7 @@ func (t *Table) columns() (configs []table.ColumnConfig, fits bool) {
 }
 
 // measure updates the natural width of each column, and the minimum that breaks no word of a short
-// cell.
+// cell or of a time.
 func (t *Table) measure() {
 	const shortCell = 20
 	if t.widths == nil {
@@ -180,7 +180,7 @@ func (t *Table) measure() {
 			shown := strings.ReplaceAll(fmt.Sprint(cell), "\t", "    ")
 			width := text.LongestLineLen(shown)
 			widths[i] = max(widths[i], width)
-			if width <= shortCell {
+			if width <= shortCell || formattedTime.MatchString(shown) {
 				longestWord := text.LongestLineLen(strings.ReplaceAll(shown, " ", "\n"))
 				minimums[i] = max(minimums[i], longestWord)
 			}

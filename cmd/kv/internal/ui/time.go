@@ -1,0 +1,27 @@
+package ui
+
+import (
+	"regexp"
+	"time"
+
+	"github.com/revkv/kv/cmd/kv/internal/moment"
+)
+
+// Time formats t in the local time zone, with its offset if that time occurs twice. As a moment,
+// the result stands for the end of its second.
+func Time(t time.Time) string { return formatTime(t.Local(), time.DateTime) }
+
+// ExactTime is Time with nanoseconds, for a time that must select nothing later in its second.
+func ExactTime(t time.Time) string { return formatTime(t.Local(), exactLayout) }
+
+const exactLayout = time.DateTime + ".000000000"
+
+func formatTime(t time.Time, layout string) string {
+	if moment.IsAmbiguous(t) {
+		layout += moment.OffsetLayout
+	}
+	return t.Format(layout)
+}
+
+// formattedTime matches the results of Time and ExactTime.
+var formattedTime = regexp.MustCompile(`^\d{4}-\d\d-\d\d \d\d:\d\d:\d\d(\.\d{9})?([+-]\d\d:\d\d)?$`)
