@@ -39,7 +39,9 @@ func TestHistoryOfServerLikeDirectory(t *testing.T) {
 	for _, line := range lines {
 		for _, format := range []string{"", " --json"} {
 			args := strings.Fields("history " + line + format)
-			require.Equal(t, runIn(t, dir, "", args...), runOn(t, url, "", args...), args)
+			want, got := runIn(t, dir, "", args...), runOn(t, url, "", args...)
+			want.out, got.out = withNarrowTimes(want.out), withNarrowTimes(got.out) // a second can end in between
+			require.Equal(t, want, got, args)
 		}
 	}
 }

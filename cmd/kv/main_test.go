@@ -6,11 +6,12 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"regexp"
+	"path/filepath"
 	"runtime"
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/rogpeppe/go-internal/diff"
 	"github.com/rogpeppe/go-internal/testscript"
@@ -26,13 +27,25 @@ func TestMain(m *testing.M) {
 }
 
 var programs = map[string]func(){
-	"kv":     main,
+	"kv":     kvMain,
 	"owner":  ownerMain,
 	"tell":   tellMain,
 	"pester": pesterMain,
 	"until":  untilMain,
 
 	"documented": documentedMain,
+}
+
+// envAwaitSecond makes "kv history" wait until the present second is over. A script needs that to
+// compare two histories with cmp, because a time in the present second has nanoseconds.
+const envAwaitSecond = "TEST_AWAIT_SECOND"
+
+// kvMain is kv for scripts.
+func kvMain() {
+	if os.Getenv(envAwaitSecond) != "" && argument(os.Args, 1, "") == "history" {
+		time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(time.Second)))
+	}
+	main()
 }
 
 // TestScript runs a script for each command, and some others.
@@ -49,7 +62,10 @@ func scriptParams() testscript.Params {
 		Setup: func(env *testscript.Env) error {
 			env.Setenv("KV_DIR", env.WorkDir+"/buckets")
 			env.Setenv("TZ", "America/New_York")
-			env.Setenv("GORACE", "atexit_sleep_ms=0") // with the race detector each process would take a second longer
+			env.Setenv("GORACE", "atexit_sleep_ms=0")           // with the race detector each process would take a second longer
+			if filepath.Base(env.WorkDir) == "script-restore" { // its released version cannot set the variable
+				env.Setenv(envAwaitSecond, "1")
+			}
 			return nil
 		},
 		Condition: func(cond string) (bool, error) {
@@ -68,12 +84,6 @@ func scriptParams() testscript.Params {
 	}
 }
 
-// times matches the times in the output.
-var times = regexp.MustCompile(strings.Join([]string{
-	`\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)`,
-	`\d{4}-\d\d-\d\d \d\d:\d\d:\d\d`,
-}, "|"))
-
 // same is the command "same file want" of scripts. It compares two files except for times and the
 // directory.
 func same(ts *testscript.TestScript, neg bool, args []string) {
@@ -81,7 +91,7 @@ func same(ts *testscript.TestScript, neg bool, args []string) {
 		ts.Fatalf("usage: same file want")
 	}
 	mask := func(name string) string {
-		text := times.ReplaceAllStringFunc(ts.ReadFile(name), func(at string) string {
+		text := times.ReplaceAllStringFunc(withNarrowTimes(ts.ReadFile(name)), func(at string) string {
 			return strings.Repeat("t", min(len(at), len("2006-01-02 15:04:05")))
 		})
 		return strings.ReplaceAll(strings.ReplaceAll(text, ts.Getenv("WORK"), "$WORK"), `\`, "/")

@@ -82,6 +82,3 @@ func words(line string) (list []string) {
 	}
 	return list
 }
-
-// masked returns a text without times, which differ from run to run.
-func masked(text string) string { return times.ReplaceAllString(text, "time") }
