@@ -18,6 +18,8 @@ var (
 	lockingHelp string
 	//go:embed help/servers.txt
 	serversHelp string
+	//go:embed help/times.txt
+	timesHelp string
 )
 
 // helpTopics are the reference texts that are too long for the help of one command, or concern
@@ -28,6 +30,7 @@ var helpTopics = map[string]string{
 	"limits":  limitsHelp,
 	"locking": lockingHelp,
 	"servers": serversHelp,
+	"times":   timesHelp,
 }
 
 // addHelpTopics adds the topics below "kv help". Below the root, a mistyped command such as

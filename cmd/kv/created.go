@@ -1,0 +1,47 @@
+package main
+
+import (
+	"time"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/backend"
+	"github.com/revkv/kv/cmd/kv/internal/ui"
+)
+
+// This file formats the time of a revision so that --at selects that revision of its key. A time in
+// whole seconds stands for the end of its second, so it gets nanoseconds if a later revision can be
+// in that second.
+
+// createdText formats the time of an entry. Next is the time of the following revision, or zero if
+// there was none at readAt, when the command began to read.
+func createdText(e kv.Entry, next, readAt time.Time) string {
+	secondIsOver := e.Created.Unix() < readAt.Unix()
+	if !secondIsOver || isSameSecond(e.Created, next) {
+		return ui.ExactTime(e.Created)
+	}
+	return ui.Time(e.Created)
+}
+
+func isSameSecond(a, b time.Time) bool { return a.Unix() == b.Unix() }
+
+// createdOfRevision is createdText for a single entry. It looks up the next revision of the key.
+func (a *app) createdOfRevision(b backend.Bucket, e kv.Entry, readAt time.Time) string {
+	next, err := backend.SupersededAt(a.ctx, b, e)
+	if err != nil { // the exact time is always right
+		return ui.ExactTime(e.Created)
+	}
+	return createdText(e, next, readAt)
+}
+
+// createdInPast is createdText for an entry of a listing of the past. To read no history, it
+// assumes that any write after the listed state can be the next revision of the key.
+func (a *app) createdInPast(p pastState, e kv.Entry) string {
+	if e.Delta > 0 {
+		endOfSecond := e.Created.Truncate(time.Second).Add(time.Second - time.Nanosecond)
+		last, err := p.RevisionAt(a.ctx, endOfSecond)
+		if err != nil || last > p.revision {
+			return ui.ExactTime(e.Created)
+		}
+	}
+	return createdText(e, time.Time{}, p.readAt)
+}

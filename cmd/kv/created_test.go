@@ -1,0 +1,109 @@
+package main
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/ui"
+)
+
+// inAllPlaces runs a test in a directory, in a served directory, and on a nats-server.
+func inAllPlaces(t *testing.T, test func(t *testing.T, p *place)) {
+	for name, open := range map[string]func(*testing.T) *place{"directory": newDirectory, "kv serve": newOwnServer, "nats-server": newServer} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			test(t, open(t))
+		})
+	}
+}
+
+func TestPrintedTimeSelectsItsRevision(t *testing.T) {
+	t.Parallel()
+	inAllPlaces(t, func(t *testing.T, p *place) {
+		const writes = 4
+		p.step("add B --history 10")
+		for i := range writes {
+			p.kv("put", "B", "k", fmt.Sprint(i+1))
+		}
+		printed := func(line string) []string { return times.FindAllString(p.kv(words(line)...).out, -1) }
+		requireSelects := func(revision int, at string) {
+			t.Helper()
+			require.Equal(t, fmt.Sprint(revision), p.kv("get", "B", "k", "--raw", "--at", at).out, at)
+		}
+		check := func() {
+			for _, line := range []string{"history B k", "history B"} {
+				list := printed(line)
+				require.Len(t, list, writes)
+				for i, at := range list {
+					requireSelects(i+1, at)
+				}
+			}
+			for _, line := range []string{"get B k --revision %d", "get B k --at %d", "ls B --verbose --at %d"} {
+				for revision := 1; revision <= writes; revision++ {
+					requireSelects(revision, printed(fmt.Sprintf(line, revision))[0])
+				}
+			}
+		}
+		check()
+		time.Sleep(time.Second) // from now on, only a later revision can be the reason for nanoseconds
+		check()
+		require.NotContains(t, printed(fmt.Sprint("get B k --revision ", writes))[0], ".")
+
+		creation := times.FindAllString(p.step("!revert B --at 1h --dry-run"), -1)[1]
+		require.Contains(t, p.kv("revert", "B", "--at", creation, "--dry-run").out, "Back to revision 0")
+	})
+}
+
+func TestTimesHaveNanosecondsOnlyWhereNeeded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newDirectory(t)
+		p.step("add B --history 10")
+		put := func(key string, pause time.Duration) {
+			p.kv("put", "B", key, "value")
+			time.Sleep(pause)
+		}
+		put("a", time.Millisecond) // at a whole second
+		put("a", time.Millisecond)
+		put("b", time.Second)
+		put("b", time.Second)
+		put("a", time.Millisecond) // in the present second
+		for line, want := range map[string]string{
+			"history B a": "exact short exact", "history B b": "short short", "history B": "exact exact short short exact",
+			"get B a": "short", "get B a --revision 1": "exact", "get B a --revision 2": "short", "get B a --revision 5": "exact",
+			"get B a --at 1": "exact", "get B a --at 4": "short",
+			"ls B -v": "short short", "ls B -v --at 1": "exact", "ls B -v --at 3": "short short", "ls B -v --at 5": "exact short",
+		} {
+			var got []string
+			for _, at := range times.FindAllString(p.kv(words(line)...).out, -1) {
+				form := "short"
+				if strings.Contains(at, ".") {
+					form = "exact"
+				}
+				got = append(got, form)
+			}
+			require.Equal(t, want, strings.Join(got, " "), line)
+		}
+	})
+}
+
+func TestHistoryShowsTheRevisionBeforeAnError(t *testing.T) {
+	var out strings.Builder
+	a := &app{ui: &ui.Screen{Out: bufio.NewWriter(&out)}}
+	failure := errors.New("the connection is lost")
+	err := a.showRevisions(func(yield func(kv.Entry, error) bool) {
+		if yield(kv.Entry{Key: "k", Revision: 1, Operation: kv.Delete, Created: time.Unix(1e9, 0)}, nil) {
+			yield(kv.Entry{}, failure)
+		}
+	}, time.Now())
+	require.ErrorIs(t, err, failure)
+	require.NoError(t, a.ui.Flush())
+	require.Regexp(t, `^Revision  Created {24}Op .*\n +1  .*\.0{9}  DELETE  k\n$`, out.String())
+}
