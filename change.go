@@ -241,11 +241,18 @@ func (b *Bucket) RevertAll(ctx context.Context, pattern string, revision uint64,
 // ChangesFrom reads a snapshot of each bucket, and keeps only the changed values in memory. The
 // options are those of [Bucket.Entries], except MetaOnly.
 //
-// A key whose value in old has expired is never a change, even if it has a value now: reverting it
-// would delete a lease that was renewed. Only a bucket of OpenReadOnly without [Live] knows which
-// of its keys have expired. If values expire in any other old bucket, ChangesFrom omits the keys
-// that old lacks and whose present values expire. If old is a partial replica, it omits the keys
-// that the replica does not follow.
+// A key whose value in old has expired is not a change, even if it has a value now: reverting it
+// would delete a lease that was renewed. If old cannot tell whether a key has expired, ChangesFrom
+// omits the key if its present value expires, and lists it otherwise. That applies to two kinds of
+// keys:
+//
+//   - Keys with a purge marker that lives as long as a limit marker, because both look the same:
+//     see [Config.LimitMarkerTTL]. Any other marker shows that the key was deleted.
+//   - Keys that old lacks, if values may have expired there. A bucket of OpenReadOnly without
+//     [Live] has no such doubt: it knows the expired values in its files, so all other keys are
+//     new. Open removes those values from the files.
+//
+// If old is a partial replica, ChangesFrom omits the keys that the replica does not follow.
 func (b *Bucket) ChangesFrom(ctx context.Context, pattern string, old *Bucket, opts ...ListOption) ([]Change, error) {
 	const op = "list changes"
 	if old == nil {
@@ -268,15 +275,15 @@ func (b *Bucket) ChangesFrom(ctx context.Context, pattern string, old *Bucket, o
 	if err != nil {
 		return nil, err
 	}
-	c := comparison{before: before, now: now, known: known}
+	c := comparison{before: before, now: now, known: known, absences: old.local.Absences(before.view)}
 	return c.changes(ctx)
 }
 
 // A comparison merges the listings of two buckets.
 type comparison struct {
 	before, now *listing
-	known       []subject.Pattern // see Bucket.knownKeys
-	expiring    map[string]bool   // see Bucket.expiringKeys; nil until it is needed
+	known       []subject.Pattern  // see Bucket.knownKeys
+	absences    *database.Absences // of the old bucket
 }
 
 func (c *comparison) changes(ctx context.Context) ([]Change, error) {
@@ -346,17 +353,23 @@ func (c *comparison) compare(ctx context.Context, before, now *engine.Version) (
 	if err != nil || change.isSame(deadline) {
 		return Change{}, false, err
 	}
-	if change.Before.Revision != 0 {
-		return change, true, nil
-	}
-	expired, err := c.mayHaveExpired(ctx, change.Now)
-	if err != nil {
-		return Change{}, false, err
-	}
-	if expired {
+	if change.Before.Operation != Put && c.isRenewed(change.Now) {
 		seam.NoteRenewed(ctx, key)
+		return Change{}, false, nil
 	}
-	return change, !expired, nil
+	return change, true, nil
+}
+
+// isRenewed reports whether a present value counts as the successor of an expired one, given that
+// its key has no value in the old bucket. In doubt, a value that expires does.
+func (c *comparison) isRenewed(now Entry) bool {
+	switch c.absences.Of(now.Key) {
+	case database.Expired:
+		return true
+	case database.MaybeExpired:
+		return !now.Expires.IsZero()
+	}
+	return false
 }
 
 func keyOfEither(a, b *engine.Version) string {
@@ -376,21 +389,6 @@ func (l *listing) state(key string, v *engine.Version) (e Entry, deadline int64,
 	}
 	_, err = l.b.read(&e, v, false)
 	return e, l.b.engine.Deadline(v), err
-}
-
-// mayHaveExpired reports whether expiry may be why the old bucket lacks the key of a present entry.
-func (c *comparison) mayHaveExpired(ctx context.Context, now Entry) (expired bool, err error) {
-	old := c.before.b
-	if !c.before.view.MayExpire() && old.engine.Counters().Expired.Load() == 0 {
-		return false, nil
-	}
-	if !old.db.local().IsSnapshot() { // its expired values leave no trace
-		return !now.Expires.IsZero(), nil
-	}
-	if c.expiring == nil {
-		c.expiring, err = old.expiringKeys(ctx, &c.before.keys)
-	}
-	return c.expiring[now.Key], err
 }
 
 // knownKeys returns the patterns of the keys whose state a bucket knows: all, unless natskv has
@@ -414,19 +412,4 @@ func (b *Bucket) knownKeys(op string) ([]subject.Pattern, error) {
 		patterns[i] = p
 	}
 	return patterns, nil
-}
-
-// expiringKeys returns the keys in a range whose newest revision in the files of a snapshot is a
-// value that expires, or has expired. The engine has dropped the latter, so it reads the log again.
-func (b *Bucket) expiringKeys(ctx context.Context, keys *engine.Range) (map[string]bool, error) {
-	hasTTL := b.config().TTL > 0
-	expiring := map[string]bool{}
-	err := b.local.Replay(ctx, func(r store.Replayed) {
-		if r.Operation.Kind() == store.Put && (hasTTL || r.Deadline != 0) && keys.Contains(r.Key) {
-			expiring[r.Key] = true
-		} else {
-			delete(expiring, r.Key)
-		}
-	})
-	return expiring, database.StoreError("list changes", err)
 }

@@ -1,11 +1,6 @@
 package diskcheck
 
-import (
-	"context"
-
-	"github.com/revkv/kv/store"
-	"github.com/revkv/kv/store/filestore/vfs"
-)
+import "github.com/revkv/kv/store/filestore/vfs"
 
 // These functions read one bucket of a backup. Package filestore sets them when it is initialized.
 var (
@@ -16,7 +11,6 @@ var (
 	// HasWriter reports whether a process has a directory open for writing.
 	HasWriter func(fsys vfs.FS, dir string) (bool, error)
 
-	// Replay visits the records that a bucket of a *filestore.Backend has in its files, without
-	// their values, in ascending order of revision.
-	Replay func(ctx context.Context, backend store.Backend, bucket string, visit func(store.Replayed)) error
+	// LiveHasWriter is HasWriter for the directory of a *filestore.Live.
+	LiveHasWriter func(live any) (bool, error)
 )

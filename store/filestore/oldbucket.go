@@ -1,17 +1,13 @@
 package filestore
 
 import (
-	"context"
-	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/revkv/kv/internal/diskcheck"
-	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore/format"
 	"github.com/revkv/kv/store/filestore/internal/archive"
 	"github.com/revkv/kv/store/filestore/internal/dirlock"
-	"github.com/revkv/kv/store/filestore/internal/wal"
 	"github.com/revkv/kv/store/filestore/vfs"
 )
 
@@ -20,8 +16,9 @@ import (
 func init() {
 	diskcheck.OnlyBucket = func(fsys vfs.FS, root, bucket string) vfs.FS { return onlyBucket{fsys, root, bucket} }
 	diskcheck.HasWriter = dirlock.HasWriter
-	diskcheck.Replay = func(ctx context.Context, backend store.Backend, bucket string, visit func(store.Replayed)) error {
-		return backend.(*Backend).replay(ctx, bucket, visit)
+	diskcheck.LiveHasWriter = func(live any) (bool, error) {
+		v := live.(*Live)
+		return dirlock.HasWriter(v.env.FS, v.dir)
 	}
 }
 
@@ -61,37 +58,4 @@ func isArchive(fsys vfs.FS) bool {
 		fsys = o.FS
 	}
 	return archive.IsMount(fsys)
-}
-
-// replay loads the log of a bucket a second time, and visits its records.
-func (b *Backend) replay(ctx context.Context, bucket string, visit func(store.Replayed)) error {
-	dir, err := b.dirOf(bucket)
-	if err != nil {
-		return err
-	}
-	log, _, err := wal.Load(&wal.Env{FS: b.env.FS, Logger: b.env.Logger, ReadOnly: true}, dir)
-	if err != nil {
-		return fmt.Errorf("read bucket %q again: %w", bucket, err)
-	}
-	defer log.Close() // it is only read
-	for r, err := range log.Records() {
-		if err != nil {
-			return err
-		}
-		if err := ctx.Err(); err != nil {
-			return err
-		}
-		visit(r)
-	}
-	return nil
-}
-
-func (b *Backend) dirOf(bucket string) (string, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	found, err := b.find(bucket)
-	if err != nil {
-		return "", err
-	}
-	return found.Dir(), nil
 }
