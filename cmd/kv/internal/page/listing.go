@@ -15,6 +15,9 @@ type listing struct {
 	Levels   map[string]level `json:"levels"`
 	Time     time.Time        `json:"time,omitzero"` // of an earlier revision
 	Complete bool             `json:"complete"`      // false if revisions of that time are trimmed
+	// TimeSelects is the revision that Time selects. It differs from the listed revision if that is
+	// trimmed, or shares its time with a later one, as the revisions of one commit do.
+	TimeSelects uint64 `json:"time_selects,omitempty"`
 }
 
 // A level holds the first rows of one folder.
@@ -46,8 +49,9 @@ func (s *Server) keys(r *request) (_ any, err error) {
 		for _, err := range r.bucket.EntriesAt(r.Context(), ">", r.at, kv.After(afterAllKeys), kv.AnyKey()) {
 			result.Complete = !errors.Is(err, kv.ErrHistoryTrimmed)
 		}
-		if then, _ := r.newestRevisions(1); len(then) > 0 { // the listing below reports errors
+		if then, _ := r.newestRevisions(r.at, 1); len(then) > 0 { // the listing below reports errors
 			result.Time = then[0].Created
+			result.TimeSelects, _ = r.revisionAt(result.Time)
 		}
 	}
 	if text := strings.TrimSpace(r.Get("search")); text != "" {

@@ -5,7 +5,8 @@
  *   replica?: {last_synced?: string}}} Bucket */
 /** @typedef {{source: string, add: string, locked?: string, error?: string, buckets: Bucket[], unavailable?: string[]}} State */
 /** @typedef {{name: string, key: string, revision?: number, created?: string, size: number, keys?: number, value?: string}} Row */
-/** @typedef {{levels: Record<string, {rows: Row[], more: boolean}>, time?: string, complete: boolean}} Listing */
+/** @typedef {{levels: Record<string, {rows: Row[], more: boolean}>, time?: string, time_selects?: number,
+ *   complete: boolean}} Listing */
 /** @typedef {{path?: string, from: string | null, to: string | null}} Difference */
 /** @typedef {{key: string, revision: number, operation: string, created: string, expires?: string, size: number,
  *   kept: boolean, before: number | null, changes: Difference[], headers?: Record<string, string[]>}} Revision */
@@ -80,7 +81,9 @@ export const write = (parameters, body) => request('write', parameters, { method
 /** @type {(parameters: Parameters) => Promise<Written>} restores revision "to", or undoes revision "last" */
 export const revert = parameters => request('revert', parameters, { method: 'POST' })
 /** @type {(bucket: string, text: string) => Promise<{revision: number}>} the revision at a time, or 0 for now */
-export const readMoment = (bucket, text) => request('moment', { bucket, text })
+export const readMoment = (bucket, text) => request('moment', {
+  bucket, text, zone: Intl.DateTimeFormat().resolvedOptions().timeZone, offset: -60 * new Date().getTimezoneOffset(),
+})
 /** @type {(bucket: string, at: number, prefix?: string) => Promise<Preview>} revision 0 has no keys */
 export const previewRollback = (bucket, at, prefix) => request('back', { bucket, at, prefix })
 /** @type {(parameters: Parameters) => Promise<Preview>} fails if a key has changed after "newest" */

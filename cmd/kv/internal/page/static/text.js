@@ -17,6 +17,23 @@ export const count = (n, noun) => `${n.toLocaleString('en')} ${noun}${n === 1 ? 
 /** @param {string} time */
 export const fullTime = time => new Date(time).toLocaleString(undefined, { dateStyle: 'medium', timeStyle: 'medium' })
 
+/**
+ * exactTime returns the time of a revision in the form that selects it in the page and with --at:
+ * RFC 3339 in the time zone of the browser. The nanoseconds tell apart the revisions of one second,
+ * and the offset those of the hour that repeats when daylight saving time ends.
+ * @param {string} time in RFC 3339
+ */
+export function exactTime(time) {
+  const fraction = /\.(\d+)/ // a Date keeps only milliseconds
+  const nanoseconds = (time.match(fraction)?.[1] ?? '').padEnd(9, '0')
+  const second = new Date(time.replace(fraction, ''))
+  const minutesEast = -second.getTimezoneOffset()
+  const local = new Date(second.getTime() + minutesEast * 60_000).toISOString().replace(/\..*/, '')
+  const twoDigits = /** @param {number} n */ n => String(Math.floor(n)).padStart(2, '0')
+  const offset = `${twoDigits(Math.abs(minutesEast) / 60)}:${twoDigits(Math.abs(minutesEast) % 60)}`
+  return `${local}.${nanoseconds}${minutesEast < 0 ? '-' : '+'}${offset}`
+}
+
 /** ago returns how long ago a time was. @param {string} time */
 export function ago(time) {
   const seconds = (Date.now() - Date.parse(time)) / 1000
