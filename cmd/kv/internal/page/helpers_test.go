@@ -57,11 +57,19 @@ func newRemoteSite(t *testing.T, fill func(*kv.DB)) *site {
 	server := natskv.NewServer(db)
 	go server.Serve(l)
 	t.Cleanup(server.Close)
-	p, err := backend.Connect(backend.ConnectOptions{URL: l.Addr().String(), Follow: true})
+	s := newSiteOfServer(t, l.Addr().String())
+	s.change = func(f func(*kv.DB)) { f(db) }
+	return s
+}
+
+// newSiteOfServer serves the buckets of the server at an address.
+func newSiteOfServer(t *testing.T, address string) *site {
+	t.Helper()
+	p, err := backend.Connect(backend.ConnectOptions{URL: address, Follow: true, Timeout: time.Minute})
 	require.NoError(t, err)
-	s := &site{t: t, change: func(f func(*kv.DB)) { f(db) }}
 	t.Cleanup(func() { _ = p.Close() })
-	s.serve(&Source{Backend: p, Name: l.Addr().String()}, "127.0.0.1:0")
+	s := &site{t: t}
+	s.serve(&Source{Backend: p, Name: address}, "127.0.0.1:0")
 	return s
 }
 

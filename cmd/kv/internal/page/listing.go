@@ -95,18 +95,24 @@ const (
 	maxCounted     = 1000 // keys of a folder
 )
 
+// rowLimit returns the number of rows that the parameter "limit" asks for.
+func rowLimit(text string) int {
+	limit, _ := strconv.Atoi(text)
+	if limit <= 0 {
+		return defaultRows
+	}
+	return min(limit, maxRows)
+}
+
 // level returns the first rows under a prefix. The preview of a value starts near the search term.
 func (r *request) level(prefix, term, limitText string, rows iter.Seq2[row, error]) (level, error) {
-	limit, _ := strconv.Atoi(limitText)
-	if limit <= 0 {
-		limit = defaultRows
-	}
+	limit := rowLimit(limitText)
 	l := level{Rows: []row{}}
 	for next, err := range rows {
 		if err != nil {
 			return l, err
 		}
-		if len(l.Rows) == min(limit, maxRows) {
+		if len(l.Rows) == limit {
 			l.More = true
 			break
 		}

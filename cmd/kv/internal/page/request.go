@@ -82,6 +82,10 @@ func (s *Server) handle(f func(*request) (any, error)) http.HandlerFunc {
 type failure struct {
 	Error  string `json:"error"`
 	Newest uint64 `json:"newest,omitempty"` // revision of the key, after a conflict
+
+	// See rollbackError.
+	Keys    []string `json:"keys,omitempty"`
+	Written int      `json:"written,omitempty"`
 }
 
 // send writes a response: a file as it is, and other results and errors as JSON.
@@ -95,6 +99,10 @@ func send(w http.ResponseWriter, result any, err error) {
 		f := failure{Error: strings.TrimPrefix(err.Error(), "kv: ")}
 		if e, ok := errors.AsType[*kv.RevisionError](err); ok {
 			f.Newest = e.Newest
+		}
+		if e, ok := errors.AsType[rollbackError](err); ok {
+			f.Keys = e.keys
+			f.Written = e.written
 		}
 		w.WriteHeader(httpStatus(err))
 		result = f

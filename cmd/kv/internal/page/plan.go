@@ -1,0 +1,94 @@
+package page
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/backend"
+)
+
+// A step identifies one change of a previewed rollback. The page returns the steps that the user
+// has selected, so the server keeps no state between a preview and its rollback.
+type step struct {
+	Key string `json:"key"`
+	// Fingerprint differs if the key was written again, if its earlier value has expired, or if its
+	// bucket was recreated. The page does not interpret it.
+	Fingerprint string `json:"fingerprint"`
+}
+
+func stepOf(c kv.Change) step {
+	var restored uint64 // 0 for a delete
+	if c.Before.Operation == kv.Put {
+		restored = c.Before.Revision
+	}
+	return step{c.Now.Key, fmt.Sprintf("%d.%d.%x", c.Now.Revision, restored, c.Now.Created.UnixNano())}
+}
+
+// planned returns the changes whose steps are in the request body. If a step is no longer among
+// the changes, it returns a conflict that names all such keys.
+func (r *request) planned(changes []kv.Change) ([]kv.Change, error) {
+	var steps []step
+	if err := json.NewDecoder(io.LimitReader(r.Body, maxBody)).Decode(&steps); err != nil {
+		return nil, requestErrorf("The list of keys is invalid or too long: %v. Use kv revert.", err)
+	}
+	missing := make(map[string]step, len(steps))
+	for _, s := range steps {
+		missing[s.Key] = s
+	}
+	var selected []kv.Change
+	for _, c := range changes {
+		if s, ok := missing[c.Now.Key]; ok && s == stepOf(c) {
+			selected = append(selected, c)
+			delete(missing, s.Key)
+		}
+	}
+	if len(missing) > 0 {
+		keys := slices.Sorted(maps.Keys(missing))
+		err := fmt.Errorf("revert %q: the key has changed since the preview: %w", keys[0], kv.ErrRevisionMismatch)
+		return nil, rollbackError{error: err, keys: keys}
+	}
+	return selected, nil
+}
+
+// An undoPlan is the rollback that undoes another one, and changes no other key.
+type undoPlan struct {
+	At   uint64 `json:"at"`
+	Plan []step `json:"plan"`
+}
+
+// planUndo returns the plan that undoes reverted changes, and the newest revision that they have
+// got. If it cannot read the bucket, it returns nil and 0.
+func (s *Server) planUndo(r *request, reverted []kv.Change) (_ *undoPlan, newest uint64) {
+	engine, err := s.source.Engine(r.Context(), r.bucket.Name())
+	if err != nil {
+		return nil, 0
+	}
+	undo := &undoPlan{Plan: []step{}}
+	replaced := make(map[string]*kv.Entry, len(reverted))
+	for i := range reverted {
+		e := &reverted[i].Now
+		replaced[e.Key] = e
+		undo.At = max(undo.At, e.Revision)
+	}
+	// The writes were conditional, so each is the next revision of its key. If that is trimmed by
+	// now, so is the replaced revision, and the undo reports a conflict.
+	watch := backend.Watch{Pattern: ">", Prefix: r.Get("prefix"), From: undo.At + 1, MetaOnly: true}
+	for e, err := range (backend.Local{Bucket: engine}).Watch(r.Context(), watch) {
+		if err != nil {
+			return nil, 0
+		}
+		if before := replaced[e.Key]; before != nil {
+			undo.Plan = append(undo.Plan, stepOf(kv.Change{Before: *before, Now: e}))
+			newest = e.Revision
+			delete(replaced, e.Key)
+		}
+		if len(replaced) == 0 {
+			break
+		}
+	}
+	return undo, newest
+}
