@@ -302,8 +302,8 @@ func TestForms(t *testing.T) {
 		u.until(`want => [...document.querySelectorAll('.keys input:not([type=range])')].map(i => i.value).join() === want`, "tick,1")
 		u.click("Show")
 		u.shows("as it was at revision 1")
-		u.shows("No key matches.") // the listing adds its time to the banner, which moves the link
-		u.do(chromedp.Click(chromedp.CSS("a[data-id=revert]")))
+		u.shows("No key matched then.") // the listing adds its time to the banner, which moves the link
+		u.do(chromedp.Click(chromedp.CSS(".past a.primary")))
 		u.hasFocus("section[aria-label=Revert]")
 	})
 

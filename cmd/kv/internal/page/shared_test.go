@@ -50,9 +50,9 @@ func TestBrowserBesideService(t *testing.T) {
 
 	commits := func() uint64 { return db.Metrics().Buckets["flags"].Commits }
 	before := commits()
-	w.until(`text => { const link = [...document.querySelectorAll('a')].find(a => a.textContent === text); link?.click(); return Boolean(link) }`, "Revert to this…")
-	w.press("Change 55 keys")
-	w.shows("Reverted 55 keys to revision 50.")
+	w.press("Revert the whole bucket…")
+	w.press("Revert 55 keys in the whole bucket")
+	w.shows("Reverted 55 keys in the whole bucket to revision 50.")
 	require.Equal(t, before+1, commits())
 	changes, err := flags.ChangesSince(t.Context(), ">", 50)
 	require.NoError(t, err)

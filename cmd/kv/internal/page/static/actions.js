@@ -2,8 +2,12 @@
 // replaces, so it never overwrites a change that the page has not shown.
 
 import * as api from './api.js'
-import { defaultRows, link, load, set, state } from './state.js'
-import { count } from './text.js'
+import { keysIn } from './scope.js'
+import { defaultRows, link, load, newSelection, set, state } from './state.js'
+import { count, names } from './text.js'
+
+/** The number of keys that a notice names. */
+const maxNamed = 3
 
 /** toggle expands or collapses a folder. @param {string} prefix */
 export function toggle(prefix) {
@@ -29,13 +33,20 @@ export async function attempt(action) {
     await action()
   } catch (error) {
     if (!(error instanceof api.Failure)) throw error
-    const conflict = error.status === api.statusConflict
-    set({ notice: { text: conflict ? 'Nothing was written, because the key has changed in the meantime.' : error.message } })
+    set({ notice: { text: failureText(error) } })
     checkLock(error)
   } finally {
     state.writing = false
   }
   await load()
+}
+
+/** failureText says why a write has failed, and how much of it was written. @param {api.Failure} error */
+function failureText({ status, message, keys, written }) {
+  const outcome = written > 0 ? `Only ${count(written, 'key')} could be written` : 'Nothing was written'
+  if (status !== api.statusConflict) return written > 0 ? `${outcome}: ${message}` : message
+  const changed = keys.length > 1 ? `${names(keys, maxNamed)} have` : `${keys[0] ?? 'the key'} has`
+  return `${outcome}, because ${changed} changed in the meantime.`
 }
 
 /** checkLock makes the page read-only if another program has locked the directory. @param {api.Failure} error */
@@ -91,39 +102,86 @@ export const upload = (file, newest) => attempt(async () => {
 /** keepsHistory reports whether a bucket keeps previous values. @param {string} bucket */
 export const keepsHistory = bucket => (state.server?.buckets.find(b => b.name === bucket)?.history ?? 1) > 1
 
-/** rollback applies the rollback whose preview is shown. */
-export const rollback = () => attempt(async () => {
-  const { route: { bucket, at }, preview } = state
-  if (!preview) return
-  const result = await api.rollback({ bucket, at, newest: preview.newest })
+/** applyRollback writes the selected changes of the rollback whose preview is shown. @param {api.Step[]} plan */
+export const applyRollback = plan => attempt(async () => {
+  const { route, preview } = state
+  const { bucket, at, folder: prefix } = route
+  let result
+  try {
+    result = await api.applyPlan({ bucket, at, prefix }, plan)
+  } catch (error) {
+    if (!(error instanceof api.Failure) || state.preview !== preview) throw error
+    await showConflict(error)
+    if (error.keys.length === 0 || error.written > 0) throw error // the preview does not say that
+    return
+  }
+  state.selection = newSelection()
   location.hash = link({ at: 0, key: '' })
-  const text = `Reverted ${count(result.count, 'key')} to revision ${at}. ${result.note ?? ''}`
-  announceAll(text, { bucket, at: preview.newest, newest: result.newest })
+  const leftOut = (preview?.count ?? 0) - plan.length
+  const unknown = preview?.unknown.length ?? 0
+  const text = [
+    `Reverted ${keysIn(result.count, route)} to revision ${at}.`,
+    leftOut > 0 && `Left out ${count(leftOut, 'key')}.`,
+    unknown > 0 && `Skipped ${count(unknown, 'key')} whose earlier state is unknown.`,
+    result.note,
+  ].filter(Boolean).join(' ')
+  const { undo } = result
+  announceAll(text, bucket, undo && (() => undoRollback({ bucket, at: undo.at, prefix }, undo.plan)))
+})
+
+/** showConflict marks the keys of the preview that have defeated its rollback. @param {api.Failure} error */
+async function showConflict({ keys, written }) {
+  if (written > 0) { // the preview lists keys that are reverted now
+    set({ preview: null })
+    await load()
+  }
+  set({ busyKeys: new Set([...state.busyKeys, ...keys]) })
+}
+
+/**
+ * undoRollback undoes the writes of a rollback. If keys have changed again, it offers to undo the others.
+ * @type {(parameters: api.Parameters & {bucket: string}, plan: api.Step[]) => Promise<void>}
+ */
+const undoRollback = (parameters, plan) => attempt(async () => {
+  try {
+    await api.applyPlan(parameters, plan)
+    set({ notice: null })
+  } catch (error) {
+    if (!(error instanceof api.Failure) || error.keys.length === 0 || error.written > 0) throw error
+    const changed = new Set(error.keys)
+    const others = plan.filter(({ key }) => !changed.has(key))
+    const text = `Nothing was undone. Changed again, or without enough history: ${names(error.keys, maxNamed)}.`
+    const action = { label: `Undo ${count(others.length, 'other key')}`, bucket: parameters.bucket, run: () => undoRollback(parameters, others) }
+    set({ notice: { text, action: others.length > 0 ? action : undefined } })
+  }
 })
 
 /**
  * announceAll reports a write of several keys, and offers to undo it if the history allows that.
  * @param {string} text
- * @param {api.Parameters & {bucket: string}} inverse the rollback that undoes it
+ * @param {string} bucket
+ * @param {() => unknown} [run] undoes it
  */
-function announceAll(text, inverse) {
-  const run = () => attempt(async () => {
-    const { unknown } = await api.rollback(inverse)
-    const skipped = `Skipped ${count(unknown.length, 'key')} whose earlier state the bucket has not kept.`
-    set({ notice: unknown.length > 0 ? { text: skipped } : null })
-  })
-  const { bucket } = inverse
-  const action = keepsHistory(bucket) ? { label: 'Undo all', bucket, run } : undefined
+function announceAll(text, bucket, run) {
+  const action = run && keepsHistory(bucket) ? { label: 'Undo all', bucket, run } : undefined
   set({ notice: { text, action, takesFocus: true } })
 }
+
+/** undoDelete restores a deleted folder. @param {api.Parameters} inverse the rollback that does so */
+const undoDelete = inverse => attempt(async () => {
+  const { unknown } = await api.rollback(inverse)
+  const skipped = `Skipped ${count(unknown.length, 'key')} whose earlier state the bucket has not kept.`
+  set({ notice: unknown.length > 0 ? { text: skipped } : null })
+})
 
 /** askToDelete asks for confirmation, and then deletes all keys of a folder. @param {string} prefix */
 export const askToDelete = prefix => attempt(async () => {
   const { bucket } = state.route
-  const preview = await api.previewRollback(bucket, 0, prefix)
+  const preview = await api.previewRollback({ bucket, at: 0, prefix })
   const run = () => attempt(async () => {
     const result = await api.rollback({ bucket, at: 0, newest: preview.newest, prefix })
-    announceAll(`Deleted ${count(result.count, 'key')}.`, { bucket, at: preview.newest, newest: result.newest, prefix })
+    const inverse = { bucket, at: preview.newest, newest: result.newest, prefix }
+    announceAll(`Deleted ${count(result.count, 'key')}.`, bucket, () => undoDelete(inverse))
   })
   const keys = count(preview.count, 'key')
   const warning = keepsHistory(bucket) ? '' : ' The bucket keeps no older values, so this cannot be undone.'

@@ -10,8 +10,10 @@
 /** @typedef {{path?: string, from: string | null, to: string | null}} Difference */
 /** @typedef {{key: string, revision: number, operation: string, created: string, expires?: string, size: number,
  *   kept: boolean, before: number | null, changes: Difference[], headers?: Record<string, string[]>}} Revision */
-/** @typedef {{changes: Revision[], count: number, unknown: string[], gone: boolean, newest: number,
- *   note?: string}} Preview */
+/** @typedef {Revision & {same_value?: boolean}} Change */
+/** @typedef {{key: string, fingerprint: string}} Step */
+/** @typedef {{changes: Change[], count: number, unknown: string[], gone: boolean, newest: number, note?: string,
+ *   in_values?: boolean, unsearched?: number, plan?: Step[], undo?: {at: number, plan: Step[]}}} Preview */
 /** @typedef {{revision: number, note?: string}} Written */
 /** @typedef {{views: string[], view: string, text: string, size: number, cut: boolean, compact: boolean, editable: boolean,
  *   headers?: Record<string, string[]>}} Value */
@@ -26,11 +28,16 @@ export const statusLocked = 423
 
 /** A Failure is an error response. Its status is 0 if there was no response. */
 export class Failure extends Error {
-  /** @param {string} message @param {number} status @param {number} [newest] revision of the key, after a conflict */
-  constructor(message, status, newest) {
+  /** @param {string} message @param {number} status @param {{newest?: number, keys?: string[], written?: number}} [details] */
+  constructor(message, status, { newest, keys = [], written = 0 } = {}) {
     super(message)
     this.status = status
+    /** The revision of the key, after a conflict. */
     this.newest = newest
+    /** The keys of a rollback that have changed since its preview. */
+    this.keys = keys
+    /** The number of keys that a rollback has written before it failed. */
+    this.written = written
   }
 }
 
@@ -62,7 +69,7 @@ async function request(path, parameters, options) {
   }
   const type = response.headers.get('Content-Type') ?? ''
   const body = type.startsWith('application/json') ? await response.json() : { error: await response.text() }
-  if (!response.ok) throw new Failure(body.error, response.status, body.newest)
+  if (!response.ok) throw new Failure(body.error, response.status, body)
   return body
 }
 
@@ -84,10 +91,13 @@ export const revert = parameters => request('revert', parameters, { method: 'POS
 export const readMoment = (bucket, text) => request('moment', {
   bucket, text, zone: Intl.DateTimeFormat().resolvedOptions().timeZone, offset: -60 * new Date().getTimezoneOffset(),
 })
-/** @type {(bucket: string, at: number, prefix?: string) => Promise<Preview>} revision 0 has no keys */
-export const previewRollback = (bucket, at, prefix) => request('back', { bucket, at, prefix })
+/** @type {(parameters: Parameters) => Promise<Preview>} revision 0 has no keys */
+export const previewRollback = parameters => request('back', parameters)
 /** @type {(parameters: Parameters) => Promise<Preview>} fails if a key has changed after "newest" */
 export const rollback = parameters => request('back', parameters, { method: 'POST' })
+/** @type {(parameters: Parameters, plan: Step[]) => Promise<Preview>} fails if a key of the plan has changed */
+export const applyPlan = (parameters, plan) =>
+  request('back', { ...parameters, plan: '' }, { method: 'POST', body: JSON.stringify(plan) })
 /** @type {(bucket: string, history: number) => Promise<unknown>} */
 export const createBucket = (bucket, history) => request('bucket', { bucket, history }, { method: 'POST' })
 /** @type {(parameters: Parameters) => Promise<Written>} writes revision "last" again with "ttl" */

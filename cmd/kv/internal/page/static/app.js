@@ -2,7 +2,7 @@
 
 import { fillTextAreas, focus, morph } from './dom.js'
 import { page } from './frame.js'
-import { bucket, defaultRows, isDirty, link, listener, load, readRoute, set, state } from './state.js'
+import { bucket, defaultRows, isDirty, link, listener, load, readRoute, rollbackOf, set, state } from './state.js'
 
 listener.changed = render
 
@@ -35,6 +35,7 @@ function followRoute() {
   if (next.bucket !== route.bucket || next.key !== route.key || next.pane !== route.pane) {
     Object.assign(state, { settings: null, formProblem: '' })
   }
+  if (rollbackOf(next) !== rollbackOf(route)) state.preview = null
   if (next.key !== route.key) {
     state.revisions = null
     // Expand the folders that contain the key.

@@ -84,7 +84,7 @@ export function morph(element, next) {
  */
 function syncInput(input, previousValue) {
   const changed = input.getAttribute('value') !== previousValue
-  if (input.type === 'radio') input.checked = input.defaultChecked
+  if (input.type === 'radio' || input.type === 'checkbox') input.checked = input.defaultChecked
   else if (input.type === 'range' || (changed && input !== document.activeElement)) input.value = input.defaultValue
 }
 

@@ -14,6 +14,12 @@ export function size(bytes) {
 /** @param {number} n @param {string} noun */
 export const count = (n, noun) => `${n.toLocaleString('en')} ${noun}${n === 1 ? '' : 's'}`
 
+/** names lists the first keys, and counts the others. @param {string[]} keys @param {number} limit */
+export function names(keys, limit) {
+  const first = visible(keys.slice(0, limit).join(', '))
+  return keys.length > limit ? `${first} and ${count(keys.length - limit, 'other')}` : first
+}
+
 /** @param {string} time */
 export const fullTime = time => new Date(time).toLocaleString(undefined, { dateStyle: 'medium', timeStyle: 'medium' })
 

@@ -1,0 +1,181 @@
+// The preview of a rollback, in which the user selects the keys to revert.
+
+import { applyRollback, keepsHistory } from './actions.js'
+import { h } from './dom.js'
+import { button, contrast, keyLink, writeAttributes } from './parts.js'
+import { isWholeBucket, keysIn, scopeLink, scopeName, subfolders } from './scope.js'
+import { bucket, isSelected, link, load, maxRows, set, state } from './state.js'
+import { count, names, visible } from './text.js'
+
+/** @typedef {import('./api.js').Change} Change */
+/** @typedef {import('./api.js').Preview} Preview */
+/** @typedef {import('./api.js').Step} Step */
+
+/** @param {Preview} preview */
+export function rollbackPane(preview) {
+  const { route } = state
+  const plan = preview.plan ?? []
+  const listed = preview.changes.slice(0, state.selection.rows)
+  const whole = isWholeBucket(route)
+  return h('section', { class: 'rollback', 'data-id': 'rollback', 'aria-label': 'Revert', 'data-autofocus': true, tabindex: -1 },
+    h('h2', {}, `Revert ${scopeName(route)} to revision ${route.at}`),
+    h('p', { class: whole && plan.length > 0 && 'caution', 'data-id': 'scope' }, scopeText(preview)),
+    narrowerScopes(plan),
+    unknownKeys(preview),
+    plan.length === 0 ? nothingToRevert(preview) : [toolbar(plan, listed.length), list(preview, listed)])
+}
+
+/** scopeText says which keys the rollback covers. @param {Preview} preview */
+function scopeText({ in_values: inValues }) {
+  const { bucket: name, folder, search } = state.route
+  if (search) {
+    const match = inValues ? 'name, current value or earlier value contains' : 'name matches'
+    return visible(`This covers the keys whose ${match} “${search}”. Other keys stay as they are.`)
+  }
+  if (folder) return visible(`This covers the keys that begin with “${folder}”. Other keys stay as they are.`)
+  return [h('strong', {}, `This covers every key of the bucket ${name},`), ' so it also reverts the good writes since then.']
+}
+
+/** narrowerScopes links to the rollbacks of the folders with the most changes. @param {Step[]} plan */
+function narrowerScopes(plan) {
+  const maxShown = 6
+  const { folder, search } = state.route
+  const folders = search ? [] : subfolders(folder, plan).slice(0, maxShown)
+  return folders.length > 0 && h('p', { class: 'line quiet', 'data-id': 'narrower' }, 'Revert only a folder:',
+    folders.map(([subfolder, n]) => h('span', {},
+      h('a', { href: scopeLink({ folder: subfolder, search }), class: 'key' }, visible(subfolder)), ` ${count(n, 'key')}`)))
+}
+
+/** unknownKeys names the keys whose history is too short. @param {Preview} preview */
+function unknownKeys({ unknown, gone, unsearched = 0 }) {
+  const maxNamed = 20
+  const history = count(bucket()?.history ?? 1, 'revision')
+  const [their, stay] = unknown.length === 1 ? ['its', 'It stays as it is.'] : ['their', 'They stay as they are.']
+  const fromBackup = ['To restore keys from a backup, use ', h('code', {}, 'kv revert --from'), '.']
+  return [
+    unknown.length > 0 && h('div', { class: 'conflict', 'data-id': 'unknown' },
+      h('p', {},
+        h('strong', {}, `${count(unknown.length, 'key')} cannot be reverted: `),
+        h('span', { class: 'key' }, names(unknown, maxNamed))),
+      h('p', {}, `The bucket keeps ${history} of each key, and does not know ${their} state at revision ${state.route.at}. `,
+        `${stay} `, fromBackup)),
+    gone && h('p', { class: 'quiet', 'data-id': 'gone' },
+      'The bucket cannot rule out that it had more keys then, whose history was removed. ', unknown.length === 0 && fromBackup),
+    unsearched > 0 && h('p', { class: 'quiet', 'data-id': 'unsearched' },
+      `The earlier value of ${count(unsearched, 'other key')} is unknown, and could not be searched.`),
+  ]
+}
+
+/** @param {Preview} preview */
+function nothingToRevert({ unknown, gone, unsearched }) {
+  const isCertain = unknown.length === 0 && !gone && !unsearched
+  return h('div', { class: 'line', 'data-id': 'nothing' },
+    h('strong', {}, isCertain ? 'None of these keys is different now.' : 'Nothing can be reverted.'),
+    button('Compare again', compareAgain),
+    cancelLink())
+}
+
+const cancelLink = () => h('a', { href: link({ pane: '' }), class: 'button' }, 'Cancel')
+
+/** compareAgain replaces the preview. Keys that the user has left out stay so. */
+function compareAgain() {
+  set({ preview: null })
+  return load()
+}
+
+/** select selects keys, or leaves them out. @param {string[]} keys @param {boolean} selected */
+function select(keys, selected) {
+  for (const key of keys) state.selection.keys.set(key, selected)
+  set({})
+}
+
+/** selectAll selects all keys or none, including those of later previews. @param {boolean} selected */
+const selectAll = selected => set({ selection: { ...state.selection, keys: new Map(), others: selected } })
+
+/** toolbar holds the button that writes. It stays in view above a long list. @param {Step[]} plan @param {number} listed */
+function toolbar(plan, listed) {
+  const { route, writing } = state
+  const selected = plan.filter(({ key }) => isSelected(key))
+  const busy = selected.map(({ key }) => key).filter(key => state.busyKeys.has(key))
+  const write = writeAttributes()
+  return h('div', { class: 'toolbar', 'data-id': 'toolbar' },
+    h('div', { class: 'line', 'data-id': 'write' },
+      button(`Revert ${keysIn(selected.length, route)}`, () => applyRollback(selected), {
+        ...write, class: 'primary scoped', disabled: write.disabled || writing || selected.length === 0 || busy.length > 0,
+      }),
+      cancelLink(),
+      h('span', { class: 'quiet' }, keepsHistory(route.bucket)
+        ? 'Each key gets a new revision, so you can undo this.'
+        : 'The bucket keeps no older values, so the current ones are lost.')),
+    busy.length > 0 && conflict(busy),
+    h('div', { class: 'line', 'data-id': 'select' },
+      h('span', {}, `${selected.length.toLocaleString('en')} of ${count(plan.length, 'key')} selected`,
+        listed < plan.length && `, the first ${listed.toLocaleString('en')} listed`),
+      button('All', () => selectAll(true), { 'aria-label': 'Select all keys' }),
+      button('None', () => selectAll(false), { 'aria-label': 'Select no key' }),
+      button('Compare again', compareAgain, { class: 'again', title: 'This preview does not follow later writes.' })))
+}
+
+/** conflict names the selected keys that have defeated the rollback. @param {string[]} keys */
+function conflict(keys) {
+  const maxNamed = 5
+  const [has, it] = keys.length === 1 ? ['has', 'it'] : ['have', 'them']
+  return h('div', { class: 'conflict', role: 'alert', 'data-id': 'conflict' },
+    h('p', {}, 'The keys below were not reverted, because ', h('strong', { class: 'key' }, names(keys, maxNamed)),
+      ` ${has} changed since the preview. `,
+      `Leave ${it} out, or stop the program that writes ${it} and compare again.`),
+    h('div', { class: 'line' }, button(`Leave out ${count(keys.length, 'key')}`, () => select(keys, false))))
+}
+
+/** list shows the first changes, and one row for all others. @param {Preview} preview @param {Change[]} listed */
+function list({ changes, plan = [] }, listed) {
+  const rest = plan.slice(listed.length).map(({ key }) => key)
+  return h('ol', { class: 'plan', 'data-id': 'plan' },
+    h('li', { class: 'quiet head', 'aria-hidden': 'true' }, h('span'), h('span', {}, 'Key'), h('span', {}, 'Now'), h('span', {}, 'Becomes')),
+    listed.map(row),
+    rest.length > 0 && restRow(rest, listed.length < changes.length))
+}
+
+/** @param {string} label @param {string[]} keys @param {boolean} checked */
+const checkbox = (label, keys, checked) => h('input', {
+  type: 'checkbox', checked, 'aria-label': label, onchange: () => select(keys, !checked),
+})
+
+/** @param {Change} change */
+function row({ key, changes, same_value: sameValue }) {
+  const maxShown = 4
+  const selected = isSelected(key)
+  return h('li', { 'data-id': `key ${key}`, class: !selected && 'left-out' },
+    checkbox(`Revert ${key}`, [key], selected),
+    h('div', {}, keyLink(key), state.busyKeys.has(key) && h('p', { class: 'problem quiet' }, 'has changed since')),
+    h('div', { class: 'values' },
+      changes.slice(0, maxShown).flatMap(cells),
+      changes.length > maxShown && h('p', { class: 'quiet remark' }, 'and more'),
+      sameValue && h('p', { class: 'quiet remark' }, 'The value is the same. The headers or the TTL differ.')))
+}
+
+/** cells shows a value, or a part of it, as it is now and as it will be. @param {import('./api.js').Difference} difference */
+function cells({ path, from, to }) {
+  const [now, becomes] = from !== null && to !== null ? contrast(from, to) : [[visible(from ?? '')], [visible(to ?? '')]]
+  /** @type {(tag: string, text: string | null, parts: (Node | string)[], absent: string) => HTMLElement} */
+  const cell = (tag, text, parts, absent) => h('p', {},
+    path && h('span', { class: 'path' }, visible(path), ' '),
+    text === null ? h('i', { class: 'quiet' }, absent) : h(tag, { dir: 'auto' }, text === '' ? '(empty)' : parts))
+  return [cell('del', from, now, path ? 'absent' : 'no value'), cell('ins', to, becomes, path ? 'absent' : 'deleted')]
+}
+
+/** restRow stands for the keys that are not listed. @param {string[]} keys @param {boolean} canShowMore */
+function restRow(keys, canShowMore) {
+  const selected = keys.filter(isSelected).length
+  const showMore = () => set({ selection: { ...state.selection, rows: state.selection.rows * 3 } })
+  let consequence = `${selected.toLocaleString('en')} of them will be reverted too.`
+  if (selected === 0) consequence = 'They stay as they are.'
+  if (selected === keys.length) consequence = 'They will be reverted too.'
+  return h('li', { 'data-id': 'rest', class: 'rest' },
+    checkbox('Revert the keys that are not listed', keys, selected > 0),
+    h('div', { class: 'line' },
+      h('span', {}, h('strong', {}, `Not listed: ${count(keys.length, 'more key')}.`), ` ${consequence}`),
+      canShowMore
+        ? button('Show more', showMore, { 'aria-label': 'Show more changes' })
+        : h('span', { class: 'quiet' }, `A preview lists up to ${count(maxRows, 'key')}. To see the others, select a folder or search.`)))
+}
