@@ -154,7 +154,7 @@ func (p interrupted) Bucket(ctx context.Context, name string) (backend.Bucket, e
 	return p.Backend.Bucket(ctx, name)
 }
 
-// interruptWrites makes another program write a key between the checks of each request and its writes.
+// interruptWrites makes another program write a key just before each write of the page.
 func (s *site) interruptWrites(key string) {
 	s.stop()
 	s.source.Backend = interrupted{s.source.Backend, func() {

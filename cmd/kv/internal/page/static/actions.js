@@ -41,7 +41,10 @@ export async function attempt(action) {
   await load()
 }
 
-/** failureText says why a write has failed, and how much of it was written. @param {api.Failure} error */
+/**
+ * failureText says why a write has failed, and how much of it was written.
+ * @param {api.Failure} error
+ */
 function failureText({ status, message, keys, written }) {
   const outcome = written > 0 ? `Only ${count(written, 'key')} could be written` : 'Nothing was written'
   if (status !== api.statusConflict) return written > 0 ? `${outcome}: ${message}` : message
@@ -102,7 +105,10 @@ export const upload = (file, newest) => attempt(async () => {
 /** keepsHistory reports whether a bucket keeps previous values. @param {string} bucket */
 export const keepsHistory = bucket => (state.server?.buckets.find(b => b.name === bucket)?.history ?? 1) > 1
 
-/** applyRollback writes the selected changes of the rollback whose preview is shown. @param {api.Step[]} plan */
+/**
+ * applyRollback writes the selected changes of the rollback whose preview is shown.
+ * @param {api.Step[]} plan
+ */
 export const applyRollback = plan => attempt(async () => {
   const { route, preview } = state
   const { bucket, at, folder: prefix } = route
@@ -129,7 +135,10 @@ export const applyRollback = plan => attempt(async () => {
   announceAll(text, bucket, undo && (() => undoRollback({ bucket, at: undo.at, prefix }, undo.plan)))
 })
 
-/** showConflict marks the keys of the preview that have defeated its rollback. @param {api.Failure} error */
+/**
+ * showConflict marks the keys of the preview that have defeated its rollback.
+ * @param {api.Failure} error
+ */
 async function showConflict({ keys, written }) {
   if (written > 0) { // the preview lists keys that are reverted now
     set({ preview: null })
@@ -139,7 +148,8 @@ async function showConflict({ keys, written }) {
 }
 
 /**
- * undoRollback undoes the writes of a rollback. If keys have changed again, it offers to undo the others.
+ * undoRollback undoes the writes of a rollback. If keys have changed again, it offers to undo the
+ * others.
  * @type {(parameters: api.Parameters & {bucket: string}, plan: api.Step[]) => Promise<void>}
  */
 const undoRollback = (parameters, plan) => attempt(async () => {
@@ -167,7 +177,10 @@ function announceAll(text, bucket, run) {
   set({ notice: { text, action, takesFocus: true } })
 }
 
-/** undoDelete restores a deleted folder. @param {api.Parameters} inverse the rollback that does so */
+/**
+ * undoDelete restores a deleted folder.
+ * @param {api.Parameters} inverse the rollback that does so
+ */
 const undoDelete = inverse => attempt(async () => {
   const { unknown } = await api.rollback(inverse)
   const skipped = `Skipped ${count(unknown.length, 'key')} whose earlier state the bucket has not kept.`

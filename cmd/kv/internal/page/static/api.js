@@ -5,15 +5,16 @@
  *   replica?: {last_synced?: string}}} Bucket */
 /** @typedef {{source: string, add: string, locked?: string, error?: string, buckets: Bucket[], unavailable?: string[]}} State */
 /** @typedef {{name: string, key: string, revision?: number, created?: string, size: number, keys?: number, value?: string}} Row */
-/** @typedef {{levels: Record<string, {rows: Row[], more: boolean}>, time?: string, time_selects?: number,
- *   complete: boolean}} Listing */
+/** @typedef {{levels: Record<string, {rows: Row[], more: boolean}>, time?: string,
+ *   time_selects?: number, complete: boolean}} Listing */
 /** @typedef {{path?: string, from: string | null, to: string | null}} Difference */
 /** @typedef {{key: string, revision: number, operation: string, created: string, expires?: string, size: number,
  *   kept: boolean, before: number | null, changes: Difference[], headers?: Record<string, string[]>}} Revision */
 /** @typedef {Revision & {same_value?: boolean}} Change */
 /** @typedef {{key: string, fingerprint: string}} Step */
-/** @typedef {{changes: Change[], count: number, unknown: string[], gone: boolean, newest: number, note?: string,
- *   in_values?: boolean, unsearched?: number, plan?: Step[], undo?: {at: number, plan: Step[]}}} Preview */
+/** @typedef {{changes: Change[], count: number, unknown: string[], gone: boolean, newest: number,
+ *   note?: string, in_values?: boolean, unsearched?: number, plan?: Step[],
+ *   undo?: {at: number, plan: Step[]}}} Preview */
 /** @typedef {{revision: number, note?: string}} Written */
 /** @typedef {{views: string[], view: string, text: string, size: number, cut: boolean, compact: boolean, editable: boolean,
  *   headers?: Record<string, string[]>}} Value */
@@ -28,7 +29,11 @@ export const statusLocked = 423
 
 /** A Failure is an error response. Its status is 0 if there was no response. */
 export class Failure extends Error {
-  /** @param {string} message @param {number} status @param {{newest?: number, keys?: string[], written?: number}} [details] */
+  /**
+   * @param {string} message
+   * @param {number} status
+   * @param {{newest?: number, keys?: string[], written?: number}} [details]
+   */
   constructor(message, status, { newest, keys = [], written = 0 } = {}) {
     super(message)
     this.status = status
@@ -95,7 +100,10 @@ export const readMoment = (bucket, text) => request('moment', {
 export const previewRollback = parameters => request('back', parameters)
 /** @type {(parameters: Parameters) => Promise<Preview>} fails if a key has changed after "newest" */
 export const rollback = parameters => request('back', parameters, { method: 'POST' })
-/** @type {(parameters: Parameters, plan: Step[]) => Promise<Preview>} fails if a key of the plan has changed */
+/**
+ * @type {(parameters: Parameters, plan: Step[]) => Promise<Preview>} fails if a key of the plan has
+ *   changed
+ */
 export const applyPlan = (parameters, plan) =>
   request('back', { ...parameters, plan: '' }, { method: 'POST', body: JSON.stringify(plan) })
 /** @type {(bucket: string, history: number) => Promise<unknown>} */

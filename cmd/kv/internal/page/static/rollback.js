@@ -36,7 +36,10 @@ function scopeText({ in_values: inValues }) {
   return [h('strong', {}, `This covers every key of the bucket ${name},`), ' so it also reverts the good writes since then.']
 }
 
-/** narrowerScopes links to the rollbacks of the folders with the most changes. @param {Step[]} plan */
+/**
+ * narrowerScopes links to the rollbacks of the folders with the most changes.
+ * @param {Step[]} plan
+ */
 function narrowerScopes(plan) {
   const maxShown = 6
   const { folder, search } = state.route
@@ -89,10 +92,17 @@ function select(keys, selected) {
   set({})
 }
 
-/** selectAll selects all keys or none, including those of later previews. @param {boolean} selected */
+/**
+ * selectAll selects all keys or none, including those of later previews.
+ * @param {boolean} selected
+ */
 const selectAll = selected => set({ selection: { ...state.selection, keys: new Map(), others: selected } })
 
-/** toolbar holds the button that writes. It stays in view above a long list. @param {Step[]} plan @param {number} listed */
+/**
+ * toolbar holds the button that writes. It stays in view above a long list.
+ * @param {Step[]} plan
+ * @param {number} listed
+ */
 function toolbar(plan, listed) {
   const { route, writing } = state
   const selected = plan.filter(({ key }) => isSelected(key))
@@ -127,7 +137,11 @@ function conflict(keys) {
     h('div', { class: 'line' }, button(`Leave out ${count(keys.length, 'key')}`, () => select(keys, false))))
 }
 
-/** list shows the first changes, and one row for all others. @param {Preview} preview @param {Change[]} listed */
+/**
+ * list shows the first changes, and one row for all others.
+ * @param {Preview} preview
+ * @param {Change[]} listed
+ */
 function list({ changes, plan = [] }, listed) {
   const rest = plan.slice(listed.length).map(({ key }) => key)
   return h('ol', { class: 'plan', 'data-id': 'plan' },
@@ -154,17 +168,27 @@ function row({ key, changes, same_value: sameValue }) {
       sameValue && h('p', { class: 'quiet remark' }, 'The value is the same. The headers or the TTL differ.')))
 }
 
-/** cells shows a value, or a part of it, as it is now and as it will be. @param {import('./api.js').Difference} difference */
+/**
+ * cells shows a value, or a part of it, as it is now and as it will be.
+ * @param {import('./api.js').Difference} difference
+ */
 function cells({ path, from, to }) {
   const [now, becomes] = from !== null && to !== null ? contrast(from, to) : [[visible(from ?? '')], [visible(to ?? '')]]
-  /** @type {(tag: string, text: string | null, parts: (Node | string)[], absent: string) => HTMLElement} */
+  /**
+   * @type {(tag: string, text: string | null, parts: (Node | string)[], absent: string) =>
+   *   HTMLElement}
+   */
   const cell = (tag, text, parts, absent) => h('p', {},
     path && h('span', { class: 'path' }, visible(path), ' '),
     text === null ? h('i', { class: 'quiet' }, absent) : h(tag, { dir: 'auto' }, text === '' ? '(empty)' : parts))
   return [cell('del', from, now, path ? 'absent' : 'no value'), cell('ins', to, becomes, path ? 'absent' : 'deleted')]
 }
 
-/** restRow stands for the keys that are not listed. @param {string[]} keys @param {boolean} canShowMore */
+/**
+ * restRow stands for the keys that are not listed.
+ * @param {string[]} keys
+ * @param {boolean} canShowMore
+ */
 function restRow(keys, canShowMore) {
   const selected = keys.filter(isSelected).length
   const showMore = () => set({ selection: { ...state.selection, rows: state.selection.rows * 3 } })

@@ -4,7 +4,10 @@ import { h } from './dom.js'
 import { bucket, link, state } from './state.js'
 import { count, visible } from './text.js'
 
-/** A Scope without a folder and a search is the whole bucket. @typedef {{folder: string, search: string}} Scope */
+/**
+ * A Scope without a folder and a search is the whole bucket.
+ * @typedef {{folder: string, search: string}} Scope
+ */
 
 /** @type {Scope} */
 const wholeBucket = { folder: '', search: '' }
@@ -26,13 +29,18 @@ export const keysIn = (n, scope) =>
 /** scopeLink returns the URL of the preview of a rollback. @param {Scope} scope */
 export const scopeLink = scope => link({ key: '', pane: 'back', ...scope })
 
-/** canRevert reports whether the page shows an earlier revision of a bucket that can be reverted. */
+/**
+ * canRevert reports whether the page shows an earlier revision of a bucket that can be reverted.
+ */
 export function canRevert() {
   const b = bucket()
   return b !== undefined && !b.replica && state.route.at > 0 && state.route.at < b.newest
 }
 
-/** scopesInView returns the search, or else the folders that the user has expanded last. @returns {Scope[]} */
+/**
+ * scopesInView returns the search, or else the folders that the user has expanded last.
+ * @returns {Scope[]}
+ */
 function scopesInView() {
   const maxFolders = 3 // the others have a link in the tree
   const { route: { search }, open } = state

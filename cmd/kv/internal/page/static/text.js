@@ -14,7 +14,11 @@ export function size(bytes) {
 /** @param {number} n @param {string} noun */
 export const count = (n, noun) => `${n.toLocaleString('en')} ${noun}${n === 1 ? '' : 's'}`
 
-/** names lists the first keys, and counts the others. @param {string[]} keys @param {number} limit */
+/**
+ * names lists the first keys, and counts the others.
+ * @param {string[]} keys
+ * @param {number} limit
+ */
 export function names(keys, limit) {
   const first = visible(keys.slice(0, limit).join(', '))
   return keys.length > limit ? `${first} and ${count(keys.length - limit, 'other')}` : first
