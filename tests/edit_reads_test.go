@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"math/rand/v2"
+	"runtime"
 	"strconv"
 	"sync"
 	"testing"
@@ -218,6 +219,7 @@ func putsBesideEdits(t *testing.T, editors, keys int, edit func(b *kv.Bucket, ke
 
 // Functions that read do not delay other writers, however many keys they are spread over.
 func TestEditsThatReadDelayNoPut(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // otherwise a race decides whether a Put joins the next group
 	ctx := context.Background()
 	get := func(b *kv.Bucket, key string) { _, _ = b.Get(ctx, key) }
 	reads := map[string]func(b *kv.Bucket, key string){
@@ -242,7 +244,7 @@ func TestEditsThatReadDelayNoPut(t *testing.T) {
 			return err
 		}
 		for _, keys := range []int{1, 10, 50} {
-			assert.Greater(t, putsBesideEdits(t, 32, keys, edit), alone*7/10, "%s of %d keys", name, keys)
+			assert.Greater(t, putsBesideEdits(t, 32, keys, edit), alone*8/10, "%s of %d keys", name, keys)
 		}
 	}
 }
@@ -280,6 +282,44 @@ func TestEditsThatReadLeaveOtherKeysAlone(t *testing.T) {
 		stop()
 		readers.Wait()
 	})
+}
+
+// The Edits of a new key share fsyncs soon after the functions of other keys have stopped reading,
+// and at once if there are many of them.
+func TestEditsAfterOthersHaveRead(t *testing.T) {
+	for _, c := range []struct{ editors, rounds, maxFsyncs int }{{32, 20, 60}, {4, 100, 250}} {
+		synctest.Test(t, func(t *testing.T) {
+			b, _ := slowDisk(t, kv.Config{})
+			ctx, stop := context.WithTimeout(t.Context(), 80*slowFsync)
+			defer stop()
+			var editors sync.WaitGroup
+			for i := range 48 {
+				key := "other." + strconv.Itoa(i%16)
+				editors.Go(func() {
+					for n := i; ctx.Err() == nil; n++ {
+						_, _ = b.Edit(ctx, key, func(old kv.Entry) ([]byte, error) {
+							if n%10 == 0 {
+								_, _ = b.Get(ctx, key)
+							}
+							return increment(old)
+						})
+					}
+				})
+			}
+			editors.Wait()
+			began := time.Now()
+			for range c.editors {
+				editors.Go(func() {
+					for range c.rounds {
+						_, err := b.Edit(t.Context(), "n", increment)
+						assert.NoError(t, err)
+					}
+				})
+			}
+			editors.Wait()
+			assert.Less(t, int(time.Since(began)/slowFsync), c.maxFsyncs, "%d editors", c.editors)
+		})
+	}
 }
 
 // In a full bucket too, a read of a key that the group leaves alone does not wait.

@@ -1,6 +1,9 @@
 package engine
 
-import "time"
+import (
+	"maps"
+	"time"
+)
 
 // The countdown in edit_round.go limits the stalls of one key. But the stalls of many keys add up,
 // and a countdown ends with its lock. So stalls also pause the turns of all Edits in the bucket.
@@ -10,12 +13,18 @@ import "time"
 //	positive   its turns have ended in time     no pause
 //	zero       nothing is known                 the pause
 //	negative   it has caused a pause            one pause more, so that the others get to go first
+//
+// A key with a crowd of waiters ignores the pause. Its turns save far more fsyncs than a stall costs,
+// and its lock lasts, so the countdown limits its stalls.
 
 const (
+	// minCrowd is the number of waiters from which a key ignores the pause.
+	minCrowd = 16
+
 	// pausePerStall is the ratio of a pause to the leader's wait in a stall. One stall in that time is
 	// free, and at most maxPauses accumulate.
 	pausePerStall = 20
-	maxPauses     = 10
+	maxPauses     = 2
 
 	// A turn that ends in time earns its key one credit.
 	stallCost = 20
@@ -55,6 +64,9 @@ func (s *stalls) noteStall(key uint32, waited time.Duration) {
 		return
 	}
 	now := time.Now()
+	if s.credit[key] == 0 && now.After(s.pausedUntil) { // or ever new keys would go first forever
+		maps.DeleteFunc(s.credit, func(_ uint32, credit int) bool { return credit < 0 })
+	}
 	s.pause = pausePerStall * waited
 	left := max(s.pausedUntil.Sub(now), -s.pause) + s.pause
 	s.pausedUntil = now.Add(min(left, maxPauses*s.pause))
