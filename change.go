@@ -248,9 +248,12 @@ func (b *Bucket) RevertAll(ctx context.Context, pattern string, revision uint64,
 //
 //   - Keys with a purge marker that lives as long as a limit marker, because both look the same:
 //     see [Config.LimitMarkerTTL]. Any other marker shows that the key was deleted.
-//   - Keys that old lacks, if values may have expired there. A bucket of OpenReadOnly without
-//     [Live] has no such doubt: it knows the expired values in its files, so all other keys are
-//     new. Open removes those values from the files.
+//   - Keys that old lacks, if it has had values that expire since it was opened. A bucket of
+//     OpenReadOnly without [Live] has no such doubt: it knows the expired values in its files, so
+//     all other keys are new.
+//
+// A writer or a server removes expired values. If that has happened before old was opened, and has
+// left no marker, their keys look new. So do not open a backup for writing.
 //
 // If old is a partial replica, ChangesFrom omits the keys that the replica does not follow.
 func (b *Bucket) ChangesFrom(ctx context.Context, pattern string, old *Bucket, opts ...ListOption) ([]Change, error) {

@@ -95,24 +95,12 @@ func (b *Bucket) resemblesLimitMarker(v *engine.Version) bool {
 	return b.Source() != nil && cfg.TTL > 0 && cfg.TTL <= cfg.LimitMarkerTTL
 }
 
-// mayHaveForgottenExpiry reports whether a value may have expired without leaving a version or a
-// note.
+// mayHaveForgottenExpiry reports whether values are known to expire in the bucket, so that one may
+// have left neither a version nor a note. A missing revision alone is no sign of that, because any
+// overwrite can remove one.
 func (b *Bucket) mayHaveForgottenExpiry(view *engine.View) bool {
 	if b.db.IsSnapshot() { // its notes are complete
 		return false
 	}
-	if view.MayExpire() || b.engine.Counters().Expired.Load() > 0 {
-		return true
-	}
-	if newest := view.Revision(); uint64(b.replica.CountHeld(0, newest)) == newest {
-		return false // no revision is missing
-	}
-	switch {
-	case b.Source() != nil: // a server does not say why a revision is missing
-		return true
-	case b.IsLive() && (b.engine.HasHadDeadlines() || b.tail.live.mayHaveWriter()):
-		return true
-	}
-	saved := b.engine.RecordedGaps() // by an earlier writer of the directory
-	return saved != nil && saved.DeadlinesTrimmedUpTo > 0 && !saved.NoneExpired
+	return view.MayExpire() || b.engine.Counters().Expired.Load() > 0 || b.IsLive() && b.engine.HasHadDeadlines()
 }

@@ -10,7 +10,4 @@ var (
 
 	// HasWriter reports whether a process has a directory open for writing.
 	HasWriter func(fsys vfs.FS, dir string) (bool, error)
-
-	// LiveHasWriter is HasWriter for the directory of a *filestore.Live.
-	LiveHasWriter func(live any) (bool, error)
 )

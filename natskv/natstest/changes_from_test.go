@@ -38,6 +38,9 @@ func TestChangesFromSpareLeasesOfAServer(t *testing.T) {
 		for reader, open := range servedReaders {
 			for config, cfg := range configs {
 				for timing, pause := range pauses {
+					if cfg.TTL == 0 && pause[0] > ttl+cfg.LimitMarkerTTL { // the server has no trace of the lease
+						continue
+					}
 					t.Run(server+"/"+reader+"/"+config+"/"+timing, func(t *testing.T) {
 						onCluster(t, func(c *clusterTest) {
 							db, js := start(c)

@@ -16,10 +16,6 @@ import (
 func init() {
 	diskcheck.OnlyBucket = func(fsys vfs.FS, root, bucket string) vfs.FS { return onlyBucket{fsys, root, bucket} }
 	diskcheck.HasWriter = dirlock.HasWriter
-	diskcheck.LiveHasWriter = func(live any) (bool, error) {
-		v := live.(*Live)
-		return dirlock.HasWriter(v.env.FS, v.dir)
-	}
 }
 
 // onlyBucket hides the directories of other buckets in root, as far as their names tell.
