@@ -9,14 +9,12 @@ import (
 )
 
 // This file formats the time of a revision so that --at selects that revision of its key. A time in
-// whole seconds stands for the end of its second, so it gets nanoseconds if a later revision can be
-// in that second.
+// whole seconds stands for the end of its second, so it gets nanoseconds if a later revision is in
+// that second. The present time plays no part, so scripts can compare two listings of one history.
 
-// createdText formats the time of an entry. Next is the time of the following revision, or zero if
-// there was none at readAt, when the command began to read.
-func createdText(e kv.Entry, next, readAt time.Time) string {
-	secondIsOver := e.Created.Unix() < readAt.Unix()
-	if !secondIsOver || isSameSecond(e.Created, next) {
+// createdText formats the time of an entry. Next is the time of the following revision, or zero.
+func createdText(e kv.Entry, next time.Time) string {
+	if isSameSecond(e.Created, next) {
 		return ui.ExactTime(e.Created)
 	}
 	return ui.Time(e.Created)
@@ -25,12 +23,12 @@ func createdText(e kv.Entry, next, readAt time.Time) string {
 func isSameSecond(a, b time.Time) bool { return a.Unix() == b.Unix() }
 
 // createdOfRevision is createdText for a single entry. It looks up the next revision of the key.
-func (a *app) createdOfRevision(b backend.Bucket, e kv.Entry, readAt time.Time) string {
+func (a *app) createdOfRevision(b backend.Bucket, e kv.Entry) string {
 	next, err := backend.SupersededAt(a.ctx, b, e)
 	if err != nil { // the exact time is always right
 		return ui.ExactTime(e.Created)
 	}
-	return createdText(e, next, readAt)
+	return createdText(e, next)
 }
 
 // createdInPast is createdText for an entry of a listing of the past. To read no history, it
@@ -43,5 +41,5 @@ func (a *app) createdInPast(p pastState, e kv.Entry) string {
 			return ui.ExactTime(e.Created)
 		}
 	}
-	return createdText(e, time.Time{}, p.readAt)
+	return ui.Time(e.Created)
 }

@@ -38,23 +38,18 @@ func TestPrintedTimeSelectsItsRevision(t *testing.T) {
 			t.Helper()
 			require.Equal(t, fmt.Sprint(revision), p.kv("get", "B", "k", "--raw", "--at", at).out, at)
 		}
-		check := func() {
-			for _, line := range []string{"history B k", "history B"} {
-				list := printed(line)
-				require.Len(t, list, writes)
-				for i, at := range list {
-					requireSelects(i+1, at)
-				}
-			}
-			for _, line := range []string{"get B k --revision %d", "get B k --at %d", "ls B --verbose --at %d"} {
-				for revision := 1; revision <= writes; revision++ {
-					requireSelects(revision, printed(fmt.Sprintf(line, revision))[0])
-				}
+		for _, line := range []string{"history B k", "history B"} {
+			list := printed(line)
+			require.Len(t, list, writes)
+			for i, at := range list {
+				requireSelects(i+1, at)
 			}
 		}
-		check()
-		time.Sleep(time.Second) // from now on, only a later revision can be the reason for nanoseconds
-		check()
+		for _, line := range []string{"get B k --revision %d", "get B k --at %d", "ls B --verbose --at %d"} {
+			for revision := 1; revision <= writes; revision++ {
+				requireSelects(revision, printed(fmt.Sprintf(line, revision))[0])
+			}
+		}
 		require.NotContains(t, printed(fmt.Sprint("get B k --revision ", writes))[0], ".")
 
 		creation := times.FindAllString(p.step("!revert B --at 1h --dry-run"), -1)[1]
@@ -76,10 +71,10 @@ func TestTimesHaveNanosecondsOnlyWhereNeeded(t *testing.T) {
 		put("b", time.Second)
 		put("a", time.Millisecond) // in the present second
 		for line, want := range map[string]string{
-			"history B a": "exact short exact", "history B b": "short short", "history B": "exact exact short short exact",
-			"get B a": "short", "get B a --revision 1": "exact", "get B a --revision 2": "short", "get B a --revision 5": "exact",
+			"history B a": "exact short short", "history B b": "short short", "history B": "exact exact short short short",
+			"get B a": "short", "get B a --revision 1": "exact", "get B a --revision 2": "short", "get B a --revision 5": "short",
 			"get B a --at 1": "exact", "get B a --at 4": "short",
-			"ls B -v": "short short", "ls B -v --at 1": "exact", "ls B -v --at 3": "short short", "ls B -v --at 5": "exact short",
+			"ls B -v": "short short", "ls B -v --at 1": "exact", "ls B -v --at 3": "short short", "ls B -v --at 5": "short short",
 		} {
 			var got []string
 			for _, at := range times.FindAllString(p.kv(words(line)...).out, -1) {
@@ -102,7 +97,7 @@ func TestHistoryShowsTheRevisionBeforeAnError(t *testing.T) {
 		if yield(kv.Entry{Key: "k", Revision: 1, Operation: kv.Delete, Created: time.Unix(1e9, 0)}, nil) {
 			yield(kv.Entry{}, failure)
 		}
-	}, time.Now())
+	})
 	require.ErrorIs(t, err, failure)
 	require.NoError(t, a.ui.Flush())
 	require.Regexp(t, `^Revision  Created {24}Op .*\n +1  .*\.0{9}  DELETE  k\n$`, out.String())

@@ -6,12 +6,10 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"runtime"
 	"strconv"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/rogpeppe/go-internal/diff"
 	"github.com/rogpeppe/go-internal/testscript"
@@ -27,25 +25,13 @@ func TestMain(m *testing.M) {
 }
 
 var programs = map[string]func(){
-	"kv":     kvMain,
+	"kv":     main,
 	"owner":  ownerMain,
 	"tell":   tellMain,
 	"pester": pesterMain,
 	"until":  untilMain,
 
 	"documented": documentedMain,
-}
-
-// envAwaitSecond makes "kv history" wait until the present second is over. A script needs that to
-// compare two histories with cmp, because a time in the present second has nanoseconds.
-const envAwaitSecond = "TEST_AWAIT_SECOND"
-
-// kvMain is kv for scripts.
-func kvMain() {
-	if os.Getenv(envAwaitSecond) != "" && argument(os.Args, 1, "") == "history" {
-		time.Sleep(time.Until(time.Now().Truncate(time.Second).Add(time.Second)))
-	}
-	main()
 }
 
 // TestScript runs a script for each command, and some others.
@@ -62,10 +48,7 @@ func scriptParams() testscript.Params {
 		Setup: func(env *testscript.Env) error {
 			env.Setenv("KV_DIR", env.WorkDir+"/buckets")
 			env.Setenv("TZ", "America/New_York")
-			env.Setenv("GORACE", "atexit_sleep_ms=0")           // with the race detector each process would take a second longer
-			if filepath.Base(env.WorkDir) == "script-restore" { // its released version cannot set the variable
-				env.Setenv(envAwaitSecond, "1")
-			}
+			env.Setenv("GORACE", "atexit_sleep_ms=0") // with the race detector each process would take a second longer
 			return nil
 		},
 		Condition: func(cond string) (bool, error) {
