@@ -112,3 +112,18 @@ func TestAdviceAfterAKilledRestore(t *testing.T) {
 		require.NotContains(t, r.err, "still there", args)
 	}
 }
+
+func TestVerifyNamesAnIncompleteImportInADirectory(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	db, err := kv.Open(dir)
+	require.NoError(t, err)
+	defer db.Close()
+	_, err = db.NewReplica(t.Context(), kv.Config{Bucket: "unpublished"}, nil) // hidden, like an import
+	require.NoError(t, err)
+
+	r := runIn(t, dir, "", "verify")
+	require.Zero(t, r.status, r.err)
+	require.Contains(t, r.err, "lacks bucket unpublished")
+	require.Equal(t, []any{"unpublished"}, decodeObject(t, done(t, dir, "", "verify", "--json"))["incomplete_imports"])
+}
