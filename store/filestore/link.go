@@ -1,0 +1,37 @@
+package filestore
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/revkv/kv/store"
+	"github.com/revkv/kv/store/filestore/vfs"
+)
+
+// A givenPath is the path of a directory as the program has spelled it, with its symbolic links.
+type givenPath struct {
+	path       string
+	workingDir string // if path is relative
+}
+
+func newGivenPath(path string) givenPath {
+	p := givenPath{path: path}
+	if !filepath.IsAbs(path) {
+		p.workingDir, _ = os.Getwd()
+	}
+	return p
+}
+
+// checkLeadsTo returns an error that matches store.ErrDirectoryLost if a link in the path has been
+// switched away from dir. After a change of the working directory, a relative path proves nothing.
+func (p givenPath) checkLeadsTo(fsys vfs.FS, dir string) error {
+	if newGivenPath(p.path) != p {
+		return nil
+	}
+	now, err := fsys.Resolve(p.path)
+	if err != nil || now == dir {
+		return err
+	}
+	return fmt.Errorf("%w: %s now leads to %s instead of %s, so restart the backup", store.ErrDirectoryLost, p.path, now, dir)
+}
