@@ -1,8 +1,10 @@
 package repository
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"path/filepath"
 	"slices"
@@ -10,6 +12,9 @@ import (
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore/vfs"
 )
+
+// errMixed means that ages and numbers say nothing about the order of the chains.
+var errMixed = errors.New("it mixes the chains of several repositories")
 
 // prune removes the chains before the newest full copy that is older than Keep, except those that
 // are held. It reports whether it has removed a point.
@@ -20,13 +25,44 @@ func (w *Writer) prune(ctx context.Context) (pruned bool, err error) {
 	}
 	chains = slices.DeleteFunc(chains, func(c chain) bool { return c.number < w.heldBelow })
 	obsolete, err := w.countObsolete(ctx, chains)
+	if obsolete == 0 {
+		return false, err
+	}
+	if orderErr := w.holdIfMixed(ctx, chains); orderErr != nil {
+		return false, errors.Join(err, orderErr)
+	}
+	var first, last entry // that were removed
 	for _, c := range chains[:obsolete] {
 		removed, removeErr := w.remove(ctx, c)
-		pruned = pruned || removed
 		err = errors.Join(err, removeErr)
 		delete(w.checked, c.id)
+		if len(removed) > 0 {
+			first = cmp.Or(first, removed[0])
+			last = removed[len(removed)-1]
+			pruned = true
+		}
+	}
+	if pruned && first.number < w.firstOwn && w.OnPrune != nil {
+		w.OnPrune(first.time(), last.time())
 	}
 	return pruned, err
+}
+
+// holdIfMixed returns errMixed unless the order of the chains is certain. The next point then begins
+// a repository of its own above all numbers, and holds the chains.
+func (w *Writer) holdIfMixed(ctx context.Context, chains []chain) error {
+	lines, err := readLines(ctx, chains)
+	if err != nil || len(heads(lines)) <= 1 {
+		return err
+	}
+	for _, l := range lines {
+		w.next = max(w.next, l.end().last().number+1)
+	}
+	w.heldBelow = w.next
+	w.origin = 0
+	w.lastChain = chain{}
+	w.intact = false
+	return fmt.Errorf("%w, so those with numbers below %d are kept until you delete them", errMixed, w.next)
 }
 
 // countObsolete returns how many of the first chains are not needed. The count is also valid with
@@ -82,35 +118,35 @@ func (c chain) readFullCopy() (*pointFile, error) {
 
 // remove deletes the files of a chain, and no others. Readers see all of its points or none, also
 // after a power cut.
-func (w *Writer) remove(ctx context.Context, c chain) (removed bool, err error) {
+func (w *Writer) remove(ctx context.Context, c chain) (removed []entry, err error) {
 	points, _, err := c.files()
 	if err != nil {
-		return false, err
+		return nil, err
 	}
 	if len(points) > 0 {
 		if err := c.markPruned(points[0]); err != nil {
-			return false, err
+			return nil, err
 		}
 		for _, e := range points {
 			if err := ctx.Err(); err != nil {
-				return true, err
+				return points, err
 			}
 			if err := removeIfExists(w.fsys, c.path(e)); err != nil {
-				return true, err
+				return points, err
 			}
 			w.step()
 		}
 		if err := vfs.SyncDir(w.fsys, c.dir); err != nil {
-			return true, err
+			return points, err
 		}
 	}
 	for _, name := range []string{tempName, prunedName} {
 		if err := removeIfExists(w.fsys, filepath.Join(c.dir, name)); err != nil {
-			return len(points) > 0, err
+			return points, err
 		}
 	}
 	_ = w.fsys.Remove(c.dir) // it stays if it has files of others
-	return len(points) > 0, nil
+	return points, nil
 }
 
 // markPruned hides a chain by renaming its first file, which needs no space. If the full copy has

@@ -59,6 +59,20 @@ func (s *state) size() (size int64) {
 	return size
 }
 
+// compare reports whether the database has a bucket of another state, and whether one of these
+// buckets has fewer revisions than there.
+func (s *state) compare(other *state) (shared, behind bool) {
+	for name, b := range s.buckets {
+		same := other.buckets[name]
+		if same == nil || !sameCreation(same.manifest, b.manifest) {
+			continue
+		}
+		shared = true
+		behind = behind || b.newest < same.newest
+	}
+	return shared, behind
+}
+
 // apply advances the state to the next point of the chain.
 func (s *state) apply(p *pointFile) error {
 	if err := s.checkParent(p); err != nil {

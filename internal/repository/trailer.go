@@ -6,6 +6,9 @@ import (
 	"fmt"
 	"hash/crc32"
 	"math"
+	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/revkv/kv/store/filestore/format"
@@ -32,6 +35,42 @@ type trailer struct {
 	stale       []Stale
 	deleted     []string
 	changes     []change
+	ancestry    // of a full copy
+}
+
+// An ancestry places a chain in its repository. Its fields are the times in the names of chains, or
+// 0 if they are unknown.
+type ancestry struct {
+	origin   int64 // the first chain of the repository that has an origin
+	previous int64 // the chain that was the last one when this one began
+}
+
+// A full copy deletes no bucket, so that list holds its ancestry, where older readers ignore it.
+const (
+	originPrefix   = "origin_"
+	previousPrefix = "previous_"
+)
+
+func (a ancestry) encode() (names []string) {
+	if a.origin != 0 {
+		names = append(names, fmt.Sprint(originPrefix, a.origin))
+	}
+	if a.previous != 0 {
+		names = append(names, fmt.Sprint(previousPrefix, a.previous))
+	}
+	return names
+}
+
+func decodeAncestry(names []string) (a ancestry) {
+	for _, name := range names {
+		if digits, found := strings.CutPrefix(name, originPrefix); found {
+			a.origin, _ = strconv.ParseInt(digits, 10, 64)
+		}
+		if digits, found := strings.CutPrefix(name, previousPrefix); found {
+			a.previous, _ = strconv.ParseInt(digits, 10, 64)
+		}
+	}
+	return a
 }
 
 // A change is the difference of a bucket to the previous point.
@@ -84,8 +123,9 @@ func (t *trailer) encode() ([]byte, error) {
 		e.time(s.Time)
 		e.string(s.Reason)
 	}
-	e.unsigned(uint64(len(t.deleted)))
-	for _, name := range t.deleted {
+	names := slices.Concat(t.deleted, t.ancestry.encode())
+	e.unsigned(uint64(len(names)))
+	for _, name := range names {
 		e.string(name)
 	}
 	e.unsigned(uint64(len(t.changes)))
@@ -167,6 +207,10 @@ func decodeTrailer(path string, text []byte) (*trailer, error) {
 	d.list(func() { t.changes = append(t.changes, d.change()) })
 	if len(d.rest) > 0 {
 		d.fail(errMalformed)
+	}
+	if t.parentNanos == 0 {
+		t.ancestry = decodeAncestry(t.deleted)
+		t.deleted = nil
 	}
 	return t, d.err
 }

@@ -1,0 +1,249 @@
+package repository
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"iter"
+	"slices"
+	"time"
+
+	"github.com/revkv/kv/store"
+)
+
+// Numbers order the points of one repository, whatever the clock does. But a copy that only gains
+// files can hold the chains of several: after the loss of its disk, a backup numbers its points
+// from 1 again, and after its recovery from a lagging copy, from the end of that copy. This file
+// separates the chains into lines, within which the numbers hold.
+
+// A listing is a chain with its points.
+type listing struct {
+	chain
+	points []entry // begins with the full copy, even if its file is missing
+
+	// These are from the full copy, and zero if that is unreadable.
+	ancestry
+	heldBelow uint64
+}
+
+func (l *listing) last() entry { return l.points[len(l.points)-1] }
+
+// A line is a sequence of chains of which each was begun after the end of the previous one.
+type line []*listing
+
+func (l line) end() *listing { return l[len(l)-1] }
+
+// readLines sorts ascending chains into lines, in order of the times of their last points.
+func readLines(ctx context.Context, chains []chain) ([]line, error) {
+	listings, err := listAll(ctx, chains)
+	if err != nil {
+		return nil, err
+	}
+	var lines []line
+	for _, next := range listings {
+		i, err := lineOf(ctx, lines, next)
+		if err != nil {
+			return nil, err
+		}
+		if i < 0 {
+			lines = append(lines, line{next})
+			continue
+		}
+		lines[i] = append(lines[i], next)
+	}
+	slices.SortStableFunc(lines, func(a, b line) int { return cmp.Compare(a.end().last().nanos, b.end().last().nanos) })
+	return lines, nil
+}
+
+// listAll lists the chains that have points. It begins with the last one, so that a concurrent
+// writer, which extends the last chain and prunes the first, causes no gap.
+func listAll(ctx context.Context, chains []chain) (listings []*listing, err error) {
+	for _, c := range slices.Backward(chains) {
+		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
+		points, err := c.points()
+		if err != nil {
+			return nil, err
+		}
+		if len(points) == 0 {
+			continue
+		}
+		if !slices.ContainsFunc(points, func(e entry) bool { return e.id == c.id }) {
+			points = slices.Insert(points, 0, entry{id: c.id})
+		}
+		l := &listing{chain: c, points: points}
+		if first, err := c.readFullCopy(); err == nil { // a reader of that point reports the error
+			l.ancestry = first.ancestry
+			l.heldBelow = first.heldBelow
+		}
+		listings = append(listings, l)
+	}
+	slices.Reverse(listings)
+	return listings, nil
+}
+
+// lineOf returns the index of the line that a chain continues, or -1.
+func lineOf(ctx context.Context, lines []line, next *listing) (int, error) {
+	best := -1
+	for i, l := range lines {
+		end := l.end()
+		if next.number <= end.last().number {
+			continue
+		}
+		if next.previous == end.nanos {
+			return i, nil
+		}
+		if best >= 0 && end.last().compare(lines[best].end().last().id) < 0 {
+			continue
+		}
+		follows, err := mayFollow(ctx, end, next)
+		if err != nil {
+			return 0, err
+		}
+		if follows {
+			best = i
+		}
+	}
+	return best, nil
+}
+
+// mayFollow reports whether a chain belongs to the same repository as one with lower numbers,
+// although it does not name that as the previous one.
+func mayFollow(ctx context.Context, earlier, next *listing) (bool, error) {
+	last := earlier.last()
+	knowsOrigins := earlier.origin != 0 && next.origin != 0
+	if knowsOrigins && earlier.origin != next.origin {
+		return false, nil
+	}
+	if next.nanos >= last.nanos {
+		return true, nil
+	}
+
+	// Either the clock was set back, or next is from an older repository.
+	adjoins := next.number == last.number+1 || next.heldBelow == last.number+1
+	if !adjoins && !knowsOrigins {
+		return false, nil
+	}
+	before, err := earlier.readable(ctx, earlier.points)
+	if err != nil {
+		return false, err
+	}
+	after, err := next.readable(ctx, next.points[:1])
+	if err != nil {
+		return false, err
+	}
+	switch {
+	case before.points == 0, after.points == 0:
+		return true, nil
+	case after.head.age < before.head.age:
+		return false, nil
+	case next.heldBelow > last.number: // its writer has noticed another database
+		return true, nil
+	}
+	shared, behind := after.compare(before)
+	return !behind && (shared || len(before.buckets) == 0), nil
+}
+
+// readable returns the state at the last of some points or, after corruption, at an earlier one.
+func (c chain) readable(ctx context.Context, points []entry) (*state, error) {
+	s := newState(c)
+	err := s.replay(ctx, points, func(*pointFile) error { return nil })
+	if errors.Is(err, store.ErrCorrupt) {
+		return s, nil
+	}
+	return s, err
+}
+
+// A place is a point of a line.
+type place struct {
+	line  line
+	chain int // in line
+	point int // in the points of that chain
+}
+
+func (p place) listing() *listing { return p.line[p.chain] }
+func (p place) entry() entry      { return p.listing().points[p.point] }
+func (p place) upTo() []entry     { return p.listing().points[:p.point+1] }
+
+// allPlaces yields all points.
+func allPlaces(lines []line) iter.Seq[place] {
+	return func(yield func(place) bool) {
+		for _, l := range lines {
+			for i, c := range l {
+				for j := range c.points {
+					if !yield(place{l, i, j}) {
+						return
+					}
+				}
+			}
+		}
+	}
+}
+
+// heads returns the points that may have been saved last, in ascending order of time: the end of
+// each line, and the end of a fork that is later than that.
+func heads(lines []line) (found []place) {
+	for _, l := range lines {
+		end := place{l, len(l) - 1, len(l.end().points) - 1}
+		found = append(found, end)
+		for i, c := range l {
+			fork := place{l, i, latestOfForks(c.points)}
+			if fork.point >= 0 && fork.entry().nanos > end.entry().nanos {
+				found = append(found, fork)
+			}
+		}
+	}
+	slices.SortStableFunc(found, func(a, b place) int { return cmp.Compare(a.entry().nanos, b.entry().nanos) })
+	return found
+}
+
+// latestOfForks returns the index of the latest point from the first repeated number on, or -1.
+func latestOfForks(points []entry) int {
+	latest := -1
+	for i := 1; i < len(points); i++ {
+		beginsFork := latest < 0 && points[i].number == points[i-1].number
+		if beginsFork || latest >= 0 && points[i].nanos > points[latest].nanos {
+			latest = i
+		}
+	}
+	return latest
+}
+
+// newestOf returns the last of the heads. With it, it returns an *OrderError if the database in
+// another head is not evidently older.
+func newestOf(ctx context.Context, dir string, candidates []place) (place, error) {
+	latest, others := candidates[len(candidates)-1], candidates[:len(candidates)-1]
+	if len(others) == 0 {
+		return latest, nil
+	}
+	s, err := latest.listing().readable(ctx, latest.upTo())
+	if err != nil {
+		return latest, err
+	}
+	for _, other := range others {
+		otherState, err := other.listing().readable(ctx, other.upTo())
+		if err != nil {
+			return latest, err
+		}
+		shared, behind := s.compare(otherState)
+		if behind || !shared && other.entry().number > latest.entry().number {
+			return latest, &OrderError{Dir: dir, Latest: latest.entry().time(), Other: other.entry().time()}
+		}
+	}
+	return latest, nil
+}
+
+// rivalOf returns the time of another point that the user may take for the newest one, or zero.
+func rivalOf(newest place, lines []line) time.Time {
+	if candidates := heads(lines); len(candidates) > 1 {
+		return candidates[len(candidates)-2].entry().time()
+	}
+	var rival time.Time
+	for p := range allPlaces(lines) {
+		if at := p.entry().time(); at.After(newest.entry().time()) && at.After(rival) {
+			rival = at
+		}
+	}
+	return rival
+}
