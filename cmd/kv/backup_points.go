@@ -17,12 +17,12 @@ import (
 func (a *app) savePoints(db *kv.DB, dir string, keep, every time.Duration) error {
 	log := &backupLog{ui: a.ui, dir: dir}
 	defer log.close()
-	w, err := repo.OpenWriter(db, dir, repo.Options{Keep: keep, Every: every, Progress: log.progress})
+	w, err := repo.OpenWriter(db, dir, repo.Options{Keep: keep, Every: every, Progress: log.progress, OnPrune: log.pruned})
 	if errors.Is(err, kv.ErrLocked) {
 		return errors.New(err.Error()) // the advice for a locked database does not apply
 	}
 	if err != nil {
-		return err
+		return explainAccess(dir, err)
 	}
 	if every == 0 {
 		err = log.result(w.Save(a.ctx))
@@ -87,6 +87,17 @@ func (l *backupLog) progress(done, total int64) {
 	l.bar.Set(done, total)
 }
 
+// pruned reports the removal of points that were saved before the command began.
+func (l *backupLog) pruned(from, to time.Time) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.closed {
+		return
+	}
+	l.endProgress()
+	l.ui.Remarkf("Removed the points from %s to %s, which are older than --keep", ui.Time(from), ui.Time(to))
+}
+
 // endProgress removes the bar. l.mu is held.
 func (l *backupLog) endProgress() {
 	l.bar = nil
@@ -115,7 +126,7 @@ func (l *backupLog) result(saved repo.Saved, err error) error {
 }
 
 func (l *backupLog) describe(saved repo.Saved) string {
-	return fmt.Sprintf("Saved the state of %s in %s, which added %s", ui.Time(saved.Checked), l.dir, sizeText(saved.Bytes))
+	return fmt.Sprintf("Saved the state of %s in %s, which added %s", ui.ExactTime(saved.Checked), l.dir, sizeText(saved.Bytes))
 }
 
 // attempt reports a periodic attempt, if its outcome is news.

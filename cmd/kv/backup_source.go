@@ -31,7 +31,7 @@ func (a *app) findBackup(name string, at *optional[moment.Moment]) (source backu
 		return source, err
 	case point != nil:
 		source.Archive = point.SectionReader
-		source.title = "the backup of " + ui.Time(point.Time)
+		source.title = "the backup of " + ui.ExactTime(point.Time)
 		source.isPoint = true
 		return source, a.checkCurrent(point)
 	case name == stdio:

@@ -233,3 +233,43 @@ func TestLongStepsOfARepositoryShowProgress(t *testing.T) {
 		require.Regexp(t, `\r[^\n]{0,3}`+strings.Replace(args[0], "revert", "compare", 1), said.String())
 	}
 }
+
+func TestShorterKeepSaysWhatItRemoves(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir, points := t.TempDir(), t.TempDir()
+		done(t, dir, "", "add", "B")
+		backup := func(keep string) string {
+			time.Sleep(time.Hour)
+			done(t, dir, "", "put", "B", "k", keep)
+			return runIn(t, dir, "", "backup", points, "--keep", keep).err
+		}
+		require.NotContains(t, backup("30d"), "Removed")
+		from := ui.Time(time.Now())
+		require.NotContains(t, backup("30d"), "Removed")
+		to := ui.Time(time.Now())
+		var said string
+		for range 12 { // each run ages the points by a tenth of --keep
+			said += backup("1s")
+		}
+		require.Equal(t, 1, strings.Count(said, "Removed"), said)
+		require.Contains(t, said, "Removed the points from "+from+" to "+to+",")
+	})
+}
+
+func TestPointMuchOlderThanAskedFor(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir, points := t.TempDir(), t.TempDir()
+		done(t, dir, "", "add", "B")
+		savePoint(t, dir, points)
+		require.NotContains(t, runIn(t, t.TempDir(), "", "restore", points, "--at", "today").err, "Warning")
+		time.Sleep(3 * time.Hour)
+		for _, r := range []result{
+			runIn(t, t.TempDir(), "", "restore", points, "--at", "1h"), runIn(t, dir, "", "revert", "B", "--from", points, "--at", "1h"),
+		} {
+			require.Zero(t, r.status, r.err)
+			require.Contains(t, r.err, "Warning: the last point up to that time is 2h0m0s older")
+		}
+		require.NotContains(t, runIn(t, t.TempDir(), "", "restore", points, "--at", "2h58m").err, "Warning")
+		require.NotContains(t, runIn(t, t.TempDir(), "", "restore", points).err, "Warning")
+	})
+}

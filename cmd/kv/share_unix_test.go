@@ -95,6 +95,22 @@ func TestServiceIsKilledDuringAWrite(t *testing.T) {
 	done(t, s.dir, "", "put", "B", "a", "2")
 }
 
+// programForAll copies this program to a new directory that other users can reach.
+func programForAll(t *testing.T) string {
+	base, err := os.MkdirTemp("", "kv")
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = os.RemoveAll(base) })
+	require.NoError(t, os.Chmod(base, 0o755))
+	self, err := os.ReadFile(os.Args[0]) // other users cannot reach the original
+	require.NoError(t, err)
+	program := filepath.Join(base, "kv")
+	syscall.ForkLock.RLock() // a child that has inherited the open file would keep it from running
+	err = os.WriteFile(program, self, 0o755)
+	syscall.ForkLock.RUnlock()
+	require.NoError(t, err)
+	return program
+}
+
 // Only users who may write the directory get in, whatever the umask and the token of the server.
 func TestSharedWithUsers(t *testing.T) {
 	if os.Getuid() != 0 {
@@ -108,17 +124,8 @@ func TestSharedWithUsers(t *testing.T) {
 		"member":   {Uid: 3456, Gid: 3456, Groups: []uint32{group}},
 		"stranger": {Uid: 4567, Gid: 4567},
 	}
-	base, err := os.MkdirTemp("", "kv")
-	require.NoError(t, err)
-	t.Cleanup(func() { _ = os.RemoveAll(base) })
-	require.NoError(t, os.Chmod(base, 0o755))
-	self, err := os.ReadFile(os.Args[0]) // other users cannot reach the original
-	require.NoError(t, err)
-	program := filepath.Join(base, "kv")
-	syscall.ForkLock.RLock() // a child that has inherited the open file would keep it from running
-	err = os.WriteFile(program, self, 0o755)
-	syscall.ForkLock.RUnlock()
-	require.NoError(t, err)
+	program := programForAll(t)
+	base := filepath.Dir(program)
 	require.NoError(t, os.Link(program, filepath.Join(base, "knock")))
 
 	for _, c := range []struct {

@@ -125,7 +125,7 @@ const columnBorder = 3
 // columns lays out the columns. It widens the last one for a short title, and narrows the widest
 // ones until the table fits the terminal. It reports false if the table cannot fit.
 func (t *Table) columns() (configs []table.ColumnConfig, fits bool) {
-	const maxTitleExcess = 30
+	const maxTitleExcess = 40 // enough for a title with an exact time
 	t.measure()
 	widths, minimums := slices.Clone(t.widths), t.minimums
 	total := 0

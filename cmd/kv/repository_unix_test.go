@@ -1,0 +1,96 @@
+//go:build unix
+
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"math/bits"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv"
+)
+
+func TestBackupFailsWhileItsLinkLeadsElsewhere(t *testing.T) {
+	t.Parallel()
+	first, second, link, points := t.TempDir(), t.TempDir(), filepath.Join(t.TempDir(), "data"), t.TempDir()
+	switchTo := func(dir string) {
+		require.NoError(t, os.Symlink(dir, link+".new"))
+		require.NoError(t, os.Rename(link+".new", link))
+	}
+	done(t, first, "", "add", "B")
+	done(t, second, "", "add", "B")
+	switchTo(first)
+	log, stop := startBackup(t, link, points)
+	switchTo(second)
+	log.await(t, "now leads to", 1)
+	switchTo(first)
+	log.await(t, "The backup works again", 1)
+	switchTo(second)
+	require.Equal(t, statusFailed, stop())
+}
+
+// Each of the buckets has a segment, and each of the points is too large to be cached.
+func TestRepositoryWithFewDescriptors(t *testing.T) {
+	if runtime.GOOS != "linux" || bits.UintSize < 64 {
+		t.Skip("only 64-bit Linux maps files")
+	}
+	t.Parallel()
+	const buckets = 100
+	dir, points, restored := t.TempDir(), t.TempDir(), t.TempDir()
+	limited := func(args ...string) {
+		cmd := exec.CommandContext(t.Context(), "sh", append([]string{"-c", `ulimit -n 64 && exec kv "$@"`, "sh"}, args...)...)
+		out, err := cmd.CombinedOutput()
+		require.NoError(t, err, "%s", out)
+	}
+	require.NoError(t, writeTo(dir, func(db *kv.DB) error {
+		for i := range buckets {
+			b, err := db.CreateBucket(t.Context(), kv.Config{Bucket: fmt.Sprint("B", i)})
+			require.NoError(t, err)
+			_, err = b.PutString(t.Context(), "k", strings.Repeat("x", 5000))
+			require.NoError(t, err)
+			done(t, dir, "", "backup", points, "--keep", "1h")
+		}
+		return nil
+	}))
+	limited("backup", t.TempDir(), "--keep", "1h", "--dir", dir)
+	limited("backup", points, "--keep", "1h", "--dir", dir)
+	limited("verify", points)
+	limited("restore", points, "--dir", restored)
+	require.Len(t, strings.Fields(done(t, restored, "", "ls", "--names")), buckets)
+}
+
+func TestOperatorLearnsHowToAccessARepository(t *testing.T) {
+	if os.Getuid() != 0 {
+		t.Skip("only root can act as other users")
+	}
+	t.Parallel()
+	program := programForAll(t)
+	base := filepath.Dir(program)
+	dir, points := filepath.Join(base, "data"), filepath.Join(base, "points")
+	done(t, dir, "", "add", "B")
+	savePoint(t, dir, points)
+	out, err := exec.Command("sh", "-c", `chown -R 1234:2345 "$0" "$1" && chmod -R g=rwX "$0"`, dir, points).CombinedOutput()
+	require.NoError(t, err, "%s", out)
+
+	for _, args := range [][]string{{"revert", "B", "--from", points}, {"verify", points}, {"backup", points, "--keep", "1h"}} {
+		cmd := exec.Command(program, append(args, "--dir", dir)...)
+		cmd.Dir = base
+		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 3456, Gid: 2345}}
+		out, err := cmd.CombinedOutput()
+		if errors.Is(err, fs.ErrPermission) {
+			t.Skip("other users cannot reach", base)
+		}
+		require.Error(t, err)
+		require.Regexp(t, `permission denied\n.*private to its owner.*\n.*sudo -u \S+ kv`, string(out))
+	}
+}
