@@ -121,7 +121,7 @@ export const applyRollback = plan => attempt(async () => {
     if (error.keys.length === 0 || error.written > 0) throw error // the preview does not say that
     return
   }
-  state.selection = newSelection()
+  Object.assign(state, { preview: null, selection: newSelection() })
   location.hash = link({ at: 0, key: '' })
   const leftOut = (preview?.count ?? 0) - plan.length
   const unknown = preview?.unknown.length ?? 0
