@@ -39,6 +39,19 @@ func TestBackupFailsWhileItsLinkLeadsElsewhere(t *testing.T) {
 	require.Equal(t, statusFailed, stop())
 }
 
+func TestBackupOutlastsTheRemovalOfItsLink(t *testing.T) {
+	t.Parallel()
+	dir, link, points, restored := t.TempDir(), filepath.Join(t.TempDir(), "data"), t.TempDir(), t.TempDir()
+	done(t, dir, "", "add", "B")
+	require.NoError(t, os.Symlink(dir, link))
+	_, stop := startBackup(t, link, points)
+	require.NoError(t, os.Remove(link))
+	done(t, dir, "", "put", "B", "k", "last")
+	require.Zero(t, stop())
+	done(t, restored, "", "restore", points)
+	require.Equal(t, "last", done(t, restored, "", "get", "B", "k", "--raw"))
+}
+
 // Each of the buckets has a segment, and each of the points is too large to be cached.
 func TestRepositoryWithFewDescriptors(t *testing.T) {
 	if runtime.GOOS != "linux" || bits.UintSize < 64 {
@@ -82,7 +95,9 @@ func TestOperatorLearnsHowToAccessARepository(t *testing.T) {
 	out, err := exec.Command("sh", "-c", `chown -R 1234:2345 "$0" "$1" && chmod -R g=rwX "$0"`, dir, points).CombinedOutput()
 	require.NoError(t, err, "%s", out)
 
-	for _, args := range [][]string{{"revert", "B", "--from", points}, {"verify", points}, {"backup", points, "--keep", "1h"}} {
+	inPrivateParent := filepath.Join(points, "inner")
+	commands := [][]string{{"revert", "B", "--from", points}, {"verify", points}, {"backup", points, "--keep", "1h"}, {"verify", inPrivateParent}}
+	for _, args := range commands {
 		cmd := exec.Command(program, append(args, "--dir", dir)...)
 		cmd.Dir = base
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 3456, Gid: 2345}}

@@ -29,7 +29,8 @@ func verdictOf(name string, r *repo.Report) error {
 	case len(r.Damage) > 0:
 		return fmt.Errorf("%s is corrupt, and only the listed points can be restored", name)
 	case r.Doubt != nil:
-		return hint(r.Doubt, "A restore needs --at, until you move the chains of the other repository away.")
+		return hint(r.Doubt, "Two repositories were merged, or the clock was wrong.\n"+
+			"A restore needs --at, until you move the chains of the unwanted points away.")
 	case r.Newest.IsZero():
 		return &repo.NoPointError{Dir: name}
 	}
@@ -50,7 +51,7 @@ func (a *app) showRepository(name string, r *repo.Report) {
 		a.ui.Printf("Damage: %v\n", err)
 	}
 	for _, gap := range r.Missing {
-		a.ui.Printf("Missing: %s between %s and %s\n", count(int(gap.Last-gap.First+1), "point"), ui.ExactTime(gap.After), ui.ExactTime(gap.Before))
+		a.ui.Printf("Missing: %s\n", gapText(gap))
 	}
 	if len(r.Damage) == 0 {
 		a.ui.Printf("No damage\n")
@@ -62,6 +63,11 @@ func (a *app) showRepository(name string, r *repo.Report) {
 				"When they are not needed, delete %s", ui.ExactTime(span.To), quoted(span.Held...))
 		}
 	}
+}
+
+func gapText(gap repo.Gap) string {
+	points := count(int(gap.Last-gap.First+1), "point")
+	return fmt.Sprintf("%s between %s and %s", points, ui.ExactTime(gap.After), ui.ExactTime(gap.Before))
 }
 
 // repositoryDocument returns the --json form of a report.

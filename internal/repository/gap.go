@@ -47,11 +47,19 @@ func (p place) checkNoneLost(at time.Time) error {
 		}
 		return nil
 	}
-	gap, found := p.line.gapAfter(p.chain)
+	gap, found := p.gapUpTo(at)
 	if found && (gap.cutOff || !gap.held) {
 		return gap.err()
 	}
 	return nil
+}
+
+// gapUpTo returns the points that are missing between the end of a chain and a later time.
+func (p place) gapUpTo(at time.Time) (gap Gap, found bool) {
+	if p.entry() != p.listing().last() || p.entry().time().Equal(at) {
+		return Gap{}, false
+	}
+	return p.line.gapAfter(p.chain)
 }
 
 // checkNotSuperseded returns an error if another repository has begun between a chosen point and a

@@ -16,26 +16,14 @@ import (
 // from 1 again, and after its recovery from a lagging copy, from the end of that copy. This file
 // separates the chains into lines, within which the numbers hold.
 
-// A listing is a chain with its points.
-type listing struct {
-	chain
-	points []entry // begins with the full copy, even if its file is missing
-
-	// These are from the full copy, and zero if that is unreadable.
-	ancestry
-	heldBelow uint64
-}
-
-func (l *listing) last() entry { return l.points[len(l.points)-1] }
-
 // A line is a sequence of chains of which each was begun after the end of the previous one.
 type line []*listing
 
 func (l line) end() *listing { return l[len(l)-1] }
 
 // readLines sorts ascending chains into lines, in order of the times of their last points.
-func readLines(ctx context.Context, chains []chain) ([]line, error) {
-	listings, err := listAll(ctx, chains)
+func readLines(ctx context.Context, chains []chain, ls lister) ([]line, error) {
+	listings, err := ls.listAll(ctx, chains)
 	if err != nil {
 		return nil, err
 	}
@@ -53,34 +41,6 @@ func readLines(ctx context.Context, chains []chain) ([]line, error) {
 	}
 	slices.SortStableFunc(lines, func(a, b line) int { return cmp.Compare(a.end().last().nanos, b.end().last().nanos) })
 	return lines, nil
-}
-
-// listAll lists the chains that have points. It begins with the last one, so that a concurrent
-// writer, which extends the last chain and prunes the first, causes no gap.
-func listAll(ctx context.Context, chains []chain) (listings []*listing, err error) {
-	for _, c := range slices.Backward(chains) {
-		if err := ctx.Err(); err != nil {
-			return nil, err
-		}
-		points, err := c.points()
-		if err != nil {
-			return nil, err
-		}
-		if len(points) == 0 {
-			continue
-		}
-		if !slices.ContainsFunc(points, func(e entry) bool { return e.id == c.id }) {
-			points = slices.Insert(points, 0, entry{id: c.id})
-		}
-		l := &listing{chain: c, points: points}
-		if first, err := c.readFullCopy(); err == nil { // a reader of that point reports the error
-			l.ancestry = first.ancestry
-			l.heldBelow = first.heldBelow
-		}
-		listings = append(listings, l)
-	}
-	slices.Reverse(listings)
-	return listings, nil
 }
 
 // lineOf returns the index of the line that a chain continues, or -1.
@@ -113,7 +73,9 @@ func lineOf(ctx context.Context, lines []line, next *listing) (int, error) {
 func mayFollow(ctx context.Context, earlier, next *listing) (bool, error) {
 	last := earlier.last()
 	knowsOrigins := earlier.origin != 0 && next.origin != 0
-	if knowsOrigins && earlier.origin != next.origin {
+	// After a chain without an ancestry, a repository has another origin than its held chains.
+	holdsEarlier := next.heldBelow == last.number+1 && next.previous != 0
+	if knowsOrigins && earlier.origin != next.origin && !holdsEarlier {
 		return false, nil
 	}
 	if next.nanos >= last.nanos {
@@ -141,8 +103,8 @@ func mayFollow(ctx context.Context, earlier, next *listing) (bool, error) {
 	case next.heldBelow > last.number: // its writer has noticed another database
 		return true, nil
 	}
-	shared, behind := after.compare(before)
-	return !behind && (shared || len(before.buckets) == 0), nil
+	db := after.compare(before)
+	return !db.behind && (db.shared || len(before.buckets) == 0), nil
 }
 
 // readable returns the state at the last of some points or, after corruption, at an earlier one.
@@ -226,8 +188,10 @@ func newestOf(ctx context.Context, dir string, candidates []place) (place, error
 		if err != nil {
 			return latest, err
 		}
-		shared, behind := s.compare(otherState)
-		if behind || !shared && other.entry().number > latest.entry().number {
+		db := s.compare(otherState)
+		numbersDisagree := other.entry().number > latest.entry().number
+		evidentlyLater := db.ahead || db.shared && !db.lacks
+		if db.behind || numbersDisagree && !evidentlyLater {
 			return latest, &OrderError{Dir: dir, Latest: latest.entry().time(), Other: other.entry().time()}
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -61,15 +62,19 @@ func (f *fixture) saveChain(prices ...string) (last time.Time) {
 // forgetAncestries makes the chains look like those of the releases that recorded none.
 func (f *fixture) forgetAncestries() {
 	for _, c := range f.chains() {
-		p, err := c.readFullCopy()
-		require.NoError(f, err)
-		data, err := f.target.ReadFile(p.path)
-		require.NoError(f, err)
-		p.ancestry = ancestry{}
-		encoded, err := p.encode()
-		require.NoError(f, err)
-		require.NoError(f, f.target.WriteFile(p.path, append(data[:p.dataSize()], encoded...)))
+		f.forgetAncestry(c)
 	}
+}
+
+func (f *fixture) forgetAncestry(c chain) {
+	p, err := c.readFullCopy()
+	require.NoError(f, err)
+	data, err := f.target.ReadFile(p.path)
+	require.NoError(f, err)
+	p.ancestry = ancestry{}
+	encoded, err := p.encode()
+	require.NoError(f, err)
+	require.NoError(f, f.target.WriteFile(p.path, append(data[:p.dataSize()], encoded...)))
 }
 
 func (f *fixture) removeChain(c chain) {
@@ -252,6 +257,111 @@ func TestAWrongClockAtTheStartOfAChain(t *testing.T) {
 			assert.True(f, later.Equal(f.report().Rival))
 		})
 	}
+}
+
+func TestAWrongClockAtAMissingChainLosesNoBucket(t *testing.T) {
+	inProcess(t, func(f *fixture) {
+		f.saveChain("1")
+		f.setClock(-time.Hour)
+		for _, order := range []string{"a", "b"} {
+			f.w.intact = false
+			f.put("orders", order, "x")
+			f.save()
+		}
+		f.removeChain(f.chains()[1])
+		assert.Equal(f, "x", f.value(newest, "orders", "b"))
+
+		f.forgetAncestries()
+		_, err := open(f.Context(), f.target, repoDir, newest, nil)
+		assert.ErrorAs(f, err, new(*OrderError))
+	})
+}
+
+func TestAnEarlierReleaseSavesTheFirstPointAfterARestore(t *testing.T) {
+	inProcess(t, func(f *fixture) {
+		f.put("shop", "tea", "good")
+		older := f.disk.Strict()
+		f.saveChain("bad1", "bad2", "bad3", "bad4")
+		f.boot(older)
+		f.save()
+		f.forgetAncestry(f.chains()[1])
+		f.restartWriter()
+		f.save()
+		f.saveChain("restored")
+		f.removeChain(f.chains()[1]) // as pruning does
+
+		assert.Equal(f, "restored", f.value(newest, "shop", "tea"))
+		assert.Zero(f, f.report().Rival)
+	})
+}
+
+// denyListing makes a chain unreadable.
+func (f *fixture) denyListing(c chain) {
+	f.target.Before(func(call crashfs.Call) {
+		if call.Kind == crashfs.List && call.Name == c.dir {
+			f.target.Fail(call.N, syscall.EIO)
+		}
+	})
+}
+
+func TestAnUnreadableOldChainStopsNeitherRestoresNorPruning(t *testing.T) {
+	inProcess(t, func(f *fixture) {
+		f.saveChain("1")
+		f.saveChain("2")
+		f.saveChain("3", "4")
+		chains := f.chains()
+		f.denyListing(chains[2])
+		_, err := open(f.Context(), f.target, repoDir, newest, nil)
+		assert.ErrorIs(f, err, syscall.EIO)
+
+		f.denyListing(chains[0])
+		assert.Equal(f, "4", f.value(newest, "shop", "tea"))
+		time.Sleep(f.opts.Keep)
+		assert.ErrorIs(f, f.save().Warning, syscall.EIO)
+		assert.NotContains(f, f.chains(), chains[1])
+	})
+}
+
+func TestPruningListsOnlyTheChainsAtBothEnds(t *testing.T) {
+	inProcess(t, func(f *fixture) {
+		f.saveChain("1")
+		f.saveChain("2")
+		time.Sleep(f.opts.Keep / 2)
+		for range 10 {
+			f.saveChain("3")
+		}
+		chains := f.chains()
+		time.Sleep(f.opts.Keep / 2)
+		var listed []string
+		f.target.Before(func(call crashfs.Call) {
+			if call.Kind == crashfs.List {
+				listed = append(listed, call.Name)
+			}
+		})
+		f.save()
+		f.target.Before(nil)
+		assert.NotContains(f, f.chains(), chains[0])
+		assert.NotContains(f, listed, chains[5].dir)
+	})
+}
+
+// Without ancestries, the user may have deleted whole held chains there.
+func TestAGapAfterAHeldChainIsNamed(t *testing.T) {
+	inProcess(t, func(f *fixture) {
+		intact := f.saveChain("1")
+		f.put("shop", "tea", "2")
+		lost := f.save().Time
+		f.boot(crashfs.New())
+		f.saveChain("other")
+		f.forgetAncestries()
+		require.NoError(f, f.target.Remove(filesOf(f.target, filepath.Base(f.chains()[0].dir))[1]))
+		for at, isNamed := range map[time.Time]bool{intact: false, lost: true} {
+			p, err := open(f.Context(), f.target, repoDir, at, nil)
+			require.NoError(f, err)
+			assert.Equal(f, isNamed, p.Gap != nil)
+			require.NoError(f, p.Close())
+		}
+	})
 }
 
 func TestPointsThatAreMissingBetweenChains(t *testing.T) {

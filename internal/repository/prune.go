@@ -28,7 +28,7 @@ func (w *Writer) prune(ctx context.Context) (pruned bool, err error) {
 	if obsolete == 0 {
 		return false, err
 	}
-	if orderErr := w.holdIfMixed(ctx, chains); orderErr != nil {
+	if orderErr := w.holdIfMixed(ctx, chains, chains[obsolete]); orderErr != nil {
 		return false, errors.Join(err, orderErr)
 	}
 	var first, last entry // that were removed
@@ -50,8 +50,8 @@ func (w *Writer) prune(ctx context.Context) (pruned bool, err error) {
 
 // holdIfMixed returns errMixed unless the order of the chains is certain. The next point then begins
 // a repository of its own above all numbers, and holds the chains.
-func (w *Writer) holdIfMixed(ctx context.Context, chains []chain) error {
-	lines, err := readLines(ctx, chains)
+func (w *Writer) holdIfMixed(ctx context.Context, chains []chain, firstKept chain) error {
+	lines, err := readLines(ctx, chains, lister{skipsOld: true, abridgesFrom: firstKept.number, step: w.step})
 	if err != nil || len(heads(lines)) <= 1 {
 		return err
 	}

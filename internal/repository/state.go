@@ -59,18 +59,26 @@ func (s *state) size() (size int64) {
 	return size
 }
 
-// compare reports whether the database has a bucket of another state, and whether one of these
-// buckets has fewer revisions than there.
-func (s *state) compare(other *state) (shared, behind bool) {
-	for name, b := range s.buckets {
-		same := other.buckets[name]
-		if same == nil || !sameCreation(same.manifest, b.manifest) {
+// A comparison relates the buckets of a database to those of another one. A recreated bucket is
+// another bucket.
+type comparison struct {
+	shared        bool // both have some bucket
+	ahead, behind bool // some shared bucket has more revisions than in the other, or fewer
+	lacks         bool // only the other has some bucket
+}
+
+func (s *state) compare(other *state) (c comparison) {
+	for name, theirs := range other.buckets {
+		b := s.buckets[name]
+		if b == nil || !sameCreation(theirs.manifest, b.manifest) {
+			c.lacks = true
 			continue
 		}
-		shared = true
-		behind = behind || b.newest < same.newest
+		c.shared = true
+		c.ahead = c.ahead || b.newest > theirs.newest
+		c.behind = c.behind || b.newest < theirs.newest
 	}
-	return shared, behind
+	return c
 }
 
 // apply advances the state to the next point of the chain.

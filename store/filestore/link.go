@@ -1,7 +1,9 @@
 package filestore
 
 import (
+	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 
@@ -24,14 +26,18 @@ func newGivenPath(path string) givenPath {
 }
 
 // checkLeadsTo returns an error that matches store.ErrDirectoryLost if a link in the path has been
-// switched away from dir. After a change of the working directory, a relative path proves nothing.
+// switched from dir to another directory. A path that leads nowhere proves nothing, and neither does
+// a relative one after a change of the working directory.
 func (p givenPath) checkLeadsTo(fsys vfs.FS, dir string) error {
 	if newGivenPath(p.path) != p {
 		return nil
 	}
 	now, err := fsys.Resolve(p.path)
 	if err != nil || now == dir {
-		return err
+		return nil
+	}
+	if _, err := fsys.List(now); errors.Is(err, fs.ErrNotExist) {
+		return nil
 	}
 	return fmt.Errorf("%w: %s now leads to %s instead of %s, so restart the backup", store.ErrDirectoryLost, p.path, now, dir)
 }

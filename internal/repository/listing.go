@@ -1,0 +1,80 @@
+package repository
+
+import (
+	"context"
+	"slices"
+)
+
+// A listing is a chain with its points.
+type listing struct {
+	chain
+	points []entry // begins with the full copy, even if its file is missing
+
+	// These are from the full copy, and zero if that is unreadable.
+	ancestry
+	heldBelow uint64
+}
+
+func (l *listing) last() entry { return l.points[len(l.points)-1] }
+
+// A lister lists chains. The zero value lists all their points, or fails.
+type lister struct {
+	// skipsOld leaves out a chain that cannot be listed, if another one has begun after it.
+	skipsOld bool
+
+	// From this number on, a chain that the next one names as previous is listed with its full copy
+	// alone. Zero means never.
+	abridgesFrom uint64
+
+	step func() // is called for each chain, unless it is nil
+}
+
+// listAll lists the chains that have points. It begins with the last one, so that a concurrent
+// writer, which extends the last chain and prunes the first, causes no gap.
+func (ls lister) listAll(ctx context.Context, chains []chain) ([]*listing, error) {
+	var listings []*listing
+	var next *listing // nil for the last chain
+	for _, c := range slices.Backward(chains) {
+		if err := ctx.Err(); err != nil {
+			return nil, err
+		}
+		l, err := ls.list(c, next)
+		isOld := next != nil && next.nanos > c.nanos
+		if err != nil && !(ls.skipsOld && isOld) {
+			return nil, err
+		}
+		if l != nil {
+			listings = append(listings, l)
+			next = l
+		}
+	}
+	slices.Reverse(listings)
+	return listings, nil
+}
+
+// list returns nil for a chain without points.
+func (ls lister) list(c chain, next *listing) (*listing, error) {
+	if ls.step != nil {
+		ls.step()
+	}
+	l := &listing{chain: c}
+	if !ls.abridges(c, next) {
+		points, err := c.points()
+		if err != nil || len(points) == 0 {
+			return nil, err
+		}
+		l.points = points
+	}
+	if !slices.ContainsFunc(l.points, func(e entry) bool { return e.id == c.id }) {
+		l.points = slices.Insert(l.points, 0, entry{id: c.id})
+	}
+	if first, err := c.readFullCopy(); err == nil { // a reader of that point reports the error
+		l.ancestry = first.ancestry
+		l.heldBelow = first.heldBelow
+	}
+	return l, nil
+}
+
+func (ls lister) abridges(c chain, next *listing) bool {
+	return ls.abridgesFrom != 0 && c.number >= ls.abridgesFrom && next != nil && next.previous == c.nanos
+}
