@@ -287,7 +287,7 @@ func TestEditsThatReadLeaveOtherKeysAlone(t *testing.T) {
 // The Edits of a new key share fsyncs soon after the functions of other keys have stopped reading,
 // and at once if there are many of them.
 func TestEditsAfterOthersHaveRead(t *testing.T) {
-	for _, c := range []struct{ editors, rounds, maxFsyncs int }{{32, 20, 60}, {4, 100, 250}} {
+	for _, c := range []struct{ editors, rounds, maxFsyncs int }{{32, 20, 60}, {10, 20, 60}, {4, 100, 250}} {
 		synctest.Test(t, func(t *testing.T) {
 			b, _ := slowDisk(t, kv.Config{})
 			ctx, stop := context.WithTimeout(t.Context(), 80*slowFsync)

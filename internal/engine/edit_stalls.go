@@ -3,6 +3,8 @@ package engine
 import (
 	"maps"
 	"time"
+
+	"github.com/revkv/kv/internal/keylock"
 )
 
 // The countdown in edit_round.go limits the stalls of one key. But the stalls of many keys add up,
@@ -15,11 +17,13 @@ import (
 //	negative   it has caused a pause            one pause more, so that the others get to go first
 //
 // A key with a crowd of waiters ignores the pause. Its turns save far more fsyncs than a stall costs,
-// and its lock lasts, so the countdown limits its stalls.
+// and its lock lasts, so the countdown limits its stalls. If nothing is known, a smaller crowd is
+// worth the risk of one stall.
 
 const (
-	// minCrowd is the number of waiters from which a key ignores the pause.
-	minCrowd = 16
+	// These are the numbers of waiters from which a key ignores the pause, by its credit.
+	minCrowdIfNegative = 16
+	minCrowdIfZero     = 7
 
 	// pausePerStall is the ratio of a pause to the leader's wait in a stall. One stall in that time is
 	// free, and at most maxPauses accumulate.
@@ -41,14 +45,14 @@ type stalls struct {
 }
 
 // allowsTurn reports whether a key can have a turn now.
-func (s *stalls) allowsTurn(key uint32) bool {
+func (s *stalls) allowsTurn(key uint32, lock *keylock.Lock) bool {
 	switch credit := s.credit[key]; {
 	case credit > 0:
 		return true
 	case credit < 0:
-		return time.Since(s.pausedUntil) >= s.pause
+		return time.Since(s.pausedUntil) >= s.pause || lock.Waiters() >= minCrowdIfNegative
 	}
-	return time.Since(s.pausedUntil) >= 0
+	return time.Since(s.pausedUntil) >= 0 || lock.Waiters() >= minCrowdIfZero
 }
 
 // noteInTime records a turn that has not stalled.
