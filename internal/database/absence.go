@@ -102,5 +102,5 @@ func (b *Bucket) mayHaveForgottenExpiry(view *engine.View) bool {
 	if b.db.IsSnapshot() { // its notes are complete
 		return false
 	}
-	return view.MayExpire() || b.engine.Counters().Expired.Load() > 0 || b.IsLive() && b.engine.HasHadDeadlines()
+	return view.MayExpire() || b.engine.Counters().Expired.Load() > 0
 }
