@@ -14,9 +14,9 @@ import (
 // A step identifies one change of a previewed rollback. The page returns the steps that the user
 // has selected, so the server keeps no state between a preview and its rollback.
 type step struct {
-	Key string `json:"key"`
-	// Fingerprint differs if the key was written again, if its earlier value has expired, or if its
-	// bucket was recreated. The page does not interpret it.
+	Key string `json:"key"` // only for display, because JSON replaces invalid UTF-8
+	// Fingerprint is unique in a bucket. It differs if the key was written again, if its earlier value
+	// has expired, or if its bucket was recreated. The page does not interpret it.
 	Fingerprint string `json:"fingerprint"`
 }
 
@@ -35,19 +35,20 @@ func (r *request) planned(changes []kv.Change) ([]kv.Change, error) {
 	if err := json.NewDecoder(io.LimitReader(r.Body, maxBody)).Decode(&steps); err != nil {
 		return nil, requestErrorf("The list of keys is invalid or too long: %v. Use kv revert.", err)
 	}
-	missing := make(map[string]step, len(steps))
+	missing := make(map[string]string, len(steps)) // keys by fingerprint
 	for _, s := range steps {
-		missing[s.Key] = s
+		missing[s.Fingerprint] = s.Key
 	}
 	var selected []kv.Change
 	for _, c := range changes {
-		if s, ok := missing[c.Now.Key]; ok && s == stepOf(c) {
+		fingerprint := stepOf(c).Fingerprint
+		if _, ok := missing[fingerprint]; ok {
 			selected = append(selected, c)
-			delete(missing, s.Key)
+			delete(missing, fingerprint)
 		}
 	}
 	if len(missing) > 0 {
-		keys := slices.Sorted(maps.Keys(missing))
+		keys := slices.Sorted(maps.Values(missing))
 		err := fmt.Errorf("revert %q: the key has changed since the preview: %w", keys[0], kv.ErrRevisionMismatch)
 		return nil, rollbackError{error: err, keys: keys}
 	}

@@ -7,7 +7,9 @@ import (
 	"net/http"
 	"slices"
 	"testing"
+	"time"
 
+	"github.com/nats-io/nats.go/jetstream"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -49,6 +51,26 @@ func keysOf(plan []step) (keys []string) {
 		keys = append(keys, s.Key)
 	}
 	return keys
+}
+
+// A plain NATS client can write such keys.
+func TestPlanWithKeysThatAreNotUTF8(t *testing.T) {
+	s, conn := natsServer(t)
+	defer conn.Close()
+	js, err := jetstream.New(conn, jetstream.WithDefaultTimeout(time.Minute))
+	require.NoError(t, err)
+	_, err = js.CreateKeyValue(t.Context(), jetstream.KeyValueConfig{Bucket: "shop", History: 5})
+	require.NoError(t, err)
+	for _, value := range []string{"good", "bad"} {
+		for _, key := range []string{"caf\xe8", "caf\xe9"} {
+			_, err := js.Publish(t.Context(), "$KV.shop."+key, []byte(value))
+			require.NoError(t, err)
+		}
+	}
+	var result preview
+	require.Equal(t, http.StatusOK, s.apply(2, s.preview(2).Plan, &result))
+	require.Equal(t, 2, result.Count)
+	require.Empty(t, s.preview(2).Plan)
 }
 
 func TestScopeOfRollback(t *testing.T) {

@@ -15,14 +15,13 @@ import { count, names, visible } from './text.js'
 export function rollbackPane(preview) {
   const { route } = state
   const plan = preview.plan ?? []
-  const listed = preview.changes.slice(0, state.selection.rows)
   const whole = isWholeBucket(route)
   return h('section', { class: 'rollback', 'data-id': 'rollback', 'aria-label': 'Revert', 'data-autofocus': true, tabindex: -1 },
     h('h2', {}, `Revert ${scopeName(route)} to revision ${route.at}`),
     h('p', { class: whole && plan.length > 0 && 'caution', 'data-id': 'scope' }, scopeText(preview)),
     narrowerScopes(plan),
     unknownKeys(preview),
-    plan.length === 0 ? nothingToRevert(preview) : [toolbar(plan, listed.length), list(preview, listed)])
+    plan.length === 0 ? nothingToRevert(preview) : [toolbar(plan, preview.changes.length), list(preview)])
 }
 
 /** scopeText says which keys the rollback covers. @param {Preview} preview */
@@ -74,6 +73,7 @@ function nothingToRevert({ unknown, gone, unsearched }) {
   const isCertain = unknown.length === 0 && !gone && !unsearched
   return h('div', { class: 'line', 'data-id': 'nothing' },
     h('strong', {}, isCertain ? 'None of these keys is different now.' : 'Nothing can be reverted.'),
+    h('span', { class: 'quiet' }, 'Values that have expired are not compared.'),
     button('Compare again', compareAgain),
     cancelLink())
 }
@@ -140,14 +140,13 @@ function conflict(keys) {
 /**
  * list shows the first changes, and one row for all others.
  * @param {Preview} preview
- * @param {Change[]} listed
  */
-function list({ changes, plan = [] }, listed) {
-  const rest = plan.slice(listed.length).map(({ key }) => key)
+function list({ changes, plan = [] }) {
+  const rest = plan.slice(changes.length).map(({ key }) => key)
   return h('ol', { class: 'plan', 'data-id': 'plan' },
     h('li', { class: 'quiet head', 'aria-hidden': 'true' }, h('span'), h('span', {}, 'Key'), h('span', {}, 'Now'), h('span', {}, 'Becomes')),
-    listed.map(row),
-    rest.length > 0 && restRow(rest, listed.length < changes.length))
+    changes.map(row),
+    rest.length > 0 && restRow(rest, changes.length < maxRows))
 }
 
 /** @param {string} label @param {string[]} keys @param {boolean} checked */
@@ -184,6 +183,13 @@ function cells({ path, from, to }) {
   return [cell('del', from, now, path ? 'absent' : 'no value'), cell('ins', to, becomes, path ? 'absent' : 'deleted')]
 }
 
+/** showMore compares again, and lists more keys. */
+function showMore() {
+  const growth = 3
+  state.selection.rows = Math.min(state.selection.rows * growth, maxRows)
+  return load()
+}
+
 /**
  * restRow stands for the keys that are not listed.
  * @param {string[]} keys
@@ -191,7 +197,6 @@ function cells({ path, from, to }) {
  */
 function restRow(keys, canShowMore) {
   const selected = keys.filter(isSelected).length
-  const showMore = () => set({ selection: { ...state.selection, rows: state.selection.rows * 3 } })
   let consequence = `${selected.toLocaleString('en')} of them will be reverted too.`
   if (selected === 0) consequence = 'They stay as they are.'
   if (selected === keys.length) consequence = 'They will be reverted too.'
@@ -200,6 +205,6 @@ function restRow(keys, canShowMore) {
     h('div', { class: 'line' },
       h('span', {}, h('strong', {}, `Not listed: ${count(keys.length, 'more key')}.`), ` ${consequence}`),
       canShowMore
-        ? button('Show more', showMore, { 'aria-label': 'Show more changes' })
+        ? button('Show more', showMore, { 'aria-label': 'Show more changes', title: 'This also compares again.' })
         : h('span', { class: 'quiet' }, `A preview lists up to ${count(maxRows, 'key')}. To see the others, select a folder or search.`)))
 }
