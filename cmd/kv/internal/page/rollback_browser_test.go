@@ -220,6 +220,25 @@ func TestBrowserPreviewsRollback(t *testing.T) {
 		require.Equal(t, map[string]string{"new.0700": "x"}, s.values("new."))
 	})
 
+	t.Run("a longer list leaves out the writes since the preview", func(t *testing.T) {
+		s := newSite(t, func(db *kv.DB) {
+			b := bucket(t, db, "shop", 5, "a.tea", "good", "a.tea", "bad")
+			var ops []kv.Op
+			for i := range 250 {
+				ops = append(ops, kv.PutOp(fmt.Sprintf("new.%04d", i), []byte("x")))
+			}
+			_, err := b.Apply(t.Context(), ops...)
+			require.NoError(t, err)
+		})
+		w := open(t, browser, s.URL()+"#bucket=shop&at=1&pane=back")
+		w.shows("Not listed: 51 more keys.")
+		s.change(func(db *kv.DB) { bucket(t, db, "shop", 5, "a.order", "paid", "a.tea", "corrected") })
+		w.press("Show more changes")
+		w.press("Revert 250 keys in the whole bucket")
+		w.shows("Left out 2 keys.")
+		require.Equal(t, map[string]string{"a.order": "paid", "a.tea": "corrected"}, s.values(""))
+	})
+
 	t.Run("a history that is too short is not called unchanged", func(t *testing.T) {
 		s := newSite(t, func(db *kv.DB) { bucket(t, db, "shop", 1, "name", "x", "price.tea", "good", "price.tea", "bad") })
 		w := open(t, browser, s.URL()+"#bucket=shop&at=2&pane=back&folder=price.")

@@ -183,7 +183,7 @@ function cells({ path, from, to }) {
   return [cell('del', from, now, path ? 'absent' : 'no value'), cell('ins', to, becomes, path ? 'absent' : 'deleted')]
 }
 
-/** showMore compares again, and lists more keys. */
+/** showMore fetches a longer preview. */
 function showMore() {
   const growth = 3
   state.selection.rows = Math.min(state.selection.rows * growth, maxRows)
@@ -205,6 +205,6 @@ function restRow(keys, canShowMore) {
     h('div', { class: 'line' },
       h('span', {}, h('strong', {}, `Not listed: ${count(keys.length, 'more key')}.`), ` ${consequence}`),
       canShowMore
-        ? button('Show more', showMore, { 'aria-label': 'Show more changes', title: 'This also compares again.' })
+        ? button('Show more', showMore, { 'aria-label': 'Show more changes', title: 'Keys that were written meanwhile are left out.' })
         : h('span', { class: 'quiet' }, `A preview lists up to ${count(maxRows, 'key')}. To see the others, select a folder or search.`)))
 }
