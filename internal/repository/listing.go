@@ -19,8 +19,9 @@ func (l *listing) last() entry { return l.points[len(l.points)-1] }
 
 // A lister lists chains. The zero value lists all their points, or fails.
 type lister struct {
-	// skipsOld leaves out a chain that cannot be listed, if another one has begun after it.
-	skipsOld bool
+	// If skipOld is not nil, a chain that cannot be listed is left out, provided that the next one has
+	// a greater number and a later time. skipOld gets the error.
+	skipOld func(error)
 
 	// From this number on, a chain that the next one names as previous is listed with its full copy
 	// alone. Zero means never.
@@ -39,11 +40,13 @@ func (ls lister) listAll(ctx context.Context, chains []chain) ([]*listing, error
 			return nil, err
 		}
 		l, err := ls.list(c, next)
-		isOld := next != nil && next.nanos > c.nanos
-		if err != nil && !(ls.skipsOld && isOld) {
+		isOld := next != nil && next.number > c.number && next.nanos > c.nanos
+		switch {
+		case err != nil && isOld && ls.skipOld != nil:
+			ls.skipOld(err)
+		case err != nil:
 			return nil, err
-		}
-		if l != nil {
+		case l != nil:
 			listings = append(listings, l)
 			next = l
 		}

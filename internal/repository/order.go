@@ -73,8 +73,8 @@ func lineOf(ctx context.Context, lines []line, next *listing) (int, error) {
 func mayFollow(ctx context.Context, earlier, next *listing) (bool, error) {
 	last := earlier.last()
 	knowsOrigins := earlier.origin != 0 && next.origin != 0
-	// After a chain without an ancestry, a repository has another origin than its held chains.
-	holdsEarlier := next.heldBelow == last.number+1 && next.previous != 0
+	// After a chain without an ancestry, a repository has a later origin than its held chains.
+	holdsEarlier := next.heldBelow == last.number+1 && next.previous != 0 && next.origin > last.nanos
 	if knowsOrigins && earlier.origin != next.origin && !holdsEarlier {
 		return false, nil
 	}

@@ -295,6 +295,38 @@ func TestAnEarlierReleaseSavesTheFirstPointAfterARestore(t *testing.T) {
 	})
 }
 
+// The old repository holds its point 1, and the new one ends with that number.
+func TestAHoldDoesNotJoinANewRepository(t *testing.T) {
+	inProcess(t, func(f *fixture) {
+		remote := crashfs.New()
+		f.saveChain("wrong")
+		f.boot(crashfs.New())
+		f.put("shop", "tea", "old")
+		f.save()
+		f.outlive("shop")
+		f.upload(remote)
+		f.useTarget(crashfs.New())
+		f.saveChain("new")
+		f.upload(remote)
+		f.useTarget(remote)
+		assert.Equal(f, "new", f.value(newest, "shop", "tea"))
+	})
+}
+
+func TestAnUnreadableChainOfAnotherRepositoryIsNotSkipped(t *testing.T) {
+	inProcess(t, func(f *fixture) {
+		first := f.target
+		f.saveChain("1")
+		f.useTarget(crashfs.New())
+		f.saveChain("2")
+		f.upload(first)
+		f.useTarget(first)
+		f.denyListing(f.chains()[0])
+		_, err := open(f.Context(), f.target, repoDir, newest, nil)
+		assert.ErrorIs(f, err, syscall.EIO)
+	})
+}
+
 // denyListing makes a chain unreadable.
 func (f *fixture) denyListing(c chain) {
 	f.target.Before(func(call crashfs.Call) {
@@ -316,6 +348,11 @@ func TestAnUnreadableOldChainStopsNeitherRestoresNorPruning(t *testing.T) {
 
 		f.denyListing(chains[0])
 		assert.Equal(f, "4", f.value(newest, "shop", "tea"))
+		p, err := open(f.Context(), f.target, repoDir, newest, nil)
+		require.NoError(f, err)
+		assert.Len(f, p.Unlisted, 1)
+		require.NoError(f, p.Close())
+
 		time.Sleep(f.opts.Keep)
 		assert.ErrorIs(f, f.save().Warning, syscall.EIO)
 		assert.NotContains(f, f.chains(), chains[1])

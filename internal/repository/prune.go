@@ -51,7 +51,8 @@ func (w *Writer) prune(ctx context.Context) (pruned bool, err error) {
 // holdIfMixed returns errMixed unless the order of the chains is certain. The next point then begins
 // a repository of its own above all numbers, and holds the chains.
 func (w *Writer) holdIfMixed(ctx context.Context, chains []chain, firstKept chain) error {
-	lines, err := readLines(ctx, chains, lister{skipsOld: true, abridgesFrom: firstKept.number, step: w.step})
+	ignore := func(error) {} // the removal of that chain reports it
+	lines, err := readLines(ctx, chains, lister{skipOld: ignore, abridgesFrom: firstKept.number, step: w.step})
 	if err != nil || len(heads(lines)) <= 1 {
 		return err
 	}

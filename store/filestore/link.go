@@ -33,8 +33,11 @@ func (p givenPath) checkLeadsTo(fsys vfs.FS, dir string) error {
 		return nil
 	}
 	now, err := fsys.Resolve(p.path)
-	if err != nil || now == dir {
+	if errors.Is(err, fs.ErrNotExist) {
 		return nil
+	}
+	if err != nil || now == dir {
+		return err
 	}
 	if _, err := fsys.List(now); errors.Is(err, fs.ErrNotExist) {
 		return nil
