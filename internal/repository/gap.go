@@ -24,7 +24,7 @@ func (l line) gapAfter(i int) (gap Gap, found bool) {
 	}
 	return Gap{
 		First: first, Last: next.number - 1, After: c.last().time(), Before: next.time(),
-		dir: c.dir, cutOff: next.previous == c.nanos, held: c.number < next.heldBelow,
+		dir: c.dir, cutOff: next.names(c.chain), held: c.number < next.heldBelow,
 	}, true
 }
 

@@ -17,11 +17,14 @@ type listing struct {
 
 func (l *listing) last() entry { return l.points[len(l.points)-1] }
 
+// names reports whether the chain names another as the previous one.
+func (l *listing) names(c chain) bool { return l.previous == c.nanos }
+
 // A lister lists chains. The zero value lists all their points, or fails.
 type lister struct {
-	// If skipOld is not nil, a chain that cannot be listed is left out, provided that the next one has
-	// a greater number and a later time. skipOld gets the error.
-	skipOld func(error)
+	// skips reports whether to leave out a chain that cannot be listed. It is not asked about the last
+	// chain, and can be nil.
+	skips func(c, next chain, err error) bool
 
 	// From this number on, a chain that the next one names as previous is listed with its full copy
 	// alone. Zero means never.
@@ -40,13 +43,10 @@ func (ls lister) listAll(ctx context.Context, chains []chain) ([]*listing, error
 			return nil, err
 		}
 		l, err := ls.list(c, next)
-		isOld := next != nil && next.number > c.number && next.nanos > c.nanos
-		switch {
-		case err != nil && isOld && ls.skipOld != nil:
-			ls.skipOld(err)
-		case err != nil:
+		if err != nil && (next == nil || ls.skips == nil || !ls.skips(c, next.chain, err)) {
 			return nil, err
-		case l != nil:
+		}
+		if l != nil {
 			listings = append(listings, l)
 			next = l
 		}
@@ -79,5 +79,5 @@ func (ls lister) list(c chain, next *listing) (*listing, error) {
 }
 
 func (ls lister) abridges(c chain, next *listing) bool {
-	return ls.abridgesFrom != 0 && c.number >= ls.abridgesFrom && next != nil && next.previous == c.nanos
+	return ls.abridgesFrom != 0 && c.number >= ls.abridgesFrom && next != nil && next.names(c)
 }

@@ -51,40 +51,41 @@ func lineOf(ctx context.Context, lines []line, next *listing) (int, error) {
 		if next.number <= end.last().number {
 			continue
 		}
-		if next.previous == end.nanos {
-			return i, nil
-		}
-		if best >= 0 && end.last().compare(lines[best].end().last().id) < 0 {
+		if !next.names(end.chain) && best >= 0 && end.last().compare(lines[best].end().last().id) < 0 {
 			continue
 		}
 		follows, err := mayFollow(ctx, end, next)
 		if err != nil {
 			return 0, err
 		}
-		if follows {
-			best = i
+		if !follows {
+			continue
 		}
+		if next.names(end.chain) {
+			return i, nil
+		}
+		best = i
 	}
 	return best, nil
 }
 
-// mayFollow reports whether a chain belongs to the same repository as one with lower numbers,
-// although it does not name that as the previous one.
+// mayFollow reports whether a chain can have begun after the end of one with lower numbers, in the
+// same repository.
 func mayFollow(ctx context.Context, earlier, next *listing) (bool, error) {
 	last := earlier.last()
+	isNamed := next.names(earlier.chain)
 	knowsOrigins := earlier.origin != 0 && next.origin != 0
-	// After a chain without an ancestry, a repository has a later origin than its held chains.
-	holdsEarlier := next.heldBelow == last.number+1 && next.previous != 0 && next.origin > last.nanos
-	if knowsOrigins && earlier.origin != next.origin && !holdsEarlier {
+	if knowsOrigins && earlier.origin != next.origin && !isNamed {
 		return false, nil
 	}
 	if next.nanos >= last.nanos {
 		return true, nil
 	}
 
-	// Either the clock was set back, or next is from an older repository.
+	// The clock was set back, or next is from an older repository, or a lagging copy of the earlier
+	// chain was continued.
 	adjoins := next.number == last.number+1 || next.heldBelow == last.number+1
-	if !adjoins && !knowsOrigins {
+	if !adjoins && !knowsOrigins && !isNamed {
 		return false, nil
 	}
 	before, err := earlier.readable(ctx, earlier.points)
@@ -104,7 +105,7 @@ func mayFollow(ctx context.Context, earlier, next *listing) (bool, error) {
 		return true, nil
 	}
 	db := after.compare(before)
-	return !db.behind && (db.shared || len(before.buckets) == 0), nil
+	return !db.behind && (db.shared || isNamed || len(before.buckets) == 0), nil
 }
 
 // readable returns the state at the last of some points or, after corruption, at an earlier one.

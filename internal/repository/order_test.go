@@ -281,7 +281,9 @@ func TestAnEarlierReleaseSavesTheFirstPointAfterARestore(t *testing.T) {
 	inProcess(t, func(f *fixture) {
 		f.put("shop", "tea", "good")
 		older := f.disk.Strict()
+		f.setClock(time.Hour)
 		f.saveChain("bad1", "bad2", "bad3", "bad4")
+		f.setClock(0)
 		f.boot(older)
 		f.save()
 		f.forgetAncestry(f.chains()[1])
@@ -291,7 +293,27 @@ func TestAnEarlierReleaseSavesTheFirstPointAfterARestore(t *testing.T) {
 		f.removeChain(f.chains()[1]) // as pruning does
 
 		assert.Equal(f, "restored", f.value(newest, "shop", "tea"))
-		assert.Zero(f, f.report().Rival)
+		assert.NoError(f, f.report().Doubt)
+	})
+}
+
+// The copy has the chain that the other one names, with the same numbers but later points.
+func TestAContinuedLaggingCopyReplacesPointsThatWereNeverUploaded(t *testing.T) {
+	inProcess(t, func(f *fixture) {
+		f.saveChain("1")
+		lagging := f.target.Everything()
+		f.put("shop", "tea", "never uploaded")
+		f.save()
+		f.saveChain("3")
+		f.removeChain(f.chains()[0])
+		original := f.target
+
+		f.useTarget(lagging)
+		f.put("shop", "tea", "newest")
+		f.save()
+		f.upload(original)
+		f.useTarget(original)
+		assert.Equal(f, "newest", f.value(newest, "shop", "tea"))
 	})
 }
 
@@ -324,6 +346,32 @@ func TestAnUnreadableChainOfAnotherRepositoryIsNotSkipped(t *testing.T) {
 		f.denyListing(f.chains()[0])
 		_, err := open(f.Context(), f.target, repoDir, newest, nil)
 		assert.ErrorIs(f, err, syscall.EIO)
+
+		second := f.chains()[1]
+		f.outlive("shop")
+		assert.NotContains(f, f.chains(), second)
+	})
+}
+
+func TestARecentForkOfAnOldChainIsNotPruned(t *testing.T) {
+	inProcess(t, func(f *fixture) {
+		f.saveChain("1")
+		lagging := f.target.Everything()
+		f.put("shop", "tea", "2")
+		f.save()
+		f.saveChain("3")
+		time.Sleep(f.opts.Keep * 19 / 20)
+		f.save()
+		original := f.target
+
+		f.useTarget(lagging)
+		f.put("shop", "tea", "fork")
+		fork := f.save().Time
+		f.upload(original)
+		f.useTarget(original)
+		time.Sleep(f.opts.Keep / 4)
+		assert.ErrorIs(f, f.save().Warning, errMixed)
+		assert.Equal(f, "fork", f.value(fork, "shop", "tea"))
 	})
 }
 

@@ -51,10 +51,13 @@ func (w *Writer) prune(ctx context.Context) (pruned bool, err error) {
 // holdIfMixed returns errMixed unless the order of the chains is certain. The next point then begins
 // a repository of its own above all numbers, and holds the chains.
 func (w *Writer) holdIfMixed(ctx context.Context, chains []chain, firstKept chain) error {
-	ignore := func(error) {} // the removal of that chain reports it
-	lines, err := readLines(ctx, chains, lister{skipOld: ignore, abridgesFrom: firstKept.number, step: w.step})
-	if err != nil || len(heads(lines)) <= 1 {
+	always := func(_, _ chain, _ error) bool { return true } // such a chain cannot be removed either
+	lines, err := readLines(ctx, chains, lister{skips: always, abridgesFrom: firstKept.number, step: w.step})
+	if err != nil {
 		return err
+	}
+	if len(heads(lines)) <= 1 && !hasRecentFork(lines, firstKept) {
+		return nil
 	}
 	for _, l := range lines {
 		w.next = max(w.next, l.end().last().number+1)
@@ -64,6 +67,18 @@ func (w *Writer) holdIfMixed(ctx context.Context, chains []chain, firstKept chai
 	w.lastChain = chain{}
 	w.intact = false
 	return fmt.Errorf("%w, so those with numbers below %d are kept until you delete them", errMixed, w.next)
+}
+
+// hasRecentFork reports whether a lagging copy of an obsolete chain was continued after the first
+// kept chain began. The ages of the later chains say nothing about those points.
+func hasRecentFork(lines []line, firstKept chain) bool {
+	for _, c := range slices.Concat(lines...) {
+		latest := latestOfForks(c.points)
+		if c.number < firstKept.number && latest >= 0 && c.points[latest].nanos > firstKept.nanos {
+			return true
+		}
+	}
+	return false
 }
 
 // countObsolete returns how many of the first chains are not needed. The count is also valid with

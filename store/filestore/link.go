@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"syscall"
 
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore/vfs"
@@ -33,11 +34,13 @@ func (p givenPath) checkLeadsTo(fsys vfs.FS, dir string) error {
 		return nil
 	}
 	now, err := fsys.Resolve(p.path)
-	if errors.Is(err, fs.ErrNotExist) {
+	switch {
+	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ENOTDIR):
 		return nil
-	}
-	if err != nil || now == dir {
-		return err
+	case err != nil:
+		return fmt.Errorf("check that %s still leads to %s: %w", p.path, dir, err)
+	case now == dir:
+		return nil
 	}
 	if _, err := fsys.List(now); errors.Is(err, fs.ErrNotExist) {
 		return nil
