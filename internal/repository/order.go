@@ -75,7 +75,9 @@ func mayFollow(ctx context.Context, earlier, next *listing) (bool, error) {
 	last := earlier.last()
 	isNamed := next.names(earlier.chain)
 	knowsOrigins := earlier.origin != 0 && next.origin != 0
-	if knowsOrigins && earlier.origin != next.origin && !isNamed {
+	// A writer that could not read the origin of its held chains has begun a later one.
+	holdsEarlier := next.heldBelow == last.number+1 && next.previous != 0 && next.origin > last.nanos
+	if knowsOrigins && earlier.origin != next.origin && !isNamed && !holdsEarlier {
 		return false, nil
 	}
 	if next.nanos >= last.nanos {
@@ -99,7 +101,7 @@ func mayFollow(ctx context.Context, earlier, next *listing) (bool, error) {
 	switch {
 	case before.points == 0, after.points == 0:
 		return true, nil
-	case after.head.age < before.head.age:
+	case after.head.age < before.head.age && !isNamed: // a writer takes the age of the last intact point
 		return false, nil
 	case next.heldBelow > last.number: // its writer has noticed another database
 		return true, nil

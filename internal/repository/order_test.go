@@ -259,6 +259,21 @@ func TestAWrongClockAtTheStartOfAChain(t *testing.T) {
 	}
 }
 
+func TestAWrongClockAfterCorruptData(t *testing.T) {
+	inProcess(t, func(f *fixture) {
+		f.setClock(time.Hour)
+		f.saveChain("1")
+		time.Sleep(f.opts.Keep / 2)
+		f.put("shop", "tea", "precious")
+		f.save()
+		edit(f, f.target, filesOf(f.target, filepath.Base(f.chains()[0].dir))[1], flipIn("precious"))
+		f.setClock(0)
+		f.restartWriter()
+		f.saveChain("3")
+		assert.Equal(f, "3", f.value(newest, "shop", "tea"))
+	})
+}
+
 func TestAWrongClockAtAMissingChainLosesNoBucket(t *testing.T) {
 	inProcess(t, func(f *fixture) {
 		f.saveChain("1")
