@@ -249,77 +249,128 @@ func TestEditsThatReadDelayNoPut(t *testing.T) {
 	}
 }
 
-// The Edits of a key share fsyncs although the functions of other keys have been reading.
+// editReading edits keys with functions that read them, on many goroutines, until ctx is done.
+func editReading(ctx context.Context, b *kv.Bucket, editors, keys int) {
+	var all sync.WaitGroup
+	for i := range editors {
+		all.Go(func() {
+			rng := rand.New(rand.NewPCG(uint64(i), 1))
+			for ctx.Err() == nil {
+				key := "other." + strconv.Itoa(rng.IntN(keys))
+				_, _ = b.Edit(ctx, key, func(old kv.Entry) ([]byte, error) {
+					_, _ = b.Get(ctx, key)
+					return increment(old)
+				})
+			}
+		})
+	}
+	all.Wait()
+}
+
+// afterStalls returns a bucket in which functions have been reading, and have stopped.
+func afterStalls(t *testing.T) *kv.Bucket {
+	b, _ := slowDisk(t, kv.Config{})
+	ctx, stop := context.WithTimeout(t.Context(), 80*slowFsync)
+	defer stop()
+	editReading(ctx, b, 8, 4)
+	return b
+}
+
+// fsyncsPerEdit returns how long the goroutines that edit one key wait for each Edit.
+func fsyncsPerEdit(t *testing.T, b *kv.Bucket, key string, editors int, edit func(kv.Entry) ([]byte, error)) float64 {
+	const rounds = 50
+	began := time.Now()
+	var all sync.WaitGroup
+	for range editors {
+		all.Go(func() {
+			for range rounds {
+				_, err := b.Edit(t.Context(), key, edit)
+				assert.NoError(t, err)
+			}
+		})
+	}
+	all.Wait()
+	return float64(time.Since(began)) / float64(rounds*slowFsync)
+}
+
+// incrementSlowly takes a tenth of an fsync.
+func incrementSlowly(old kv.Entry) ([]byte, error) {
+	time.Sleep(slowFsync / 10)
+	return increment(old)
+}
+
+// The Edits of a key share fsyncs although the functions of other keys are reading.
 func TestEditsThatReadLeaveOtherKeysAlone(t *testing.T) {
+	for _, keys := range []int{4, 50} {
+		synctest.Test(t, func(t *testing.T) {
+			b, _ := slowDisk(t, kv.Config{})
+			ctx, stop := context.WithCancel(t.Context())
+			var readers sync.WaitGroup
+			readers.Go(func() { editReading(ctx, b, 16, keys) })
+			time.Sleep(400 * slowFsync)
+			assert.Less(t, fsyncsPerEdit(t, b, "n", 32, increment), 4.0, "%d keys", keys)
+			stop()
+			readers.Wait()
+		})
+	}
+}
+
+// The Edits of a new key share fsyncs at once after the functions of other keys have read.
+func TestEditsAfterOthersHaveRead(t *testing.T) {
+	for _, editors := range []int{4, 10, 32} {
+		synctest.Test(t, func(t *testing.T) {
+			assert.Less(t, fsyncsPerEdit(t, afterStalls(t), "n", editors, increment), 2.0, "%d editors", editors)
+		})
+	}
+}
+
+// After stalls, the reads of another goroutine are not taken for stalls for long.
+func TestEditsBesideReaderAfterStalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const editors, rounds = 32, 50
-		b, _ := slowDisk(t, kv.Config{})
+		b := afterStalls(t)
 		ctx, stop := context.WithCancel(t.Context())
-		var readers, counters sync.WaitGroup
-		for i := range 12 {
-			key := "other." + strconv.Itoa(i%4)
-			readers.Go(func() {
-				for ctx.Err() == nil {
-					_, _ = b.Edit(ctx, key, func(old kv.Entry) ([]byte, error) {
-						_, _ = b.Get(ctx, key)
-						return increment(old)
-					})
-				}
-			})
-		}
-		time.Sleep(400 * slowFsync)
-		began := time.Now()
-		for range editors {
-			counters.Go(func() {
-				for range rounds {
-					_, err := b.Edit(ctx, "n", increment)
-					assert.NoError(t, err)
-				}
-			})
-		}
-		counters.Wait()
-		assert.Less(t, time.Since(began), 4*rounds*slowFsync)
+		var reader sync.WaitGroup
+		reader.Go(func() {
+			for ctx.Err() == nil {
+				_, _ = b.Get(ctx, "n")
+				time.Sleep(slowFsync / 50)
+			}
+		})
+		assert.Less(t, fsyncsPerEdit(t, b, "n", 8, incrementSlowly), 4.0)
 		stop()
-		readers.Wait()
+		reader.Wait()
 	})
 }
 
-// The Edits of a new key share fsyncs soon after the functions of other keys have stopped reading,
-// and at once if there are many of them.
-func TestEditsAfterOthersHaveRead(t *testing.T) {
-	for _, c := range []struct{ editors, rounds, maxFsyncs int }{{32, 20, 60}, {10, 20, 60}, {4, 100, 250}} {
-		synctest.Test(t, func(t *testing.T) {
-			b, _ := slowDisk(t, kv.Config{})
-			ctx, stop := context.WithTimeout(t.Context(), 80*slowFsync)
-			defer stop()
-			var editors sync.WaitGroup
-			for i := range 48 {
-				key := "other." + strconv.Itoa(i%16)
-				editors.Go(func() {
-					for n := i; ctx.Err() == nil; n++ {
-						_, _ = b.Edit(ctx, key, func(old kv.Entry) ([]byte, error) {
-							if n%10 == 0 {
-								_, _ = b.Get(ctx, key)
-							}
-							return increment(old)
-						})
-					}
-				})
-			}
-			editors.Wait()
-			began := time.Now()
-			for range c.editors {
-				editors.Go(func() {
-					for range c.rounds {
-						_, err := b.Edit(t.Context(), "n", increment)
-						assert.NoError(t, err)
-					}
-				})
-			}
-			editors.Wait()
-			assert.Less(t, int(time.Since(began)/slowFsync), c.maxFsyncs, "%d editors", c.editors)
+// A key that has stalled gets turns again, although another key could use up the time of each group.
+func TestStalledKeyDoesNotStarve(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, _ := slowDisk(t, kv.Config{})
+		errs := editInLine(t, b, firstTurn+1, func(_ int, old kv.Entry) ([]byte, error) {
+			_, _ = b.Get(t.Context(), "n")
+			return increment(old)
 		})
-	}
+		require.NoError(t, errors.Join(errs...))
+
+		ctx, stop := context.WithCancel(t.Context())
+		var others sync.WaitGroup
+		for range 64 {
+			others.Go(func() {
+				for ctx.Err() == nil {
+					_, _ = b.Edit(ctx, "busy", incrementSlowly)
+				}
+			})
+		}
+		others.Go(func() { // keeps the disk busy, so that both keys wait for the same group
+			for ctx.Err() == nil {
+				_, _ = b.PutString(ctx, "log", "")
+			}
+		})
+		time.Sleep(10 * slowFsync)
+		assert.Less(t, fsyncsPerEdit(t, b, "n", 16, incrementSlowly), 16.0)
+		stop()
+		others.Wait()
+	})
 }
 
 // In a full bucket too, a read of a key that the group leaves alone does not wait.

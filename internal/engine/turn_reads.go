@@ -22,6 +22,7 @@ import (
 type turnReads struct {
 	received atomic.Uint64 // the revision of the state that a running function has received, or 0
 	released chan struct{} // nil unless a read waits; guarded by Engine.mu
+	waits    chan struct{} // nil, or is closed when a read begins to wait; likewise
 }
 
 // beginTurns is called before the turns of a group, and endTurns after its commit. Engine.mu is held.
@@ -33,6 +34,24 @@ func (r *turnReads) run(revision uint64, function func()) {
 	outer := r.received.Swap(revision) // a transaction can nest its edits
 	defer r.received.Store(outer)
 	function()
+}
+
+// nextWait returns a channel that is closed when a read begins to wait. Engine.mu is held.
+func (r *turnReads) nextWait() <-chan struct{} {
+	r.waits = make(chan struct{})
+	return r.waits
+}
+
+// hold returns the channel on which a read waits. Engine.mu is held.
+func (r *turnReads) hold() <-chan struct{} {
+	if r.waits != nil {
+		close(r.waits)
+		r.waits = nil
+	}
+	if r.released == nil {
+		r.released = make(chan struct{})
+	}
+	return r.released
 }
 
 // release lets the waiting reads continue, after a turn or the group. Engine.mu is held.
@@ -59,11 +78,7 @@ func (e *Engine) AwaitTurn(ctx context.Context, selects func(key string) bool) e
 		e.mu.Unlock()
 		return nil
 	}
-	r := e.turnReads.Load()
-	if r.released == nil {
-		r.released = make(chan struct{})
-	}
-	released := r.released
+	released := e.turnReads.Load().hold()
 	e.mu.Unlock()
 	select {
 	case <-released:

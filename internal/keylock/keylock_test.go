@@ -61,7 +61,7 @@ func TestPassServesTheFirstWaiter(t *testing.T) {
 		lock, message, err := table.Acquire(t.Context(), "a", time.Hour)
 		require.NoError(t, err)
 		require.Nil(t, message)
-		require.Zero(t, lock.Waiters())
+		require.False(t, lock.HasWaiters())
 		require.False(t, lock.Pass("lost"))
 
 		messages := make([]any, 2)
@@ -74,7 +74,7 @@ func TestPassServesTheFirstWaiter(t *testing.T) {
 			}()
 			synctest.Wait()
 		}
-		require.Positive(t, lock.Waiters())
+		require.True(t, lock.HasWaiters())
 		require.True(t, lock.Pass("passed"))
 		synctest.Wait()
 		require.Equal(t, []any{"passed", nil}, messages)
