@@ -52,6 +52,45 @@ func TestBackupOutlastsTheRemovalOfItsLink(t *testing.T) {
 	require.Equal(t, "last", done(t, restored, "", "get", "B", "k", "--raw"))
 }
 
+// A link that is out of reach may not have changed, but one into a private directory has.
+func TestBackupWithoutPermissionForItsLink(t *testing.T) {
+	if os.Getuid() != 0 {
+		t.Skip("only root can act as other users")
+	}
+	t.Parallel()
+	program := programForAll(t)
+	base, err := filepath.EvalSymlinks(filepath.Dir(program))
+	require.NoError(t, err)
+	shell := func(script string) {
+		cmd := exec.Command("sh", "-ec", script)
+		cmd.Dir = base
+		out, err := cmd.CombinedOutput()
+		require.NoError(t, err, "%s", out)
+	}
+	done(t, filepath.Join(base, "data"), "", "add", "B")
+	shell(`mkdir -p points private/data; mkdir -m 755 links; chmod 700 private; ln -s ../data links/data; chown -R 1234 data points`)
+
+	log := new(sharedLog)
+	backup := exec.CommandContext(t.Context(), program, "backup", "points", "--keep", "1h", "--every", "10ms", "--dir", "links/data")
+	backup.Dir = base
+	backup.Stderr = log
+	backup.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 1234, Gid: 1234}}
+	err = backup.Start()
+	if errors.Is(err, fs.ErrPermission) {
+		t.Skip("other users cannot reach", base)
+	}
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = backup.Wait() }) // the context has killed it
+	log.await(t, "Saved the state", 1)
+
+	shell(`ln -sfn ../private/data links/data`)
+	log.await(t, "still leads to", 1)
+	shell(`chmod 700 links; ln -sfn ../data links/data`)
+	log.await(t, "The backup works again", 1)
+	require.NoError(t, backup.Process.Signal(syscall.SIGTERM))
+	require.NoError(t, backup.Wait())
+}
+
 // Each of the buckets has a segment, and each of the points is too large to be cached.
 func TestRepositoryWithFewDescriptors(t *testing.T) {
 	if runtime.GOOS != "linux" || bits.UintSize < 64 {
