@@ -242,6 +242,33 @@ func TestMixedChainsAreHeldAndLaterOnesExpire(t *testing.T) {
 	})
 }
 
+func TestASavedPointIsReportedIfItsHoldFails(t *testing.T) {
+	inProcess(t, func(f *fixture) {
+		f.mergeTwo(func() {})
+		f.save()
+		time.Sleep(f.opts.Keep)
+		f.put("shop", "tea", "last")
+		renames := 0
+		f.target.Before(func(call crashfs.Call) {
+			if call.Kind != crashfs.Rename {
+				return
+			}
+			renames++
+			if renames > 1 {
+				f.target.Fail(call.N, syscall.ENOSPC)
+			}
+		})
+		saved := f.save()
+		assert.ErrorIs(f, saved.Warning, errMixed)
+		assert.ErrorIs(f, saved.Warning, syscall.ENOSPC)
+		assert.Equal(f, "last", f.value(saved.Time, "shop", "tea"))
+
+		f.target.Before(nil)
+		f.save()
+		assert.NotEmpty(f, f.report().Spans[0].Held)
+	})
+}
+
 func TestAWrongClockAtTheStartOfAChain(t *testing.T) {
 	for _, replaced := range []bool{false, true} {
 		inProcess(t, func(f *fixture) {
