@@ -95,7 +95,7 @@ func (l *backupLog) pruned(from, to time.Time) {
 		return
 	}
 	l.endProgress()
-	l.ui.Remarkf("Removed the points from %s to %s, which are older than --keep", ui.Time(from), ui.Time(to))
+	l.ui.Remarkf("Removed the points from %s to %s, which are older than --keep", ui.ExactTime(from), ui.ExactTime(to))
 }
 
 // endProgress removes the bar. l.mu is held.

@@ -244,9 +244,9 @@ func TestShorterKeepSaysWhatItRemoves(t *testing.T) {
 			return runIn(t, dir, "", "backup", points, "--keep", keep).err
 		}
 		require.NotContains(t, backup("30d"), "Removed")
-		from := ui.Time(time.Now())
+		from := ui.ExactTime(time.Now())
 		require.NotContains(t, backup("30d"), "Removed")
-		to := ui.Time(time.Now())
+		to := ui.ExactTime(time.Now())
 		var said string
 		for range 12 { // each run ages the points by a tenth of --keep
 			said += backup("1s")

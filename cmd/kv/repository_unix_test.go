@@ -135,8 +135,7 @@ func TestOperatorLearnsHowToAccessARepository(t *testing.T) {
 	require.NoError(t, err, "%s", out)
 
 	inPrivateParent := filepath.Join(points, "inner")
-	commands := [][]string{{"revert", "B", "--from", points}, {"verify", points}, {"backup", points, "--keep", "1h"}, {"verify", inPrivateParent}}
-	for _, args := range commands {
+	failAsOperator := func(args ...string) string {
 		cmd := exec.Command(program, append(args, "--dir", dir)...)
 		cmd.Dir = base
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 3456, Gid: 2345}}
@@ -145,6 +144,11 @@ func TestOperatorLearnsHowToAccessARepository(t *testing.T) {
 			t.Skip("other users cannot reach", base)
 		}
 		require.Error(t, err)
-		require.Regexp(t, `permission denied\n.*private to its owner.*\n.*sudo -u \S+ kv`, string(out))
+		return string(out)
 	}
+	commands := [][]string{{"revert", "B", "--from", points}, {"verify", points}, {"backup", points, "--keep", "1h"}, {"verify", inPrivateParent}}
+	for _, args := range commands {
+		require.Regexp(t, `permission denied\n.*private to its owner.*\n.*sudo -u \S+ kv`, failAsOperator(args...))
+	}
+	require.NotContains(t, failAsOperator("backup", filepath.Join(base, "new"), "--keep", "1h"), "sudo")
 }

@@ -53,7 +53,7 @@ func (a *app) showRepository(name string, r *repo.Report) {
 	for _, gap := range r.Missing {
 		a.ui.Printf("Missing: %s\n", gapText(gap))
 	}
-	if len(r.Damage) == 0 {
+	if len(r.Damage) == 0 && r.Doubt == nil {
 		a.ui.Printf("No damage\n")
 	}
 	a.noteRival(name, r.Newest, r.Rival)
