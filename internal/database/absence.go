@@ -32,7 +32,7 @@ type Absences struct {
 func (b *Bucket) Absences(view *engine.View) *Absences {
 	a := &Absences{b: b, view: view}
 	notes := b.expiryNotes.Load()
-	if notes != nil && notes.describe(b) {
+	if notes != nil && notes.areCurrent(b) {
 		a.notes = notes
 	}
 	if b.mayHaveForgottenExpiry(view) {

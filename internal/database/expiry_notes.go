@@ -51,8 +51,11 @@ func (b *Bucket) takeExpiryNotes() {
 		n.notes = make([]uint64, 0, expiring) // growing it would allocate five times as much
 	}
 	for v := range b.expiringVersions() {
+		if v != v.Head() { // only the newest version decides why a key is absent
+			continue
+		}
 		absence := b.absenceAfter(v)
-		if (notesValues || absence != Expired) && v == v.Head() {
+		if notesValues || absence != Expired {
 			n.notes = append(n.notes, n.hash(v.Key)|uint64(absence))
 		}
 	}
@@ -75,8 +78,8 @@ func (b *Bucket) expiringVersions() iter.Seq[*engine.Version] {
 	}
 }
 
-// describe reports whether only expiry has changed a bucket since the notes were taken.
-func (n *expiryNotes) describe(b *Bucket) bool {
+// areCurrent reports whether only expiry has changed a bucket since the notes were taken.
+func (n *expiryNotes) areCurrent(b *Bucket) bool {
 	return b.Config() == n.config && b.engine.Counters().Commits.Load() == 0
 }
 

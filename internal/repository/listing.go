@@ -71,7 +71,7 @@ func (ls lister) list(c chain, next *listing) (*listing, error) {
 	if !slices.ContainsFunc(l.points, func(e entry) bool { return e.id == c.id }) {
 		l.points = slices.Insert(l.points, 0, entry{id: c.id})
 	}
-	if first, err := c.readFullCopy(); err == nil { // a reader of that point reports the error
+	if first, err := c.readFullCopy(); err == nil { // otherwise it is ordered like a chain of an earlier release
 		l.ancestry = first.ancestry
 		l.heldBelow = first.heldBelow
 	}

@@ -51,7 +51,9 @@ func lineOf(ctx context.Context, lines []line, next *listing) (int, error) {
 		if next.number <= end.last().number {
 			continue
 		}
-		if !next.names(end.chain) && best >= 0 && end.last().compare(lines[best].end().last().id) < 0 {
+		isNamed := next.names(end.chain)
+		losesToBest := best >= 0 && end.last().compare(lines[best].end().last().id) < 0
+		if losesToBest && !isNamed {
 			continue
 		}
 		follows, err := mayFollow(ctx, end, next)
@@ -61,7 +63,7 @@ func lineOf(ctx context.Context, lines []line, next *listing) (int, error) {
 		if !follows {
 			continue
 		}
-		if next.names(end.chain) {
+		if isNamed {
 			return i, nil
 		}
 		best = i
@@ -72,22 +74,35 @@ func lineOf(ctx context.Context, lines []line, next *listing) (int, error) {
 // mayFollow reports whether a chain can have begun after the end of one with lower numbers, in the
 // same repository.
 func mayFollow(ctx context.Context, earlier, next *listing) (bool, error) {
-	last := earlier.last()
-	isNamed := next.names(earlier.chain)
-	knowsOrigins := earlier.origin != 0 && next.origin != 0
-	// A writer that could not read the origin of its held chains has begun a later one.
-	holdsEarlier := next.heldBelow == last.number+1 && next.previous != 0 && next.origin > last.nanos
-	if knowsOrigins && earlier.origin != next.origin && !isNamed && !holdsEarlier {
+	if !originsFit(earlier, next) {
 		return false, nil
 	}
-	if next.nanos >= last.nanos {
+	if next.nanos >= earlier.last().nanos {
 		return true, nil
 	}
+	return fitsClockSetBack(ctx, earlier, next)
+}
 
-	// The clock was set back, or next is from an older repository, or a lagging copy of the earlier
-	// chain was continued.
+// originsFit reports whether the ancestries of two chains allow one repository.
+func originsFit(earlier, next *listing) bool {
+	if !knowOrigins(earlier, next) || earlier.origin == next.origin || next.names(earlier.chain) {
+		return true
+	}
+	// A writer that cannot read the origin of its held chains starts a new one in the same repository.
+	last := earlier.last()
+	return next.heldBelow == last.number+1 && next.previous != 0 && next.origin > last.nanos
+}
+
+func knowOrigins(a, b *listing) bool { return a.origin != 0 && b.origin != 0 }
+
+// fitsClockSetBack reports whether a clock that was set back explains why a chain begins before the
+// end of an earlier one. Otherwise it is from an older repository, or a lagging copy of the earlier
+// chain was continued.
+func fitsClockSetBack(ctx context.Context, earlier, next *listing) (bool, error) {
+	last := earlier.last()
+	isNamed := next.names(earlier.chain)
 	adjoins := next.number == last.number+1 || next.heldBelow == last.number+1
-	if !adjoins && !knowsOrigins && !isNamed {
+	if !adjoins && !knowOrigins(earlier, next) && !isNamed {
 		return false, nil
 	}
 	before, err := earlier.readable(ctx, earlier.points)
@@ -175,8 +190,8 @@ func latestOfForks(points []entry) int {
 	return latest
 }
 
-// newestOf returns the last of the heads. With it, it returns an *OrderError if the database in
-// another head is not evidently older.
+// newestOf returns the last candidate, which has the latest time. If revisions or numbers contradict
+// that order, it also returns an *OrderError.
 func newestOf(ctx context.Context, dir string, candidates []place) (place, error) {
 	latest, others := candidates[len(candidates)-1], candidates[:len(candidates)-1]
 	if len(others) == 0 {

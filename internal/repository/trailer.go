@@ -41,11 +41,12 @@ type trailer struct {
 // An ancestry places a chain in its repository. Its fields are the times in the names of chains, or
 // 0 if they are unknown.
 type ancestry struct {
-	origin   int64 // the first chain of the repository that has an origin
+	origin   int64 // identifies the repository: its first chain that has recorded an ancestry
 	previous int64 // the chain that was the last one when this one began
 }
 
-// A full copy deletes no bucket, so that list holds its ancestry, where older readers ignore it.
+// A full copy deletes no bucket, so its list of deleted buckets stores the ancestry. Older readers
+// ignore those names.
 const (
 	originPrefix   = "origin_"
 	previousPrefix = "previous_"

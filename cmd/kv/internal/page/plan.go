@@ -14,7 +14,7 @@ import (
 // A step identifies one change of a previewed rollback. The page returns the steps that the user
 // has selected, so the server keeps no state between a preview and its rollback.
 type step struct {
-	Key string `json:"key"` // only for display, because JSON replaces invalid UTF-8
+	Key string `json:"key"` // for the user; it identifies no change, because JSON replaces invalid UTF-8
 	// Fingerprint is unique in a bucket. It differs if the key was written again, if its earlier value
 	// has expired, or if its bucket was recreated. The page does not interpret it.
 	Fingerprint string `json:"fingerprint"`

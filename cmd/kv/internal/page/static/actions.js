@@ -118,7 +118,8 @@ export const applyRollback = plan => attempt(async () => {
   } catch (error) {
     if (!(error instanceof api.Failure) || state.preview !== preview) throw error
     await showConflict(error)
-    if (error.keys.length === 0 || error.written > 0) throw error // the preview does not say that
+    // The preview shows only the conflicts of named keys, and no other failure or partial write.
+    if (error.keys.length === 0 || error.written > 0) throw error
     return
   }
   Object.assign(state, { preview: null, selection: newSelection() })
