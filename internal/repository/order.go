@@ -74,6 +74,9 @@ func lineOf(ctx context.Context, lines []line, next *listing) (int, error) {
 // mayFollow reports whether a chain can have begun after the end of one with lower numbers, in the
 // same repository.
 func mayFollow(ctx context.Context, earlier, next *listing) (bool, error) {
+	if next.names(earlier.chain) {
+		return !wasContinuedElsewhere(earlier, next), nil
+	}
 	if !originsFit(earlier, next) {
 		return false, nil
 	}
@@ -83,9 +86,19 @@ func mayFollow(ctx context.Context, earlier, next *listing) (bool, error) {
 	return fitsClockSetBack(ctx, earlier, next)
 }
 
-// originsFit reports whether the ancestries of two chains allow one repository.
+// wasContinuedElsewhere reports whether a lagging copy of a chain seems to have gained points after
+// the chain that names it began. A clock that was set back looks the same only if the end of the
+// chain is missing.
+func wasContinuedElsewhere(named, next *listing) bool {
+	if next.nanos < named.nanos { // only the clock explains that
+		return false
+	}
+	return named.last().nanos > max(next.after, next.nanos)
+}
+
+// originsFit reports whether the origins of two chains allow one repository.
 func originsFit(earlier, next *listing) bool {
-	if !knowOrigins(earlier, next) || earlier.origin == next.origin || next.names(earlier.chain) {
+	if !knowOrigins(earlier, next) || earlier.origin == next.origin {
 		return true
 	}
 	// A writer that cannot read the origin of its held chains starts a new one in the same repository.
@@ -100,9 +113,8 @@ func knowOrigins(a, b *listing) bool { return a.origin != 0 && b.origin != 0 }
 // chain was continued.
 func fitsClockSetBack(ctx context.Context, earlier, next *listing) (bool, error) {
 	last := earlier.last()
-	isNamed := next.names(earlier.chain)
 	adjoins := next.number == last.number+1 || next.heldBelow == last.number+1
-	if !adjoins && !knowOrigins(earlier, next) && !isNamed {
+	if !adjoins && !knowOrigins(earlier, next) {
 		return false, nil
 	}
 	before, err := earlier.readable(ctx, earlier.points)
@@ -116,13 +128,13 @@ func fitsClockSetBack(ctx context.Context, earlier, next *listing) (bool, error)
 	switch {
 	case before.points == 0, after.points == 0:
 		return true, nil
-	case after.head.age < before.head.age && !isNamed: // a writer takes the age of the last intact point
+	case after.head.age < before.head.age:
 		return false, nil
 	case next.heldBelow > last.number: // its writer has noticed another database
 		return true, nil
 	}
 	db := after.compare(before)
-	return !db.behind && (db.shared || isNamed || len(before.buckets) == 0), nil
+	return !db.behind && (db.shared || len(before.buckets) == 0), nil
 }
 
 // readable returns the state at the last of some points or, after corruption, at an earlier one.

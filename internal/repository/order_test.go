@@ -359,6 +359,46 @@ func TestAContinuedLaggingCopyReplacesPointsThatWereNeverUploaded(t *testing.T) 
 	})
 }
 
+// The database is restored from the lagging copy, so it has fewer revisions than in the other chain.
+func TestAContinuedLaggingCopyOfARestoredDatabaseIsInDoubt(t *testing.T) {
+	for _, neverUploaded := range []int{1, 4} { // with 1, the numbers adjoin
+		inProcess(t, func(f *fixture) {
+			f.saveChain("1")
+			lagging, restored := f.target.Everything(), f.disk.Strict()
+			for range neverUploaded {
+				f.put("shop", "tea", "never uploaded")
+				f.save()
+			}
+			f.saveChain("old")
+			f.removeChain(f.chains()[0])
+			original := f.target
+
+			time.Sleep(f.opts.Keep / 2)
+			f.useTarget(lagging)
+			f.boot(restored)
+			f.put("shop", "tea", "newest")
+			last := f.save().Time
+			f.upload(original)
+			f.useTarget(original)
+			assert.Contains(f, f.value(newest, "shop", "tea"), "is in doubt")
+			assert.Equal(f, "newest", f.value(last, "shop", "tea"))
+		})
+	}
+}
+
+func TestAClockThatIsSetBackByLessThanAChain(t *testing.T) {
+	inProcess(t, func(f *fixture) {
+		f.saveChain("1")
+		time.Sleep(f.opts.Keep / 4)
+		f.put("shop", "tea", "2")
+		f.save()
+		f.setClock(-f.opts.Keep / 8)
+		f.restartWriter()
+		f.saveChain("3")
+		assert.Equal(f, "3", f.value(newest, "shop", "tea"))
+	})
+}
+
 // The old repository holds its point 1, and the new one ends with that number.
 func TestAHoldDoesNotJoinANewRepository(t *testing.T) {
 	inProcess(t, func(f *fixture) {

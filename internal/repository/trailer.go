@@ -38,11 +38,12 @@ type trailer struct {
 	ancestry    // of a full copy
 }
 
-// An ancestry places a chain in its repository. Its fields are the times in the names of chains, or
-// 0 if they are unknown.
+// An ancestry places a chain in its repository. Its fields are the times in the names of chains and
+// points, or 0 if they are unknown.
 type ancestry struct {
 	origin   int64 // identifies the repository: its first chain that has recorded an ancestry
 	previous int64 // the chain that was the last one when this one began
+	after    int64 // the last point of that chain
 }
 
 // A full copy deletes no bucket, so its list of deleted buckets stores the ancestry. Older readers
@@ -50,6 +51,7 @@ type ancestry struct {
 const (
 	originPrefix   = "origin_"
 	previousPrefix = "previous_"
+	afterPrefix    = "after_"
 )
 
 func (a ancestry) encode() (names []string) {
@@ -57,7 +59,7 @@ func (a ancestry) encode() (names []string) {
 		names = append(names, fmt.Sprint(originPrefix, a.origin))
 	}
 	if a.previous != 0 {
-		names = append(names, fmt.Sprint(previousPrefix, a.previous))
+		names = append(names, fmt.Sprint(previousPrefix, a.previous), fmt.Sprint(afterPrefix, a.after))
 	}
 	return names
 }
@@ -69,6 +71,9 @@ func decodeAncestry(names []string) (a ancestry) {
 		}
 		if digits, found := strings.CutPrefix(name, previousPrefix); found {
 			a.previous, _ = strconv.ParseInt(digits, 10, 64)
+		}
+		if digits, found := strings.CutPrefix(name, afterPrefix); found {
+			a.after, _ = strconv.ParseInt(digits, 10, 64)
 		}
 	}
 	return a
