@@ -246,8 +246,8 @@ func (b *Bucket) RevertAll(ctx context.Context, pattern string, revision uint64,
 // omits the key if its present value expires, and lists it otherwise. That applies to two kinds of
 // keys:
 //
-//   - Keys with a purge marker that lives as long as a limit marker, because both look the same:
-//     see [Config.LimitMarkerTTL]. Any other marker shows that the key was deleted.
+//   - Keys with a purge marker that has no headers and lives as long as a limit marker, because
+//     both look the same: see [Config.LimitMarkerTTL]. Any other marker shows a deletion.
 //   - Keys that old lacks, if it has had values that expire since it was opened. A bucket of
 //     OpenReadOnly without [Live] has no such doubt: it knows the expired values in its files, so
 //     all other keys are new.

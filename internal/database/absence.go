@@ -81,12 +81,12 @@ func (b *Bucket) absenceAfter(last *engine.Version) Absence {
 	return NotExpired
 }
 
-// resemblesLimitMarker reports whether v is a limit marker, or a purge with the same lifetime.
-// Their records are equal.
+// resemblesLimitMarker reports whether v is a limit marker, or a purge with the same lifetime and
+// no headers. Their records are equal.
 func (b *Bucket) resemblesLimitMarker(v *engine.Version) bool {
 	cfg := b.Config()
 	switch {
-	case v.Op != store.Purge || cfg.LimitMarkerTTL == 0:
+	case v.Op != store.Purge || v.Flags&store.HasHeaders != 0 || cfg.LimitMarkerTTL == 0:
 		return false
 	case v.Deadline != 0:
 		return time.Duration(v.Deadline-v.Created) == cfg.LimitMarkerTTL
