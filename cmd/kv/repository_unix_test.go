@@ -68,10 +68,10 @@ func TestBackupWithoutPermissionForItsLink(t *testing.T) {
 		require.NoError(t, err, "%s", out)
 	}
 	done(t, filepath.Join(base, "data"), "", "add", "B")
-	shell(`mkdir -p points private/data; mkdir -m 755 links; chmod 700 private; ln -s ../data links/data; chown -R 1234 data points`)
+	shell(`mkdir -p points private/data; mkdir -m 755 links; chmod 700 private; ln -s ../data links/data; ln -s links/data current; chown -R 1234 data points`)
 
 	log := new(sharedLog)
-	backup := exec.CommandContext(t.Context(), program, "backup", "points", "--keep", "1h", "--every", "10ms", "--dir", "links/data")
+	backup := exec.CommandContext(t.Context(), program, "backup", "points", "--keep", "1h", "--every", "10ms", "--dir", "current")
 	backup.Dir = base
 	backup.Stderr = log
 	backup.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 1234, Gid: 1234}}

@@ -6,7 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"syscall"
+	"sync"
 
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore/vfs"
@@ -15,31 +15,43 @@ import (
 // A givenPath is the path of a directory as the program has spelled it, with its symbolic links.
 type givenPath struct {
 	path       string
-	workingDir string // if path is relative
+	workingDir string       // if path is relative
+	firstRoute func() route // as it was at the first call
 }
 
 func newGivenPath(path string) givenPath {
-	p := givenPath{path: path}
-	if !filepath.IsAbs(path) {
-		p.workingDir, _ = os.Getwd()
-	}
-	return p
+	workingDir := workingDirOf(path)
+	firstRoute := sync.OnceValue(func() route {
+		r := route{}
+		r.follow(filepath.Join(workingDir, path))
+		return r
+	})
+	return givenPath{path: path, workingDir: workingDir, firstRoute: firstRoute}
 }
 
-// checkLeadsTo returns an error that matches store.ErrDirectoryLost if a link in the path has been
-// switched from dir to another directory. A path that leads nowhere proves nothing, and neither does
-// a link that cannot be reached, or a relative path after a change of the working directory.
+// workingDirOf returns the directory at which a relative path begins, or "".
+func workingDirOf(path string) string {
+	if filepath.IsAbs(path) {
+		return ""
+	}
+	dir, _ := os.Getwd()
+	return dir
+}
+
+// checkLeadsTo returns an error if a link in the path has been switched from dir to another
+// directory, which matches store.ErrDirectoryLost, or into one that is private. A path that leads
+// nowhere proves nothing. Neither does a loss of access to its earlier route, or a relative path after
+// a change of the working directory.
 func (p givenPath) checkLeadsTo(fsys vfs.FS, dir string) error {
-	if newGivenPath(p.path) != p {
+	if workingDirOf(p.path) != p.workingDir {
 		return nil
 	}
+	known := p.firstRoute()
 	now, err := fsys.Resolve(p.path)
-	switch {
-	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ENOTDIR), p.isDeniedBeforeLink(err):
-		return nil
-	case err != nil:
+	if known.isLeftBy(err) {
 		return fmt.Errorf("check that %s still leads to %s: %w", p.path, dir, err)
-	case now == dir:
+	}
+	if err != nil || now == dir {
 		return nil
 	}
 	if _, err := fsys.List(now); errors.Is(err, fs.ErrNotExist) {
@@ -48,13 +60,37 @@ func (p givenPath) checkLeadsTo(fsys vfs.FS, dir string) error {
 	return fmt.Errorf("%w: %s now leads to %s instead of %s, so restart the backup", store.ErrDirectoryLost, p.path, now, dir)
 }
 
-// isDeniedBeforeLink reports whether an error of Resolve denies access to a part of the path as it
-// is spelled. After a link, the error names a part of its target instead.
-func (p givenPath) isDeniedBeforeLink(err error) bool {
-	denied, ok := errors.AsType[*fs.PathError](err)
-	if !ok || !errors.Is(denied, fs.ErrPermission) {
-		return false
+// A route is the set of directories and links that the resolution of a path visits.
+type route map[string]bool
+
+// follow adds an absolute path, its parents, and the targets of the links among them.
+func (r route) follow(path string) {
+	parent := filepath.Dir(path)
+	if parent == path {
+		return
 	}
-	rest, err := filepath.Rel(denied.Path, filepath.Join(p.workingDir, p.path))
-	return err == nil && filepath.IsLocal(rest)
+	r.follow(parent)
+	parent, err := filepath.EvalSymlinks(parent)
+	if err != nil {
+		return
+	}
+	name := filepath.Join(parent, filepath.Base(path))
+	if r[name] {
+		return
+	}
+	r[name] = true
+	target, err := os.Readlink(name)
+	if err != nil { // it is no link
+		return
+	}
+	if !filepath.IsAbs(target) {
+		target = filepath.Join(parent, target)
+	}
+	r.follow(filepath.Clean(target))
+}
+
+// isLeftBy reports whether an error denies access to a file that is not on the route.
+func (r route) isLeftBy(err error) bool {
+	denied, ok := errors.AsType[*fs.PathError](err)
+	return ok && errors.Is(denied, fs.ErrPermission) && !r[denied.Path]
 }
