@@ -276,7 +276,8 @@ func afterStalls(t *testing.T) *kv.Bucket {
 	return b
 }
 
-// fsyncsPerEdit returns how long the goroutines that edit one key wait for each Edit.
+// fsyncsPerEdit returns how long the goroutines that edit one key wait for each Edit. If they share
+// no fsync, that is at least their number.
 func fsyncsPerEdit(t *testing.T, b *kv.Bucket, key string, editors int, edit func(kv.Entry) ([]byte, error)) float64 {
 	const rounds = 50
 	began := time.Now()
@@ -324,22 +325,32 @@ func TestEditsAfterOthersHaveRead(t *testing.T) {
 	}
 }
 
-// After stalls, the reads of another goroutine are not taken for stalls for long.
+// Earlier stalls do not make the reads of another goroutine count as stalls.
 func TestEditsBesideReaderAfterStalls(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		b := afterStalls(t)
-		ctx, stop := context.WithCancel(t.Context())
-		var reader sync.WaitGroup
-		reader.Go(func() {
-			for ctx.Err() == nil {
-				_, _ = b.Get(ctx, "n")
-				time.Sleep(slowFsync / 50)
+	for name, edit := range map[string]func(kv.Entry) ([]byte, error){
+		"always slow": incrementSlowly,
+		"sometimes slower than an fsync": func(old kv.Entry) ([]byte, error) {
+			if old.Revision%20 == 0 {
+				time.Sleep(slowFsync * 7 / 5)
 			}
+			return increment(old)
+		},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			b := afterStalls(t)
+			ctx, stop := context.WithCancel(t.Context())
+			var reader sync.WaitGroup
+			reader.Go(func() {
+				for ctx.Err() == nil {
+					_, _ = b.Get(ctx, "n")
+					time.Sleep(slowFsync/50 + time.Nanosecond) // never at the same time as a commit
+				}
+			})
+			assert.Less(t, fsyncsPerEdit(t, b, "n", 16, edit), 8.0, name)
+			stop()
+			reader.Wait()
 		})
-		assert.Less(t, fsyncsPerEdit(t, b, "n", 8, incrementSlowly), 4.0)
-		stop()
-		reader.Wait()
-	})
+	}
 }
 
 // A key that has stalled gets turns again, although another key could use up the time of each group.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/revkv/kv/internal/index"
 )
@@ -23,6 +24,8 @@ type turnReads struct {
 	received atomic.Uint64 // the revision of the state that a running function has received, or 0
 	released chan struct{} // nil unless a read waits; guarded by Engine.mu
 	waits    chan struct{} // nil, or is closed when a read begins to wait; likewise
+
+	longestWait atomic.Int64 // of the reads that were released, as a time.Duration
 }
 
 // beginTurns is called before the turns of a group, and endTurns after its commit. Engine.mu is held.
@@ -54,6 +57,15 @@ func (r *turnReads) hold() <-chan struct{} {
 	return r.released
 }
 
+func (r *turnReads) noteWait(waited time.Duration) {
+	for {
+		longest := r.longestWait.Load()
+		if int64(waited) <= longest || r.longestWait.CompareAndSwap(longest, int64(waited)) {
+			return
+		}
+	}
+}
+
 // release lets the waiting reads continue, after a turn or the group. Engine.mu is held.
 func (r *turnReads) release() {
 	if r.released != nil {
@@ -71,6 +83,7 @@ func (e *Engine) AwaitTurn(ctx context.Context, selects func(key string) bool) e
 	if !e.isTurnAhead() {
 		return nil
 	}
+	began := time.Now()
 	if err := e.mu.LockContext(ctx); err != nil {
 		return err
 	}
@@ -78,10 +91,12 @@ func (e *Engine) AwaitTurn(ctx context.Context, selects func(key string) bool) e
 		e.mu.Unlock()
 		return nil
 	}
-	released := e.turnReads.Load().hold()
+	r := e.turnReads.Load()
+	released := r.hold()
 	e.mu.Unlock()
 	select {
 	case <-released:
+		r.noteWait(time.Since(began))
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
@@ -119,6 +134,7 @@ func (e *Engine) isTurnAheadIn(selects func(key string) bool) bool {
 	if e.next.EvictedUpTo == 0 {
 		return false
 	}
+	// Change.Finish moves some evicted versions from one list to the other.
 	isEvicted := func(v *Version) bool { return selects(v.Key) }
 	return slices.ContainsFunc(e.next.Dropped, isEvicted) || slices.ContainsFunc(e.next.Lost, isEvicted)
 }
