@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"math/rand/v2"
 	"path/filepath"
 	"sync"
 	"time"
@@ -120,6 +121,23 @@ func (w *Writer) Store(bucket uint64, p Position) {
 	var slot [slotSize]byte
 	binary.LittleEndian.PutUint64(slot[:], uint64(p))
 	_, _ = w.file.WriteAt(slot[:], int64(bucket*slotSize))
+}
+
+// FirstGeneration returns the generation with which a writer of a bucket begins. It follows the stored
+// one, because the positions of a closed log differ in nothing else. The step is random, so that a
+// restored copy of the file does not repeat the same positions.
+func (w *Writer) FirstGeneration(bucket uint64) uint16 {
+	const maxStep = 64
+	w.mu.RLock()
+	defer w.mu.RUnlock()
+	var stored Position
+	if w.file != nil {
+		stored, _ = (&Reader{w.file}).Load(bucket) // 0 after an error
+	}
+	if stored == 0 {
+		return uint16(rand.Uint32())
+	}
+	return stored.Generation() + 1 + rand.N[uint16](maxStep)
 }
 
 // AdvanceGenerations makes the readers of all buckets read their manifests again. A writer that has

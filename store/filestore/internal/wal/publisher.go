@@ -1,7 +1,6 @@
 package wal
 
 import (
-	"math/rand/v2"
 	"sync"
 
 	"github.com/revkv/kv/store/filestore/internal/progress"
@@ -15,7 +14,8 @@ type progressPublisher struct {
 	lastCreated int64            // the timestamp for which isDue was last true
 
 	mu         sync.Mutex // serializes the writes, and guards the fields below
-	generation uint16     // counts changes of the manifest from a random start
+	announced  bool       // a position was stored
+	generation uint16     // counts changes of the manifest
 	salt       uint32     // of the active segment, or 0
 	end        int64      // of its committed frames, or progress.AllFrames
 }
@@ -23,7 +23,6 @@ type progressPublisher struct {
 func (p *progressPublisher) init(file *progress.Writer, slot uint64) {
 	p.file = file
 	p.slot = slot
-	p.generation = uint16(rand.Uint32())
 	p.end = progress.AllFrames
 }
 
@@ -70,7 +69,7 @@ func (p *progressPublisher) announceManifest() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.generation++
-	p.file.Store(p.slot, progress.NewPosition(p.generation, p.salt, p.end))
+	p.store()
 }
 
 // announceAppend tells readers that appends were published.
@@ -80,5 +79,14 @@ func (p *progressPublisher) announceAppend() {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.store()
+}
+
+// store writes the position. p.mu is held.
+func (p *progressPublisher) store() {
+	if !p.announced {
+		p.generation = p.file.FirstGeneration(p.slot)
+		p.announced = true
+	}
 	p.file.Store(p.slot, progress.NewPosition(p.generation, p.salt, p.end))
 }
