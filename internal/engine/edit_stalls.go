@@ -10,48 +10,56 @@ import "time"
 //     stall adds that much to its countdown, each Edit subtracts one, and above editsPerStall there
 //     are no turns.
 //   - The stalls of many keys add up, and a countdown ends when its key is unlocked. So after repeated
-//     stalls the leader ends a round as soon as a read waits. It waits for its timeout again once such
-//     a read turns out to be another goroutine's.
-//   - A stall ends the round, so the keys whose last turn has stalled go last.
+//     stalls the leader expects more, and ends a round as soon as a read waits. It stops doing so if
+//     such a read seems to be another goroutine's, and in any case after a while.
+//   - A stall ends the round, so the keys whose last turn has stalled go last. They are forgotten if
+//     a round runs out of time before their turns, or they could starve.
 
 const (
 	editsPerStall = 100
+	// budgetsPerTimeout is for how long a stall that has lasted until the timeout makes others expected.
+	budgetsPerTimeout = 100
 	// maxSuspects is the number of suspects at which all are forgotten.
 	maxSuspects = 1024
-	// waitPerTolerance is the ratio of the wait of a read to the tolerance of hasWaitedInRead.
+	// waitPerTolerance divides the wait of a read into the tolerance of seemsToHaveRead. That must cover
+	// the time to wake a goroutine, but few of the durations of a slow function.
 	waitPerTolerance = 16
 )
 
 // stalls is what an engine knows about the last turns of its Edits. Engine.mu guards it.
 type stalls struct {
-	suspects map[string]bool // the keys whose last turn has stalled
-	expected bool            // a stall has occurred while there was a suspect
+	suspects      map[string]bool // the keys whose last turn has stalled
+	expectedUntil time.Time       // until then, a waiting read ends a round
 }
+
+func (s *stalls) areExpected() bool { return time.Until(s.expectedUntil) > 0 }
 
 // judge records whether the turn of an Edit has stalled.
 func (r *editRound) judge(ed *Edit) {
 	s := &r.engine.stalls
-	readWasForeign := r.cutShort && !r.hasWaitedInRead(ed)
-	if r.stalled && !readWasForeign {
-		ed.lock.Countdown += editsPerStall
-		s.addSuspect(ed.lock.Key())
+	seemsMistaken := r.cutShort && !r.seemsToHaveRead(ed)
+	if seemsMistaken {
+		s.expectedUntil = time.Time{}
+	}
+	if seemsMistaken || !r.stalled {
+		delete(s.suspects, ed.lock.Key())
 		return
 	}
-	delete(s.suspects, ed.lock.Key())
-	if readWasForeign {
-		s.expected = false
+	ed.lock.Countdown += editsPerStall
+	if isRepeated := len(s.suspects) > 0; isRepeated && !r.cutShort {
+		s.expectedUntil = time.Now().Add(budgetsPerTimeout * r.engine.turnBudget())
 	}
+	s.addSuspect(ed.lock.Key())
 }
 
-// hasWaitedInRead reports whether a function has taken as long as the previous one of its key, plus
-// the wait of a read. It errs towards false, which costs only the timeout of the next stall.
-func (r *editRound) hasWaitedInRead(ed *Edit) bool {
+// seemsToHaveRead reports whether a function has taken as long as the previous one of its key, plus
+// the wait of a read. If it has read nevertheless, the next stalls last until the timeout.
+func (r *editRound) seemsToHaveRead(ed *Edit) bool {
 	waited := time.Duration(r.reads.longestWait.Load())
-	return (ed.took - r.usual - waited).Abs() < waited/waitPerTolerance
+	return (ed.took - r.previousTook - waited).Abs() < waited/waitPerTolerance
 }
 
 func (s *stalls) addSuspect(key string) {
-	s.expected = s.expected || len(s.suspects) > 0
 	if s.suspects == nil || len(s.suspects) >= maxSuspects {
 		s.suspects = map[string]bool{}
 	}
