@@ -20,6 +20,11 @@ func (l *listing) last() entry { return l.points[len(l.points)-1] }
 // names reports whether the chain names another as the previous one.
 func (l *listing) names(c chain) bool { return l.previous == c.nanos }
 
+// provesClockSetBack reports whether the times of a complete ancestry and of its chain go back.
+func (l *listing) provesClockSetBack() bool {
+	return !slices.IsSorted([]int64{l.origin, l.previous, l.after, l.nanos})
+}
+
 // A lister lists chains. The zero value lists all their points, or fails.
 type lister struct {
 	// skips reports whether to leave out a chain that cannot be listed. It is not asked about the last

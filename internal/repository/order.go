@@ -113,7 +113,11 @@ func knowOrigins(a, b *listing) bool { return a.origin != 0 && b.origin != 0 }
 // chain was continued.
 func fitsClockSetBack(ctx context.Context, earlier, next *listing) (bool, error) {
 	last := earlier.last()
-	adjoins := next.number == last.number+1 || next.heldBelow == last.number+1
+	holdsEarlier := next.heldBelow == last.number+1
+	if next.previous != 0 && !holdsEarlier && !next.provesClockSetBack() {
+		return false, nil // it has followed another chain
+	}
+	adjoins := next.number == last.number+1 || holdsEarlier
 	if !adjoins && !knowOrigins(earlier, next) {
 		return false, nil
 	}
@@ -220,12 +224,19 @@ func newestOf(ctx context.Context, dir string, candidates []place) (place, error
 		}
 		db := s.compare(otherState)
 		numbersDisagree := other.entry().number > latest.entry().number
-		evidentlyLater := db.ahead || db.shared && !db.lacks
+		evidentlyLater := (db.ahead || db.shared && !db.lacks) && !mayHold(other, latest)
 		if db.behind || numbersDisagree && !evidentlyLater {
 			return latest, &OrderError{Dir: dir, Latest: latest.entry().time(), Other: other.entry().time()}
 		}
 	}
 	return latest, nil
+}
+
+// mayHold reports whether a point may hold another one of its own repository. Its database has
+// replaced the other one then, so their revisions say nothing about their order.
+func mayHold(holder, held place) bool {
+	a, b := holder.listing(), held.listing()
+	return a.heldBelow > held.entry().number && (a.origin == b.origin || !knowOrigins(a, b))
 }
 
 // rivalOf returns the time of another point that the user may take for the newest one, or zero.

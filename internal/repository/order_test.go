@@ -97,7 +97,7 @@ type mergedHistory struct {
 }
 
 // The newest point of a remote is the one that was saved last. Only a wrong clock together with a new
-// repository may put it in doubt. A backup that continues the remote keeps that point.
+// repository or a gap may put it in doubt. A backup that continues the remote keeps that point.
 func TestMergedCopiesOfRandomHistories(t *testing.T) {
 	kinds := []struct{ wrongClocks, newDisks, forked, withoutAncestries bool }{
 		{newDisks: true}, {newDisks: true, withoutAncestries: true},
@@ -121,7 +121,7 @@ func TestMergedCopiesOfRandomHistories(t *testing.T) {
 					h.forgetAncestries()
 				}
 				// With gaps and no ancestries, a clock that was set back looks like another repository.
-				h.check(kind.wrongClocks && (kind.newDisks || kind.withoutAncestries))
+				h.check(kind.wrongClocks && (kind.newDisks || kind.withoutAncestries || h.timeGoesBackInAGap()))
 			})
 		})
 	}
@@ -151,6 +151,19 @@ func (h *mergedHistory) step() {
 	if h.rng.IntN(3) == 0 {
 		h.upload(h.remote)
 	}
+}
+
+// timeGoesBackInAGap reports whether points are missing where the clock was set back. A continued
+// lagging copy of a restored database looks the same: see TestRestoresFromRandomLaggingCopies.
+func (h *mergedHistory) timeGoesBackInAGap() bool {
+	chains, err := lister{}.listAll(h.Context(), h.chains())
+	require.NoError(h, err)
+	for i, next := range chains[1:] {
+		if last := chains[i].last(); next.number > last.number+1 && next.nanos < last.nanos {
+			return true
+		}
+	}
+	return false
 }
 
 func (h *mergedHistory) check(mayDoubt bool) {
@@ -384,6 +397,50 @@ func TestAContinuedLaggingCopyOfARestoredDatabaseIsInDoubt(t *testing.T) {
 			assert.Equal(f, "newest", f.value(last, "shop", "tea"))
 		})
 	}
+}
+
+// However far the copy lags, a restore takes the newest point or refuses, and pruning keeps that point.
+func TestRestoresFromRandomLaggingCopies(t *testing.T) {
+	for seed := range testsize.Pick[uint64](20, 500) {
+		inProcess(t, func(f *fixture) {
+			h := &mergedHistory{fixture: f, rng: rand.New(rand.NewPCG(seed, 1))}
+			saveUpTo := func(points int) {
+				for range 1 + h.rng.IntN(points) {
+					time.Sleep(time.Duration(h.rng.Int64N(int64(f.opts.Keep / 2))))
+					h.savePrice()
+				}
+			}
+			saveUpTo(8)
+			lagging, restored := f.target.Everything(), f.disk.Strict()
+			saveUpTo(20)
+			original := f.target
+			f.useTarget(lagging)
+			f.boot(restored)
+			saveUpTo(6)
+			f.upload(original)
+			f.useTarget(original)
+			h.check(true)
+		})
+	}
+}
+
+// The replaced database has more revisions and the latest time, but its point is not the newest.
+func TestALostPointBeforeARestoredDatabaseAndAWrongClock(t *testing.T) {
+	inProcess(t, func(f *fixture) {
+		f.saveChain("good")
+		restored := f.disk.Strict()
+		for _, offset := range []time.Duration{10 * time.Minute, 0} {
+			f.setClock(offset)
+			f.put("shop", "tea", "bad")
+			f.save()
+		}
+		lost := f.w.state.chain.path(f.w.state.last)
+		f.boot(restored)
+		f.put("shop", "tea", "newest")
+		require.ErrorIs(f, f.save().Warning, ErrReplaced)
+		require.NoError(f, f.target.Remove(lost))
+		assert.Contains(f, f.value(newest, "shop", "tea"), "is in doubt")
+	})
 }
 
 func TestAClockThatIsSetBackByLessThanAChain(t *testing.T) {
