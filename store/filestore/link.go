@@ -6,7 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"sync"
+	"strings"
 
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore/vfs"
@@ -15,18 +15,17 @@ import (
 // A givenPath is the path of a directory as the program has spelled it, with its symbolic links.
 type givenPath struct {
 	path       string
-	workingDir string       // if path is relative
-	firstRoute func() route // as it was at the first call
+	workingDir string // if path is relative
+	route      route  // when the directory was opened; empty if the path had no links
 }
 
-func newGivenPath(path string) givenPath {
-	workingDir := workingDirOf(path)
-	firstRoute := sync.OnceValue(func() route {
-		r := route{}
-		r.follow(filepath.Join(workingDir, path))
-		return r
-	})
-	return givenPath{path: path, workingDir: workingDir, firstRoute: firstRoute}
+// newGivenPath returns a path that has just led to dir.
+func newGivenPath(path, dir string) givenPath {
+	p := givenPath{path: path, workingDir: workingDirOf(path), route: route{}}
+	if absolute := joinUncleaned(p.workingDir, path); filepath.Clean(absolute) != dir {
+		p.route.follow(absolute)
+	}
+	return p
 }
 
 // workingDirOf returns the directory at which a relative path begins, or "".
@@ -38,17 +37,16 @@ func workingDirOf(path string) string {
 	return dir
 }
 
-// checkLeadsTo returns an error if a link in the path has been switched from dir to another
-// directory, which matches store.ErrDirectoryLost, or into one that is private. A path that leads
-// nowhere proves nothing. Neither does a loss of access to its earlier route, or a relative path after
-// a change of the working directory.
+// checkLeadsTo fails if a link in the path has been switched away from dir: with
+// store.ErrDirectoryLost, or with a permission error if its new target is private. Other failures to
+// resolve the path prove no switch, and neither does a relative path after a change of the working
+// directory.
 func (p givenPath) checkLeadsTo(fsys vfs.FS, dir string) error {
 	if workingDirOf(p.path) != p.workingDir {
 		return nil
 	}
-	known := p.firstRoute()
 	now, err := fsys.Resolve(p.path)
-	if known.isLeftBy(err) {
+	if p.route.isLeftBy(err) {
 		return fmt.Errorf("check that %s still leads to %s: %w", p.path, dir, err)
 	}
 	if err != nil || now == dir {
@@ -65,8 +63,8 @@ type route map[string]bool
 
 // follow adds an absolute path, its parents, and the targets of the links among them.
 func (r route) follow(path string) {
-	parent := filepath.Dir(path)
-	if parent == path {
+	parent, base := filepath.Split(strings.TrimRight(path, "/"+string(filepath.Separator)))
+	if parent == "" || base == "" {
 		return
 	}
 	r.follow(parent)
@@ -74,19 +72,22 @@ func (r route) follow(path string) {
 	if err != nil {
 		return
 	}
-	name := filepath.Join(parent, filepath.Base(path))
+	name := filepath.Join(parent, base)
 	if r[name] {
 		return
 	}
 	r[name] = true
-	target, err := os.Readlink(name)
-	if err != nil { // it is no link
-		return
+	if target, err := os.Readlink(name); err == nil {
+		r.follow(joinUncleaned(parent, target))
 	}
-	if !filepath.IsAbs(target) {
-		target = filepath.Join(parent, target)
+}
+
+// joinUncleaned makes a path absolute. filepath.Join would remove a/.. even if a is a link.
+func joinUncleaned(dir, path string) string {
+	if filepath.IsAbs(path) {
+		return path
 	}
-	r.follow(filepath.Clean(target))
+	return dir + string(filepath.Separator) + path
 }
 
 // isLeftBy reports whether an error denies access to a file that is not on the route.
