@@ -38,12 +38,18 @@ const (
 //
 //	generation  16 bits  changes with the manifest
 //	salt        16 bits  the lower half of the salt of the active segment; 0 if there is none
-//	end         32 bits  the offset in that segment where the committed frames end, or AllFrames
+//	end         32 bits  the offset in that segment where the committed frames end, or AllFrames;
+//	                     a RandomEnd if there is none
 type Position uint64
 
 // AllFrames is the end of a Position if appends are not synced. A complete frame cannot fail then,
 // so every complete frame is committed.
 const AllFrames = 1<<32 - 1
+
+// RandomEnd returns the end for a log without an active segment. Such positions would otherwise
+// differ only in their generations, which two writers can have in common. It is in the upper half of
+// the range, so it cuts no segment short whose salt happens to match.
+func RandomEnd() int64 { return 1<<31 + rand.Int64N(1<<31) }
 
 // NewPosition returns a position in the active segment that has the given salt.
 func NewPosition(generation uint16, salt uint32, end int64) Position {
@@ -121,23 +127,6 @@ func (w *Writer) Store(bucket uint64, p Position) {
 	var slot [slotSize]byte
 	binary.LittleEndian.PutUint64(slot[:], uint64(p))
 	_, _ = w.file.WriteAt(slot[:], int64(bucket*slotSize))
-}
-
-// FirstGeneration returns the generation with which a writer of a bucket begins. It follows the stored
-// one, because the positions of a closed log differ in nothing else. The step is random, so that a
-// restored copy of the file does not repeat the same positions.
-func (w *Writer) FirstGeneration(bucket uint64) uint16 {
-	const maxStep = 64
-	w.mu.RLock()
-	defer w.mu.RUnlock()
-	var stored Position
-	if w.file != nil {
-		stored, _ = (&Reader{w.file}).Load(bucket) // 0 after an error
-	}
-	if stored == 0 {
-		return uint16(rand.Uint32())
-	}
-	return stored.Generation() + 1 + rand.N[uint16](maxStep)
 }
 
 // AdvanceGenerations makes the readers of all buckets read their manifests again. A writer that has

@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"math/rand/v2"
 	"sync"
 
 	"github.com/revkv/kv/store/filestore/internal/progress"
@@ -14,16 +15,16 @@ type progressPublisher struct {
 	lastCreated int64            // the timestamp for which isDue was last true
 
 	mu         sync.Mutex // serializes the writes, and guards the fields below
-	announced  bool       // a position was stored
-	generation uint16     // counts changes of the manifest
+	generation uint16     // counts changes of the manifest from a random start
 	salt       uint32     // of the active segment, or 0
-	end        int64      // of its committed frames, or progress.AllFrames
+	end        int64      // of its committed frames, or progress.AllFrames; random if there is none
 }
 
 func (p *progressPublisher) init(file *progress.Writer, slot uint64) {
 	p.file = file
 	p.slot = slot
-	p.end = progress.AllFrames
+	p.generation = uint16(rand.Uint32())
+	p.end = progress.RandomEnd()
 }
 
 // isDue reports whether an unsynced append with the given timestamp is announced. It does not
@@ -43,11 +44,11 @@ func (p *progressPublisher) isDue(created int64) bool {
 func (p *progressPublisher) moveTo(active *segment, synced bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.salt, p.end = 0, progress.AllFrames
 	if active == nil {
+		p.salt, p.end = 0, progress.RandomEnd()
 		return
 	}
-	p.salt = active.Salt
+	p.salt, p.end = active.Salt, progress.AllFrames
 	if synced {
 		p.end = active.end
 	}
@@ -69,7 +70,7 @@ func (p *progressPublisher) announceManifest() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.generation++
-	p.store()
+	p.file.Store(p.slot, progress.NewPosition(p.generation, p.salt, p.end))
 }
 
 // announceAppend tells readers that appends were published.
@@ -79,14 +80,5 @@ func (p *progressPublisher) announceAppend() {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.store()
-}
-
-// store writes the position. p.mu is held.
-func (p *progressPublisher) store() {
-	if !p.announced {
-		p.generation = p.file.FirstGeneration(p.slot)
-		p.announced = true
-	}
 	p.file.Store(p.slot, progress.NewPosition(p.generation, p.salt, p.end))
 }
