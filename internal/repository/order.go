@@ -90,7 +90,7 @@ func mayFollow(ctx context.Context, earlier, next *listing) (bool, error) {
 // the chain that names it began. A clock that was set back looks the same only if the end of the
 // chain is missing.
 func wasContinuedElsewhere(named, next *listing) bool {
-	if next.nanos < named.nanos { // only the clock explains that
+	if next.nanos < named.nanos || wasAheadOfNow(named, next) { // only the clock explains that
 		return false
 	}
 	return named.last().nanos > max(next.after, next.nanos)
@@ -113,12 +113,7 @@ func knowOrigins(a, b *listing) bool { return a.origin != 0 && b.origin != 0 }
 // chain was continued.
 func fitsClockSetBack(ctx context.Context, earlier, next *listing) (bool, error) {
 	last := earlier.last()
-	holdsEarlier := next.heldBelow == last.number+1
-	if next.previous != 0 && !holdsEarlier && !next.provesClockSetBack() {
-		return false, nil // it has followed another chain
-	}
-	adjoins := next.number == last.number+1 || holdsEarlier
-	if !adjoins && !knowOrigins(earlier, next) {
+	if !allowsClockSetBack(earlier, next) {
 		return false, nil
 	}
 	before, err := earlier.readable(ctx, earlier.points)
@@ -139,6 +134,24 @@ func fitsClockSetBack(ctx context.Context, earlier, next *listing) (bool, error)
 	}
 	db := after.compare(before)
 	return !db.behind && (db.shared || len(before.buckets) == 0), nil
+}
+
+// allowsClockSetBack is the part of fitsClockSetBack that needs only names and ancestries.
+func allowsClockSetBack(earlier, next *listing) bool {
+	following := earlier.last().number + 1
+	switch {
+	case next.heldBelow == following, wasAheadOfNow(earlier, next):
+		return true
+	case next.previous != 0 && !next.provesClockSetBack(): // it has followed another chain
+		return false
+	}
+	return next.number == following || knowOrigins(earlier, next)
+}
+
+// wasAheadOfNow reports whether a chain ends in the future, while a later one has begun in the past.
+func wasAheadOfNow(earlier, next *listing) bool {
+	const usualSkew = time.Minute // between two computers
+	return time.Until(earlier.last().time()) > usualSkew && time.Since(next.time()) > 0
 }
 
 // readable returns the state at the last of some points or, after corruption, at an earlier one.
@@ -224,19 +237,26 @@ func newestOf(ctx context.Context, dir string, candidates []place) (place, error
 		}
 		db := s.compare(otherState)
 		numbersDisagree := other.entry().number > latest.entry().number
-		evidentlyLater := (db.ahead || db.shared && !db.lacks) && !mayHold(other, latest)
-		if db.behind || numbersDisagree && !evidentlyLater {
+		if db.behind || numbersDisagree && !isEvidentlyLater(latest, other, db) {
 			return latest, &OrderError{Dir: dir, Latest: latest.entry().time(), Other: other.entry().time()}
 		}
 	}
 	return latest, nil
 }
 
-// mayHold reports whether a point may hold another one of its own repository. Its database has
-// replaced the other one then, so their revisions say nothing about their order.
-func mayHold(holder, held place) bool {
-	a, b := holder.listing(), held.listing()
-	return a.heldBelow > held.entry().number && (a.origin == b.origin || !knowOrigins(a, b))
+// isEvidentlyLater reports whether the database in a point shows that it was saved after another
+// point with a greater number.
+func isEvidentlyLater(p, other place, db comparison) bool {
+	ours, theirs := p.listing(), other.listing()
+	sameOrigin := knowOrigins(ours, theirs) && ours.origin == theirs.origin
+	mayBeHeld := theirs.heldBelow > p.entry().number && (sameOrigin || !knowOrigins(ours, theirs))
+	switch {
+	case mayBeHeld: // the database was replaced, so its revisions say nothing
+		return false
+	case db.ahead:
+		return true
+	}
+	return db.shared && !db.lacks && !sameOrigin // an idle database with a new repository
 }
 
 // rivalOf returns the time of another point that the user may take for the newest one, or zero.

@@ -97,7 +97,7 @@ type mergedHistory struct {
 }
 
 // The newest point of a remote is the one that was saved last. Only a wrong clock together with a new
-// repository or a gap may put it in doubt. A backup that continues the remote keeps that point.
+// repository may put it in doubt. A backup that continues the remote keeps that point.
 func TestMergedCopiesOfRandomHistories(t *testing.T) {
 	kinds := []struct{ wrongClocks, newDisks, forked, withoutAncestries bool }{
 		{newDisks: true}, {newDisks: true, withoutAncestries: true},
@@ -121,7 +121,7 @@ func TestMergedCopiesOfRandomHistories(t *testing.T) {
 					h.forgetAncestries()
 				}
 				// With gaps and no ancestries, a clock that was set back looks like another repository.
-				h.check(kind.wrongClocks && (kind.newDisks || kind.withoutAncestries || h.timeGoesBackInAGap()))
+				h.check(kind.wrongClocks && (kind.newDisks || kind.withoutAncestries))
 			})
 		})
 	}
@@ -151,19 +151,6 @@ func (h *mergedHistory) step() {
 	if h.rng.IntN(3) == 0 {
 		h.upload(h.remote)
 	}
-}
-
-// timeGoesBackInAGap reports whether points are missing where the clock was set back. A continued
-// lagging copy of a restored database looks the same: see TestRestoresFromRandomLaggingCopies.
-func (h *mergedHistory) timeGoesBackInAGap() bool {
-	chains, err := lister{}.listAll(h.Context(), h.chains())
-	require.NoError(h, err)
-	for i, next := range chains[1:] {
-		if last := chains[i].last(); next.number > last.number+1 && next.nanos < last.nanos {
-			return true
-		}
-	}
-	return false
 }
 
 func (h *mergedHistory) check(mayDoubt bool) {
@@ -439,7 +426,48 @@ func TestALostPointBeforeARestoredDatabaseAndAWrongClock(t *testing.T) {
 		f.put("shop", "tea", "newest")
 		require.ErrorIs(f, f.save().Warning, ErrReplaced)
 		require.NoError(f, f.target.Remove(lost))
+		time.Sleep(time.Second)
+		assert.Equal(f, "newest", f.value(newest, "shop", "tea"))
+		time.Sleep(time.Hour) // no point is in the future any more
 		assert.Contains(f, f.value(newest, "shop", "tea"), "is in doubt")
+	})
+}
+
+// A point in the future shows that the clock was wrong, even if the chain that has corrected it is lost.
+func TestAMissingChainAfterAClockThatWasAhead(t *testing.T) {
+	for _, withoutAncestries := range []bool{false, true} {
+		inProcess(t, func(f *fixture) {
+			f.saveChain("1")
+			f.setClock(24 * time.Hour)
+			f.saveChain("2")
+			f.setClock(0)
+			f.saveChain("3")
+			f.saveChain("4")
+			f.removeChain(f.chains()[2])
+			if withoutAncestries {
+				f.forgetAncestries()
+			}
+			time.Sleep(time.Second)
+			assert.Equal(f, "4", f.value(newest, "shop", "tea"))
+		})
+	}
+}
+
+func TestADeletedBucketDoesNotReturnAfterAWrongClockAndAGap(t *testing.T) {
+	inProcess(t, func(f *fixture) {
+		f.saveChain("1")
+		f.setClock(time.Hour)
+		f.put("orders", "a", "x")
+		f.save()
+		f.setClock(0)
+		require.NoError(f, f.db.DeleteBucket(f.Context(), "orders"))
+		for range 2 {
+			f.w.intact = false
+			f.save()
+		}
+		f.removeChain(f.chains()[1])
+		time.Sleep(2 * time.Hour)
+		assert.Contains(f, f.value(newest, "orders", "a"), "is in doubt")
 	})
 }
 
