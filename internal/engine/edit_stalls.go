@@ -17,12 +17,12 @@ import "time"
 
 const (
 	editsPerStall = 100
-	// budgetsPerTimeout is for how long a stall that has lasted until the timeout makes others expected.
-	budgetsPerTimeout = 100
+	// expectationBudgets is for how many budgets stalls stay expected after one has lasted until the timeout.
+	expectationBudgets = 100
 	// maxSuspects is the number of suspects at which all are forgotten.
 	maxSuspects = 1024
-	// waitPerTolerance divides the wait of a read into the tolerance of seemsToHaveRead. That must cover
-	// the time to wake a goroutine, but few of the durations of a slow function.
+	// The tolerance of seemsToHaveRead is the wait of a read divided by this. It must cover the time to
+	// wake a goroutine, but few of the durations of a slow function.
 	waitPerTolerance = 16
 )
 
@@ -47,13 +47,13 @@ func (r *editRound) judge(ed *Edit) {
 	}
 	ed.lock.Countdown += editsPerStall
 	if isRepeated := len(s.suspects) > 0; isRepeated && !r.cutShort {
-		s.expectedUntil = time.Now().Add(budgetsPerTimeout * r.engine.turnBudget())
+		s.expectedUntil = time.Now().Add(expectationBudgets * r.engine.turnBudget())
 	}
 	s.addSuspect(ed.lock.Key())
 }
 
 // seemsToHaveRead reports whether a function has taken as long as the previous one of its key, plus
-// the wait of a read. If it has read nevertheless, the next stalls last until the timeout.
+// the wait of a read. A wrong false only makes the next stalls last until the timeout.
 func (r *editRound) seemsToHaveRead(ed *Edit) bool {
 	waited := time.Duration(r.reads.longestWait.Load())
 	return (ed.took - r.previousTook - waited).Abs() < waited/waitPerTolerance
