@@ -16,7 +16,7 @@ import (
 type givenPath struct {
 	path       string
 	workingDir string // if path is relative
-	route      route  // when the directory was opened; empty if the path had no links
+	route      route  // when the directory was opened; empty if the cleaned path is the directory itself
 }
 
 // newGivenPath returns a path that has just led to dir.
@@ -90,8 +90,8 @@ func joinUncleaned(dir, path string) string {
 	return dir + string(filepath.Separator) + path
 }
 
-// isLeftBy reports whether an error denies access to a file that is not on the route.
+// isLeftBy reports whether an error denies access to a file that is not on a known route.
 func (r route) isLeftBy(err error) bool {
 	denied, ok := errors.AsType[*fs.PathError](err)
-	return ok && errors.Is(denied, fs.ErrPermission) && !r[denied.Path]
+	return ok && errors.Is(denied, fs.ErrPermission) && len(r) > 0 && !r[denied.Path]
 }
