@@ -48,8 +48,17 @@ const AllFrames = 1<<32 - 1
 
 // RandomEnd returns the end for a log without an active segment. Such positions would otherwise
 // differ only in their generations, which two writers can have in common. It is in the upper half of
-// the range, so it cuts no segment short whose salt happens to match.
+// the range, so it cuts no segment of an earlier release short whose salt happens to match.
 func RandomEnd() int64 { return 1<<31 + rand.Int64N(1<<31) }
+
+// NewSalt returns a random salt whose lower half is not 0, which would stand for no segment.
+func NewSalt() uint32 {
+	for {
+		if salt := rand.Uint32(); uint16(salt) != 0 {
+			return salt
+		}
+	}
+}
 
 // NewPosition returns a position in the active segment that has the given salt.
 func NewPosition(generation uint16, salt uint32, end int64) Position {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"math"
-	"math/rand/v2"
 	"slices"
 	"sync/atomic"
 
@@ -15,6 +14,7 @@ import (
 	"github.com/revkv/kv/store/filestore/format"
 	"github.com/revkv/kv/store/filestore/internal/bucketdir"
 	"github.com/revkv/kv/store/filestore/internal/fsutil"
+	"github.com/revkv/kv/store/filestore/internal/progress"
 )
 
 // A directory is the files of a bucket. It replaces the manifest, creates segments, keeps
@@ -216,7 +216,7 @@ func (d *directory) createSegment() (*segment, error) {
 	d.lastSegment++
 	header := format.Header{
 		Number: d.lastSegment,
-		Salt:   rand.Uint32(),
+		Salt:   progress.NewSalt(),
 		Bucket: d.manifest.Bucket,
 		Config: d.configForHeader(),
 	}
