@@ -20,8 +20,8 @@ type givenPath struct {
 }
 
 // newGivenPath returns a path that has just led to dir.
-func newGivenPath(path, dir string) givenPath {
-	p := givenPath{path: path, workingDir: workingDirOf(path), route: route{}}
+func newGivenPath(path, dir string) *givenPath {
+	p := &givenPath{path: path, workingDir: workingDirOf(path), route: route{}}
 	if absolute := joinUncleaned(p.workingDir, path); filepath.Clean(absolute) != dir {
 		p.route.follow(absolute)
 	}
@@ -38,10 +38,10 @@ func workingDirOf(path string) string {
 }
 
 // checkLeadsTo fails if a link in the path has been switched away from dir: with
-// store.ErrDirectoryLost, or with a permission error if its new target is private. Other failures to
-// resolve the path prove no switch, and neither does a relative path after a change of the working
-// directory.
-func (p givenPath) checkLeadsTo(fsys vfs.FS, dir string) error {
+// store.ErrDirectoryLost, or with a permission error if a link that it had from the start now has a
+// private target. Other failures to resolve the path prove no switch, and neither does a relative path
+// after a change of the working directory.
+func (p *givenPath) checkLeadsTo(fsys vfs.FS, dir string) error {
 	if workingDirOf(p.path) != p.workingDir {
 		return nil
 	}
