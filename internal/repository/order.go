@@ -237,26 +237,24 @@ func newestOf(ctx context.Context, dir string, candidates []place) (place, error
 		}
 		db := s.compare(otherState)
 		numbersDisagree := other.entry().number > latest.entry().number
-		if db.behind || numbersDisagree && !isEvidentlyLater(latest, other, db) {
+		if db.behind || numbersDisagree && !outweighsNumber(latest, other, db) {
 			return latest, &OrderError{Dir: dir, Latest: latest.entry().time(), Other: other.entry().time()}
 		}
 	}
 	return latest, nil
 }
 
-// isEvidentlyLater reports whether the database in a point shows that it was saved after another
+// outweighsNumber reports whether the database in a point makes it the better choice than another
 // point with a greater number.
-func isEvidentlyLater(p, other place, db comparison) bool {
+func outweighsNumber(p, other place, db comparison) bool {
 	ours, theirs := p.listing(), other.listing()
-	sameOrigin := knowOrigins(ours, theirs) && ours.origin == theirs.origin
-	mayBeHeld := theirs.heldBelow > p.entry().number && (sameOrigin || !knowOrigins(ours, theirs))
 	switch {
-	case mayBeHeld: // the database was replaced, so its revisions say nothing
+	case knowOrigins(ours, theirs) && ours.origin != theirs.origin:
+		return db.ahead || db.shared && !db.lacks
+	case theirs.heldBelow > p.entry().number: // the database may have been replaced since p
 		return false
-	case db.ahead:
-		return true
 	}
-	return db.shared && !db.lacks && !sameOrigin // an idle database with a new repository
+	return db.ahead || db.equal
 }
 
 // rivalOf returns the time of another point that the user may take for the newest one, or zero.

@@ -468,6 +468,29 @@ func TestADeletedBucketDoesNotReturnAfterAWrongClockAndAGap(t *testing.T) {
 		f.removeChain(f.chains()[1])
 		time.Sleep(2 * time.Hour)
 		assert.Contains(f, f.value(newest, "orders", "a"), "is in doubt")
+		f.forgetAncestries()
+		assert.Contains(f, f.value(newest, "orders", "a"), "is in doubt")
+	})
+}
+
+func TestAContinuedLaggingCopyOfAnIdleDatabase(t *testing.T) {
+	inProcess(t, func(f *fixture) {
+		saveIdle := func() {
+			f.restartWriter()
+			time.Sleep(time.Minute)
+			f.save()
+		}
+		f.saveChain("1")
+		lagging := f.target.Everything()
+		saveIdle()
+		saveIdle()
+		original := f.target
+		f.useTarget(lagging)
+		saveIdle()
+		f.upload(original)
+		f.useTarget(original)
+		assert.False(f, f.report().Rival.IsZero())
+		assert.Equal(f, "1", f.value(newest, "shop", "tea"))
 	})
 }
 

@@ -1,6 +1,7 @@
 package repository
 
 import (
+	"bytes"
 	"time"
 
 	"github.com/revkv/kv/store/filestore/format"
@@ -65,9 +66,11 @@ type comparison struct {
 	shared        bool // both have some bucket
 	ahead, behind bool // some shared bucket has more revisions than in the other, or fewer
 	lacks         bool // only the other has some bucket
+	equal         bool // in their buckets, revisions and configurations
 }
 
 func (s *state) compare(other *state) (c comparison) {
+	reconfigured := false
 	for name, theirs := range other.buckets {
 		b := s.buckets[name]
 		if b == nil || !sameCreation(theirs.manifest, b.manifest) {
@@ -77,7 +80,9 @@ func (s *state) compare(other *state) (c comparison) {
 		c.shared = true
 		c.ahead = c.ahead || b.newest > theirs.newest
 		c.behind = c.behind || b.newest < theirs.newest
+		reconfigured = reconfigured || !bytes.Equal(b.manifest.Config, theirs.manifest.Config)
 	}
+	c.equal = c.shared && len(s.buckets) == len(other.buckets) && !c.lacks && !c.ahead && !c.behind && !reconfigured
 	return c
 }
 
