@@ -63,7 +63,7 @@ type route map[string]bool
 
 // follow adds an absolute path, its parents, and the targets of the links among them.
 func (r route) follow(path string) {
-	parent, base := filepath.Split(strings.TrimRight(path, "/"+string(filepath.Separator)))
+	parent, base := filepath.Split(strings.TrimRight(filepath.FromSlash(path), string(filepath.Separator)))
 	if parent == "" || base == "" {
 		return
 	}
