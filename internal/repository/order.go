@@ -248,13 +248,16 @@ func newestOf(ctx context.Context, dir string, candidates []place) (place, error
 // point with a greater number.
 func outweighsNumber(p, other place, db comparison) bool {
 	ours, theirs := p.listing(), other.listing()
+	originsDiffer := knowOrigins(ours, theirs) && ours.origin != theirs.origin
+	numbersOverlap := theirs.number <= p.entry().number
 	switch {
-	case knowOrigins(ours, theirs) && ours.origin != theirs.origin:
+	case db.equal: // either choice is right
+		return true
+	case originsDiffer, numbersOverlap: // no gap in one repository looks like that
 		return db.ahead || db.shared && !db.lacks
-	case theirs.heldBelow > p.entry().number: // the database may have been replaced since p
-		return false
 	}
-	return db.ahead || db.equal
+	mayBeReplaced := theirs.heldBelow > p.entry().number
+	return db.ahead && !mayBeReplaced
 }
 
 // rivalOf returns the time of another point that the user may take for the newest one, or zero.

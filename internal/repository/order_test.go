@@ -473,6 +473,42 @@ func TestADeletedBucketDoesNotReturnAfterAWrongClockAndAGap(t *testing.T) {
 	})
 }
 
+// The backup does not notice the restore, because the database has as many revisions as before.
+func TestEqualRevisionsAfterAWrongClockAndAGap(t *testing.T) {
+	inProcess(t, func(f *fixture) {
+		f.saveChain("1")
+		restored := f.disk.Strict()
+		f.setClock(time.Hour)
+		f.put("shop", "tea", "bad")
+		f.save()
+		f.setClock(0)
+		f.w.intact = false
+		f.save()
+		f.boot(restored)
+		f.put("shop", "tea", "good")
+		require.NoError(f, f.save().Warning)
+		f.w.intact = false
+		f.save()
+		f.removeChain(f.chains()[1])
+		time.Sleep(2 * time.Hour)
+		assert.Contains(f, f.value(newest, "shop", "tea"), "is in doubt")
+	})
+}
+
+func TestANewRepositoryWithOnlyANewBucket(t *testing.T) {
+	inProcess(t, func(f *fixture) {
+		f.saveChain("1", "2", "3")
+		remote := f.target
+		f.useTarget(crashfs.New())
+		f.put("orders", "a", "x")
+		f.save()
+		f.upload(remote)
+		f.useTarget(remote)
+		f.forgetAncestries()
+		assert.Equal(f, "x", f.value(newest, "orders", "a"))
+	})
+}
+
 func TestAContinuedLaggingCopyOfAnIdleDatabase(t *testing.T) {
 	inProcess(t, func(f *fixture) {
 		saveIdle := func() {

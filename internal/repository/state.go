@@ -2,6 +2,7 @@ package repository
 
 import (
 	"bytes"
+	"maps"
 	"time"
 
 	"github.com/revkv/kv/store/filestore/format"
@@ -66,11 +67,10 @@ type comparison struct {
 	shared        bool // both have some bucket
 	ahead, behind bool // some shared bucket has more revisions than in the other, or fewer
 	lacks         bool // only the other has some bucket
-	equal         bool // in their buckets, revisions and configurations
+	equal         bool // in their buckets, configurations and segments
 }
 
 func (s *state) compare(other *state) (c comparison) {
-	reconfigured := false
 	for name, theirs := range other.buckets {
 		b := s.buckets[name]
 		if b == nil || !sameCreation(theirs.manifest, b.manifest) {
@@ -80,10 +80,16 @@ func (s *state) compare(other *state) (c comparison) {
 		c.shared = true
 		c.ahead = c.ahead || b.newest > theirs.newest
 		c.behind = c.behind || b.newest < theirs.newest
-		reconfigured = reconfigured || !bytes.Equal(b.manifest.Config, theirs.manifest.Config)
 	}
-	c.equal = c.shared && len(s.buckets) == len(other.buckets) && !c.lacks && !c.ahead && !c.behind && !reconfigured
+	readable := s.points > 0 && other.points > 0
+	c.equal = readable && !c.lacks && maps.EqualFunc(s.buckets, other.buckets, (*bucket).equal)
 	return c
+}
+
+// equal compares the segments, because a restored database repeats revisions with other values.
+func (b *bucket) equal(other *bucket) bool {
+	sameBytes := func(x, y *segment) bool { return x.size == y.size && x.sum == y.sum }
+	return bytes.Equal(b.manifest.Config, other.manifest.Config) && maps.EqualFunc(b.segments, other.segments, sameBytes)
 }
 
 // apply advances the state to the next point of the chain.
