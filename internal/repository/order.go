@@ -247,17 +247,24 @@ func newestOf(ctx context.Context, dir string, candidates []place) (place, error
 // outweighsNumber reports whether the database in a point makes it the better choice than another
 // point with a greater number.
 func outweighsNumber(p, other place, db comparison) bool {
-	ours, theirs := p.listing(), other.listing()
-	originsDiffer := knowOrigins(ours, theirs) && ours.origin != theirs.origin
-	numbersOverlap := theirs.number <= p.entry().number
 	switch {
 	case db.equal: // either choice is right
 		return true
-	case originsDiffer, numbersOverlap: // no gap in one repository looks like that
+	case inDifferentRepositories(p, other):
 		return db.ahead || db.shared && !db.lacks
 	}
-	mayBeReplaced := theirs.heldBelow > p.entry().number
+	mayBeReplaced := other.listing().heldBelow > p.entry().number
 	return db.ahead && !mayBeReplaced
+}
+
+// inDifferentRepositories compares the origins of a point and of one with a greater number. If those
+// are unknown, it reports whether their chains overlap, which no gap in one repository explains.
+func inDifferentRepositories(p, other place) bool {
+	ours, theirs := p.listing(), other.listing()
+	if knowOrigins(ours, theirs) {
+		return ours.origin != theirs.origin
+	}
+	return ours != theirs && theirs.number <= p.entry().number
 }
 
 // rivalOf returns the time of another point that the user may take for the newest one, or zero.

@@ -495,6 +495,29 @@ func TestEqualRevisionsAfterAWrongClockAndAGap(t *testing.T) {
 	})
 }
 
+func TestADeletedBucketDoesNotReturnFromAForkWithAWrongClock(t *testing.T) {
+	inProcess(t, func(f *fixture) {
+		f.put("orders", "a", "x")
+		f.saveChain("1")
+		original := f.target.Everything()
+		f.setClock(time.Hour)
+		f.restartWriter()
+		f.save()
+		f.setClock(0)
+		fork := f.target
+		f.useTarget(original)
+		require.NoError(f, f.db.DeleteBucket(f.Context(), "orders"))
+		f.save()
+		f.restartWriter()
+		f.save()
+		f.upload(fork)
+		f.useTarget(fork)
+		assert.Contains(f, f.value(newest, "orders", "a"), "is in doubt")
+		f.forgetAncestries()
+		assert.Contains(f, f.value(newest, "orders", "a"), "is in doubt")
+	})
+}
+
 func TestANewRepositoryWithOnlyANewBucket(t *testing.T) {
 	inProcess(t, func(f *fixture) {
 		f.saveChain("1", "2", "3")
