@@ -17,12 +17,13 @@ import "time"
 
 const (
 	editsPerStall = 100
-	// expectationBudgets is for how many budgets stalls stay expected after one has lasted until the timeout.
+	// After a repeated stall that lasts until the timeout, the leader expects more stalls for
+	// expectationBudgets times turnBudget.
 	expectationBudgets = 100
 	// maxSuspects is the number of suspects at which all are forgotten.
 	maxSuspects = 1024
-	// The tolerance of seemsToHaveRead is the wait of a read divided by this. It must cover the time to
-	// wake a goroutine, but few of the durations of a slow function.
+	// seemsToHaveRead tolerates an error of the read's wait divided by waitPerTolerance. That must
+	// exceed the time to wake a goroutine, yet be so small that a merely slow function rarely matches.
 	waitPerTolerance = 16
 )
 

@@ -37,10 +37,11 @@ func workingDirOf(path string) string {
 	return dir
 }
 
-// checkLeadsTo fails if a link in the path has been switched away from dir: with
-// store.ErrDirectoryLost, or with a permission error if a link that it had from the start now has a
-// private target. Other failures to resolve the path prove no switch, and neither does a relative path
-// after a change of the working directory.
+// checkLeadsTo fails if a link in the path has been switched away from dir. If the path leads to
+// another directory, the error matches store.ErrDirectoryLost. If it had links when it was opened,
+// and access is now denied to a file outside that route, the error matches fs.ErrPermission. Other
+// failures to resolve the path prove no switch. A relative path is not checked after a change of the
+// working directory.
 func (p *givenPath) checkLeadsTo(fsys vfs.FS, dir string) error {
 	if workingDirOf(p.path) != p.workingDir {
 		return nil

@@ -47,8 +47,9 @@ type Position uint64
 const AllFrames = 1<<32 - 1
 
 // RandomEnd returns the end for a log without an active segment. Such positions would otherwise
-// differ only in their generations, which two writers can have in common. It is in the upper half of
-// the range, so it cuts no segment of an earlier release short whose salt happens to match.
+// differ only in their generations, which two writers can have in common. Earlier releases could
+// give a segment a salt whose lower half is 0, which also stands for no segment. The end is at least
+// 2 GiB, so that a reader that applies it to such a segment does not stop early.
 func RandomEnd() int64 { return 1<<31 + rand.Int64N(1<<31) }
 
 // NewSalt returns a random salt whose lower half is not 0, which would stand for no segment.
