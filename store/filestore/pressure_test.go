@@ -88,7 +88,6 @@ func isFull(err error) bool {
 }
 
 // A bucket whose keys are overwritten for ever needs one and a half times the space of its live data.
-// Without an fsync for each append, a write can rarely need a retry at that size.
 func TestSteadyState(t *testing.T) {
 	t.Parallel()
 	bulky(t)
@@ -100,7 +99,6 @@ func TestSteadyState(t *testing.T) {
 				b := newBucket(t, filestore.Options{FS: disk, SegmentSize: filestore.DefaultSegmentSize, Sync: sync})
 				rng := rand.New(rand.NewPCG(1, 1))
 				var live []uint64
-				rejected := 0
 				for i := range 4000 {
 					rec := b.record(1000)
 					if i < 1000 {
@@ -109,18 +107,9 @@ func TestSteadyState(t *testing.T) {
 						continue
 					}
 					key := rng.IntN(len(live))
-					err := b.try([]store.Record{rec}, live[key])
-					if isFull(err) { // rarely, in a race with background compaction; the error allows a retry
-						rejected++
-						err = b.try([]store.Record{rec}, live[key])
-					}
-					require.NoError(t, err, "overwrite %d", i)
+					require.NoError(t, b.try([]store.Record{rec}, live[key]), "overwrite %d", i)
 					live[key] = rec.Revision
 				}
-				if policy == "always" {
-					require.Zero(t, rejected, "overwrites that needed a retry")
-				}
-				require.LessOrEqual(t, rejected, 3, "overwrites that needed a retry")
 				b.check()
 				b.reopen()
 			})

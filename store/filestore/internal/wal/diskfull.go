@@ -49,10 +49,16 @@ func (c *compaction) runUrgently(ratio float64) bool {
 	c.set.mu.Lock()
 	c.urgentRatio = ratio
 	stepsBefore := c.steps
+	wasRunning := c.running
 	c.set.mu.Unlock()
 
 	began := time.Now()
-	_ = c.runWhile(func() bool { return true }) // the error of the append is more useful
+	always := func() bool { return true }
+	err := c.runWhile(always) // not returned: the error of the append is more useful
+	if wasRunning && err == nil {
+		// That run may not have marked what the last appends have trimmed.
+		_ = c.runWhile(always)
+	}
 	c.countThrottling(began)
 
 	c.set.mu.Lock()

@@ -104,8 +104,10 @@ func (c *compaction) sweep(ctx context.Context, selects func(*segment) bool) err
 	if err := c.awaitSweep(ctx, s); err != nil {
 		return err
 	}
-	// The run may continue with merges. If there are appends, it may never end.
-	for c.running && c.set.newest == newest && ctx.Err() == nil {
+	// The run may continue with merges. If there are appends, it may never end, and their trims can
+	// start one run after another.
+	run := c.runs
+	for c.running && c.runs == run && c.set.newest == newest && ctx.Err() == nil {
 		c.changed.Wait()
 	}
 	switch {
