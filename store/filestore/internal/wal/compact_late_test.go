@@ -83,7 +83,8 @@ func TestSweepEndsBesideEndlessLateTrims(t *testing.T) {
 		appendLate = func(*segment) bool {
 			if appendsLeft > 0 {
 				appendsLeft--
-				queueTrims(c, make([]uint64, markThreshold)) // of no record, so they cause no step
+				// No record has revision 0, so these trims start a run, but no step.
+				queueTrims(c, make([]uint64, markThreshold))
 				c.sweeps = []*sweep{{selects: appendLate}}
 			}
 			return false
