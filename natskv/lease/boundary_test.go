@@ -227,9 +227,10 @@ func TestReleasedLeasesLeaveNothing(t *testing.T) {
 					key := fmt.Sprint("job.", i)
 					first, err := lease.Acquire(t.Context(), b, key, lease.Options{})
 					require.NoError(t, err)
-					time.AfterFunc(6*time.Second, func() { require.NoError(t, first.Release(t.Context())) })
+					release := releaseAfter(t, 6*time.Second, first)
 					second, err := lease.Acquire(t.Context(), b, key, lease.Options{})
 					require.NoError(t, err)
+					require.NoError(t, <-release)
 					require.NoError(t, second.Release(t.Context()))
 				}
 				time.Sleep(time.Minute + time.Second)

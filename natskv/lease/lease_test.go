@@ -56,6 +56,14 @@ func bubble(t *testing.T, test func(t *testing.T, b jetstream.KeyValue)) {
 	}
 }
 
+// releaseAfter releases a lease after a delay. The test must receive the result, because the next
+// holder can acquire the lease, and end the test, before Release has received its response.
+func releaseAfter(t *testing.T, delay time.Duration, l *lease.Lease) <-chan error {
+	result := make(chan error, 1)
+	time.AfterFunc(delay, func() { result <- l.Release(t.Context()) })
+	return result
+}
+
 func TestHandover(t *testing.T) {
 	bubble(t, func(t *testing.T, b jetstream.KeyValue) {
 		ctx := t.Context()
@@ -69,9 +77,10 @@ func TestHandover(t *testing.T) {
 		require.NoError(t, ann.Context().Err())
 
 		released := time.Now()
-		time.AfterFunc(time.Minute, func() { require.NoError(t, ann.Release(ctx)) })
+		release := releaseAfter(t, time.Minute, ann)
 		bob, err := lease.Acquire(ctx, b, "k", lease.Options{Holder: "bob"})
 		require.NoError(t, err)
+		require.NoError(t, <-release)
 		require.Equal(t, time.Minute, time.Since(released), "without a delay")
 		require.Greater(t, bob.Token(), ann.Token())
 		require.ErrorIs(t, context.Cause(ann.Context()), lease.ErrReleased)
