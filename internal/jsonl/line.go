@@ -118,6 +118,26 @@ func (l *line) record(maxValue int, extended bool) (r store.Record, err error) {
 	}
 	kind := store.Operation(max(slices.Index(operations, *l.Operation), 0))
 	r = store.Record{Revision: *l.Revision, Operation: kind, Key: string(key), Value: value, Created: created, Deadline: deadline}
+	if len(headers) > 0 {
+		r.Value = append(headers, value...)
+		r.Operation |= store.HasHeaders
+	}
+	err = checkRecord(&r, l.Deadline != nil, maxValue, extended)
+	switch {
+	case err != nil:
+		return r, err
+	case kind == 0:
+		return r, fmt.Errorf("operation %q is none of PUT, DELETE and PURGE", *l.Operation)
+	case kind == store.Put && value == nil:
+		return r, errors.New("a put without a value")
+	case kind != store.Put && value != nil:
+		return r, errors.New("a marker with a value")
+	}
+	return r, nil
+}
+
+// checkRecord checks the key, the times and the size of a record. It flags a foreign key.
+func checkRecord(r *store.Record, hasDeadline bool, maxValue int, extended bool) error {
 	invalid := subject.CheckKey(r.Key)
 	if invalid != "" && extended {
 		invalid = subject.CheckForeignKey(r.Key)
@@ -125,24 +145,15 @@ func (l *line) record(maxValue int, extended bool) (r store.Record, err error) {
 	}
 	switch {
 	case invalid != "":
-		return r, fmt.Errorf("the key is not valid: %s", invalid)
-	case created == math.MaxInt64:
-		return r, errors.New("it was created at the end of time")
-	case l.Deadline != nil && deadline <= 0: // 0 means that there is none
-		return r, errors.New("the deadline is not after 1970")
-	case len(headers)+len(value) > maxValue:
-		return r, fmt.Errorf("the value has %d bytes, the maximum is %d", len(headers)+len(value), maxValue)
-	case kind == 0:
-		return r, fmt.Errorf("operation %q is none of PUT, DELETE and PURGE", *l.Operation)
-	case kind == store.Put && value == nil:
-		return r, errors.New("a put without a value")
-	case kind != store.Put && value != nil:
-		return r, errors.New("a marker with a value")
-	case len(headers) > 0:
-		r.Value = append(headers, value...)
-		r.Operation |= store.HasHeaders
+		return fmt.Errorf("the key is not valid: %s", invalid)
+	case r.Created == math.MaxInt64:
+		return errors.New("it was created at the end of time")
+	case hasDeadline && r.Deadline <= 0: // 0 means that there is none
+		return errors.New("the deadline is not after 1970")
+	case len(r.Value) > maxValue:
+		return fmt.Errorf("the value has %d bytes, the maximum is %d", len(r.Value), maxValue)
 	}
-	return r, nil
+	return nil
 }
 
 // headers returns the headers of a revision as text, which is empty if it has none.

@@ -31,7 +31,7 @@ func FuzzReader(f *testing.F) {
 		w := s2.NewWriter(&compressed, s2.WriterUncompressed(), s2.WriterConcurrency(1))
 		_, err := w.Write(data)
 		require.NoError(t, errors.Join(err, w.Close()))
-		r, err := Open("backup", bytes.NewReader(compressed.Bytes()))
+		r, err := Open(t.Context(), "backup", bytes.NewReader(compressed.Bytes()), Options{})
 		if err == nil {
 			last := uint64(0)
 			err = r.Each(func(m *Message) error {

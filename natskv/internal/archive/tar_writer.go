@@ -15,8 +15,6 @@ import (
 )
 
 const (
-	metaSumName = "meta.sum"
-
 	blockSize = 4 << 20 // what a server chooses for a bucket
 	// maxBlockSpan limits the sequences of a block. A server indexes the deleted ones too.
 	maxBlockSpan = 1 << 20
@@ -67,9 +65,7 @@ func NewTarWriter(output io.Writer, config jetstream.StreamConfig, last uint64) 
 	if err := w.writeFile(metaName, meta); err != nil {
 		return nil, err
 	}
-	sum := hashFor(config.Name)
-	_, _ = sum.Write(meta) // a hash never fails
-	return w, w.writeFile(metaSumName, hex.AppendEncode(nil, sum.Sum(nil)))
+	return w, w.writeFile(metaSumName, hex.AppendEncode(nil, checksumOf(config.Name, meta)))
 }
 
 func (w *TarWriter) writeFile(name string, content []byte) error {

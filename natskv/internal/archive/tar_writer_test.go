@@ -25,7 +25,7 @@ func TestTarWriter(t *testing.T) {
 		}
 		require.NoError(t, w.Close())
 
-		r, err := Open("backup", bytes.NewReader(file.Bytes()))
+		r, err := Open(t.Context(), "backup", bytes.NewReader(file.Bytes()), Options{})
 		require.NoError(t, err)
 		require.EqualValues(t, last, r.Last())
 		var read []Message

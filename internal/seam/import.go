@@ -1,0 +1,38 @@
+package seam
+
+import (
+	"context"
+	"time"
+
+	"github.com/revkv/kv/store"
+)
+
+// ImportOptions are options of natskv.ImportBackup for the kv command, which reads the files of a
+// server by importing them into a temporary directory. Each function can be nil.
+type ImportOptions struct {
+	// Wants selects the keys to import. The records of the others are only checked for corruption.
+	Wants func(key string) bool
+	// IgnoreTTL removes the TTL of the bucket and all deadlines.
+	IgnoreTTL bool
+
+	// Progress is called with numbers of bytes.
+	Progress func(done, total int64)
+	// OnRecord is called with each imported record, expired or not, and with the TTL of its bucket.
+	OnRecord func(r *store.Record, ttl time.Duration)
+	// OnDoubt is called after the import with each reason why the bucket can differ from that of the
+	// server.
+	OnDoubt func(reason string)
+}
+
+type importKey struct{}
+
+// WithImportOptions passes options to a call of natskv.ImportBackup.
+func WithImportOptions(ctx context.Context, o ImportOptions) context.Context {
+	return context.WithValue(ctx, importKey{}, o)
+}
+
+// ImportOptionsOf returns the options of [WithImportOptions], or the zero value.
+func ImportOptionsOf(ctx context.Context) ImportOptions {
+	o, _ := ctx.Value(importKey{}).(ImportOptions)
+	return o
+}
