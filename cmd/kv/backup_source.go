@@ -6,38 +6,49 @@ import (
 	"io"
 	"math"
 	"strings"
+	"time"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/expiry"
 	"github.com/revkv/kv/cmd/kv/internal/moment"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
+	repo "github.com/revkv/kv/internal/repository"
 	"github.com/revkv/kv/internal/seam"
+	"github.com/revkv/kv/store"
+	"github.com/revkv/kv/store/filestore"
 )
 
-// A backupSource is an archive, a database directory or a point of a repository, read in place.
+// A backupSource is an archive, a point of a repository or a database directory, which are read in place,
+// or the temporary copy of a server's files.
 type backupSource struct {
 	seam.Backup
 	name  string // as on the command line
 	title string // for messages
 
-	isPoint bool
+	point *repo.Point // or nil
+
+	// expiring has the keys of a temporary copy whose newest revision is a value with a deadline. The
+	// copy forgets them once they have expired.
+	expiring map[string]bool
 }
 
-// findBackup opens the backup of "kv revert --from".
+// findBackup opens a backup. at can select the point of a repository.
 func (a *app) findBackup(name string, at *optional[moment.Moment]) (source backupSource, err error) {
 	source = backupSource{name: name, title: name}
-	point, err := a.findPoint(name, at)
+	source.point, err = a.findPoint(name, at)
 	switch {
 	case err != nil:
 		return source, err
-	case point != nil:
-		source.Archive = point.SectionReader
-		source.title = "the backup of " + ui.ExactTime(point.Time)
-		source.isPoint = true
-		return source, a.checkCurrent(point)
+	case source.point != nil:
+		source.Archive = source.point.SectionReader
+		source.title = "the backup of " + ui.ExactTime(source.point.Time)
+		return source, a.checkCurrent(source.point)
 	case name == stdio:
 		source.title = "the backup"
-	case isServerBackup(name):
-		return source, fmt.Errorf("%s is the backup of a server\nImport it first: kv import %s --dir <new-directory>", name, quoted(name))
+	case kindOf(name).isOfServer():
+		source.expiring = map[string]bool{}
+		source.Dir, err = a.unpackBuckets(name, source.trackExpiry)
+		return source, err
 	case isDirectory(name):
 		source.Dir = name
 		return source, nil
@@ -46,12 +57,60 @@ func (a *app) findBackup(name string, at *optional[moment.Moment]) (source backu
 	return source, err
 }
 
+func (s backupSource) trackExpiry(r *store.Record, ttl time.Duration) {
+	if r.Operation.Kind() == store.Put && !expiry.Deadline(r, ttl).IsZero() {
+		s.expiring[r.Key] = true
+	} else {
+		delete(s.expiring, r.Key)
+	}
+}
+
+// readBackup opens an archive or a point as the database of the command, and calls f.
+func (a *app) readBackup(name string, f func(*kv.DB) error, opts ...kv.OpenOption) error {
+	source, err := a.findBackup(name, &a.copy.point)
+	if err != nil {
+		return err
+	}
+	if source.point != nil {
+		a.ui.Remarkf("Reading %s", source.title)
+	}
+	if source.point != nil && a.bucket == "" {
+		if err := a.copy.leaveOut(repo.PartialError(source.point.Stale)); err != nil {
+			return err
+		}
+	}
+	db, err := a.mount(source, opts...)
+	if err != nil {
+		return source.explain(err)
+	}
+	defer db.Close() // it is only read
+	return f(db)
+}
+
+// mount verifies the bucket of the command in a backup, or all if it names none, and opens them for
+// reading.
+func (a *app) mount(source backupSource, opts ...kv.OpenOption) (*kv.DB, error) {
+	fsys, dir, err := seam.MountBucket(a.ctx, source.Backup, a.bucket, a.laterProgress("verify"))
+	if err != nil {
+		return nil, err
+	}
+	if !a.copy.ignoreTTL {
+		a.noteExpiredIn(source.name, fsys, dir)
+		return kv.OpenReadOnly(dir, append(opts, kv.FileSystem(fsys), kv.LoadOnDemand())...)
+	}
+	files, err := filestore.Open(dir, filestore.Options{FS: fsys, ReadOnly: true})
+	if err != nil {
+		return nil, err
+	}
+	return kv.OpenBackend(expiry.Ignoring(files))
+}
+
 // explain returns the error for a backup that cannot be opened. It does not wrap errors whose usual
 // advice would concern the directory of the command.
 func (s backupSource) explain(err error) error {
 	reason := strings.TrimPrefix(err.Error(), "kv: open backup: ")
 	switch {
-	case s.isPoint:
+	case s.point != nil:
 		return repositoryError(s.name, err)
 	case errors.Is(err, kv.ErrCorrupt) && s.Dir != "":
 		return fmt.Errorf("%s is corrupt, or a crash has interrupted a write: %s\n"+

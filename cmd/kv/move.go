@@ -36,10 +36,6 @@ func (a *app) withMoveEnds(flag, dir string, how access, f func(*backend.Server,
 	if how == reading && !exists(dir) {
 		return fmt.Errorf("%s: %s does not exist", flag, dir)
 	}
-	dir, err = a.filesIn(dir, how)
-	if err != nil {
-		return err
-	}
 	return a.withDBIn(dir, how, func(db *kv.DB) error { return f(server, db) })
 }
 

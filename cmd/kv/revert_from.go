@@ -27,6 +27,8 @@ func (a *app) revertFrom(pattern, name string, at *optional[moment.Moment], dryR
 	if err := checkPattern(pattern); err != nil {
 		return err
 	}
+	a.readOnlyKeys(pattern)
+	a.copy.point = *at
 	source, err := a.findBackup(name, at)
 	if err != nil {
 		return err
@@ -67,6 +69,13 @@ func (a *app) planRevertFrom(pattern string, source backupSource) (plan revertPl
 			plan, err = a.compareWith(ctx, p, target, old, pattern)
 			return err
 		})
+	})
+	plan.changes = slices.DeleteFunc(plan.changes, func(c kv.Change) bool {
+		hasExpired := source.expiring[c.Now.Key] && c.Before.Operation != kv.Put
+		if hasExpired && c.Now.Operation == kv.Put {
+			renewed = append(renewed, c.Now.Key)
+		}
+		return hasExpired
 	})
 	return plan, renewed, err
 }
@@ -151,11 +160,7 @@ func removeInstructions(changes []kv.Change, target backend.Bucket) {
 
 // withOldBucket calls f with the bucket of the command in a backup, after it has verified it.
 func (a *app) withOldBucket(source backupSource, f func(*kv.Bucket) error) error {
-	fsys, dir, err := seam.MountBucket(a.ctx, source.Backup, a.bucket, a.laterProgress("verify"))
-	if err != nil {
-		return source.explain(err)
-	}
-	db, err := kv.OpenReadOnly(dir, kv.FileSystem(fsys), kv.LoadOnDemand())
+	db, err := a.mount(source)
 	if err != nil {
 		return source.explain(err)
 	}

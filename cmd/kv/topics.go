@@ -8,6 +8,8 @@ import (
 )
 
 var (
+	//go:embed help/copies.txt
+	copiesHelp string
 	//go:embed help/edits.txt
 	editsHelp string
 	//go:embed help/formats.txt
@@ -25,6 +27,7 @@ var (
 // helpTopics are the reference texts that are too long for the help of one command, or concern
 // several. The first line of a text is its title.
 var helpTopics = map[string]string{
+	"copies":  copiesHelp,
 	"edits":   editsHelp,
 	"formats": formatsHelp,
 	"limits":  limitsHelp,

@@ -1,0 +1,130 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/revkv/kv/cmd/kv/internal/moment"
+	"github.com/revkv/kv/cmd/kv/internal/natsstore"
+	repo "github.com/revkv/kv/internal/repository"
+	"github.com/revkv/kv/internal/subject"
+	"github.com/revkv/kv/store/filestore/format"
+)
+
+// Commands that only read take any copy of a bucket as --dir. This file tells the kinds apart.
+// backup_source.go opens those that revkv has written, and serverbackup.go those of a NATS server.
+
+// A dirKind is what a name such as that of --dir stands for.
+type dirKind int
+
+const (
+	databaseKind dirKind = iota // or nothing that the command knows
+	archiveKind
+	repositoryKind
+	serverBackupKind
+	serverStoreKind
+)
+
+func kindOf(name string) dirKind {
+	switch {
+	case isServerBackup(name):
+		return serverBackupKind
+	case exists(filepath.Join(name, format.MarkerName)):
+		return databaseKind
+	}
+	info, err := os.Stat(name)
+	switch {
+	case err != nil:
+		return databaseKind
+	case !info.IsDir():
+		return archiveKind
+	case repo.Is(name):
+		return repositoryKind
+	case natsstore.Is(name):
+		return serverStoreKind
+	}
+	return databaseKind
+}
+
+func (k dirKind) isOwnBackup() bool { return k == archiveKind || k == repositoryKind }
+func (k dirKind) isOfServer() bool  { return k == serverBackupKind || k == serverStoreKind }
+
+func (k dirKind) String() string {
+	return [...]string{
+		databaseKind:     "a database",
+		archiveKind:      "a backup archive",
+		repositoryKind:   "a backup repository",
+		serverBackupKind: "the backup of a server",
+		serverStoreKind:  "the store of a server",
+	}[k]
+}
+
+// dirKind returns the kind of the directory of the command. A server counts as a database.
+func (a *app) dirKind() dirKind {
+	if a.onServer() {
+		return databaseKind
+	}
+	return kindOf(a.where())
+}
+
+// readOnlyError says how to get a database from a copy.
+func readOnlyError(name string, kind dirKind) error {
+	switch kind {
+	case archiveKind:
+		return fmt.Errorf("%s is a file, and not a directory\nIf it is a backup, it can only be read. To change its buckets: "+
+			"kv restore %s --dir <new directory>", name, quoted(name))
+	case repositoryKind:
+		return fmt.Errorf("%s is %v, and can only be read\nTo change its buckets: kv restore %s --dir <new directory>", name, kind, quoted(name))
+	case serverBackupKind:
+		return fmt.Errorf("%s is %v, and can only be read\nTo change its bucket: kv import %s --dir <new directory>", name, kind, quoted(name))
+	}
+	return fmt.Errorf("%s is %v, and can only be read\nTo change its buckets: kv import %s --dir <new directory>", name, kind, quoted(name))
+}
+
+// readingCommands never write to --dir. The empty name is that of a completion.
+var readingCommands = []string{"", "backup", "diff", "export", "get", "history", "info", "ls", "ui", "verify", "watch"}
+
+func (a *app) onlyReads() bool { return slices.Contains(readingCommands, argument(a.words, 0, "")) }
+
+// A copyReading says how a command reads a copy.
+type copyReading struct {
+	point     optional[moment.Moment] // of a repository
+	ignoreTTL bool
+
+	// wants selects the keys that the command reads, or is nil for all. Reads of the past need all,
+	// because they take a missing revision for a trimmed one.
+	wants func(key string) bool
+
+	// onUnreadable receives the error of a bucket that is left out. If it is nil, the command fails.
+	onUnreadable func(error)
+}
+
+func (r *copyReading) wantsKey(key string) bool { return r.wants == nil || r.wants(key) }
+
+// leaveOut returns the error of some buckets, unless the command continues without them.
+func (r *copyReading) leaveOut(err error) error {
+	if err == nil || r.onUnreadable == nil {
+		return err
+	}
+	r.onUnreadable(err)
+	return nil
+}
+
+// readOnlyKeys says that the command reads only the keys that match a pattern and --prefix.
+func (a *app) readOnlyKeys(pattern string) {
+	if pattern == ">" && a.prefix == "" {
+		return
+	}
+	a.copy.wants = func(key string) bool { return strings.HasPrefix(key, a.prefix) && subject.Match(pattern, key) }
+}
+
+// choosePoint consumes a time of --at if the directory is a repository, where it selects the point.
+func (a *app) choosePoint(at *optional[moment.Moment]) {
+	if at.given && !at.value.Time.IsZero() && a.dirKind() == repositoryKind {
+		a.copy.point = *at
+		at.given = false
+	}
+}

@@ -1,0 +1,55 @@
+package main
+
+import (
+	"github.com/dustin/go-humanize/english"
+
+	"github.com/revkv/kv/cmd/kv/internal/expiry"
+	"github.com/revkv/kv/cmd/kv/internal/ui"
+	"github.com/revkv/kv/store/filestore"
+	"github.com/revkv/kv/store/filestore/vfs"
+)
+
+// Deadlines are absolute, so the values in a backup expire too. This file says so, lest the backup
+// look empty.
+
+// checkIgnoreTTL rejects --ignore-ttl for a live bucket, whose expired values are gone.
+func (a *app) checkIgnoreTTL() error {
+	if a.copy.ignoreTTL && a.dirKind() == databaseKind && (a.onServer() || exists(a.where())) {
+		return usagef("--ignore-ttl needs --dir with a backup or the store of a server, and %s is neither", a.where())
+	}
+	return nil
+}
+
+// noteExpiredIn counts the expired values in the files of a backup. If that fails, it is silent: reading
+// them reports the error.
+func (a *app) noteExpiredIn(backup string, fsys vfs.FS, dir string) {
+	files, err := filestore.Open(dir, filestore.Options{FS: fsys, ReadOnly: true})
+	if err != nil {
+		return
+	}
+	defer files.Close() // it is only read
+	counts, _ := expiry.CountIn(a.ctx, files, a.bucket, a.copy.wantsKey)
+	for _, c := range counts {
+		a.noteExpired(backup, c)
+	}
+}
+
+// noteExpired says that values of a backup are left out, and how to see them.
+func (a *app) noteExpired(backup string, c expiry.Count) {
+	if c.Values == 0 {
+		return
+	}
+	advice := ""
+	switch {
+	case a.is("get"), a.is("ls"), a.is("history"):
+		advice = ". To see expired values, add --ignore-ttl"
+	case kindOf(backup) != databaseKind:
+		words := []string{"ls", c.Bucket, "--ignore-ttl", "--dir", backup}
+		if a.copy.point.given {
+			words = append(words, "--at", ui.ExactTime(a.copy.point.value.Time))
+		}
+		advice = ". To see expired values: kv " + quoted(words...)
+	}
+	verbs := english.PluralWord(c.Values, "has expired, and is", "have expired, and are")
+	a.ui.Remarkf("Note: %s of bucket %s %s left out%s", count(c.Values, "value"), c.Bucket, verbs, advice)
+}

@@ -1,0 +1,86 @@
+// Package expiry finds the values of a backup that have expired, which the engine hides. It works on
+// the store below the engine, and changes no file.
+package expiry
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/revkv/kv/internal/catalog"
+	"github.com/revkv/kv/store"
+)
+
+// Deadline returns when a record expires, given the TTL of its bucket, or the zero time.
+func Deadline(r *store.Record, ttl time.Duration) (deadline time.Time) {
+	if ttl > 0 {
+		deadline = time.Unix(0, r.Created).Add(ttl)
+	}
+	if own := time.Unix(0, r.Deadline); r.Deadline != 0 && (deadline.IsZero() || own.Before(deadline)) {
+		deadline = own
+	}
+	return deadline
+}
+
+// IsExpiredValue reports whether a record is a value that has expired, given the TTL of its bucket.
+func IsExpiredValue(r *store.Record, ttl time.Duration) bool {
+	deadline := Deadline(r, ttl)
+	return r.Operation.Kind() == store.Put && !deadline.IsZero() && time.Until(deadline) <= 0
+}
+
+// A Count is the number of expired values in a bucket.
+type Count struct {
+	Bucket string
+	Values int
+}
+
+// CountIn counts the expired values of the keys that wants selects. It omits buckets without any. An empty
+// name selects all buckets.
+func CountIn(ctx context.Context, backend store.Backend, bucket string, wants func(key string) bool) (counts []Count, err error) {
+	stored, err := backend.Buckets()
+	if err != nil {
+		return nil, err
+	}
+	for _, b := range stored {
+		var entry struct {
+			Bucket string        `json:"bucket"`
+			TTL    time.Duration `json:"ttl"`
+			catalog.Meta
+		}
+		if err := catalog.Decode(b.Config, &entry); err != nil {
+			return nil, fmt.Errorf("bucket %s: %w", b.Name, err)
+		}
+		if entry.Importing || bucket != "" && entry.Bucket != bucket {
+			continue
+		}
+		n, err := count(ctx, backend, b.Name, func(r *store.Record) bool { return IsExpiredValue(r, entry.TTL) && wants(r.Key) })
+		if err != nil {
+			return nil, err
+		}
+		if n > 0 {
+			counts = append(counts, Count{entry.Bucket, n})
+		}
+	}
+	return counts, nil
+}
+
+func count(ctx context.Context, backend store.Backend, name string, counts func(*store.Record) bool) (n int, err error) {
+	log, err := backend.Open(name)
+	if err != nil {
+		return 0, err
+	}
+	defer log.Close() // it is only read
+	var r store.Replayed
+	for r, err = range log.Records() {
+		if err != nil {
+			return 0, err
+		}
+		if err := ctx.Err(); err != nil {
+			return 0, err
+		}
+		if counts(&r.Record) {
+			n++
+		}
+	}
+	return n, nil
+}
