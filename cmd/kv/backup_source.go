@@ -47,7 +47,7 @@ func (a *app) findBackup(name string, at *optional[moment.Moment]) (source backu
 		source.title = "the backup"
 	case kindOf(name).isOfServer():
 		source.expiring = map[string]bool{}
-		source.Dir, err = a.unpackBuckets(name, source.trackExpiry)
+		source.Dir, err = a.unpackBuckets(name, seam.ImportOptions{OnRecord: source.trackExpiry})
 		return source, err
 	case isDirectory(name):
 		source.Dir = name

@@ -6,11 +6,13 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/revkv/kv/cmd/kv/internal/moment"
 	"github.com/revkv/kv/cmd/kv/internal/natsstore"
 	repo "github.com/revkv/kv/internal/repository"
 	"github.com/revkv/kv/internal/subject"
+	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore/format"
 )
 
@@ -98,6 +100,10 @@ type copyReading struct {
 	// because they take a missing revision for a trimmed one.
 	wants func(key string) bool
 
+	// collect receives the records in the files of a server, which then stay out of the bucket. It can
+	// be nil.
+	collect func(r *store.Record, ttl time.Duration)
+
 	// onUnreadable receives the error of a bucket that is left out. If it is nil, the command fails.
 	onUnreadable func(error)
 }
@@ -118,7 +124,10 @@ func (a *app) readOnlyKeys(pattern string) {
 	if pattern == ">" && a.prefix == "" {
 		return
 	}
-	a.copy.wants = func(key string) bool { return strings.HasPrefix(key, a.prefix) && subject.Match(pattern, key) }
+	isKey := !hasWildcardToken(pattern)
+	a.copy.wants = func(key string) bool {
+		return strings.HasPrefix(key, a.prefix) && (key == pattern || !isKey && subject.Match(pattern, key))
+	}
 }
 
 // choosePoint consumes a time of --at if the directory is a repository, where it selects the point.

@@ -34,6 +34,10 @@ const (
 
 	// envTestServer holds the address that replaces the servers of the documents.
 	envTestServer = "TEST_SERVER"
+	// documentedStore is the store of a server in the documents. testStore in the work directory
+	// replaces it.
+	documentedStore = "/var/lib/nats/jetstream"
+	testStore       = "dead/jetstream"
 	// kvFunction defines kv for a line. A script can set $WRAPPER to a program such as until.
 	kvFunction = `set -o pipefail; kv() { exec $WRAPPER documented "$@"; }; `
 )
@@ -199,6 +203,9 @@ func runDocumentScript(t *testing.T, script string) {
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
 			"await":  awaitFile,
 			"served": useServedAddress,
+			"deadserver": func(ts *testscript.TestScript, _ bool, lines []string) { // its arguments are commands for the server
+				ts.Check(os.CopyFS(ts.MkAbs(filepath.Dir(testStore)), os.DirFS(stoppedStore(t, "", lines...))))
+			},
 		},
 	})
 }
@@ -249,6 +256,9 @@ func withTestAddresses(args []string, server string) []string {
 	for len(args) > 0 && args[0] != "--" {
 		word := args[0]
 		args = args[1:]
+		if word == documentedStore {
+			word = testStore
+		}
 		flag, _, hasValue := strings.Cut(word, "=")
 		if address, ok := addresses[flag]; ok {
 			word = flag + "=" + address

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -9,6 +10,8 @@ import (
 	"time"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/backend"
+	"github.com/revkv/kv/cmd/kv/internal/expiry"
 	"github.com/revkv/kv/cmd/kv/internal/natsstore"
 	"github.com/revkv/kv/internal/seam"
 	"github.com/revkv/kv/store"
@@ -42,12 +45,14 @@ func (a *app) streamsIn(dir, bucket string) ([]string, error) {
 }
 
 // unpackBuckets copies the bucket of the command from the files of a server to a temporary directory, or
-// all buckets if it names none. onRecord can be nil: see [seam.ImportOptions].
-func (a *app) unpackBuckets(dir string, onRecord func(*store.Record, time.Duration)) (temporary string, err error) {
+// all buckets if it names none. It adds what the command has selected to opts.
+func (a *app) unpackBuckets(dir string, opts seam.ImportOptions) (temporary string, err error) {
 	streams, err := a.streamsIn(dir, a.bucket)
 	if err != nil {
 		return "", err
 	}
+	opts.Wants = a.copy.wants
+	opts.IgnoreTTL = a.copy.ignoreTTL
 	doubts := map[string][]string{} // the buckets for each reason, which most of them share
 	defer func() {
 		for _, reason := range slices.Sorted(maps.Keys(doubts)) {
@@ -57,12 +62,8 @@ func (a *app) unpackBuckets(dir string, onRecord func(*store.Record, time.Durati
 	return a.withTemporaryDB(func(db *kv.DB) (failed error) {
 		for _, stream := range streams {
 			var reasons []string
-			b, err := a.importBackup(db, "", stream, seam.ImportOptions{
-				Wants:     a.copy.wants,
-				IgnoreTTL: a.copy.ignoreTTL,
-				OnRecord:  onRecord,
-				OnDoubt:   func(reason string) { reasons = append(reasons, reason) },
-			})
+			opts.OnDoubt = func(reason string) { reasons = append(reasons, reason) }
+			b, err := a.importBackup(db, "", stream, opts)
 			if a.ctx.Err() != nil {
 				return a.ctx.Err()
 			}
@@ -76,6 +77,39 @@ func (a *app) unpackBuckets(dir string, onRecord func(*store.Record, time.Durati
 			a.rememberCreation(b.Name(), stream)
 		}
 		return failed
+	})
+}
+
+// listServerKeys is ls for the names of the keys in the files of a server. It builds no bucket, which
+// would take most of the time and memory (BenchmarkServerStore).
+func (a *app) listServerKeys(l listing) error {
+	type revision struct {
+		key      string
+		number   uint64
+		hasValue bool
+	}
+	var revisions []revision
+	a.copy.collect = func(r *store.Record, ttl time.Duration) {
+		hasValue := r.Operation.Kind() == store.Put && !expiry.IsExpiredValue(r, ttl)
+		revisions = append(revisions, revision{r.Key, r.Revision, hasValue})
+	}
+	return a.read(func(b backend.Bucket) error {
+		for _, err := range b.Entries(a.ctx, l.pattern) { // the bucket is empty, but checks the pattern
+			if err != nil {
+				return err
+			}
+		}
+		slices.SortFunc(revisions, func(x, y revision) int {
+			return cmp.Or(strings.Compare(x.key, y.key), cmp.Compare(y.number, x.number))
+		})
+		newest := slices.CompactFunc(revisions, func(x, y revision) bool { return x.key == y.key })
+		return a.showKeys(func(yield func(kv.Entry, error) bool) {
+			for _, r := range newest {
+				if r.hasValue && !yield(kv.Entry{Key: r.key}, nil) {
+					return
+				}
+			}
+		}, l)
 	})
 }
 

@@ -39,7 +39,8 @@ func TestEveryPointOfRandomHistories(t *testing.T) {
 	}
 	t.Log(counts)
 	for _, event := range []string{"restored points", "compactions", "erasures", "deadlines", "deleted buckets", "kills",
-		"power cuts of the target", "power cuts of the database", "full targets", "faults", "continued restores", "pruned points"} {
+		"power cuts of the target", "power cuts of the database", "full targets", "faults", "continued restores", "pruned points",
+		"listed writes"} {
 		assert.Positive(t, counts[event], event)
 	}
 }
@@ -380,5 +381,5 @@ func (h *history) checkAll() error {
 			return err
 		}
 	}
-	return nil
+	return h.checkWrites(points)
 }

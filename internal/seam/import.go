@@ -14,6 +14,8 @@ type ImportOptions struct {
 	Wants func(key string) bool
 	// IgnoreTTL removes the TTL of the bucket and all deadlines.
 	IgnoreTTL bool
+	// Discard leaves the bucket empty, so the records reach only OnRecord.
+	Discard bool
 
 	// Progress is called with numbers of bytes.
 	Progress func(done, total int64)

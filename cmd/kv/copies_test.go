@@ -1,0 +1,178 @@
+package main
+
+import (
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"regexp"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/kvbackup"
+	"github.com/revkv/kv/natskv"
+)
+
+// oldCopies returns a copy of each kind, by its name. They were made in the year 2000, when bucket B had
+// a permanent key and a key with a TTL, and bucket S had a TTL and two revisions of a key.
+func oldCopies(t *testing.T, bucket string) map[string]string {
+	root := t.TempDir()
+	copies := map[string]string{"archive": filepath.Join(root, "old.tar"), "repository": filepath.Join(root, "points"), "NATS": filepath.Join(root, "nats")}
+	synctest.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		db, err := kv.Open(t.TempDir())
+		require.NoError(t, err)
+		b, err := db.CreateBucket(ctx, kv.Config{Bucket: "B", LimitMarkerTTL: time.Minute})
+		require.NoError(t, err)
+		s, err := db.CreateBucket(ctx, kv.Config{Bucket: "S", TTL: time.Hour, History: 2})
+		require.NoError(t, err)
+		_, err = b.Apply(ctx, kv.PutOp("lease", []byte("old"), kv.KeyTTL(time.Hour)), kv.PutOp("name", []byte("old")))
+		require.NoError(t, err)
+		_, err = s.Apply(ctx, kv.PutOp("lease", []byte("older")), kv.PutOp("lease", []byte("old")))
+		require.NoError(t, err)
+		file, err := os.Create(copies["archive"])
+		require.NoError(t, err)
+		require.NoError(t, db.Backup(ctx, file))
+		require.NoError(t, file.Close())
+		require.NoError(t, natskv.WriteBackup(ctx, map[string]*kv.Bucket{"B": b, "S": s}[bucket], copies["NATS"]))
+		points, err := kvbackup.Start(db, copies["repository"], kvbackup.Options{Keep: time.Hour})
+		require.NoError(t, err)
+		require.NoError(t, points.Close())
+		require.NoError(t, db.Close())
+	})
+	return copies
+}
+
+func TestExpiredValuesAreCountedAndNeverRevived(t *testing.T) {
+	t.Parallel()
+	for bucket, note := range map[string]string{"B": "Note: 1 value of bucket B has expired", "S": "Note: 2 values of bucket S have expired"} {
+		for kind, old := range oldCopies(t, bucket) {
+			t.Run(bucket+"/"+kind, func(t *testing.T) {
+				for _, args := range [][]string{{"ls", bucket}, {"ls", bucket, "-v"}, {"history", bucket}, {"export", bucket}} {
+					r := runIn(t, old, "", args...)
+					require.Zero(t, r.status, r.err)
+					require.Contains(t, r.err, note, args)
+					require.NotRegexp(t, `lease.*old|(?m:^lease$)`, r.out, args)
+				}
+				r := runIn(t, old, "", "get", bucket, "lease")
+				require.Equal(t, statusNotFound, r.status)
+				require.Contains(t, r.err, note)
+				require.NotContains(t, runIn(t, old, "", "get", bucket, "name").err, "expired")
+
+				require.Equal(t, "old", done(t, old, "", "get", bucket, "lease", "--raw", "--ignore-ttl"))
+				require.Contains(t, done(t, old, "", "ls", bucket, "--ignore-ttl"), "lease\n")
+				r = runIn(t, old, "", "history", bucket, "lease", "--ignore-ttl", "--json")
+				require.Contains(t, r.out, `"value": "old"`)
+				require.NotContains(t, r.err, "expired")
+				require.Equal(t, statusUsage, runIn(t, old, "", "export", bucket, "--ignore-ttl").status)
+
+				dir := t.TempDir()
+				done(t, dir, "", "add", bucket)
+				require.Equal(t, statusUsage, runIn(t, dir, "", "ls", bucket, "--ignore-ttl").status)
+				require.Contains(t, runIn(t, dir, "", "revert", bucket, "--from", old, "-f").err, note)
+				require.Equal(t, statusNotFound, runIn(t, dir, "", "get", bucket, "lease").status)
+				done(t, dir, "", "put", bucket, "lease", "renewed")
+				require.Contains(t, runIn(t, dir, "", "revert", bucket, "--from", old, "-f").err, "Left alone")
+				require.Equal(t, "renewed", done(t, dir, "", "get", bucket, "lease", "--raw"))
+
+				unpack := map[string]string{"archive": "restore", "repository": "restore", "NATS": "import"}[kind]
+				require.Contains(t, runIn(t, t.TempDir(), "", unpack, old).err, note)
+			})
+		}
+	}
+}
+
+func TestHistoryOfARepositoryFindsTheMoment(t *testing.T) {
+	t.Parallel()
+	dir, points := t.TempDir(), t.TempDir()
+	done(t, dir, "", "add", "shop")
+	values := []string{"good", "better", "bad"}
+	for _, value := range values {
+		done(t, dir, "", "put", "shop", "price.tea", value)
+		done(t, dir, "", "put", "shop", "other", value)
+		savePoint(t, dir, points)
+	}
+	done(t, dir, "", "purge", "shop", "price.tea", "-f")
+	savePoint(t, dir, points)
+
+	var rows []struct {
+		Revision                uint64
+		Operation, Value, Saved string
+	}
+	require.NoError(t, json.Unmarshal([]byte(done(t, points, "", "history", "shop", "price.>", "--json")), &rows))
+	require.Len(t, rows, len(values)+1)
+	require.Equal(t, "PURGE", rows[len(values)].Operation)
+	listed := runIn(t, points, "", "history", "shop", "price.tea")
+	require.Contains(t, listed.err, "including purged values")
+	printed := regexp.MustCompile(`(?m)^ +\d+  (\S+ \S+)  `).FindAllStringSubmatch(listed.out, -1)
+	for i, value := range values {
+		require.Equal(t, value, rows[i].Value)
+		r := runIn(t, points, "", "get", "shop", "price.tea", "--raw", "--at", printed[i][1])
+		require.Equal(t, result{out: value, err: "Reading the backup of " + printed[i][1] + "\n"}, r)
+		require.Equal(t, "other\nprice.tea\n", done(t, points, "", "ls", "shop", "--at", rows[i].Saved))
+		done(t, dir, "", "revert", "shop", "price.tea", "--from", points, "--at", rows[i].Saved, "-f")
+		require.Equal(t, value, done(t, dir, "", "get", "shop", "price.tea", "--raw"))
+	}
+	require.Equal(t, "shop\n", done(t, points, "", "ls", "--names", "--at", rows[0].Saved))
+	require.Equal(t, statusNotFound, runIn(t, points, "", "get", "shop", "price.tea").status)
+
+	for _, since := range []string{"2", rows[0].Saved} {
+		out := done(t, points, "", "history", "shop", "price.tea", "--since", since)
+		require.NotContains(t, out, "good")
+		require.Contains(t, out, "better")
+	}
+	require.Equal(t, statusNotFound, runIn(t, points, "", "history", "shop", "none").status)
+	require.Equal(t, statusNotFound, runIn(t, points, "", "history", "none").status)
+	require.Equal(t, "[]\n", done(t, points, "", "history", "shop", "none.>", "--json"))
+}
+
+func TestCorruptCopyYieldsNoOlderValue(t *testing.T) {
+	t.Parallel()
+	dir, points, archive := t.TempDir(), t.TempDir(), filepath.Join(t.TempDir(), "all.tar")
+	for _, bucket := range []string{"B", "C"} {
+		done(t, dir, "", "add", bucket, "--history", "5")
+		done(t, dir, "", "put", bucket, "k", "first")
+	}
+	first := savePoint(t, dir, points)
+	done(t, dir, "", "put", "B", "k", "second")
+	savePoint(t, dir, points)
+	done(t, dir, "", "backup", archive)
+	corruptText(t, archive, "second")
+	corruptText(t, filepath.Join(points, "*", "*.point"), "second")
+	for _, name := range []string{archive, points} {
+		for _, args := range [][]string{{"get", "B", "k"}, {"get", "B", "k", "--ignore-ttl"}, {"ls"}, {"verify"}, {"history", "B", "--json"}} {
+			r := runIn(t, name, "", args...)
+			require.Equal(t, statusFailed, r.status, args)
+			require.False(t, json.Valid([]byte(r.out)), args)
+			require.NotContains(t, r.err, "kv repair", args)
+		}
+	}
+	require.Equal(t, "first", done(t, archive, "", "get", "C", "k", "--raw"))
+	require.Equal(t, "first", done(t, points, "", "get", "B", "k", "--raw", "--at", first))
+}
+
+func TestOwnBackupsAreOnlyRead(t *testing.T) {
+	t.Parallel()
+	copies := oldCopies(t, "B")
+	root := filepath.Dir(copies["archive"])
+	before, err := directoryText(root)
+	require.NoError(t, err)
+	for _, name := range []string{copies["archive"], copies["repository"]} {
+		require.Equal(t, "B\nS\n", done(t, name, "", "ls", "--names"))
+		done(t, name, "", "verify")
+		again := filepath.Join(t.TempDir(), "again.tar")
+		done(t, name, "", "backup", again)
+		require.Equal(t, "old", done(t, again, "", "get", "B", "name", "--raw"))
+		for _, args := range [][]string{{"put", "B", "k", "v"}, {"add", "B"}, {"del", "B"}, {"repair", t.TempDir()}, {"restore", again}} {
+			r := runIn(t, name, "", args...)
+			require.Equal(t, statusFailed, r.status, args)
+			require.Contains(t, r.err, "kv restore ", args)
+		}
+	}
+	after, err := directoryText(root)
+	require.NoError(t, err)
+	require.Equal(t, before, after)
+}

@@ -1,0 +1,222 @@
+package repository
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/store"
+	"github.com/revkv/kv/store/filestore/vfs/crashfs"
+)
+
+func anyKey(string) bool { return true }
+
+// checkWrites compares the listing of each bucket with the model. Every revision of every point is
+// listed by then, none twice, and the point of a row has it as the state of its key unless the row says
+// otherwise.
+func (h *history) checkWrites(points []entry) error {
+	buckets := map[string]bool{}
+	for _, p := range points {
+		for name := range h.states[p.time().Unix()] {
+			buckets[name] = true
+		}
+	}
+	for name := range buckets {
+		if err := h.checkWritesOf(name, points); err != nil {
+			return fmt.Errorf("the writes of bucket %s: %w", name, err)
+		}
+	}
+	return nil
+}
+
+func (h *history) checkWritesOf(bucket string, points []entry) error {
+	type revision struct {
+		number     uint64
+		key, value string
+	}
+	saved := map[revision]time.Time{}
+	seen := map[string]bool{}
+	coverage, err := listWrites(h.ctx, h.target, repoDir, Query{Bucket: bucket, Wants: anyKey}, func(w *Write) error {
+		_, value := w.Split()
+		r := revision{w.Revision, strings.Clone(w.Key), string(value)}
+		if _, isKnown := saved[r]; !isKnown {
+			saved[r] = w.Saved
+		}
+		identity := fmt.Sprint(r, w.Created)
+		if seen[identity] && h.counts["continued restores"] == 0 {
+			return fmt.Errorf("%v is listed twice", r)
+		}
+		seen[identity] = true
+		kept := h.states[w.Saved.Unix()][bucket].keys[w.Key]
+		isState := len(kept) > 0 && kept[len(kept)-1].revision == w.Revision
+		if isState == w.Superseded && w.Deadline == 0 && !hasDeadline(kept) && (len(kept) > 0 || w.Superseded) {
+			return fmt.Errorf("%v: superseded is %v, but the point has %v", r, w.Superseded, kept)
+		}
+		h.counts["listed writes"]++
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	if len(coverage.Damage) > 0 {
+		return errors.Join(coverage.Damage...)
+	}
+	for _, p := range points {
+		b := h.states[p.time().Unix()].clone().expire()[bucket]
+		if b == nil {
+			continue
+		}
+		for key, kept := range b.keys {
+			for _, e := range kept {
+				if at, ok := saved[revision{e.revision, key, e.value}]; !ok || at.After(p.time()) {
+					return fmt.Errorf("revision %d of the point of %v is not listed up to that point", e.revision, p.time())
+				}
+			}
+		}
+	}
+	return nil
+}
+
+func hasDeadline(kept []modelEntry) bool { return len(kept) > 0 && kept[len(kept)-1].expires != 0 }
+
+// writes lists a key of the bucket shop. A superseded value has a star.
+func (f *fixture) writes(key string) (values []string, c *Coverage) {
+	q := Query{Bucket: "shop", Wants: func(k string) bool { return k == key }}
+	c, err := listWrites(f.Context(), f.target, repoDir, q, func(w *Write) error {
+		value := string(w.Value)
+		if w.Superseded {
+			value += "*"
+		} else if w.Operation == store.Put {
+			require.Equal(f, value, f.value(w.Saved, "shop", key))
+		}
+		values = append(values, value)
+		return nil
+	})
+	require.NoError(f, err)
+	return values, c
+}
+
+func kindsOf(breaks []Break) (kinds []BreakKind) {
+	for _, b := range breaks {
+		kinds = append(kinds, b.Kind)
+	}
+	return kinds
+}
+
+func TestWritesSpanPointsAndChains(t *testing.T) {
+	inBothPlaces(t, func(f *fixture) {
+		f.put("other", "tea", "0")
+		f.put("shop", "milk", "0")
+		first := f.saveChain("1")
+		f.put("shop", "tea", "2")
+		f.put("shop", "tea", "3")
+		f.save()
+		last := f.saveChain("4", "5")
+		values, c := f.writes("tea")
+		require.Equal(f, []string{"1", "2*", "3", "4", "5"}, values)
+		require.Equal(f, &Coverage{First: first, Last: last, Buckets: []string{"other", "shop"}}, c)
+	})
+}
+
+func TestCompactedWritesAreCounted(t *testing.T) {
+	inProcess(t, func(f *fixture) {
+		f.saveChain("1")
+		for _, value := range []string{"2", "3", "4"} {
+			f.put("shop", "tea", value)
+		}
+		shop, err := f.db.Bucket(f.Context(), "shop")
+		require.NoError(f, err)
+		require.NoError(f, shop.Compact(f.Context()))
+		f.save()
+		values, c := f.writes("tea")
+		require.Equal(f, []string{"1", "4"}, values)
+		require.EqualValues(f, 2, c.Unsaved)
+	})
+}
+
+func TestWritesOfARecreatedBucket(t *testing.T) {
+	inProcess(t, func(f *fixture) {
+		f.saveChain("1", "2")
+		require.NoError(f, f.db.DeleteBucket(f.Context(), "shop"))
+		f.save()
+		f.put("shop", "tea", "3")
+		f.save()
+		values, c := f.writes("tea")
+		require.Equal(f, []string{"1", "2", "3"}, values)
+		require.Equal(f, []BreakKind{Vanished, Recreated}, kindsOf(c.Breaks))
+	})
+}
+
+func TestWritesAfterARestoreRepeatRevisions(t *testing.T) {
+	inProcess(t, func(f *fixture) {
+		first := f.saveChain("1")
+		f.saveChain("2", "3")
+		disk, _, err := restoreTo(f.Context(), f.target, first)
+		require.NoError(f, err)
+		f.boot(disk)
+		time.Sleep(time.Second)
+		f.saveChain("4", "5")
+		values, c := f.writes("tea")
+		require.Equal(f, []string{"1", "2", "3", "4", "5"}, values)
+		require.Equal(f, []BreakKind{Rewound}, kindsOf(c.Breaks))
+	})
+}
+
+func TestWritesOfBothBranchesOfAFork(t *testing.T) {
+	inProcess(t, func(f *fixture) {
+		f.put("shop", "padding", strings.Repeat("x", 3000)) // so that small points continue the chain
+		shared := f.saveChain("1")
+		lagging, merged := crashfs.New(), f.target
+		f.upload(lagging)
+		f.put("shop", "tea", "2")
+		f.save()
+		disk, _, err := restoreTo(f.Context(), lagging, shared)
+		require.NoError(f, err)
+		f.useTarget(lagging)
+		f.boot(disk)
+		f.put("shop", "tea", "3")
+		f.save()
+		f.upload(merged)
+		f.target = merged
+		values, c := f.writes("tea")
+		require.Equal(f, []string{"1", "2", "3"}, values)
+		require.Empty(f, c.Damage)
+		f.target = lagging
+	})
+}
+
+func TestCorruptPointEndsOnlyTheWritesOfItsChain(t *testing.T) {
+	inProcess(t, func(f *fixture) {
+		f.saveChain("first", "second")
+		f.saveChain("third")
+		for _, name := range filesOf(f.target, f.chains()[0].dir) {
+			edit(f, f.target, name, flipIn("second"))
+		}
+		values, c := f.writes("tea")
+		require.Equal(f, []string{"first", "second*", "third"}, values, "the next full copy repeats the record")
+		require.Len(f, c.Damage, 1)
+		require.ErrorIs(f, c.Damage[0], store.ErrCorrupt)
+	})
+}
+
+func TestWritesOfAHiddenBucketWaitForItsPoint(t *testing.T) {
+	inProcess(t, func(f *fixture) {
+		r, err := f.db.NewReplica(f.Context(), kv.Config{Bucket: "shop"}, nil)
+		require.NoError(f, err)
+		record := store.Record{Revision: 7, Operation: store.Put, Key: "tea", Value: []byte("1"), Created: time.Now().UnixNano()}
+		require.NoError(f, r.Apply(&kv.ReplicaPart{Records: []store.Replayed{{Record: record}}}))
+		f.save()
+		values, _ := f.writes("tea")
+		require.Empty(f, values)
+		require.NoError(f, errors.Join(r.Publish(), r.Close()))
+		published := f.save()
+		values, c := f.writes("tea")
+		require.Equal(f, []string{"1"}, values)
+		require.Equal(f, published.Time, c.First)
+	})
+}
