@@ -30,7 +30,7 @@ func TestTarWriter(t *testing.T) {
 		require.EqualValues(t, last, r.Last())
 		var read []Message
 		require.NoError(t, r.Each(func(m *Message) error {
-			read = append(read, *m)
+			read = append(read, Message{m.Subject, m.Sequence, m.Time, bytes.Clone(m.Header), bytes.Clone(m.Data)})
 			return nil
 		}))
 		require.Equal(t, messages, read)
