@@ -214,8 +214,7 @@ func (d *directory) readBlock(p *pass, f file, later []file) (err error) {
 		return err
 	}
 	content := d.stored
-	isCompressed := bytes.HasPrefix(content, []byte(compressedMagic))
-	if isCompressed {
+	if bytes.HasPrefix(content, []byte(compressedMagic)) {
 		d.decompressed, err = decompress(content, d.decompressed)
 		if err != nil {
 			return &store.CorruptError{File: f.path, Reason: "expected a compressed block: " + err.Error()}
@@ -225,11 +224,19 @@ func (d *directory) readBlock(p *pass, f file, later []file) (err error) {
 	b := blockOf(f.path, d.reader.config.Name, f.block, content)
 	err = p.readBlock(b)
 	isLast := !slices.ContainsFunc(later, func(f file) bool { return f.block > 0 && f.size > 0 })
-	if b.failed && isLast && !isCompressed && isTorn(b, content[b.at:]) {
+	if b.failed && isLast && !mayBeCompressed(d.stored) && isTorn(b, content[b.at:]) {
 		d.torn = len(content[b.at:])
 		return nil
 	}
 	return err
+}
+
+// mayBeCompressed reports whether a block is compressed, even if its prefix is corrupt. That prefix
+// would look like the length of a record that is cut off.
+func mayBeCompressed(content []byte) bool {
+	const s2Magic = "\xff\x06\x00\x00S2sTwO"
+	front := content[:min(len(content), recordHeaderSize)]
+	return bytes.HasPrefix(front, []byte(compressedMagic)) || bytes.Contains(front, []byte(s2Magic))
 }
 
 // decompress returns the records of a compressed block. It can reuse buf. Like a server, it ignores
