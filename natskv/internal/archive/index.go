@@ -3,6 +3,7 @@ package archive
 import (
 	"bytes"
 	"encoding/binary"
+	"hash/maphash"
 )
 
 // sequences is a sparse bit set.
@@ -11,10 +12,21 @@ type sequences map[uint64]uint64
 func (s sequences) add(sequence uint64)      { s[sequence/64] |= 1 << (sequence % 64) }
 func (s sequences) has(sequence uint64) bool { return s[sequence/64]>>(sequence%64)&1 == 1 }
 
+// A subjectSum identifies the subjects of some messages, in any order.
+type subjectSum struct{ messages, hashes uint64 }
+
+var subjectSeed = maphash.MakeSeed()
+
+func (s *subjectSum) add(hash, messages uint64) {
+	s.messages += messages
+	s.hashes += hash * messages
+}
+
 // An index is the content of index.db.
 type index struct {
 	messages  uint64
 	deepest   uint64 // the greatest number of messages of a subject
+	subjects  subjectSum
 	last      uint64
 	blocks    map[int]span
 	deleted   sequences
@@ -73,8 +85,9 @@ func parseIndex(stream string, encoded []byte) *index {
 	x.last = d.number()
 	d.skip(1)
 	for n := d.number(); n > 0 && !d.invalid; n-- { // subjects
-		d.bytes(d.number())
+		subject := d.bytes(d.number())
 		messages := d.number()
+		x.subjects.add(maphash.Bytes(subjectSeed, subject), messages)
 		x.deepest = max(x.deepest, messages)
 		if messages > 1 || version >= 4 {
 			d.skip(1)
