@@ -153,12 +153,9 @@ func hostAndPort(urls []string) string {
 	return strings.TrimPrefix(urls[0], "nats://")
 }
 
-// Shutdown lets the running server hand over its roles, and waits until it has exited. It needs the
-// server that this module requires.
+// Shutdown lets the running server hand over its roles, and waits until it has exited. Windows cannot
+// interrupt a program, so there it kills any server but the one that this module requires.
 func (n *Node) Shutdown() error {
-	if n.program != "" {
-		return errors.ErrUnsupported
-	}
 	defer n.Kill()
 	n.addresses.Store(nil)
 	if _, err := fmt.Fprintln(n.input); err != nil {

@@ -59,19 +59,25 @@ func serve(config string) error {
 	return nil
 }
 
-// supervise runs a program. It also kills it on the signals that a terminal or a timeout sends to the
-// whole process group, because a server that hangs does not act on them.
+// supervise runs a program. Any input interrupts it, and the end of the input kills it. So do the
+// signals that a terminal or a timeout sends to the whole process group, because a server that hangs
+// does not act on them.
 func supervise(program string, args []string) error {
 	ctx, kill := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGQUIT)
 	defer kill()
-	go func() {
-		_, _ = io.Copy(io.Discard, os.Stdin) // an error also means that the parent is gone
-		kill()
-	}()
 	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.Env = append(os.Environ(), roleVariable+"=")
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
-	return cmd.Run()
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	go func() {
+		defer kill()
+		if n, _ := os.Stdin.Read(make([]byte, 1)); n > 0 && cmd.Process.Signal(os.Interrupt) == nil {
+			_, _ = io.Copy(io.Discard, os.Stdin) // an error also means that the parent is gone
+		}
+	}()
+	return cmd.Wait()
 }
 
 // child returns the command of a child process, and its standard input. When ctx is done, it exits
