@@ -15,7 +15,7 @@ import (
 	"github.com/revkv/kv/internal/proxy"
 )
 
-var rounds = flag.Int("rounds", 1, "how often TestHistories injects each fault")
+var rounds = flag.Int("rounds", 1, "how often TestHistories injects each fault, and TestImportedStoreHasTheStateOfItsServer ends a server")
 
 // outage is how long a fault lasts that no client can work around. It exceeds the time for which a
 // commit awaits its response.

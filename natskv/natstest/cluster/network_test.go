@@ -48,15 +48,15 @@ type network struct {
 }
 
 // startNetwork starts one server or a cluster. It skips the test with -short.
-func startNetwork(t testing.TB, size int) *network {
+func startNetwork(t testing.TB, size int, config ...string) *network {
 	t.Helper()
 	testsize.SkipIfShort(t, "starts server processes")
-	return startServers(t, size)
+	return startServers(t, size, config...)
 }
 
-func startServers(t testing.TB, size int) *network {
+func startServers(t testing.TB, size int, config ...string) *network {
 	t.Helper()
-	servers, err := loopback.Start(patient(t), size, t.TempDir(), *program)
+	servers, err := loopback.Start(patient(t), size, t.TempDir(), *program, config...)
 	require.NoError(t, err)
 	t.Cleanup(func() {
 		servers.Close()
