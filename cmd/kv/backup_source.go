@@ -18,8 +18,8 @@ import (
 	"github.com/revkv/kv/store/filestore"
 )
 
-// A backupSource is an archive, a point of a repository or a database directory, which are read in place,
-// or the temporary copy of a server's files.
+// A backupSource is an archive, a point of a repository or a database directory, which are read in
+// place, or the temporary copy of a server's files.
 type backupSource struct {
 	seam.Backup
 	name  string // as on the command line
@@ -63,6 +63,23 @@ func (s backupSource) trackExpiry(r *store.Record, ttl time.Duration) {
 	} else {
 		delete(s.expiring, r.Key)
 	}
+}
+
+// spareExpired drops the changes of keys that the temporary copy has lost by expiry, which would
+// delete them. It returns those of the keys that have a value.
+func (s backupSource) spareExpired(changes []kv.Change) (kept []kv.Change, renewed []string) {
+	if len(s.expiring) == 0 {
+		return changes, nil
+	}
+	for _, c := range changes {
+		switch {
+		case !s.expiring[c.Now.Key], c.Before.Operation == kv.Put:
+			kept = append(kept, c)
+		case c.Now.Operation == kv.Put:
+			renewed = append(renewed, c.Now.Key)
+		}
+	}
+	return kept, renewed
 }
 
 // readBackup opens an archive or a point as the database of the command, and calls f.

@@ -17,7 +17,7 @@ import (
 )
 
 // Commands that only read take any copy of a bucket as --dir. This file tells the kinds apart.
-// backup_source.go opens those that revkv has written, and serverbackup.go those of a NATS server.
+// backup_source.go opens those that revkv has written, and serverstore.go those of a NATS server.
 
 // A dirKind is what a name such as that of --dir stands for.
 type dirKind int
@@ -53,6 +53,11 @@ func kindOf(name string) dirKind {
 
 func (k dirKind) isOwnBackup() bool { return k == archiveKind || k == repositoryKind }
 func (k dirKind) isOfServer() bool  { return k == serverBackupKind || k == serverStoreKind }
+
+// isRefusedAtOnce reports whether a command that needs a live database fails before it reads the
+// copy. The backup of a server is refused only at a write, so that a dry run or a single point
+// works there.
+func (k dirKind) isRefusedAtOnce() bool { return k != databaseKind && k != serverBackupKind }
 
 func (k dirKind) String() string {
 	return [...]string{
@@ -100,8 +105,8 @@ type copyReading struct {
 	// because they take a missing revision for a trimmed one.
 	wants func(key string) bool
 
-	// collect receives the records in the files of a server, which then stay out of the bucket. It can
-	// be nil.
+	// collect receives the records in the files of a server, which then stay out of the bucket. It
+	// can be nil.
 	collect func(r *store.Record, ttl time.Duration)
 
 	// onUnreadable receives the error of a bucket that is left out. If it is nil, the command fails.
@@ -110,7 +115,7 @@ type copyReading struct {
 
 func (r *copyReading) wantsKey(key string) bool { return r.wants == nil || r.wants(key) }
 
-// leaveOut returns the error of some buckets, unless the command continues without them.
+// leaveOut passes the error of some buckets to onUnreadable. Without that, it returns the error.
 func (r *copyReading) leaveOut(err error) error {
 	if err == nil || r.onUnreadable == nil {
 		return err
@@ -119,8 +124,9 @@ func (r *copyReading) leaveOut(err error) error {
 	return nil
 }
 
-// readOnlyKeys says that the command reads only the keys that match a pattern and --prefix.
-func (a *app) readOnlyKeys(pattern string) {
+// selectKeys limits the reading of a copy to the keys that match a pattern and --prefix. Call it
+// before the directory is opened.
+func (a *app) selectKeys(pattern string) {
 	if pattern == ">" && a.prefix == "" {
 		return
 	}

@@ -25,8 +25,8 @@ import (
 	repo "github.com/revkv/kv/internal/repository"
 )
 
-// Child processes do all the work of these benchmarks, because the peak memory of a child starts at that
-// of its parent.
+// Child processes do all the work of these benchmarks, because the peak memory of a child starts at
+// that of its parent.
 
 var (
 	benchKeys   = flag.Int("keys", 1_000_000, "the number of keys in BenchmarkServerStore and BenchmarkHistory")
@@ -64,8 +64,8 @@ func (c *lineCounter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// BenchmarkServerStore reads the store of a stopped server, in turn with the command and by starting the
-// server. The cost of the server includes that of its client, but not its shutdown.
+// BenchmarkServerStore reads the store of a stopped server, in turn with the command and by
+// starting the server. The cost of the server includes that of its client, but not its shutdown.
 func BenchmarkServerStore(b *testing.B) {
 	dir, key := b.TempDir(), benchKey(*benchKeys/2)
 	require.NoError(b, exec.Command("onserver", dir, "fill", strconv.Itoa(*benchKeys)).Run())
@@ -130,8 +130,8 @@ func fillOnServer(js jetstream.JetStream, keys string) {
 	<-js.PublishAsyncComplete()
 }
 
-// BenchmarkHistory lists the writes in a repository that has a full copy of all keys, and one write in
-// each later point. Saving the points takes minutes, unless TMPDIR is in memory.
+// BenchmarkHistory lists the writes in a repository that has a full copy of all keys, and one write
+// in each later point. Saving the points takes minutes, unless TMPDIR is in memory.
 func BenchmarkHistory(b *testing.B) {
 	dir, keys, points := b.TempDir(), *benchKeys, *benchPoints
 	require.NoError(b, exec.Command("savepoints", b.TempDir(), dir, strconv.Itoa(keys), strconv.Itoa(points)).Run())

@@ -16,8 +16,8 @@ import (
 	"github.com/revkv/kv/natskv"
 )
 
-// oldCopies returns a copy of each kind, by its name. They were made in the year 2000, when bucket B had
-// a permanent key and a key with a TTL, and bucket S had a TTL and two revisions of a key.
+// oldCopies returns a copy of each kind, by its name. They were made in the year 2000, when bucket
+// B had a permanent key and a key with a TTL, and bucket S had a TTL and two revisions of a key.
 func oldCopies(t *testing.T, bucket string) map[string]string {
 	root := t.TempDir()
 	copies := map[string]string{"archive": filepath.Join(root, "old.tar"), "repository": filepath.Join(root, "points"), "NATS": filepath.Join(root, "nats")}

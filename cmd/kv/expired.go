@@ -9,8 +9,8 @@ import (
 	"github.com/revkv/kv/store/filestore/vfs"
 )
 
-// Deadlines are absolute, so the values in a backup expire too. This file says so, lest the backup
-// look empty.
+// Deadlines are absolute, so the values in a backup expire too. This file reports their number, so
+// that a user does not think that the backup is empty.
 
 // checkIgnoreTTL rejects --ignore-ttl for a live bucket, whose expired values are gone.
 func (a *app) checkIgnoreTTL() error {
@@ -20,8 +20,8 @@ func (a *app) checkIgnoreTTL() error {
 	return nil
 }
 
-// noteExpiredIn counts the expired values in the files of a backup. If that fails, it is silent: reading
-// them reports the error.
+// noteExpiredIn counts the expired values in the files of a backup. If that fails, it is silent:
+// reading them reports the error.
 func (a *app) noteExpiredIn(backup string, fsys vfs.FS, dir string) {
 	files, err := filestore.Open(dir, filestore.Options{FS: fsys, ReadOnly: true})
 	if err != nil {

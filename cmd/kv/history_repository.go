@@ -125,7 +125,7 @@ func (a *app) noteCoverage(c *repo.Coverage, rows *savedRows) {
 	a.ui.Remarkf("Note: these are the writes that the points from %s to %s hold, including purged values. "+
 		"Later writes are missing, and so are earlier ones that were already compacted.", ui.Time(c.First), ui.Time(c.Last))
 	if c.Unsaved > 0 {
-		a.ui.Remarkf("Note: no point holds %s in between, of any key. A revision is lost if it is replaced and compacted before the next point.",
+		a.ui.Remarkf("Note: the points lack %s of this bucket (all keys counted). A revision is lost if it is superseded and compacted before the next point.",
 			count(int(c.Unsaved), "revision"))
 	}
 	events := map[repo.BreakKind]string{

@@ -16,7 +16,8 @@
 //	connect.go    the flags and errors of a connection to a server
 //	redact.go     command lines without secrets
 //	directory.go  locating and opening the directory
-//	copies.go     backups and the store of a server as that directory; expired.go counts what has expired
+//	copies.go     backups and the store of a server as that directory: see
+//	              backup_source.go, serverstore.go and expired.go
 //	files.go      input and output files; private.go sets their modes
 //	onepass.go    the memory of commands that read or write a whole bucket
 //	signals.go    interrupting a command

@@ -27,8 +27,7 @@ func (a *app) revertFrom(pattern, name string, at *optional[moment.Moment], dryR
 	if err := checkPattern(pattern); err != nil {
 		return err
 	}
-	a.readOnlyKeys(pattern)
-	a.copy.point = *at
+	a.selectKeys(pattern)
 	source, err := a.findBackup(name, at)
 	if err != nil {
 		return err
@@ -70,14 +69,9 @@ func (a *app) planRevertFrom(pattern string, source backupSource) (plan revertPl
 			return err
 		})
 	})
-	plan.changes = slices.DeleteFunc(plan.changes, func(c kv.Change) bool {
-		hasExpired := source.expiring[c.Now.Key] && c.Before.Operation != kv.Put
-		if hasExpired && c.Now.Operation == kv.Put {
-			renewed = append(renewed, c.Now.Key)
-		}
-		return hasExpired
-	})
-	return plan, renewed, err
+	var spared []string
+	plan.changes, spared = source.spareExpired(plan.changes)
+	return plan, append(renewed, spared...), err
 }
 
 // collectEagerly keeps the heap near the size of the keys. By default, the values that were compared

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -10,18 +9,15 @@ import (
 	"time"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/cmd/kv/internal/backend"
-	"github.com/revkv/kv/cmd/kv/internal/expiry"
 	"github.com/revkv/kv/cmd/kv/internal/natsstore"
 	"github.com/revkv/kv/internal/seam"
-	"github.com/revkv/kv/store"
 )
 
 // The files of a NATS server are read by importing them into a temporary directory. A store can have
 // many streams, and serverbackup.go imports each.
 
-// streamsIn returns the directories for natskv.ImportBackup: dir itself, or those below it that hold a
-// bucket, or any bucket if the name is empty.
+// streamsIn returns the directories for natskv.ImportBackup: dir itself, or those below it that
+// hold a bucket, or any bucket if the name is empty.
 func (a *app) streamsIn(dir, bucket string) ([]string, error) {
 	if kindOf(dir) != serverStoreKind || natsstore.IsStream(dir) {
 		return []string{dir}, nil
@@ -44,8 +40,8 @@ func (a *app) streamsIn(dir, bucket string) ([]string, error) {
 	return converted(streams, func(s natsstore.Stream) string { return s.Dir }), nil
 }
 
-// unpackBuckets copies the bucket of the command from the files of a server to a temporary directory, or
-// all buckets if it names none. It adds what the command has selected to opts.
+// unpackBuckets copies the bucket of the command from the files of a server to a temporary
+// directory, or all buckets if it names none. It adds what the command has selected to opts.
 func (a *app) unpackBuckets(dir string, opts seam.ImportOptions) (temporary string, err error) {
 	streams, err := a.streamsIn(dir, a.bucket)
 	if err != nil {
@@ -53,16 +49,16 @@ func (a *app) unpackBuckets(dir string, opts seam.ImportOptions) (temporary stri
 	}
 	opts.Wants = a.copy.wants
 	opts.IgnoreTTL = a.copy.ignoreTTL
-	doubts := map[string][]string{} // the buckets for each reason, which most of them share
+	caveats := map[string][]string{} // the buckets for each reason, which most of them share
 	defer func() {
-		for _, reason := range slices.Sorted(maps.Keys(doubts)) {
-			a.noteDoubt(reason, doubts[reason]...)
+		for _, reason := range slices.Sorted(maps.Keys(caveats)) {
+			a.noteCaveat(reason, caveats[reason]...)
 		}
 	}()
 	return a.withTemporaryDB(func(db *kv.DB) (failed error) {
 		for _, stream := range streams {
 			var reasons []string
-			opts.OnDoubt = func(reason string) { reasons = append(reasons, reason) }
+			opts.OnCaveat = func(reason string) { reasons = append(reasons, reason) }
 			b, err := a.importBackup(db, "", stream, opts)
 			if a.ctx.Err() != nil {
 				return a.ctx.Err()
@@ -72,7 +68,7 @@ func (a *app) unpackBuckets(dir string, opts seam.ImportOptions) (temporary stri
 				continue
 			}
 			for _, reason := range reasons {
-				doubts[reason] = append(doubts[reason], b.Name())
+				caveats[reason] = append(caveats[reason], b.Name())
 			}
 			a.rememberCreation(b.Name(), stream)
 		}
@@ -80,41 +76,8 @@ func (a *app) unpackBuckets(dir string, opts seam.ImportOptions) (temporary stri
 	})
 }
 
-// listServerKeys is ls for the names of the keys in the files of a server. It builds no bucket, which
-// would take most of the time and memory (BenchmarkServerStore).
-func (a *app) listServerKeys(l listing) error {
-	type revision struct {
-		key      string
-		number   uint64
-		hasValue bool
-	}
-	var revisions []revision
-	a.copy.collect = func(r *store.Record, ttl time.Duration) {
-		hasValue := r.Operation.Kind() == store.Put && !expiry.IsExpiredValue(r, ttl)
-		revisions = append(revisions, revision{r.Key, r.Revision, hasValue})
-	}
-	return a.read(func(b backend.Bucket) error {
-		for _, err := range b.Entries(a.ctx, l.pattern) { // the bucket is empty, but checks the pattern
-			if err != nil {
-				return err
-			}
-		}
-		slices.SortFunc(revisions, func(x, y revision) int {
-			return cmp.Or(strings.Compare(x.key, y.key), cmp.Compare(y.number, x.number))
-		})
-		newest := slices.CompactFunc(revisions, func(x, y revision) bool { return x.key == y.key })
-		return a.showKeys(func(yield func(kv.Entry, error) bool) {
-			for _, r := range newest {
-				if r.hasValue && !yield(kv.Entry{Key: r.key}, nil) {
-					return
-				}
-			}
-		}, l)
-	})
-}
-
-// noteDoubt says why buckets can differ from those that a server had.
-func (a *app) noteDoubt(reason string, buckets ...string) {
+// noteCaveat says why buckets can differ from those that a server had.
+func (a *app) noteCaveat(reason string, buckets ...string) {
 	const maxShown = 10
 	names := "bucket " + buckets[0]
 	switch {
@@ -144,32 +107,6 @@ func (a *app) withServerCreation(st kv.Status) kv.Status {
 		st.Created = created
 	}
 	return st
-}
-
-// importEach calls f with a file, or with each bucket in the store of a server. It continues after an
-// error. needsOne is the flag that allows only one bucket, or "".
-func (a *app) importEach(name, needsOne string, f func(name string) error) (failed error) {
-	if kindOf(name) != serverStoreKind {
-		return f(name)
-	}
-	a.copy.onUnreadable = func(err error) { failed = errors.Join(failed, err) }
-	streams, err := a.streamsIn(name, "")
-	switch {
-	case err != nil:
-		return err
-	case len(streams) == 0:
-		return fmt.Errorf("%s is %v without buckets. %s", name, serverStoreKind, absentFromStore)
-	case len(streams) > 1 && needsOne != "":
-		return usagef("%s needs one bucket, and %s has %d: name a stream, such as %s", needsOne, name, len(streams), quoted(streams[0]))
-	}
-	for _, stream := range streams {
-		err := f(stream)
-		if a.ctx.Err() != nil {
-			return errors.Join(failed, err, a.ctx.Err())
-		}
-		failed = errors.Join(failed, err)
-	}
-	return failed
 }
 
 const absentFromStore = "A bucket in memory has no files, and a member of a cluster has only its own replicas."

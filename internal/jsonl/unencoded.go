@@ -17,8 +17,8 @@ type Unencoded struct {
 	next func() (store.Record, error)
 }
 
-// NewUnencoded returns an export with the line that writeHeader writes. next returns the records, which
-// then belong to the import, and io.EOF after the last one.
+// NewUnencoded returns an export with the line that writeHeader writes. next returns the records,
+// which then belong to the import, and io.EOF after the last one.
 func NewUnencoded(writeHeader func(*Writer) error, next func() (store.Record, error)) (*Unencoded, error) {
 	var first bytes.Buffer
 	w := NewWriter(&first)

@@ -60,8 +60,8 @@ const (
 )
 
 // ListWrites calls f with each selected write of all points, in the order in which they were saved,
-// until f fails. A write is valid during the call. If a directory mixes several repositories, they are
-// listed one after the other. The error is never about corruption.
+// until f fails. A write is valid during the call. If a directory mixes several repositories, they
+// are listed one after the other. The error is never about corruption.
 func ListWrites(ctx context.Context, dir string, q Query, f func(*Write) error) (*Coverage, error) {
 	return listWrites(ctx, vfs.OS{}, dir, q, f)
 }

@@ -17,8 +17,8 @@ import (
 func anyKey(string) bool { return true }
 
 // checkWrites compares the listing of each bucket with the model. Every revision of every point is
-// listed by then, none twice, and the point of a row has it as the state of its key unless the row says
-// otherwise.
+// listed by then, none twice, and the point of a row has it as the state of its key unless the row
+// says otherwise.
 func (h *history) checkWrites(points []entry) error {
 	buckets := map[string]bool{}
 	for _, p := range points {

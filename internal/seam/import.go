@@ -21,9 +21,9 @@ type ImportOptions struct {
 	Progress func(done, total int64)
 	// OnRecord is called with each imported record, expired or not, and with the TTL of its bucket.
 	OnRecord func(r *store.Record, ttl time.Duration)
-	// OnDoubt is called after the import with each reason why the bucket can differ from that of the
+	// OnCaveat is called after the import with each reason why the bucket can differ from that of the
 	// server.
-	OnDoubt func(reason string)
+	OnCaveat func(reason string)
 }
 
 type importKey struct{}

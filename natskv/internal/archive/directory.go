@@ -19,8 +19,9 @@ import (
 	"github.com/revkv/kv/store"
 )
 
-// The directory of a stream in the store of a server has the files that tar.go lists. Unlike those of
-// a backup, its blocks can be compressed, the last one can be torn, and a server can be changing them.
+// The directory of a stream in the store of a server has the files that tar.go lists. Unlike those
+// of a backup, its blocks can be compressed, the last one can be torn, and a server can be changing
+// them.
 const (
 	metaKeyName = "meta.key" // exists if the stream is encrypted
 	messagesDir = "msgs"
@@ -28,8 +29,8 @@ const (
 	// messagesDir.
 	purgedDir = "__new_msgs__"
 
-	// A compressed block has this prefix, its original size as a uvarint, its records in S2 without the
-	// last checksum, and that checksum.
+	// A compressed block has this prefix, its original size as a uvarint, its records in S2 without
+	// the last checksum, and that checksum.
 	compressedMagic = "cmp\x01"
 
 	// maxBlock limits a block, which is read whole. A server starts a new one at 8 MiB.
@@ -70,7 +71,8 @@ func ReadMeta(dir string) ([]byte, error) {
 	case err != nil:
 		return nil, err
 	case string(sum) != hex.EncodeToString(checksumOf(config.Name, meta)):
-		return nil, &store.CorruptError{File: path, Reason: "it does not match " + metaSumName + "; a copy without that file is read as it is"}
+		const advice = "to skip this check, copy the stream's directory and delete " + metaSumName + " from the copy"
+		return nil, &store.CorruptError{File: path, Reason: "its checksum does not match; " + advice}
 	}
 	return meta, nil
 }

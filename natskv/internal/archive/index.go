@@ -51,8 +51,8 @@ func (s span) messages() uint64 {
 	return length - min(s.deleted, length)
 }
 
-// endsWith reports whether nothing was appended since the index was written. b is the last block, read
-// to its end, or nil if there is none.
+// endsWith reports whether nothing was appended since the index was written. b is the last block,
+// read to its end, or nil if there is none.
 func (x *index) endsWith(b *block) bool {
 	return b == nil || x.lastBlock == b.number && bytes.Equal(x.lastSum, b.sum[:])
 }

@@ -36,8 +36,9 @@ func (s *survey) knowsDeleted(m *record) bool {
 // A history applies the records of a stream in order. It repeats what the server did to its files, so
 // it does not use package rule.
 //
-// It cannot always be exact. The history limit removes a message without a tombstone, and a tombstone
-// has no subject. So once the later records of a key are purged and compacted, an older one looks live.
+// It cannot always be exact. The history limit removes a message without a tombstone, and a
+// tombstone has no subject. So once the later records of a key are purged and compacted, an older
+// one looks live.
 type history struct {
 	config   streamConfig
 	kept     map[string][]uint64 // by subject

@@ -5,8 +5,8 @@ import (
 	"encoding/binary"
 )
 
-// isTorn reports whether the invalid rest of a block is what an interrupted write leaves: a record that
-// the end of the file cuts off, or that is zeros from its checksum on.
+// isTorn reports whether the invalid rest of a block is what an interrupted write leaves: a record
+// that the end of the file cuts off, or that is zeros from its checksum on.
 //
 // No checksum covers the length of a record, so a corrupt length looks like that too. But then the
 // file still ends with an intact record.
@@ -23,8 +23,8 @@ func isTorn(b *block, rest []byte) bool {
 
 func recordLength(header []byte) int { return int(binary.LittleEndian.Uint32(header) &^ hasHeaders) }
 
-// mayEndWithRecord reports whether the rest of a block ends with an intact record. If that is the first
-// one, its length is ignored.
+// mayEndWithRecord reports whether the rest of a block ends with an intact record. If that is the
+// first one, its length is ignored.
 func mayEndWithRecord(b *block, rest []byte) bool {
 	const maxCandidates = 16 // each costs a checksum, and a value can imitate any number of them
 	candidates := 0

@@ -107,7 +107,8 @@ type storedRevision struct {
 	created        int64
 }
 
-// With these limits a bucket never reaches smallBucket, which makes the server choose blocks of 32 kB.
+// With these limits a bucket never reaches smallBucket, which makes the server choose blocks of 32
+// kB.
 const (
 	smallBucket = 125_000
 	storedKeys  = 16
@@ -264,7 +265,7 @@ func (b *storedBucket) checkImport(dir string, killed bool, total *importCounts)
 	defer db.Close()
 	before := describeFiles(t, dir)
 	var caveats []string
-	ctx := seam.WithImportOptions(b.ctx, seam.ImportOptions{OnDoubt: func(reason string) { caveats = append(caveats, reason) }})
+	ctx := seam.WithImportOptions(b.ctx, seam.ImportOptions{OnCaveat: func(reason string) { caveats = append(caveats, reason) }})
 	imported, err := natskv.ImportBackup(ctx, db, "", dir)
 	require.NoError(t, err, b.name)
 	assert.Equal(t, before, describeFiles(t, dir), "the files of %s have changed", b.name)

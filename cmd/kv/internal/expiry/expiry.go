@@ -34,8 +34,8 @@ type Count struct {
 	Values int
 }
 
-// CountIn counts the expired values of the keys that wants selects. It omits buckets without any. An empty
-// name selects all buckets.
+// CountIn counts the expired values of the keys that wants selects. It omits buckets without any.
+// An empty name selects all buckets.
 func CountIn(ctx context.Context, backend store.Backend, bucket string, wants func(key string) bool) (counts []Count, err error) {
 	stored, err := backend.Buckets()
 	if err != nil {

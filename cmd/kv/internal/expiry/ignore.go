@@ -10,8 +10,8 @@ import (
 )
 
 // Ignoring returns a view of a read-only file store in which nothing expires, for kv.OpenBackend.
-// The database is only for reading, but it does not know that, so the view discards its changes of the
-// catalog.
+// The database is only for reading, but it does not know that, so the view discards its changes of
+// the catalog.
 func Ignoring(backend store.Backend) store.Backend { return timelessBackend{backend} }
 
 type timelessBackend struct{ store.Backend }

@@ -55,8 +55,8 @@ func Consumers(dir string) int {
 // Is reports whether dir is a stream, or a directory of a store above the streams.
 func Is(dir string) bool { return IsStream(dir) || len(parentsOfStreams(dir)) > 0 }
 
-// Buckets returns the buckets below a directory of a store, in order of account and name. It omits other
-// streams. If an account is unreadable, it returns the others with an error.
+// Buckets returns the buckets below a directory of a store, in order of account and name. It omits
+// other streams. If an account is unreadable, it returns the others with an error.
 func Buckets(dir string) (streams []Stream, err error) {
 	for _, parent := range parentsOfStreams(dir) {
 		entries, readErr := os.ReadDir(parent)

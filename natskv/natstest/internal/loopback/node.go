@@ -153,8 +153,8 @@ func hostAndPort(urls []string) string {
 	return strings.TrimPrefix(urls[0], "nats://")
 }
 
-// Shutdown lets the running server hand over its roles, and waits until it has exited. Windows cannot
-// interrupt a program, so there it kills any server but the one that this module requires.
+// Shutdown lets the running server hand over its roles, and waits until it has exited. On Windows, it
+// kills an external nats-server program instead, because that cannot be interrupted.
 func (n *Node) Shutdown() error {
 	defer n.Kill()
 	n.addresses.Store(nil)
