@@ -89,7 +89,7 @@ func (a *app) readBackup(name string, f func(*kv.DB) error, opts ...kv.OpenOptio
 		return err
 	}
 	if source.point != nil {
-		a.ui.Remarkf("Reading %s", source.title)
+		a.noteOnCopy("Reading %s", source.title)
 	}
 	if source.point != nil && a.bucket == "" {
 		if err := a.copy.leaveOut(repo.PartialError(source.point.Stale)); err != nil {
@@ -107,7 +107,7 @@ func (a *app) readBackup(name string, f func(*kv.DB) error, opts ...kv.OpenOptio
 // mount verifies the bucket of the command in a backup, or all if it names none, and opens them for
 // reading.
 func (a *app) mount(source backupSource, opts ...kv.OpenOption) (*kv.DB, error) {
-	fsys, dir, err := seam.MountBucket(a.ctx, source.Backup, a.bucket, a.laterProgress("verify"))
+	fsys, dir, err := seam.MountBucket(a.verifying(), source.Backup, a.bucket, a.laterProgress("verify"))
 	if err != nil {
 		return nil, err
 	}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/revkv/kv/cmd/kv/internal/expiry"
 	"github.com/revkv/kv/cmd/kv/internal/moment"
 	"github.com/revkv/kv/cmd/kv/internal/natsstore"
 	repo "github.com/revkv/kv/internal/repository"
@@ -104,6 +105,9 @@ type copyReading struct {
 	// wants selects the keys that the command reads, or is nil for all. Reads of the past need all,
 	// because they take a missing revision for a trimmed one.
 	wants func(key string) bool
+	// wantsForeign means that the pattern is valid only in a bucket that has some key of another
+	// client.
+	wantsForeign bool
 
 	// collect receives the records in the files of a server, which then stay out of the bucket. It
 	// can be nil.
@@ -111,6 +115,16 @@ type copyReading struct {
 
 	// onUnreadable receives the error of a bucket that is left out. If it is nil, the command fails.
 	onUnreadable func(error)
+
+	verified expiry.Earliest // see verifying
+	notes    []string        // see noteOnCopy
+}
+
+// noteOnCopy prints what a reader must know about a copy, and keeps it for the page.
+func (a *app) noteOnCopy(format string, args ...any) {
+	note := fmt.Sprintf(format, args...)
+	a.copy.notes = append(a.copy.notes, note)
+	a.ui.Remarkf("%s", note)
 }
 
 func (r *copyReading) wantsKey(key string) bool { return r.wants == nil || r.wants(key) }
@@ -130,10 +144,18 @@ func (a *app) selectKeys(pattern string) {
 	if pattern == ">" && a.prefix == "" {
 		return
 	}
+	_, invalid := subject.Parse(pattern)
+	a.copy.wantsForeign = invalid != ""
 	isKey := !hasWildcardToken(pattern)
 	a.copy.wants = func(key string) bool {
 		return strings.HasPrefix(key, a.prefix) && (key == pattern || !isKey && subject.Match(pattern, key))
 	}
+}
+
+// unpacksSelection reports whether only the selected keys of a copy are unpacked. The backup of a
+// server is unpacked whole, so it shows what its import would create.
+func (a *app) unpacksSelection(name string) bool {
+	return kindOf(name) == serverStoreKind && !a.copy.wantsForeign
 }
 
 // choosePoint consumes a time of --at if the directory is a repository, where it selects the point.

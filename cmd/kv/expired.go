@@ -1,10 +1,13 @@
 package main
 
 import (
+	"context"
+
 	"github.com/dustin/go-humanize/english"
 
 	"github.com/revkv/kv/cmd/kv/internal/expiry"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
+	"github.com/revkv/kv/internal/seam"
 	"github.com/revkv/kv/store/filestore"
 	"github.com/revkv/kv/store/filestore/vfs"
 )
@@ -20,15 +23,18 @@ func (a *app) checkIgnoreTTL() error {
 	return nil
 }
 
-// noteExpiredIn counts the expired values in the files of a backup. If that fails, it is silent:
-// reading them reports the error.
+// verifying returns the context for verifying a backup, which prepares noteExpiredIn.
+func (a *app) verifying() context.Context { return seam.OnVerified(a.ctx, a.copy.verified.Add) }
+
+// noteExpiredIn counts the expired values in the verified files of a backup. If that fails, it is
+// silent: reading them reports the error.
 func (a *app) noteExpiredIn(backup string, fsys vfs.FS, dir string) {
 	files, err := filestore.Open(dir, filestore.Options{FS: fsys, ReadOnly: true})
 	if err != nil {
 		return
 	}
 	defer files.Close() // it is only read
-	counts, _ := expiry.CountIn(a.ctx, files, a.bucket, a.copy.wantsKey)
+	counts, _ := expiry.CountIn(a.ctx, files, a.bucket, a.copy.wantsKey, &a.copy.verified)
 	for _, c := range counts {
 		a.noteExpired(backup, c)
 	}
@@ -51,5 +57,5 @@ func (a *app) noteExpired(backup string, c expiry.Count) {
 		advice = ". To see expired values: kv " + quoted(words...)
 	}
 	verbs := english.PluralWord(c.Values, "has expired, and is", "have expired, and are")
-	a.ui.Remarkf("Note: %s of bucket %s %s left out%s", count(c.Values, "value"), c.Bucket, verbs, advice)
+	a.noteOnCopy("Note: %s of bucket %s %s left out%s", count(c.Values, "value"), c.Bucket, verbs, advice)
 }

@@ -46,7 +46,7 @@ func (a *app) showSavedWrites(pattern string, since moment.Moment) error {
 	}
 	a.noteExpired(dir, expiry.Count{Bucket: a.bucket, Values: rows.expired})
 	if !coverage.First.IsZero() {
-		a.noteCoverage(coverage, rows)
+		a.noteCoverage(coverage, pattern, rows)
 	}
 	return err
 }
@@ -115,9 +115,10 @@ func (r *savedRows) print(e kv.Entry, w *repo.Write) error {
 }
 
 // noteCoverage says how to use a listing, and which writes it lacks.
-func (a *app) noteCoverage(c *repo.Coverage, rows *savedRows) {
+func (a *app) noteCoverage(c *repo.Coverage, pattern string, rows *savedRows) {
 	if rows.shown > 0 && !a.json {
-		a.ui.Remarkf("A time in Saved selects the first point with that write, as in: kv revert %s --from %s --at <time>", a.bucket, quoted(a.where()))
+		a.ui.Remarkf("A time in Saved selects the first point with that write, as in: kv revert %s --at <time>",
+			quoted(a.bucket, pattern, "--from", a.where()))
 	}
 	if rows.hasSuperseded && !a.json {
 		a.ui.Remarkf("%s The key had changed again by then, so no point restores this value.", supersededMark)
@@ -131,7 +132,7 @@ func (a *app) noteCoverage(c *repo.Coverage, rows *savedRows) {
 	events := map[repo.BreakKind]string{
 		repo.Vanished:  "lacks the bucket",
 		repo.Recreated: "has a new bucket of that name, whose revisions start again",
-		repo.Rewound:   "has the bucket restored to an earlier state, so revisions repeat",
+		repo.Rewound:   "has the bucket restored to another state, which is listed again, so revisions repeat",
 	}
 	for _, b := range c.Breaks {
 		a.ui.Remarkf("Note: the point of %s %s", ui.ExactTime(b.Time), events[b.Kind])

@@ -29,7 +29,6 @@ func (a *app) showInfoAt(b backend.Bucket, where string) error {
 	if err != nil {
 		return err
 	}
-	st = a.withServerCreation(st)
 	replica, err := b.Replica(a.ctx)
 	if err != nil {
 		return err

@@ -244,6 +244,12 @@ func (a *app) noteRenewed(keys []string) {
 
 // backupAdvice says how to restore the keys of the command if their history is trimmed.
 func (a *app) backupAdvice() string {
+	switch kind := a.dirKind(); {
+	case kind == repositoryKind:
+		return "To see the writes in all points: " + a.command("history", a.bucket, argument(a.words, 2, ">"))
+	case kind != databaseKind:
+		return "An earlier backup may have older values."
+	}
 	words := []string{"revert", a.bucket}
 	if keys := argument(a.words, 2, ""); keys != "" {
 		words = append(words, keys)

@@ -10,7 +10,9 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/natsstore"
+	"github.com/revkv/kv/internal/catalog"
 	"github.com/revkv/kv/internal/seam"
+	"github.com/revkv/kv/store/filestore"
 )
 
 // The files of a NATS server are read by importing them into a temporary directory. A store can have
@@ -47,15 +49,20 @@ func (a *app) unpackBuckets(dir string, opts seam.ImportOptions) (temporary stri
 	if err != nil {
 		return "", err
 	}
-	opts.Wants = a.copy.wants
+	if a.unpacksSelection(dir) {
+		opts.Wants = a.copy.wants
+	}
 	opts.IgnoreTTL = a.copy.ignoreTTL
-	caveats := map[string][]string{} // the buckets for each reason, which most of them share
+	opts.NoMarkers = kindOf(dir) == serverStoreKind // it shows only what its server had
+	caveats := map[string][]string{}                // the buckets for each reason, which most of them share
 	defer func() {
 		for _, reason := range slices.Sorted(maps.Keys(caveats)) {
 			a.noteCaveat(reason, caveats[reason]...)
 		}
 	}()
-	return a.withTemporaryDB(func(db *kv.DB) (failed error) {
+	created := map[string]time.Time{}
+	temporary, err = a.withTemporaryDB(func(db *kv.DB) error {
+		var failures []error
 		for _, stream := range streams {
 			var reasons []string
 			opts.OnCaveat = func(reason string) { reasons = append(reasons, reason) }
@@ -64,16 +71,25 @@ func (a *app) unpackBuckets(dir string, opts seam.ImportOptions) (temporary stri
 				return a.ctx.Err()
 			}
 			if err != nil {
-				failed = errors.Join(failed, a.copy.leaveOut(err))
+				failures = append(failures, err)
 				continue
 			}
 			for _, reason := range reasons {
 				caveats[reason] = append(caveats[reason], b.Name())
 			}
-			a.rememberCreation(b.Name(), stream)
+			if description, _ := readBackupDescription(stream); !description.created.IsZero() {
+				created[b.Name()] = description.created
+			}
 		}
-		return failed
+		if len(failures) == len(streams) { // there is nothing to show
+			return errors.Join(failures...)
+		}
+		return a.copy.leaveOut(errors.Join(failures...))
 	})
+	if err != nil {
+		return "", err
+	}
+	return temporary, setCreations(temporary, created)
 }
 
 // noteCaveat says why buckets can differ from those that a server had.
@@ -86,27 +102,43 @@ func (a *app) noteCaveat(reason string, buckets ...string) {
 	case len(buckets) > 1:
 		names = "the buckets " + strings.Join(buckets, ", ")
 	}
-	a.ui.Remarkf("Note on %s: %s", names, reason)
+	a.noteOnCopy("Note on %s: %s", names, reason)
 }
 
-// rememberCreation keeps the time at which a server has created a bucket, if its files have it.
-func (a *app) rememberCreation(bucket, stream string) {
-	description, err := readBackupDescription(stream)
-	if err != nil || description.created.IsZero() {
-		return
+// setCreations gives the buckets of a temporary directory the creation times of their streams.
+func setCreations(dir string, created map[string]time.Time) (err error) {
+	if len(created) == 0 {
+		return nil
 	}
-	if a.createdOnServer == nil {
-		a.createdOnServer = map[string]time.Time{}
+	files, err := filestore.Open(dir, filestore.Options{Sync: filestore.SyncNever()})
+	if err != nil {
+		return err
 	}
-	a.createdOnServer[bucket] = description.created
-}
-
-// withServerCreation replaces the creation time of a temporary copy.
-func (a *app) withServerCreation(st kv.Status) kv.Status {
-	if created, ok := a.createdOnServer[st.Config.Bucket]; ok {
-		st.Created = created
+	defer func() { err = errors.Join(err, files.Close()) }()
+	buckets, err := files.Buckets()
+	if err != nil {
+		return err
 	}
-	return st
+	for _, b := range buckets {
+		var entry struct {
+			kv.Config
+			catalog.Meta
+		}
+		if err := catalog.Decode(b.Config, &entry); err != nil {
+			return err
+		}
+		if at, ok := created[entry.Bucket]; ok {
+			entry.Created = at.UnixNano()
+		}
+		encoded, err := catalog.Encode(entry.Bucket, entry.Meta, entry)
+		if err != nil {
+			return err
+		}
+		if err := files.Configure(b.Name, encoded); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 const absentFromStore = "A bucket in memory has no files, and a member of a cluster has only its own replicas."

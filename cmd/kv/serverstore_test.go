@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv/cmd/kv/internal/ui"
@@ -21,12 +22,17 @@ import (
 // stoppedStore returns a copy of the store_dir of a server that has run some commands and stopped.
 func stoppedStore(t *testing.T, config string, lines ...string) string {
 	t.Helper()
-	dir, copied := t.TempDir(), t.TempDir()
+	dir := t.TempDir()
 	server := startNATSIn(t, dir, config)
 	for _, line := range lines {
 		mustRunOn(t, server.ClientURL(), line+" --timeout 1m")
 	}
 	stopNATS(server)
+	return copyOfStore(t, dir)
+}
+
+func copyOfStore(t *testing.T, dir string) string {
+	copied := t.TempDir()
 	require.Eventually(t, func() bool { // the server can still be removing temporary files
 		return os.RemoveAll(copied) == nil && os.CopyFS(copied, os.DirFS(dir)) == nil
 	}, patience, time.Millisecond)
@@ -105,6 +111,9 @@ func TestBadStreamHidesNoOther(t *testing.T) {
 		require.NotContains(t, r.err, "kv repair")
 	}
 	require.Equal(t, "shop\n", done(t, local, "", "ls", "--names"))
+	only := runIn(t, streamOf(store, "flags"), "", "ls", "--json")
+	require.Equal(t, statusFailed, only.status)
+	require.Empty(t, only.out)
 }
 
 func TestStoreIsRefusedByName(t *testing.T) {
@@ -134,7 +143,7 @@ func TestNotesSayWhatAStoreCannotProve(t *testing.T) {
 	}
 	r := runIn(t, store, "", "ls")
 	require.Zero(t, r.status)
-	require.Regexp(t, `^Note on the buckets flags, shop: the files do not show a clean stop .* older value\n$`, r.err)
+	require.Regexp(t, `^Note on the buckets flags, shop: the files do not show a clean stop .* older value.*\n$`, r.err)
 
 	meta := filepath.Join(streamOf(store, "shop"), "meta.inf")
 	replicated := strings.Replace(readText(t, meta), `"num_replicas":1`, `"num_replicas":3`, 1)
@@ -147,22 +156,52 @@ func TestNotesSayWhatAStoreCannotProve(t *testing.T) {
 	}
 }
 
-// The names of keys in the files of a server are listed without a bucket, and by the same rules.
-func TestServerKeysAreThoseOfTheBucket(t *testing.T) {
+// The names of keys in a store are listed without a bucket, and other commands unpack only their
+// keys. The results are those of the whole bucket.
+func TestSelectedKeysAreThoseOfTheBucket(t *testing.T) {
 	t.Parallel()
 	random := rand.New(rand.NewPCG(1, 2))
-	dir, backup := t.TempDir(), filepath.Join(t.TempDir(), "backup")
-	done(t, dir, "", "add", "B", "--history", "3", "--marker-ttl", "1h")
-	for range 100 {
-		key := fmt.Sprintf("%c%c%d", "aB"[random.IntN(2)], "._-"[random.IntN(3)], random.IntN(4))
-		lines := [][]string{{"put", "B", key, "v"}, {"put", "B", key, "", "--ttl", "1h"}, {"del", "B", key, "-f"}}
-		runIn(t, dir, "", lines[random.IntN(len(lines))]...) // a key can be missing
+	dir := t.TempDir()
+	server := startNATSIn(t, dir, "")
+	mustRunOn(t, server.ClientURL(), "add B --history 3 --timeout 1m")
+	nc, err := nats.Connect(server.ClientURL(), nats.Timeout(patience))
+	require.NoError(t, err)
+	for range 200 {
+		m := nats.NewMsg(fmt.Sprintf("$KV.B.%c%c%d", "aB"[random.IntN(2)], "._-:"[random.IntN(4)], random.IntN(4)))
+		if random.IntN(3) == 0 {
+			m.Header.Set("KV-Operation", "DEL")
+		}
+		_, err := nc.RequestMsg(m, patience)
+		require.NoError(t, err)
 	}
-	done(t, dir, "", "export", "B", "--nats", backup)
-	for _, args := range [][]string{{}, {"a.*"}, {"B_1"}, {"--prefix", "a-"}, {"none.>"}, {"a..b"}} {
-		args = append([]string{"ls", "B"}, args...)
-		want, got := runIn(t, dir, "", args...), runIn(t, backup, "", args...)
-		require.Equal(t, want.status, got.status, args)
-		require.Equal(t, want.out, got.out, args)
+	nc.Close()
+	stopNATS(server)
+	store, whole := copyOfStore(t, dir), t.TempDir()
+	done(t, whole, "", "import", store)
+	for _, line := range []string{
+		"ls B", "ls B a.*", "ls B B_1", "ls B --prefix a-", "ls B --prefix a:", "ls B none.>", "ls B a..b", "ls B a:1", "ls B a:9",
+		"ls B a.> --json", "get B a.1", "get B a:1", "get B a:9", "history B a_2", "history B B.>", "history B a:9", "history B a.> --since 190",
+	} {
+		want, got := runIn(t, whole, "", strings.Fields(line)...), runIn(t, store, "", strings.Fields(line)...)
+		require.Equal(t, want.status, got.status, line)
+		require.Equal(t, want.out, got.out, line)
 	}
+}
+
+// The import of a backup adds a limit marker for each value that has expired since.
+func TestStoreShowsNoMarkerThatItsServerLacked(t *testing.T) {
+	t.Parallel()
+	store := stoppedStore(t, "", "add B --marker-ttl 1h", "put B first v", "put B second v")
+	meta := filepath.Join(streamOf(store, "B"), "meta.inf")
+	expiring := strings.Replace(readText(t, meta), `"max_age":0`, `"max_age":1`, 1)
+	require.NoError(t, os.WriteFile(meta, []byte(expiring), 0o600))
+	require.NoError(t, os.Remove(filepath.Join(streamOf(store, "B"), "meta.sum")))
+
+	r := runIn(t, store, "", "history", "B", "--json")
+	require.Equal(t, "[]\n", r.out)
+	require.Contains(t, r.err, "2 values of bucket B have expired")
+	var info bucketInfo
+	require.NoError(t, json.Unmarshal([]byte(done(t, store, "", "info", "B", "--json")), &info))
+	require.EqualValues(t, 2, info.Newest)
+	require.Equal(t, time.Hour, info.Config.LimitMarkerTTL)
 }

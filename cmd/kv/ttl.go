@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -18,7 +19,7 @@ func (a *app) explainTTL(requested, effective time.Duration) string {
 		return fmt.Sprintf("the server lowers the TTL from %v to %v, because it counts whole seconds", requested, effective)
 	}
 	return fmt.Sprintf("the server raises the TTL from %v to %v, the marker TTL of the bucket. To allow shorter TTLs: %s",
-		requested, effective, a.command("edit", a.bucket, "--marker-ttl", suggestedMarkerTTL))
+		requested, effective, a.command("edit", cmp.Or(a.bucket, "<bucket>"), "--marker-ttl", suggestedMarkerTTL))
 }
 
 // noteChangedWrites tells the user if a server has treated a write to b differently than a directory.

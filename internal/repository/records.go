@@ -25,10 +25,10 @@ type findings struct {
 	selected []location
 	trimmed  []uint64
 
-	// Of the new records of all keys:
-	count            uint64
-	lastCreated      int64
-	repeatsRevisions bool
+	// Of all keys:
+	count    uint64       // of the new records
+	last     store.Record // the revision and the time of the last one
+	diverges bool         // some record contradicts the watermark
 }
 
 // A location stands for a record. It holds no key, because a full copy can have millions
@@ -94,7 +94,7 @@ func (r *recordReader) use(p *storedPiece) {
 	r.segment.Reset(p.piece.from + p.piece.size)
 }
 
-// scan adds the records of a piece that a watermark does not cover to the findings.
+// scan adds the records of a piece that are above a watermark to the findings.
 func (r *recordReader) scan(ctx context.Context, p storedPiece, listed *watermark, wants func(key string) bool, f *findings) error {
 	r.use(&p)
 	f.pieces = append(f.pieces, &p)
@@ -117,12 +117,14 @@ func (r *recordReader) scan(ctx context.Context, p storedPiece, listed *watermar
 		f.trimmed = append(f.trimmed, frame.Trimmed...)
 		for i := range frame.Entries {
 			e := &frame.Entries[i]
-			if listed.covers(&e.Record) {
+			f.diverges = f.diverges || listed.contradicts(&e.Record)
+			if e.Revision <= listed.revision {
 				continue
 			}
 			f.count++
-			f.lastCreated = max(f.lastCreated, e.Created)
-			f.repeatsRevisions = f.repeatsRevisions || e.Revision <= listed.revision
+			if e.Revision > f.last.Revision {
+				f.last = store.Record{Revision: e.Revision, Created: e.Created}
+			}
 			if wants(e.Key) {
 				f.selected = append(f.selected, location{
 					revision: e.Revision, keyHash: maphash.String(r.seed, e.Key),

@@ -18,7 +18,7 @@ import (
 // A Write is a revision that a repository holds.
 type Write struct {
 	store.Record
-	TTL   time.Duration // of the bucket
+	TTL   time.Duration // of the bucket, at that point or the last one, whichever is longer
 	Saved time.Time     // of the first point with the write
 
 	// Superseded means that the key has changed again before that point, so no point has the write as
@@ -32,32 +32,6 @@ type Query struct {
 	Wants    func(key string) bool   // the key is valid during the call
 	Progress func(done, total int64) // is called with numbers of points, unless it is nil
 }
-
-// A Coverage says which writes a listing lacks.
-type Coverage struct {
-	First, Last time.Time // of the points with the bucket; zero if there is none
-	Unsaved     uint64    // revisions between them, of any key, that no intact point has
-	Stale       *Stale    // the bucket, if it was unreadable at the last point
-	Breaks      []Break
-	Missing     []Gap    // see Report.Missing
-	Damage      []error  // each matches store.ErrCorrupt, and has ended the listing of a chain
-	Buckets     []string // all that the points have
-}
-
-// A Break is a point at which the bucket has changed in another way than by writes.
-type Break struct {
-	Time time.Time
-	Kind BreakKind
-}
-
-// A BreakKind says what has happened to a bucket.
-type BreakKind int
-
-const (
-	Vanished  BreakKind = iota // the point lacks it
-	Recreated                  // the point has another bucket of its name
-	Rewound                    // it was restored to an earlier state
-)
 
 // ListWrites calls f with each selected write of all points, in the order in which they were saved,
 // until f fails. A write is valid during the call. If a directory mixes several repositories, they
@@ -102,28 +76,41 @@ type writeLister struct {
 	names    map[string]bool
 
 	// Of the current line:
-	listed   map[int64]*watermark // by the creation of the bucket
-	previous *watermark           // of the bucket in the last point that had it, or nil
-	vanished bool                 // a later point lacks it
+	end       *listing
+	lastEntry *bucketEntry         // of the bucket at that end; nil until longestTTL needs it
+	listed    map[int64]*watermark // by the creation of the bucket
+	previous  *watermark           // of the bucket in the last point that had it, or nil
+	vanished  bool                 // a later point lacks it
 
 	// Of the current branch of a chain:
 	stored map[string]*storedBucket // those with the name of the query, by their names in the store
 }
 
-// A watermark separates the records of a bucket that are listed from new ones. Compactions and full
-// copies repeat records, and a restored bucket repeats revisions with later times.
+// A watermark separates the records of a bucket that are listed from new ones, because compactions
+// and full copies repeat records.
 type watermark struct {
 	revision uint64
-	created  int64
+	last     store.Record // the revision and the time of the last listed record; zero if unknown
 }
 
-func (m *watermark) covers(r *store.Record) bool {
-	return r.Revision <= m.revision && r.Created <= m.created
+// contradicts reports whether a record is from another history of the bucket, in which revisions
+// stand for other writes. Within one history, times ascend with revisions.
+func (m *watermark) contradicts(r *store.Record) bool {
+	switch {
+	case m.last.Revision == 0:
+		return false
+	case r.Revision < m.last.Revision:
+		return r.Created > m.last.Created
+	case r.Revision > m.last.Revision:
+		return r.Created < m.last.Created
+	}
+	return r.Created != m.last.Created
 }
 
 // A storedBucket is a bucket of the store. During an import or the replacement of a replica it is
 // hidden, and its records wait for the point that shows it.
 type storedBucket struct {
+	name    string
 	entry   bucketEntry
 	newest  uint64
 	pending findings
@@ -138,6 +125,8 @@ type bucketEntry struct {
 }
 
 func (w *writeLister) listLine(ctx context.Context, l line) error {
+	w.end = l.end()
+	w.lastEntry = nil
 	w.listed = map[int64]*watermark{}
 	w.previous = nil
 	w.vanished = false
@@ -166,7 +155,7 @@ func (w *writeLister) listChain(ctx context.Context, c *listing) error {
 				err = s.apply(p)
 			}
 			if err == nil {
-				err = w.listPoint(ctx, p, scanned[e.id])
+				err = w.listPoint(ctx, c.chain, branch[:s.points], p, scanned[e.id])
 			}
 			if len(branches) > 1 {
 				scanned[e.id] = true
@@ -205,18 +194,19 @@ func (l *listing) branches() (branches [][]entry) {
 	return branches
 }
 
-// listPoint lists the new writes of a point, unless another branch has listed them.
-func (w *writeLister) listPoint(ctx context.Context, p *pointFile, isListed bool) error {
+// listPoint lists the new writes of p, which is the last of some points of a chain, unless another
+// branch has listed them.
+func (w *writeLister) listPoint(ctx context.Context, c chain, points []entry, p *pointFile, isListed bool) error {
 	for _, name := range p.deleted {
 		delete(w.stored, name)
 	}
 	next := extent{path: p.path, data: p.data}
-	for _, c := range p.changes {
-		b, err := w.applyChange(p, c)
+	for _, changed := range p.changes {
+		b, err := w.applyChange(p, changed)
 		if err != nil {
 			return err
 		}
-		for _, piece := range c.pieces {
+		for _, piece := range changed.pieces {
 			next.size = piece.size
 			if b != nil && !isListed {
 				err = w.records.scan(ctx, storedPiece{piece, next}, w.watermarkOf(b), w.query.Wants, &b.pending)
@@ -237,7 +227,41 @@ func (w *writeLister) listPoint(ctx context.Context, p *pointFile, isListed bool
 	if b == nil {
 		return nil
 	}
-	return w.flush(p.time(), b)
+	if w.wasRestored(b) {
+		if err := w.rescan(ctx, c, points, b); err != nil {
+			return err
+		}
+	}
+	return w.flush(ctx, p.time(), b)
+}
+
+func (w *writeLister) wasRestored(b *storedBucket) bool {
+	return b.newest < w.watermarkOf(b).revision || b.pending.diverges
+}
+
+// rescan takes all records of a bucket at the last of some points for new, so that a restored state
+// is listed.
+func (w *writeLister) rescan(ctx context.Context, c chain, points []entry, b *storedBucket) error {
+	s := newState(c)
+	s.located = true
+	if err := s.replay(ctx, points, func(*pointFile) error { return nil }); err != nil {
+		return err
+	}
+	mark := w.watermarkOf(b)
+	*mark = watermark{}
+	b.pending = findings{}
+	restored := s.buckets[b.name]
+	for _, listed := range restored.manifest.Segments {
+		next := piece{segment: idOf(listed)}
+		for _, e := range restored.segments[next.segment].extents {
+			next.size = e.size
+			if err := w.records.scan(ctx, storedPiece{next, e}, mark, w.query.Wants, &b.pending); err != nil {
+				return err
+			}
+			next.from += e.size
+		}
+	}
+	return nil
 }
 
 // applyChange returns the changed bucket, or nil if it is not that of the query.
@@ -254,7 +278,7 @@ func (w *writeLister) applyChange(p *pointFile, c change) (*storedBucket, error)
 			return nil, nil
 		}
 		if w.stored[c.bucket] == nil {
-			w.stored[c.bucket] = new(storedBucket)
+			w.stored[c.bucket] = &storedBucket{name: c.bucket}
 		}
 		w.stored[c.bucket].entry = entry
 	}
@@ -287,55 +311,25 @@ func (w *writeLister) resumeAt(b *storedBucket) {
 	w.vanished = b == nil
 	if b != nil {
 		w.previous = w.watermarkOf(b)
-		w.previous.revision = b.newest
-	}
-}
-
-// notePoint adds a point with its bucket, which can be nil, to the coverage.
-func (w *writeLister) notePoint(p *pointFile, b *storedBucket) {
-	c := &w.coverage
-	c.Stale = nil
-	if i := slices.IndexFunc(p.stale, func(s Stale) bool { return s.Bucket == w.query.Bucket }); i >= 0 {
-		c.Stale = &p.stale[i]
-	}
-	if b == nil {
-		if w.previous != nil && !w.vanished {
-			c.Breaks = append(c.Breaks, Break{p.time(), Vanished})
-		}
-		w.vanished = true
-		return
-	}
-	mark := w.watermarkOf(b)
-	switch {
-	case w.previous == nil:
-	case mark != w.previous:
-		c.Breaks = append(c.Breaks, Break{p.time(), Recreated})
-	case b.newest < mark.revision, b.pending.repeatsRevisions:
-		c.Breaks = append(c.Breaks, Break{p.time(), Rewound})
-	default:
-		written := b.newest - mark.revision
-		c.Unsaved += written - min(b.pending.count, written)
-	}
-	w.previous = mark
-	w.vanished = false
-	if c.First.IsZero() || p.time().Before(c.First) {
-		c.First = p.time()
-	}
-	if p.time().After(c.Last) {
-		c.Last = p.time()
+		*w.previous = watermark{revision: b.newest}
 	}
 }
 
 // flush yields the pending writes of a bucket.
-func (w *writeLister) flush(saved time.Time, b *storedBucket) error {
+func (w *writeLister) flush(ctx context.Context, saved time.Time, b *storedBucket) error {
 	found := b.pending
 	b.pending = findings{}
 	mark := w.watermarkOf(b)
 	mark.revision = b.newest
-	mark.created = max(mark.created, found.lastCreated)
-	write := Write{TTL: b.entry.TTL, Saved: saved}
+	if found.count > 0 {
+		mark.last = found.last
+	}
+	ttl, err := w.longestTTL(ctx, b.entry.TTL)
+	if err != nil {
+		return err
+	}
+	write := Write{TTL: ttl, Saved: saved}
 	for _, at := range found.inOrder() {
-		var err error
 		write.Record, err = w.records.read(found.pieces[at.piece], at)
 		if err != nil {
 			return err
@@ -346,4 +340,29 @@ func (w *writeLister) flush(saved time.Time, b *storedBucket) error {
 		}
 	}
 	return nil
+}
+
+// longestTTL returns the TTL of the bucket at the end of the line if that is longer than an earlier
+// one, so that no value passes for expired which the last point still has.
+func (w *writeLister) longestTTL(ctx context.Context, earlier time.Duration) (time.Duration, error) {
+	if earlier == 0 {
+		return 0, nil
+	}
+	if w.lastEntry == nil {
+		s, err := w.end.readable(ctx, w.end.points)
+		if err != nil {
+			return 0, err
+		}
+		w.lastEntry = &bucketEntry{TTL: earlier}
+		for _, b := range s.buckets {
+			var entry bucketEntry
+			if catalog.Decode(b.manifest.Config, &entry) == nil && entry.Bucket == w.query.Bucket && !entry.Importing {
+				w.lastEntry = &entry
+			}
+		}
+	}
+	if w.lastEntry.TTL == 0 {
+		return 0, nil
+	}
+	return max(earlier, w.lastEntry.TTL), nil
 }

@@ -162,9 +162,55 @@ func TestWritesAfterARestoreRepeatRevisions(t *testing.T) {
 		time.Sleep(time.Second)
 		f.saveChain("4", "5")
 		values, c := f.writes("tea")
-		require.Equal(f, []string{"1", "2", "3", "4", "5"}, values)
+		require.Equal(f, []string{"1", "2", "3", "1*", "4", "5"}, values)
 		require.Equal(f, []BreakKind{Rewound}, kindsOf(c.Breaks))
 	})
+}
+
+// Both histories have the same revisions, and the one that is saved later has the earlier times.
+func TestWritesOfAnOlderHistoryAreListed(t *testing.T) {
+	inProcess(t, func(f *fixture) {
+		elsewhere := f.target
+		times := []time.Time{f.saveChain("1"), f.saveChain("a")}
+		for i, at := range times {
+			disk, _, err := restoreTo(f.Context(), elsewhere, at)
+			require.NoError(f, err)
+			if i == 0 {
+				f.useTarget(crashfs.New())
+			}
+			f.boot(disk)
+			if i == 0 {
+				f.put("shop", "tea", "b")
+			}
+			f.save()
+		}
+		values, c := f.writes("tea")
+		require.Subset(f, values, []string{"b", "a"})
+		require.Equal(f, "a", values[len(values)-1])
+		require.Equal(f, []BreakKind{Rewound}, kindsOf(c.Breaks))
+	})
+}
+
+func TestWritesHaveTheLongestTTL(t *testing.T) {
+	for later, want := range map[time.Duration]time.Duration{time.Minute: time.Hour, 2 * time.Hour: 2 * time.Hour, 0: 0} {
+		inProcess(t, func(f *fixture) {
+			shop, err := f.db.CreateBucket(f.Context(), kv.Config{Bucket: "shop", TTL: time.Hour})
+			require.NoError(f, err)
+			_, err = shop.PutString(f.Context(), "tea", "1")
+			require.NoError(f, err)
+			f.save()
+			_, err = f.db.UpdateBucket(f.Context(), kv.Config{Bucket: "shop", TTL: later})
+			require.NoError(f, err)
+			f.save()
+			var ttls []time.Duration
+			_, err = listWrites(f.Context(), f.target, repoDir, Query{Bucket: "shop", Wants: anyKey}, func(w *Write) error {
+				ttls = append(ttls, w.TTL)
+				return nil
+			})
+			require.NoError(f, err)
+			require.Equal(f, []time.Duration{want}, ttls)
+		})
+	}
 }
 
 func TestWritesOfBothBranchesOfAFork(t *testing.T) {

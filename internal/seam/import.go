@@ -10,10 +10,12 @@ import (
 // ImportOptions are options of natskv.ImportBackup for the kv command, which reads the files of a
 // server by importing them into a temporary directory. Each function can be nil.
 type ImportOptions struct {
-	// Wants selects the keys to import. The records of the others are only checked for corruption.
+	// Wants selects the keys that must be imported. Others may be only checked for corruption.
 	Wants func(key string) bool
 	// IgnoreTTL removes the TTL of the bucket and all deadlines.
 	IgnoreTTL bool
+	// NoMarkers keeps the import from adding limit markers for the values that have expired.
+	NoMarkers bool
 	// Discard leaves the bucket empty, so the records reach only OnRecord.
 	Discard bool
 

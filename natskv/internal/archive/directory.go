@@ -170,6 +170,17 @@ func listFiles(dir string) ([]file, error) {
 	return append(blocks, indexes...), nil
 }
 
+// emptyInnerBlocks returns the numbers of the empty blocks that others follow. A server removes such
+// a block, so it is a sign of a lost write.
+func (d *directory) emptyInnerBlocks() (numbers []int) {
+	for i, f := range d.files {
+		if f.block > 0 && f.size == 0 && i+1 < len(d.files) && d.files[i+1].block > 0 {
+			numbers = append(numbers, f.block)
+		}
+	}
+	return numbers
+}
+
 // walk makes one pass. All passes must see the same files, or a key that is overwritten between them
 // would be in none.
 func (d *directory) walk(p *pass) error {

@@ -186,12 +186,12 @@ func TestBlockThatAServerCanHaveRemovedMayBeMissing(t *testing.T) {
 	s := newSample()
 	files := s.stopped()
 	delete(files, blockName(1))
-	files.readAsTar(t, Options{}).require(t, s.messages(5, 6, 7, 8, 9), 9, "counts 6 revisions, but lists 5")
+	files.readAsTar(t, Options{}).require(t, s.messages(5, 6, 7, 8, 9), 9, "counts 6 revisions, but 5 were found")
 
 	s.config.MaxAge = time.Hour // the messages are from 1970
 	files = s.stopped()
 	delete(files, blockName(1))
-	files.readAsDir(t, Options{}).require(t, s.messages(5, 6, 7, 8, 9), 9, "counts 6 revisions, but lists 5")
+	files.readAsDir(t, Options{}).require(t, s.messages(5, 6, 7, 8, 9), 9, "counts 6 revisions, but 5 were found")
 }
 
 func TestIndexAheadOfTheBlocksIsCorruptionExceptInABackup(t *testing.T) {
@@ -218,7 +218,7 @@ func TestIndexThatContradictsItsCountIsReplayed(t *testing.T) {
 			wrong.live = c.listed
 			files := s.files()
 			files[indexName] = wrong.index(c.count)
-			caveat := fmt.Sprintf("counts %d revisions, but lists %d", c.count, len(c.listed))
+			caveat := fmt.Sprintf("counts %d revisions, but %d were found", c.count, len(c.listed))
 			files.readAsDir(t, Options{}).require(t, s.messages(s.live...), 9, caveat)
 			files.readAsTar(t, Options{}).require(t, s.messages(s.live...), 9, caveat)
 		})
@@ -365,6 +365,20 @@ func TestWantsSelectsLikeAFilter(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestWantsIsIgnoredIfTheClockWasSetBack(t *testing.T) {
+	first, second := put(1, "a"), put(2, "b")
+	second.Time = first.Time - 1
+	files := sample{blocks: [][]record{{first, second}}}.files()
+	read := files.readAsDir(t, Options{Wants: func(subject string) bool { return subject == second.Subject }})
+	read.require(t, []Message{first.Message, second.Message}, 2, "clean stop")
+}
+
+func TestEmptyInnerBlockIsNamed(t *testing.T) {
+	first, last := put(1, "a"), put(3, "b")
+	files := sample{blocks: [][]record{{first}, {}, {last}}}.files()
+	files.readAsDir(t, Options{}).require(t, []Message{first.Message, last.Message}, 3, "the blocks [2] are empty")
 }
 
 // allocated returns how many bytes the process allocates during f.

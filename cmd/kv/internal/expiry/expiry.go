@@ -28,6 +28,23 @@ func IsExpiredValue(r *store.Record, ttl time.Duration) bool {
 	return r.Operation.Kind() == store.Put && !deadline.IsZero() && time.Until(deadline) <= 0
 }
 
+// Earliest has the earliest times of some records. It spares [CountIn] a pass over buckets in which
+// nothing can have expired. The zero value has no records.
+type Earliest struct {
+	record store.Record // is created first, and has the first deadline
+}
+
+// Add adds a record.
+func (e *Earliest) Add(r *store.Record) {
+	if e.record.Operation == 0 || r.Created < e.record.Created {
+		e.record.Operation = store.Put
+		e.record.Created = r.Created
+	}
+	if r.Deadline != 0 && (e.record.Deadline == 0 || r.Deadline < e.record.Deadline) {
+		e.record.Deadline = r.Deadline
+	}
+}
+
 // A Count is the number of expired values in a bucket.
 type Count struct {
 	Bucket string
@@ -35,25 +52,21 @@ type Count struct {
 }
 
 // CountIn counts the expired values of the keys that wants selects. It omits buckets without any.
-// An empty name selects all buckets.
-func CountIn(ctx context.Context, backend store.Backend, bucket string, wants func(key string) bool) (counts []Count, err error) {
+// An empty name selects all buckets. all must have seen their records.
+func CountIn(ctx context.Context, backend store.Backend, bucket string, wants func(key string) bool, all *Earliest) (counts []Count, err error) {
 	stored, err := backend.Buckets()
 	if err != nil {
 		return nil, err
 	}
 	for _, b := range stored {
-		var entry struct {
-			Bucket string        `json:"bucket"`
-			TTL    time.Duration `json:"ttl"`
-			catalog.Meta
-		}
+		var entry catalogEntry
 		if err := catalog.Decode(b.Config, &entry); err != nil {
 			return nil, fmt.Errorf("bucket %s: %w", b.Name, err)
 		}
-		if entry.Importing || bucket != "" && entry.Bucket != bucket {
+		if entry.Importing || bucket != "" && entry.Bucket != bucket || !IsExpiredValue(&all.record, entry.TTL) {
 			continue
 		}
-		n, err := count(ctx, backend, b.Name, func(r *store.Record) bool { return IsExpiredValue(r, entry.TTL) && wants(r.Key) })
+		n, err := count(ctx, backend, b.Name, &entry, wants)
 		if err != nil {
 			return nil, err
 		}
@@ -64,7 +77,13 @@ func CountIn(ctx context.Context, backend store.Backend, bucket string, wants fu
 	return counts, nil
 }
 
-func count(ctx context.Context, backend store.Backend, name string, counts func(*store.Record) bool) (n int, err error) {
+type catalogEntry struct {
+	Bucket string        `json:"bucket"`
+	TTL    time.Duration `json:"ttl"`
+	catalog.Meta
+}
+
+func count(ctx context.Context, backend store.Backend, name string, entry *catalogEntry, wants func(key string) bool) (n int, err error) {
 	log, err := backend.Open(name)
 	if err != nil {
 		return 0, err
@@ -78,7 +97,7 @@ func count(ctx context.Context, backend store.Backend, name string, counts func(
 		if err := ctx.Err(); err != nil {
 			return 0, err
 		}
-		if counts(&r.Record) {
+		if IsExpiredValue(&r.Record, entry.TTL) && wants(r.Key) {
 			n++
 		}
 	}

@@ -109,5 +109,7 @@ func parentsInAccounts(root string) (parents []string) {
 
 func holdsStreams(dir string) bool {
 	entries, _ := os.ReadDir(dir) // then it has none that can be read
-	return slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return IsStream(filepath.Join(dir, e.Name())) })
+	return slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
+		return !sysfile.Is(e.Name()) && IsStream(filepath.Join(dir, e.Name()))
+	})
 }

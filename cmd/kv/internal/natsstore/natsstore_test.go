@@ -52,6 +52,7 @@ func TestOtherDirectoriesAreNoStores(t *testing.T) {
 		{"jetstream/kv.go", "jetstream/test/kv_test.go"},
 		{"app/streams/video.mp4"},
 		{"KV_shop/backup.json"},
+		{".snapshot/meta.inf"},
 	} {
 		require.False(t, Is(tree(t, names...)), names)
 	}

@@ -1,6 +1,7 @@
 package page
 
 import (
+	"errors"
 	"net"
 	"testing"
 
@@ -43,4 +44,9 @@ func TestPageNamesUnavailableBuckets(t *testing.T) {
 	w.shows("Select a bucket.")
 	w.do(chromedp.Click(chromedp.CSS(`[data-id=offline] a`)))
 	w.shows("This bucket is offline or has no leader.")
+}
+
+func TestReasonOfAReadOnlySourceHasItsNotes(t *testing.T) {
+	s := &Server{source: &Source{ReadOnly: errors.New("it is a backup"), Notes: []string{"Note: one", "Note: two."}}}
+	require.Equal(t, "This page is read-only: it is a backup. Note: one. Note: two.", s.readOnlyReason(t.Context()))
 }

@@ -30,6 +30,8 @@ type Options struct {
 	Progress func(done, total int64)
 	// CheckKey and CheckForeignKey return an error for a key that makes its record corrupt.
 	CheckKey, CheckForeignKey func(key string) error
+	// OnRecord is called with each record in a frame.
+	OnRecord func(*store.Record)
 	// Absent reports whether a configuration says that its bucket does not exist.
 	Absent func(config []byte) bool
 }

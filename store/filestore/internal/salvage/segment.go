@@ -188,6 +188,9 @@ func (s *scan) addFrame(f *file, r *format.Reader, frame *format.Frame) {
 			s.reportLoss(err, e.Revision)
 			continue
 		}
+		if see := s.scanner.opts.OnRecord; see != nil {
+			see(&e.Record)
+		}
 		s.Records = append(s.Records, recordOf(e, f))
 	}
 	s.trimmed = append(s.trimmed, frame.Trimmed...)
