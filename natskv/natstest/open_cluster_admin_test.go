@@ -128,12 +128,15 @@ func TestClusterWaitsForHub(t *testing.T) {
 		}
 
 		a.away.Store(true)
+		recreated := make(chan struct{})
 		time.AfterFunc(time.Second, func() {
+			defer close(recreated)
 			assert.NoError(c, c.plain.DeleteKeyValue(c.ctx, "b"))
 			assert.NoError(c, errOf(c.plain.CreateKeyValue(c.ctx, jetstream.KeyValueConfig{Bucket: "b"})))
 			a.away.Store(false)
 		})
 		assert.ErrorIs(c, calls["Put"](c.ctx), kv.ErrBucketDeleted)
+		<-recreated // the Put can fail as soon as the bucket is deleted
 	})
 }
 
