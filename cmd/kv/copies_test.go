@@ -23,7 +23,8 @@ func oldCopies(t *testing.T, bucket string) map[string]string {
 	copies := map[string]string{"archive": filepath.Join(root, "old.tar"), "repository": filepath.Join(root, "points"), "NATS": filepath.Join(root, "nats")}
 	synctest.Test(t, func(t *testing.T) {
 		ctx := t.Context()
-		db, err := kv.Open(t.TempDir())
+		dir := t.TempDir()
+		db, err := kv.Open(dir)
 		require.NoError(t, err)
 		b, err := db.CreateBucket(ctx, kv.Config{Bucket: "B", LimitMarkerTTL: time.Minute})
 		require.NoError(t, err)
@@ -33,17 +34,27 @@ func oldCopies(t *testing.T, bucket string) map[string]string {
 		require.NoError(t, err)
 		_, err = s.Apply(ctx, kv.PutOp("lease", []byte("older")), kv.PutOp("lease", []byte("old")))
 		require.NoError(t, err)
-		file, err := os.Create(copies["archive"])
-		require.NoError(t, err)
-		require.NoError(t, db.Backup(ctx, file))
-		require.NoError(t, file.Close())
+		writeArchive(t, db, copies["archive"])
 		require.NoError(t, natskv.WriteBackup(ctx, map[string]*kv.Bucket{"B": b, "S": s}[bucket], copies["NATS"]))
 		points, err := kvbackup.Start(db, copies["repository"], kvbackup.Options{Keep: time.Hour})
 		require.NoError(t, err)
 		require.NoError(t, points.Close())
 		require.NoError(t, db.Close())
+
+		copies["archive of sealed files"] = filepath.Join(root, "sealed.tar")
+		db, err = kv.OpenReadOnly(dir)
+		require.NoError(t, err)
+		writeArchive(t, db, copies["archive of sealed files"])
+		require.NoError(t, db.Close())
 	})
 	return copies
+}
+
+func writeArchive(t *testing.T, db *kv.DB, name string) {
+	file, err := os.Create(name)
+	require.NoError(t, err)
+	require.NoError(t, db.Backup(t.Context(), file))
+	require.NoError(t, file.Close())
 }
 
 func TestExpiredValuesAreCountedAndNeverRevived(t *testing.T) {
@@ -78,7 +89,10 @@ func TestExpiredValuesAreCountedAndNeverRevived(t *testing.T) {
 				require.Contains(t, runIn(t, dir, "", "revert", bucket, "--from", old, "-f").err, "Left alone")
 				require.Equal(t, "renewed", done(t, dir, "", "get", bucket, "lease", "--raw"))
 
-				unpack := map[string]string{"archive": "restore", "repository": "restore", "NATS": "import"}[kind]
+				unpack := "restore"
+				if kind == "NATS" {
+					unpack = "import"
+				}
 				require.Contains(t, runIn(t, t.TempDir(), "", unpack, old).err, note)
 			})
 		}

@@ -53,19 +53,23 @@ func (a *app) unpackBuckets(dir string, opts seam.ImportOptions) (temporary stri
 		opts.Wants = a.copy.wants
 	}
 	opts.IgnoreTTL = a.copy.ignoreTTL
-	opts.NoMarkers = kindOf(dir) == serverStoreKind // it shows only what its server had
-	caveats := map[string][]string{}                // the buckets for each reason, which most of them share
+	caveats := map[string][]string{} // the buckets for each reason, which most of them share
 	defer func() {
 		for _, reason := range slices.Sorted(maps.Keys(caveats)) {
 			a.noteCaveat(reason, caveats[reason]...)
 		}
 	}()
-	created := map[string]time.Time{}
+	isStore := kindOf(dir) == serverStoreKind
+	corrections := map[string]correction{}
 	temporary, err = a.withTemporaryDB(func(db *kv.DB) error {
 		var failures []error
 		for _, stream := range streams {
 			var reasons []string
 			opts.OnCaveat = func(reason string) { reasons = append(reasons, reason) }
+			var c correction
+			if isStore {
+				opts.TakeMarkerTTL = func(ttl time.Duration) { c.markerTTL = ttl }
+			}
 			b, err := a.importBackup(db, "", stream, opts)
 			if a.ctx.Err() != nil {
 				return a.ctx.Err()
@@ -77,8 +81,10 @@ func (a *app) unpackBuckets(dir string, opts seam.ImportOptions) (temporary stri
 			for _, reason := range reasons {
 				caveats[reason] = append(caveats[reason], b.Name())
 			}
-			if description, _ := readBackupDescription(stream); !description.created.IsZero() {
-				created[b.Name()] = description.created
+			if isStore {
+				description, _ := readStoredDescription(stream) // the import has read it too
+				c.created = description.created
+				corrections[b.Name()] = c
 			}
 		}
 		if len(failures) == len(streams) { // there is nothing to show
@@ -89,7 +95,7 @@ func (a *app) unpackBuckets(dir string, opts seam.ImportOptions) (temporary stri
 	if err != nil {
 		return "", err
 	}
-	return temporary, setCreations(temporary, created)
+	return temporary, correctCatalog(temporary, corrections)
 }
 
 // noteCaveat says why buckets can differ from those that a server had.
@@ -105,9 +111,15 @@ func (a *app) noteCaveat(reason string, buckets ...string) {
 	a.noteOnCopy("Note on %s: %s", names, reason)
 }
 
-// setCreations gives the buckets of a temporary directory the creation times of their streams.
-func setCreations(dir string, created map[string]time.Time) (err error) {
-	if len(created) == 0 {
+// A correction has what the temporary copy of a stream gets only after it is closed.
+type correction struct {
+	created   time.Time
+	markerTTL time.Duration // until then, the copy would write markers that the server never had
+}
+
+// correctCatalog applies corrections to the buckets of a temporary directory, by their names.
+func correctCatalog(dir string, corrections map[string]correction) (err error) {
+	if len(corrections) == 0 {
 		return nil
 	}
 	files, err := filestore.Open(dir, filestore.Options{Sync: filestore.SyncNever()})
@@ -127,8 +139,10 @@ func setCreations(dir string, created map[string]time.Time) (err error) {
 		if err := catalog.Decode(b.Config, &entry); err != nil {
 			return err
 		}
-		if at, ok := created[entry.Bucket]; ok {
-			entry.Created = at.UnixNano()
+		c := corrections[entry.Bucket]
+		entry.LimitMarkerTTL = c.markerTTL
+		if !c.created.IsZero() {
+			entry.Created = c.created.UnixNano()
 		}
 		encoded, err := catalog.Encode(entry.Bucket, entry.Meta, entry)
 		if err != nil {

@@ -204,4 +204,5 @@ func TestStoreShowsNoMarkerThatItsServerLacked(t *testing.T) {
 	require.NoError(t, json.Unmarshal([]byte(done(t, store, "", "info", "B", "--json")), &info))
 	require.EqualValues(t, 2, info.Newest)
 	require.Equal(t, time.Hour, info.Config.LimitMarkerTTL)
+	require.NotContains(t, runIn(t, store, "", "export", "B").err, "marker")
 }

@@ -65,6 +65,8 @@ type history struct {
 	now    model
 	states map[int64]model // by the second of each attempt, successful or not
 	acked  []time.Time
+
+	wasRewound bool // the database has gone back to an earlier state
 }
 
 // runHistory returns the first difference to the model. Failures of the database fail the test.
@@ -288,6 +290,7 @@ func (h *history) restartDB() error {
 	}
 	defer h.openDB()
 	if how == 2 && !h.synced { // the power cut decides which writes remain
+		h.wasRewound = true
 		h.now, err = readModel(h.ctx, h.disk)
 		require.NoError(h.t, err)
 	}
@@ -309,6 +312,7 @@ func (h *history) continueRestored() error {
 		return err
 	}
 	h.counts["continued restores"]++
+	h.wasRewound = true
 	require.NoError(h.t, h.db.Close())
 	h.mount(disk)
 	h.now = h.states[p.time().Unix()].clone()

@@ -23,12 +23,38 @@ type storedPiece struct {
 type findings struct {
 	pieces   []*storedPiece
 	selected []location
+	stamps   []stamp // of the selected records, new or not
 	trimmed  []uint64
 
 	// Of all keys:
-	count    uint64       // of the new records
-	last     store.Record // the revision and the time of the last one
-	diverges bool         // some record contradicts the watermark
+	count    uint64 // of the new records
+	last     stamp  // of the last one
+	diverges bool   // some record is from another history than the watermark
+}
+
+// add adds an entry of the last piece.
+func (f *findings) add(e *format.Entry, isSelected bool, listed *watermark, seed maphash.Seed) {
+	s := stamp{e.Revision, e.Created}
+	isNew := e.Revision > listed.revision
+	if listed.contradicts(s) || isSelected && !isNew && !listed.hasListed(s) {
+		f.diverges = true
+	}
+	if isSelected {
+		f.stamps = append(f.stamps, s)
+	}
+	if !isNew {
+		return
+	}
+	f.count++
+	if e.Revision > f.last.revision {
+		f.last = s
+	}
+	if isSelected {
+		f.selected = append(f.selected, location{
+			revision: e.Revision, keyHash: maphash.String(seed, e.Key),
+			offset: int32(e.Offset), size: int32(e.Size()), piece: int32(len(f.pieces) - 1),
+		})
+	}
 }
 
 // A location stands for a record. It holds no key, because a full copy can have millions
@@ -117,20 +143,7 @@ func (r *recordReader) scan(ctx context.Context, p storedPiece, listed *watermar
 		f.trimmed = append(f.trimmed, frame.Trimmed...)
 		for i := range frame.Entries {
 			e := &frame.Entries[i]
-			f.diverges = f.diverges || listed.contradicts(&e.Record)
-			if e.Revision <= listed.revision {
-				continue
-			}
-			f.count++
-			if e.Revision > f.last.Revision {
-				f.last = store.Record{Revision: e.Revision, Created: e.Created}
-			}
-			if wants(e.Key) {
-				f.selected = append(f.selected, location{
-					revision: e.Revision, keyHash: maphash.String(r.seed, e.Key),
-					offset: int32(e.Offset), size: int32(e.Size()), piece: int32(len(f.pieces) - 1),
-				})
-			}
+			f.add(e, wants(e.Key), listed, r.seed)
 		}
 	}
 	return ctx.Err()

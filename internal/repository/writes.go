@@ -18,7 +18,7 @@ import (
 // A Write is a revision that a repository holds.
 type Write struct {
 	store.Record
-	TTL   time.Duration // of the bucket, at that point or the last one, whichever is longer
+	TTL   time.Duration // the longest that the bucket has had; 0 if it has ever had none
 	Saved time.Time     // of the first point with the write
 
 	// Superseded means that the key has changed again before that point, so no point has the write as
@@ -76,35 +76,14 @@ type writeLister struct {
 	names    map[string]bool
 
 	// Of the current line:
-	end       *listing
-	lastEntry *bucketEntry         // of the bucket at that end; nil until longestTTL needs it
-	listed    map[int64]*watermark // by the creation of the bucket
-	previous  *watermark           // of the bucket in the last point that had it, or nil
-	vanished  bool                 // a later point lacks it
+	line     line
+	ttl      *time.Duration       // the result of longestTTL, or nil
+	listed   map[int64]*watermark // by the creation of the bucket
+	previous *watermark           // of the bucket in the last point that had it, or nil
+	vanished bool                 // a later point lacks it
 
 	// Of the current branch of a chain:
 	stored map[string]*storedBucket // those with the name of the query, by their names in the store
-}
-
-// A watermark separates the records of a bucket that are listed from new ones, because compactions
-// and full copies repeat records.
-type watermark struct {
-	revision uint64
-	last     store.Record // the revision and the time of the last listed record; zero if unknown
-}
-
-// contradicts reports whether a record is from another history of the bucket, in which revisions
-// stand for other writes. Within one history, times ascend with revisions.
-func (m *watermark) contradicts(r *store.Record) bool {
-	switch {
-	case m.last.Revision == 0:
-		return false
-	case r.Revision < m.last.Revision:
-		return r.Created > m.last.Created
-	case r.Revision > m.last.Revision:
-		return r.Created < m.last.Created
-	}
-	return r.Created != m.last.Created
 }
 
 // A storedBucket is a bucket of the store. During an import or the replacement of a replica it is
@@ -125,8 +104,8 @@ type bucketEntry struct {
 }
 
 func (w *writeLister) listLine(ctx context.Context, l line) error {
-	w.end = l.end()
-	w.lastEntry = nil
+	w.line = l
+	w.ttl = nil
 	w.listed = map[int64]*watermark{}
 	w.previous = nil
 	w.vanished = false
@@ -232,7 +211,7 @@ func (w *writeLister) listPoint(ctx context.Context, c chain, points []entry, p 
 			return err
 		}
 	}
-	return w.flush(ctx, p.time(), b)
+	return w.flush(ctx, p, b)
 }
 
 func (w *writeLister) wasRestored(b *storedBucket) bool {
@@ -311,24 +290,20 @@ func (w *writeLister) resumeAt(b *storedBucket) {
 	w.vanished = b == nil
 	if b != nil {
 		w.previous = w.watermarkOf(b)
-		*w.previous = watermark{revision: b.newest}
+		w.previous.goBack(b.newest)
 	}
 }
 
 // flush yields the pending writes of a bucket.
-func (w *writeLister) flush(ctx context.Context, saved time.Time, b *storedBucket) error {
+func (w *writeLister) flush(ctx context.Context, p *pointFile, b *storedBucket) error {
 	found := b.pending
 	b.pending = findings{}
-	mark := w.watermarkOf(b)
-	mark.revision = b.newest
-	if found.count > 0 {
-		mark.last = found.last
-	}
+	w.watermarkOf(b).advance(b.newest, &found, p.parentNanos == 0)
 	ttl, err := w.longestTTL(ctx, b.entry.TTL)
 	if err != nil {
 		return err
 	}
-	write := Write{TTL: ttl, Saved: saved}
+	write := Write{TTL: ttl, Saved: p.time()}
 	for _, at := range found.inOrder() {
 		write.Record, err = w.records.read(found.pieces[at.piece], at)
 		if err != nil {
@@ -342,27 +317,41 @@ func (w *writeLister) flush(ctx context.Context, saved time.Time, b *storedBucke
 	return nil
 }
 
-// longestTTL returns the TTL of the bucket at the end of the line if that is longer than an earlier
-// one, so that no value passes for expired which the last point still has.
-func (w *writeLister) longestTTL(ctx context.Context, earlier time.Duration) (time.Duration, error) {
-	if earlier == 0 {
+// longestTTL returns the longest TTL that the bucket has at any point of the line, given one of
+// them. So no value passes for expired that some point still shows.
+func (w *writeLister) longestTTL(ctx context.Context, known time.Duration) (time.Duration, error) {
+	if known == 0 {
 		return 0, nil
 	}
-	if w.lastEntry == nil {
-		s, err := w.end.readable(ctx, w.end.points)
+	if w.ttl != nil {
+		return *w.ttl, nil
+	}
+	ttls := []time.Duration{known}
+	for _, c := range w.line {
+		err := c.each(ctx, c.points, func(_ entry, p *pointFile, err error) error {
+			if err == nil { // otherwise the listing reports it
+				ttls = slices.Compact(append(ttls, p.ttlsOf(w.query.Bucket)...))
+			}
+			return nil
+		})
 		if err != nil {
 			return 0, err
 		}
-		w.lastEntry = &bucketEntry{TTL: earlier}
-		for _, b := range s.buckets {
-			var entry bucketEntry
-			if catalog.Decode(b.manifest.Config, &entry) == nil && entry.Bucket == w.query.Bucket && !entry.Importing {
-				w.lastEntry = &entry
-			}
+	}
+	w.ttl = new(slices.Max(ttls))
+	if slices.Contains(ttls, 0) {
+		w.ttl = new(time.Duration(0))
+	}
+	return *w.ttl, nil
+}
+
+// ttlsOf returns the TTLs that the manifests in a point give a bucket.
+func (p *pointFile) ttlsOf(bucket string) (ttls []time.Duration) {
+	for _, c := range p.changes {
+		var entry bucketEntry
+		if c.manifest != nil && catalog.Decode(c.manifest.Config, &entry) == nil && entry.Bucket == bucket {
+			ttls = append(ttls, entry.TTL)
 		}
 	}
-	if w.lastEntry.TTL == 0 {
-		return 0, nil
-	}
-	return max(earlier, w.lastEntry.TTL), nil
+	return ttls
 }

@@ -3,6 +3,7 @@ package repository
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -48,7 +49,7 @@ func (h *history) checkWritesOf(bucket string, points []entry) error {
 			saved[r] = w.Saved
 		}
 		identity := fmt.Sprint(r, w.Created)
-		if seen[identity] && h.counts["continued restores"] == 0 {
+		if seen[identity] && !h.wasRewound {
 			return fmt.Errorf("%v is listed twice", r)
 		}
 		seen[identity] = true
@@ -62,6 +63,9 @@ func (h *history) checkWritesOf(bucket string, points []entry) error {
 	})
 	if err != nil {
 		return err
+	}
+	if slices.Contains(kindsOf(coverage.Breaks), Rewound) && !h.wasRewound {
+		return errors.New("it passes for restored")
 	}
 	if len(coverage.Damage) > 0 {
 		return errors.Join(coverage.Damage...)
@@ -191,6 +195,34 @@ func TestWritesOfAnOlderHistoryAreListed(t *testing.T) {
 	})
 }
 
+// The other history has compacted the last listed revision, and its times fit the listed ones.
+func TestUnlistedOldRevisionShowsAnotherHistory(t *testing.T) {
+	inProcess(t, func(f *fixture) {
+		original, elsewhere := f.disk, f.target
+		other, _, err := restoreTo(f.Context(), elsewhere, f.saveChain("1"))
+		require.NoError(f, err)
+		f.useTarget(crashfs.New())
+		write := func(disk *crashfs.FS, key string, values ...string) {
+			f.boot(disk)
+			for _, value := range values {
+				time.Sleep(time.Second)
+				f.put("shop", key, value)
+			}
+		}
+		write(other, "tea", "2")
+		write(original, "milk", "a", "b")
+		f.save()
+		write(other, "egg", "a", "b")
+		shop, err := f.db.Bucket(f.Context(), "shop")
+		require.NoError(f, err)
+		require.NoError(f, shop.Compact(f.Context()))
+		f.save()
+		values, c := f.writes("tea")
+		require.Equal(f, []string{"1", "2"}, values)
+		require.Equal(f, []BreakKind{Rewound}, kindsOf(c.Breaks))
+	})
+}
+
 func TestWritesHaveTheLongestTTL(t *testing.T) {
 	for later, want := range map[time.Duration]time.Duration{time.Minute: time.Hour, 2 * time.Hour: 2 * time.Hour, 0: 0} {
 		inProcess(t, func(f *fixture) {
@@ -201,6 +233,8 @@ func TestWritesHaveTheLongestTTL(t *testing.T) {
 			f.save()
 			_, err = f.db.UpdateBucket(f.Context(), kv.Config{Bucket: "shop", TTL: later})
 			require.NoError(f, err)
+			f.save()
+			require.NoError(f, f.db.DeleteBucket(f.Context(), "shop"))
 			f.save()
 			var ttls []time.Duration
 			_, err = listWrites(f.Context(), f.target, repoDir, Query{Bucket: "shop", Wants: anyKey}, func(w *Write) error {

@@ -14,8 +14,9 @@ type ImportOptions struct {
 	Wants func(key string) bool
 	// IgnoreTTL removes the TTL of the bucket and all deadlines.
 	IgnoreTTL bool
-	// NoMarkers keeps the import from adding limit markers for the values that have expired.
-	NoMarkers bool
+	// TakeMarkerTTL receives the LimitMarkerTTL, which the bucket then lacks. So it gets no limit
+	// markers for the values that expire.
+	TakeMarkerTTL func(time.Duration)
 	// Discard leaves the bucket empty, so the records reach only OnRecord.
 	Discard bool
 

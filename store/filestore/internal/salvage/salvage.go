@@ -30,7 +30,7 @@ type Options struct {
 	Progress func(done, total int64)
 	// CheckKey and CheckForeignKey return an error for a key that makes its record corrupt.
 	CheckKey, CheckForeignKey func(key string) error
-	// OnRecord is called with each record in a frame.
+	// OnRecord is called with each record in an index or a frame, at least once.
 	OnRecord func(*store.Record)
 	// Absent reports whether a configuration says that its bucket does not exist.
 	Absent func(config []byte) bool

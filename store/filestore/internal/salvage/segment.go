@@ -92,6 +92,7 @@ func (s *scan) readIndex(entry format.Segment, f *file) (indexed []Record, err e
 			return r.Corrupt(entry.Index, "expected a revision above %d, found %d", floor, e.Revision)
 		}
 		indexed = append(indexed, recordOf(e, f))
+		s.announce(e)
 		return s.checkKey(r, e)
 	})
 	s.trimmed = append(s.trimmed, trimmed...)
@@ -188,12 +189,17 @@ func (s *scan) addFrame(f *file, r *format.Reader, frame *format.Frame) {
 			s.reportLoss(err, e.Revision)
 			continue
 		}
-		if see := s.scanner.opts.OnRecord; see != nil {
-			see(&e.Record)
-		}
+		s.announce(e)
 		s.Records = append(s.Records, recordOf(e, f))
 	}
 	s.trimmed = append(s.trimmed, frame.Trimmed...)
+}
+
+// announce passes a record to Options.OnRecord.
+func (s *scan) announce(e *format.Entry) {
+	if see := s.scanner.opts.OnRecord; see != nil {
+		see(&e.Record)
+	}
 }
 
 // checkKey reports corruption if the engine cannot have written the key of a record.
