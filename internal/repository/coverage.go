@@ -42,7 +42,6 @@ func (w *writeLister) notePoint(p *pointFile, b *storedBucket) {
 		if w.previous != nil && !w.vanished {
 			c.Breaks = append(c.Breaks, Break{p.time(), Vanished})
 		}
-		w.vanished = true
 		return
 	}
 	mark := w.watermarkOf(b)
@@ -56,8 +55,6 @@ func (w *writeLister) notePoint(p *pointFile, b *storedBucket) {
 		written := b.newest - mark.revision
 		c.Unsaved += written - min(b.pending.count, written)
 	}
-	w.previous = mark
-	w.vanished = false
 	if c.First.IsZero() || p.time().Before(c.First) {
 		c.First = p.time()
 	}

@@ -69,9 +69,6 @@ type location struct {
 
 // inOrder sorts the selected records, and marks those that are not the state of their keys.
 func (f *findings) inOrder() []location {
-	if len(f.selected) == 0 {
-		return nil
-	}
 	slices.SortFunc(f.selected, func(a, b location) int { return cmp.Compare(a.revision, b.revision) })
 	selected := slices.CompactFunc(f.selected, func(a, b location) bool { return a.revision == b.revision })
 	slices.Sort(f.trimmed)

@@ -22,6 +22,27 @@ type watermark struct {
 	selected []stamp // of the selected records from the last full copy on, in ascending order
 }
 
+// A position says how far a line is listed.
+type position struct {
+	listed   map[int64]*watermark // by the creation of the bucket
+	previous *watermark           // of the bucket in the last point that had it, or nil
+	vanished bool                 // a later point lacks it
+}
+
+// clone returns a position that advances independently, for one branch of a fork.
+func (p position) clone() position {
+	cloned := position{listed: map[int64]*watermark{}, vanished: p.vanished}
+	for created, m := range p.listed {
+		own := *m
+		own.selected = slices.Clip(m.selected)
+		cloned.listed[created] = &own
+		if m == p.previous {
+			cloned.previous = &own
+		}
+	}
+	return cloned
+}
+
 // contradicts reports whether a record is from another history of the bucket. Within one history,
 // times ascend with revisions.
 func (m *watermark) contradicts(s stamp) bool {
@@ -42,8 +63,8 @@ func (m *watermark) hasListed(s stamp) bool {
 	return found && m.selected[i] == s
 }
 
-// advance moves the watermark past the findings of a point. Only a restore brings back a record that a
-// full copy lacks, so those are forgotten.
+// advance moves the watermark past the findings of a point. Only a restore brings back a record
+// that a full copy lacks, so those are forgotten.
 func (m *watermark) advance(newest uint64, f *findings, isFullCopy bool) {
 	if f.count > 0 {
 		m.last = f.last
@@ -55,11 +76,6 @@ func (m *watermark) advance(newest uint64, f *findings, isFullCopy bool) {
 		m.selected = append(m.selected, f.stamps[countUpTo(f.stamps, m.revision):]...)
 	}
 	m.revision = newest
-}
-
-// goBack moves the watermark to an earlier revision.
-func (m *watermark) goBack(revision uint64) {
-	*m = watermark{revision: revision, selected: m.selected[:countUpTo(m.selected, revision)]}
 }
 
 // countUpTo returns the number of sorted stamps up to a revision.

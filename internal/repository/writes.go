@@ -18,7 +18,7 @@ import (
 // A Write is a revision that a repository holds.
 type Write struct {
 	store.Record
-	TTL   time.Duration // the longest that the bucket has had; 0 if it has ever had none
+	TTL   time.Duration // the longest of the bucket from the point with the write on; 0 is none
 	Saved time.Time     // of the first point with the write
 
 	// Superseded means that the key has changed again before that point, so no point has the write as
@@ -76,11 +76,8 @@ type writeLister struct {
 	names    map[string]bool
 
 	// Of the current line:
-	line     line
-	ttl      *time.Duration       // the result of longestTTL, or nil
-	listed   map[int64]*watermark // by the creation of the bucket
-	previous *watermark           // of the bucket in the last point that had it, or nil
-	vanished bool                 // a later point lacks it
+	position
+	ttls *ttlHistory
 
 	// Of the current branch of a chain:
 	stored map[string]*storedBucket // those with the name of the query, by their names in the store
@@ -104,11 +101,8 @@ type bucketEntry struct {
 }
 
 func (w *writeLister) listLine(ctx context.Context, l line) error {
-	w.line = l
-	w.ttl = nil
-	w.listed = map[int64]*watermark{}
-	w.previous = nil
-	w.vanished = false
+	w.position = position{listed: map[int64]*watermark{}}
+	w.ttls = &ttlHistory{line: l, bucket: w.query.Bucket}
 	for i, c := range l {
 		if err := w.listChain(ctx, c); err != nil {
 			return err
@@ -126,7 +120,9 @@ func (w *writeLister) listLine(ctx context.Context, l line) error {
 func (w *writeLister) listChain(ctx context.Context, c *listing) error {
 	scanned := map[id]bool{} // if the chain has forks
 	branches := c.branches()
+	start := w.position
 	for _, branch := range branches {
+		w.position = start.clone()
 		s := newState(c.chain)
 		w.stored = map[string]*storedBucket{}
 		err := c.each(ctx, branch, func(e entry, p *pointFile, err error) error {
@@ -173,8 +169,8 @@ func (l *listing) branches() (branches [][]entry) {
 	return branches
 }
 
-// listPoint lists the new writes of p, which is the last of some points of a chain, unless another
-// branch has listed them.
+// listPoint lists the new writes of p, which is the last of some points of a chain. If another
+// branch has listed them, it only advances the position.
 func (w *writeLister) listPoint(ctx context.Context, c chain, points []entry, p *pointFile, isListed bool) error {
 	for _, name := range p.deleted {
 		delete(w.stored, name)
@@ -187,7 +183,7 @@ func (w *writeLister) listPoint(ctx context.Context, c chain, points []entry, p 
 		}
 		for _, piece := range changed.pieces {
 			next.size = piece.size
-			if b != nil && !isListed {
+			if b != nil {
 				err = w.records.scan(ctx, storedPiece{piece, next}, w.watermarkOf(b), w.query.Wants, &b.pending)
 			}
 			if err != nil {
@@ -197,21 +193,27 @@ func (w *writeLister) listPoint(ctx context.Context, c chain, points []entry, p 
 		}
 	}
 	b := w.visible()
-	if isListed {
-		w.resumeAt(b)
-		return nil
+	if !isListed {
+		w.meter.add(1)
+		w.notePoint(p, b)
 	}
-	w.meter.add(1)
-	w.notePoint(p, b)
+	w.vanished = b == nil
 	if b == nil {
 		return nil
 	}
+	w.previous = w.watermarkOf(b)
 	if w.wasRestored(b) {
 		if err := w.rescan(ctx, c, points, b); err != nil {
 			return err
 		}
 	}
-	return w.flush(ctx, p, b)
+	found := b.pending
+	b.pending = findings{}
+	w.previous.advance(b.newest, &found, p.parentNanos == 0)
+	if isListed {
+		return nil
+	}
+	return w.yieldAll(ctx, p, b, &found)
 }
 
 func (w *writeLister) wasRestored(b *storedBucket) bool {
@@ -285,21 +287,12 @@ func (w *writeLister) watermarkOf(b *storedBucket) *watermark {
 	return w.listed[b.entry.Created]
 }
 
-// resumeAt goes back to the bucket of a point that two branches share. It can be nil.
-func (w *writeLister) resumeAt(b *storedBucket) {
-	w.vanished = b == nil
-	if b != nil {
-		w.previous = w.watermarkOf(b)
-		w.previous.goBack(b.newest)
+// yieldAll yields the writes that a point has added to a bucket.
+func (w *writeLister) yieldAll(ctx context.Context, p *pointFile, b *storedBucket, found *findings) error {
+	if len(found.selected) == 0 {
+		return nil
 	}
-}
-
-// flush yields the pending writes of a bucket.
-func (w *writeLister) flush(ctx context.Context, p *pointFile, b *storedBucket) error {
-	found := b.pending
-	b.pending = findings{}
-	w.watermarkOf(b).advance(b.newest, &found, p.parentNanos == 0)
-	ttl, err := w.longestTTL(ctx, b.entry.TTL)
+	ttl, err := w.ttls.longestFrom(ctx, p.nanos, b.entry)
 	if err != nil {
 		return err
 	}
@@ -315,43 +308,4 @@ func (w *writeLister) flush(ctx context.Context, p *pointFile, b *storedBucket) 
 		}
 	}
 	return nil
-}
-
-// longestTTL returns the longest TTL that the bucket has at any point of the line, given one of
-// them. So no value passes for expired that some point still shows.
-func (w *writeLister) longestTTL(ctx context.Context, known time.Duration) (time.Duration, error) {
-	if known == 0 {
-		return 0, nil
-	}
-	if w.ttl != nil {
-		return *w.ttl, nil
-	}
-	ttls := []time.Duration{known}
-	for _, c := range w.line {
-		err := c.each(ctx, c.points, func(_ entry, p *pointFile, err error) error {
-			if err == nil { // otherwise the listing reports it
-				ttls = slices.Compact(append(ttls, p.ttlsOf(w.query.Bucket)...))
-			}
-			return nil
-		})
-		if err != nil {
-			return 0, err
-		}
-	}
-	w.ttl = new(slices.Max(ttls))
-	if slices.Contains(ttls, 0) {
-		w.ttl = new(time.Duration(0))
-	}
-	return *w.ttl, nil
-}
-
-// ttlsOf returns the TTLs that the manifests in a point give a bucket.
-func (p *pointFile) ttlsOf(bucket string) (ttls []time.Duration) {
-	for _, c := range p.changes {
-		var entry bucketEntry
-		if c.manifest != nil && catalog.Decode(c.manifest.Config, &entry) == nil && entry.Bucket == bucket {
-			ttls = append(ttls, entry.TTL)
-		}
-	}
-	return ttls
 }

@@ -226,7 +226,10 @@ func TestUnlistedOldRevisionShowsAnotherHistory(t *testing.T) {
 func TestWritesHaveTheLongestTTL(t *testing.T) {
 	for later, want := range map[time.Duration]time.Duration{time.Minute: time.Hour, 2 * time.Hour: 2 * time.Hour, 0: 0} {
 		inProcess(t, func(f *fixture) {
-			shop, err := f.db.CreateBucket(f.Context(), kv.Config{Bucket: "shop", TTL: time.Hour})
+			_, err := f.db.CreateBucket(f.Context(), kv.Config{Bucket: "shop"})
+			require.NoError(f, err)
+			f.save() // the TTL before a write does not count
+			shop, err := f.db.UpdateBucket(f.Context(), kv.Config{Bucket: "shop", TTL: time.Hour})
 			require.NoError(f, err)
 			_, err = shop.PutString(f.Context(), "tea", "1")
 			require.NoError(f, err)
@@ -235,6 +238,9 @@ func TestWritesHaveTheLongestTTL(t *testing.T) {
 			require.NoError(f, err)
 			f.save()
 			require.NoError(f, f.db.DeleteBucket(f.Context(), "shop"))
+			f.save()
+			_, err = f.db.CreateBucket(f.Context(), kv.Config{Bucket: "shop"}) // nor does that of another bucket
+			require.NoError(f, err)
 			f.save()
 			var ttls []time.Duration
 			_, err = listWrites(f.Context(), f.target, repoDir, Query{Bucket: "shop", Wants: anyKey}, func(w *Write) error {
@@ -250,7 +256,7 @@ func TestWritesHaveTheLongestTTL(t *testing.T) {
 func TestWritesOfBothBranchesOfAFork(t *testing.T) {
 	inProcess(t, func(f *fixture) {
 		f.put("shop", "padding", strings.Repeat("x", 3000)) // so that small points continue the chain
-		shared := f.saveChain("1")
+		shared := f.saveChain("0", "1")
 		lagging, merged := crashfs.New(), f.target
 		f.upload(lagging)
 		f.put("shop", "tea", "2")
@@ -259,13 +265,20 @@ func TestWritesOfBothBranchesOfAFork(t *testing.T) {
 		require.NoError(f, err)
 		f.useTarget(lagging)
 		f.boot(disk)
+		f.put("shop", "milk", "0")
+		f.put("shop", "milk", "1")
+		shop, err := f.db.Bucket(f.Context(), "shop")
+		require.NoError(f, err)
+		require.NoError(f, shop.Compact(f.Context())) // it repeats a record of a shared point
 		f.put("shop", "tea", "3")
 		f.save()
 		f.upload(merged)
 		f.target = merged
 		values, c := f.writes("tea")
-		require.Equal(f, []string{"1", "2", "3"}, values)
+		require.Equal(f, []string{"0", "1", "2", "3"}, values)
+		require.Len(f, f.chains(), 1)
 		require.Empty(f, c.Damage)
+		require.Empty(f, c.Breaks)
 		f.target = lagging
 	})
 }
