@@ -75,7 +75,7 @@ func (a *app) planRevertFrom(pattern string, source backupSource) (plan revertPl
 }
 
 // collectEagerly keeps the heap near the size of the keys. By default, the values that were compared
-// would double it (BenchmarkRevertFrom).
+// would double it (BenchmarkRevertFrom). Listings of copies need the same.
 func collectEagerly() (restore func()) {
 	const percent = 40
 	previous := debug.SetGCPercent(percent)
