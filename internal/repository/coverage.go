@@ -8,12 +8,19 @@ import (
 // A Coverage says which writes a listing lacks.
 type Coverage struct {
 	First, Last time.Time // of the points with the bucket; zero if there is none
-	Unsaved     uint64    // revisions between them, of any key, that no intact point has
+	Unsaved     uint64    // revisions between them, of any key, that the points of their branch lack
 	Stale       *Stale    // the bucket, if it was unreadable at the last point
 	Breaks      []Break
 	Missing     []Gap    // see Report.Missing
-	Damage      []error  // each matches store.ErrCorrupt, and has ended the listing of a chain
+	Damage      []error  // each matches store.ErrCorrupt, and has ended the listing of a chain or a branch
 	Buckets     []string // all that the points have
+}
+
+// addDamage adds an error once, even if several branches of a fork meet it.
+func (c *Coverage) addDamage(err error) {
+	if !slices.ContainsFunc(c.Damage, func(known error) bool { return known.Error() == err.Error() }) {
+		c.Damage = append(c.Damage, err)
+	}
 }
 
 // A Break is a point at which the bucket has changed in another way than by writes.

@@ -117,7 +117,7 @@ func (r *recordReader) use(p *storedPiece) {
 	r.segment.Reset(p.piece.from + p.piece.size)
 }
 
-// scan adds the records of a piece that are above a watermark to the findings.
+// scan compares the records of a piece with a watermark, and adds the results to the findings.
 func (r *recordReader) scan(ctx context.Context, p storedPiece, listed *watermark, wants func(key string) bool, f *findings) error {
 	r.use(&p)
 	f.pieces = append(f.pieces, &p)

@@ -20,7 +20,7 @@ type ttlHistory struct {
 type ttlPeriod struct {
 	created int64 // of the bucket
 	ttl     time.Duration
-	last    int64 // the time of the point with the last of them
+	last    int64 // the latest time of their points
 }
 
 // longestFrom returns the longest TTL that a bucket has from a point on, or 0 if it has none at some
@@ -69,9 +69,9 @@ func (h *ttlHistory) add(p *pointFile) {
 		if c.manifest == nil || catalog.Decode(c.manifest.Config, &entry) != nil || entry.Bucket != h.bucket {
 			continue
 		}
-		n := len(h.periods)
-		if n > 0 && h.periods[n-1].created == entry.Created && h.periods[n-1].ttl == entry.TTL {
-			h.periods = h.periods[:n-1]
+		if n := len(h.periods); n > 0 && h.periods[n-1].created == entry.Created && h.periods[n-1].ttl == entry.TTL {
+			h.periods[n-1].last = max(h.periods[n-1].last, p.nanos) // times do not ascend in a fork
+			continue
 		}
 		h.periods = append(h.periods, ttlPeriod{entry.Created, entry.TTL, p.nanos})
 	}

@@ -18,7 +18,7 @@ import (
 // A Write is a revision that a repository holds.
 type Write struct {
 	store.Record
-	TTL   time.Duration // the longest of the bucket from the point with the write on; 0 is none
+	TTL   time.Duration // of the bucket: see ttlHistory.longestFrom
 	Saved time.Time     // of the first point with the write
 
 	// Superseded means that the key has changed again before that point, so no point has the write as
@@ -34,8 +34,10 @@ type Query struct {
 }
 
 // ListWrites calls f with each selected write of all points, in the order in which they were saved,
-// until f fails. A write is valid during the call. If a directory mixes several repositories, they
-// are listed one after the other. The error is never about corruption.
+// until f fails. A write is valid during the call. The error is never about corruption.
+//
+// If a directory mixes several repositories, or branches of one, they are listed one after the other.
+// A write that several of them have saved can then be listed for each.
 func ListWrites(ctx context.Context, dir string, q Query, f func(*Write) error) (*Coverage, error) {
 	return listWrites(ctx, vfs.OS{}, dir, q, f)
 }
@@ -109,7 +111,7 @@ func (w *writeLister) listLine(ctx context.Context, l line) error {
 		}
 		switch gap, found := l.gapAfter(i); {
 		case found && gap.cutOff:
-			w.coverage.Damage = append(w.coverage.Damage, gap.err())
+			w.coverage.addDamage(gap.err())
 		case found:
 			w.coverage.Missing = append(w.coverage.Missing, gap)
 		}
@@ -118,7 +120,7 @@ func (w *writeLister) listLine(ctx context.Context, l line) error {
 }
 
 func (w *writeLister) listChain(ctx context.Context, c *listing) error {
-	scanned := map[id]bool{} // if the chain has forks
+	shared := map[id]bool{} // the points that an earlier branch has listed
 	branches := c.branches()
 	start := w.position
 	for _, branch := range branches {
@@ -130,17 +132,17 @@ func (w *writeLister) listChain(ctx context.Context, c *listing) error {
 				err = s.apply(p)
 			}
 			if err == nil {
-				err = w.listPoint(ctx, c.chain, branch[:s.points], p, scanned[e.id])
+				err = w.listPoint(ctx, c.chain, branch[:s.points], p, shared[e.id])
 			}
 			if len(branches) > 1 {
-				scanned[e.id] = true
+				shared[e.id] = true
 			}
 			return err
 		})
 		switch {
 		case errors.Is(err, store.ErrCorrupt) && c.wasPruned():
 		case errors.Is(err, store.ErrCorrupt):
-			w.coverage.Damage = append(w.coverage.Damage, err)
+			w.coverage.addDamage(err)
 		case err != nil:
 			return err
 		}
@@ -195,13 +197,14 @@ func (w *writeLister) listPoint(ctx context.Context, c chain, points []entry, p 
 	b := w.visible()
 	if !isListed {
 		w.meter.add(1)
-		w.notePoint(p, b)
+		w.notePoint(p, b) // it compares with the position, so it comes first
 	}
 	w.vanished = b == nil
 	if b == nil {
 		return nil
 	}
-	w.previous = w.watermarkOf(b)
+	mark := w.watermarkOf(b)
+	w.previous = mark
 	if w.wasRestored(b) {
 		if err := w.rescan(ctx, c, points, b); err != nil {
 			return err
@@ -209,7 +212,7 @@ func (w *writeLister) listPoint(ctx context.Context, c chain, points []entry, p 
 	}
 	found := b.pending
 	b.pending = findings{}
-	w.previous.advance(b.newest, &found, p.parentNanos == 0)
+	mark.advance(b.newest, &found, p.parentNanos == 0)
 	if isListed {
 		return nil
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/store"
+	"github.com/revkv/kv/store/filestore/format"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 
@@ -312,4 +313,16 @@ func TestWritesOfAHiddenBucketWaitForItsPoint(t *testing.T) {
 		require.Equal(f, []string{"1"}, values)
 		require.Equal(f, published.Time, c.First)
 	})
+}
+
+// In a fork, a point with a greater number can have an earlier time.
+func TestTTLPeriodKeepsItsLatestTime(t *testing.T) {
+	manifest := &format.Manifest{Config: []byte(`{"bucket":"shop","created":1}`)}
+	h := &ttlHistory{bucket: "shop"}
+	for _, nanos := range []int64{30, 10} {
+		h.add(&pointFile{trailer: &trailer{id: id{nanos: nanos}, changes: []change{{manifest: manifest}}}})
+	}
+	ttl, err := h.longestFrom(t.Context(), 20, bucketEntry{Created: 1, TTL: time.Second})
+	require.NoError(t, err)
+	require.Zero(t, ttl)
 }
