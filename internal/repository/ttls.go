@@ -24,7 +24,7 @@ type ttlPeriod struct {
 }
 
 // longestFrom returns the longest TTL that a bucket has from a point on, or 0 if it has none at some
-// point. So no value passes for expired that a later point still shows.
+// point. So no value passes for expired that a later point, of any branch, still shows.
 func (h *ttlHistory) longestFrom(ctx context.Context, nanos int64, bucket bucketEntry) (time.Duration, error) {
 	if bucket.TTL == 0 {
 		return 0, nil
@@ -70,7 +70,7 @@ func (h *ttlHistory) add(p *pointFile) {
 			continue
 		}
 		if n := len(h.periods); n > 0 && h.periods[n-1].created == entry.Created && h.periods[n-1].ttl == entry.TTL {
-			h.periods[n-1].last = max(h.periods[n-1].last, p.nanos) // times do not ascend in a fork
+			h.periods[n-1].last = max(h.periods[n-1].last, p.nanos) // times need not ascend in a fork
 			continue
 		}
 		h.periods = append(h.periods, ttlPeriod{entry.Created, entry.TTL, p.nanos})

@@ -326,3 +326,11 @@ func TestTTLPeriodKeepsItsLatestTime(t *testing.T) {
 	require.NoError(t, err)
 	require.Zero(t, ttl)
 }
+
+func TestDamageIsReportedOnce(t *testing.T) {
+	var c Coverage
+	for _, offset := range []int64{1, 2, 1} {
+		c.addDamage(corrupt("point", offset, "expected a frame"))
+	}
+	require.Len(t, c.Damage, 2)
+}
