@@ -135,6 +135,7 @@ func isWide(r row) bool {
 type rowReader struct {
 	dialect
 	input     *bufio.Reader
+	maxCells  int // of a row, or 0
 	line      int // the last line read
 	sawBorder bool
 	cells     []string // of the last row; the next one overwrites them
@@ -142,6 +143,8 @@ type rowReader struct {
 
 // errOpenQuote means that a quote starts a cell and does not end it.
 var errOpenQuote = errors.New("open quote")
+
+var errTooManyCells = errors.New("too many cells")
 
 // readLine returns the next line without its line feed.
 func (r *rowReader) readLine() (string, error) {
@@ -172,8 +175,8 @@ func (r *rowReader) read() (row, error) {
 
 // readAny returns the next row, even if it is blank.
 func (r *rowReader) readAny() (row, error) {
+	next := row{line: r.line + 1}
 	text, err := r.readLine()
-	next := row{line: r.line}
 	if err != nil {
 		return next, err
 	}
@@ -184,6 +187,9 @@ func (r *rowReader) readAny() (row, error) {
 		cell, text, more, err = r.cutCell(text, separator)
 		if err != nil {
 			return next, err
+		}
+		if r.maxCells > 0 && len(next.cells) == r.maxCells {
+			return next, errTooManyCells
 		}
 		next.cells = append(next.cells, cell)
 	}

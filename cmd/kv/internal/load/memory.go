@@ -3,9 +3,11 @@ package load
 import (
 	"bytes"
 	"errors"
+	"fmt"
 	"regexp"
 	"runtime/debug"
 	"runtime/metrics"
+	"sync"
 )
 
 // A file that is parsed whole can need 200 times its size in memory, and the Go runtime crashes if
@@ -16,6 +18,15 @@ const (
 	nodeCost = 350 // in YAML, TOML and INI
 	// jsonValueCost is less, because no library builds a tree first.
 	jsonValueCost = 200
+)
+
+// The memory that a streamed value takes at the peak of a load, with garbage.
+const (
+	valueCopies      = 5   // for each byte
+	propertiesCopies = 16  // in the library for Java properties
+	objectCost       = 16  // for each object in JSON
+	fieldCost        = 300 // for each field of the widest one
+	cellCost         = 64  // for each cell of a row
 )
 
 var errOutOfMemory = errors.New("the file has too many names and values to parse it whole in the available memory: " +
@@ -32,10 +43,43 @@ func (f *File) newBudget() budget {
 	return budget(AvailableMemory())
 }
 
+// valueBudget is the memory for one value. It is measured once, or a value that the first pass has
+// accepted could be rejected while the file is being written.
+var valueBudget = sync.OnceValue(func() budget {
+	const minimum = 32 << 20
+	memory, addresses := availableMemory()
+	return budget(max(min(memory, addresses/2), minimum)) // threads and freed buffers take addresses too
+})
+
+// valueLimit returns the size limit of one row or value.
+func (f *File) valueLimit() int64 {
+	if f.Format == Properties {
+		return int64(min(MaxValue, f.available/propertiesCopies))
+	}
+	return int64(min(MaxValue, f.available/valueCopies))
+}
+
+// valueLimitText describes valueLimit in a message.
+func (f *File) valueLimitText() string {
+	if limit := f.valueLimit(); limit < MaxValue {
+		return fmt.Sprintf("%.1f MiB, the limit for the available memory", float64(limit)/(1<<20))
+	}
+	return fmt.Sprintf("%d MiB", MaxValue>>20)
+}
+
+// wholeLimitText describes the size limit of a file that is read whole, given that of its format.
+func (f *File) wholeLimitText(limit int, purpose string) string {
+	if f.valueLimit() < int64(limit) {
+		return f.valueLimitText()
+	}
+	return fmt.Sprintf("%d MiB, the limit for %s", limit>>20, purpose)
+}
+
 // AvailableMemory estimates how many bytes the process can still allocate.
 func AvailableMemory() int64 {
 	const minimum = 64 << 20
-	return max(availableMemory(), minimum)
+	memory, addresses := availableMemory()
+	return max(min(memory, addresses), minimum)
 }
 
 // spend returns errOutOfMemory if the budget is exceeded.

@@ -9,28 +9,29 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// availableMemory returns how many more bytes the process can use, within the memory of the machine,
-// the limit of its container, and the limits of ulimit. It ignores those that it cannot read.
-func availableMemory() int64 {
-	available := int64(math.MaxInt64)
+// availableMemory returns how many more bytes the process can use: of the memory of the machine and
+// its container, and of the address space that ulimit allows. It ignores limits that it cannot read.
+func availableMemory() (memory, addresses int64) {
+	memory = math.MaxInt64
+	addresses = math.MaxInt64
 	if free, ok := procSize("/proc/meminfo", "MemAvailable:"); ok {
 		swap, _ := procSize("/proc/meminfo", "SwapFree:")
-		available = free + swap
+		memory = free + swap
 	}
 	for _, path := range []string{"/sys/fs/cgroup/memory.max", "/sys/fs/cgroup/memory/memory.limit_in_bytes"} {
 		text, _ := os.ReadFile(path)
 		if limit, err := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64); err == nil {
-			available = min(available, limit)
+			memory = min(memory, limit)
 		}
 	}
 	for resource, usage := range map[int]string{unix.RLIMIT_AS: "VmSize:", unix.RLIMIT_DATA: "VmData:"} {
 		var limit unix.Rlimit
 		if err := unix.Getrlimit(resource, &limit); err == nil && limit.Cur < math.MaxInt64 {
 			used, _ := procSize("/proc/self/status", usage)
-			available = min(available, int64(limit.Cur)-used)
+			addresses = min(addresses, int64(limit.Cur)-used)
 		}
 	}
-	return available
+	return memory, addresses
 }
 
 // procSize returns the bytes in a line such as "VmSize: 12 kB" of a file.

@@ -21,6 +21,7 @@ import (
 var (
 	plainScalars = []string{
 		`0`, `-0`, `12`, `1.50`, `-1e+5`, `2E3`, `true`, `false`, `null`, `""`, `"a"`, `"Zoë <€>"`, `"a\"b\\c\n"`, `"\u00e9\/"`, "\"\u2028\"",
+		`"\ud83d\ude00"`, `"\ud83d\u0041\ude00"`, `"\ud83d\ud83d\ude00\ud83d"`, `"{[:,\\"`, `"\u0000\b\f\r\t"`,
 	}
 	oddTexts = []string{
 		"", " ", "\t", "\n", "\r", "\r\n", ",", ":", ";", "{", "}", "[", "]", `"`, `\`, "0", "-", ".", "e", "=", "'", "//", "\x00", "\xff", "\ufeff", "\ufffd",
@@ -38,7 +39,7 @@ func randomJSON(random *rand.Rand, depth int) string {
 	for range random.IntN(4) {
 		item := randomJSON(random, depth-1)
 		if isObject {
-			item = pick(random, `"a":`, `"b":`, `"c" : `, `"é":`) + item
+			item = pick(random, `"a":`, `"b":`, `"c" : `, `"é":`, `"\u0061":`) + item
 		}
 		items = append(items, item)
 	}
@@ -65,7 +66,10 @@ func TestPlainJSONAgreesWithPackageJSON(t *testing.T) {
 		text := []byte(strings.ToValidUTF8(damaged(random, randomJSON(random, 3)), "?"))
 		want := ui.Parse(text)
 		require.Equal(t, string(ui.Compact(want)), string(appendJSON(nil, want)))
-		require.Equal(t, string(textOf(want)) == string(text), isCompactJSON(text), "%q", text)
+		require.Equal(t, string(textOf(want)) == string(text), string(appendValue(nil, string(text))) == string(text), "%q", text)
+		if json.Valid(text) {
+			require.Equal(t, string(textOf(want)), string(textOf(parseShallow(string(text)))), "%q", text)
+		}
 		p := plainParser{rest: text}
 		if got, ok := p.value(); ok && len(p.rest) == 0 {
 			accepted++
@@ -146,6 +150,7 @@ func BenchmarkEach(b *testing.B) {
 		{"columns.csv", "id,name,city,note\n", "user.%022d,Zoë,\"Köln, DE\",%080[1]d\n"},
 		{"pairs.jsonl", "", `{"key":"user.%022d","value":"%0128[1]d"}` + "\n"},
 		{"revisions.jsonl", "", `{"bucket":"b","key":"user.%022d","value":"%0128[1]d","revision":1%[1]d,"created":"2026-01-02T15:04:05Z","operation":"PUT"}` + "\n"},
+		{"indented.json", "", "{\n" + `"id":"user.%022d","name":"Zo\u00eb","tags":[1,2],"note":"%080[1]d"}` + "\n"},
 		{"objects.jsonl", "", `{"id":"user.%022d","name":"Zoë","tags":[1,2],"note":"%080[1]d"}` + "\n"},
 	} {
 		b.Run(file.name, func(b *testing.B) {

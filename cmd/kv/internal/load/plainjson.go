@@ -22,6 +22,8 @@ type plainParser struct {
 	rest  []byte
 	depth int
 	names *nameCache // of the top-level fields; can be nil
+
+	firstName string // of the first top-level field
 }
 
 // A nameCache has the names of the fields of the previous record, by their index modulo its length.
@@ -96,6 +98,9 @@ func (p *plainParser) object(fields map[string]any) (ok bool) {
 		name, ok := p.name(len(fields))
 		if !ok || !p.skip(":") {
 			return false
+		}
+		if p.depth == 1 && len(fields) == 0 {
+			p.firstName = name
 		}
 		fields[name], ok = p.value()
 		return ok
@@ -182,6 +187,8 @@ func appendJSON(to []byte, value any) []byte {
 		return appendObject(to, value)
 	case []any:
 		return appendArray(to, value)
+	case container:
+		return value.appendTo(to)
 	case []string:
 		return appendArray(to, value)
 	}

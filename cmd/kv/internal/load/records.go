@@ -2,7 +2,6 @@ package load
 
 import (
 	"encoding/json"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -20,10 +19,11 @@ const maxSuggestions = 50
 
 // columns says which columns or fields of a record are its key and its value.
 type columns struct {
-	names      []string
-	key        []int
-	value      int
-	guessedKey string // describes the key column if neither an option nor its name selects it
+	names       []string
+	key         []int
+	value       int
+	hasNamedKey bool   // the key is the column "key"
+	guessedKey  string // describes the key column if neither an option nor its name selects it
 }
 
 // chooseColumns finds the key and the value. The key is given by an option, or else is the column
@@ -37,10 +37,10 @@ func (f *File) chooseColumns(line int, names []string, fallback int) error {
 		if i := nameIndex(names, trimName(name)); i >= 0 {
 			return i, nil
 		}
-		return 0, lineErrorf(line, "there is no %s %s, only %s", noun, quote(name), listNames(names))
+		return 0, noColumnError(line, noun, name, names)
 	}
 	f.columns = columns{names: names, value: wholeRecord}
-	named := nameIndex(names, "key")
+	named := nameIndex(names, keyField)
 	switch {
 	case f.Number:
 	case f.Key != "" && nameIndex(names, f.Key) >= 0: // the name may contain a comma
@@ -59,15 +59,20 @@ func (f *File) chooseColumns(line int, names []string, fallback int) error {
 		f.key = []int{fallback}
 		f.guessedKey = noun + " " + quote(names[fallback])
 	}
+	f.hasNamedKey = slices.Equal(f.key, []int{named})
 	if f.Value != "" {
 		var err error
 		f.value, err = find(f.Value)
 		return err
 	}
-	if slices.Equal(f.key, []int{named}) {
-		f.value = nameIndex(names, "value")
+	if f.hasNamedKey {
+		f.value = nameIndex(names, valueField)
 	}
 	return nil
+}
+
+func noColumnError(line int, noun, name string, names []string) *LineError {
+	return lineErrorf(line, "there is no %s %s, only %s", noun, quote(name), listNames(names))
 }
 
 // nameIndex returns the index of a name, preferring the same letter case, or -1.
@@ -85,46 +90,6 @@ func listNames(names []string) string {
 		list += ", ..."
 	}
 	return ui.Printable(list)
-}
-
-// emitObject yields an item of a list. Its fields are nil if it is not an object. The first object
-// determines the columns.
-func (f *File) emitObject(line int, fields map[string]any, whole any) error {
-	switch {
-	case fields == nil && !f.Number:
-		return lineErrorf(line, `%s is not an object with a key, such as {"key": "color", "value": "red"}`, shorten(string(textOf(whole)))).
-			suggest("--number-rows")
-	case f.Flatten:
-		return lineErrorf(line, "--flatten is for one object whose fields are keys, and the file has objects with a key")
-	case fields != nil && f.names == nil:
-		if len(fields) == 0 {
-			return lineErrorf(line, "the object has no fields, and so no key")
-		}
-		others := slices.DeleteFunc(slices.Sorted(maps.Keys(fields)), func(name string) bool { return slices.Contains(f.firstFields, name) })
-		if err := f.chooseColumns(line, slices.Concat(f.firstFields, others), 0); err != nil {
-			return err
-		}
-	}
-	return f.emitRecord(line, fields, whole)
-}
-
-// emitRecord yields the pair of a record.
-func (f *File) emitRecord(line int, fields map[string]any, whole any) error {
-	key, err := f.nextKey(line, func(i int) string { return keyText(fields[f.names[i]]) })
-	if err != nil {
-		return err
-	}
-	if f.value == wholeRecord {
-		return f.emitValue(line, key, textOf(whole), isJSON(whole))
-	}
-	chosen, ok := fields[f.names[f.value]]
-	if !ok {
-		return f.missingValueError(line)
-	}
-	for name := range fields {
-		f.omitUnlessUsed(slices.Index(f.names, name), name)
-	}
-	return f.emitValue(line, key, textOf(chosen), isJSON(chosen))
 }
 
 // nextKey counts a record, and returns the parts of its key, given the text of each column. They are
@@ -181,20 +146,14 @@ func keyText(value any) string {
 	return ""
 }
 
-// noteGuessedField adds a note if the key field of the objects was guessed.
-func (f *File) noteGuessedField() {
-	if f.guessedKey != "" {
-		f.notef("the keys are those of %s, and each value is an object; --key and --value name other fields", f.guessedKey)
-	}
-}
-
 // CheckDuplicate returns the error for a key that also occurs in an earlier line. Duplicates are
 // only an error if the key column was guessed.
 func (f *File) CheckDuplicate(p Pair, earlier int) error {
 	if f.guessedKey == "" {
 		return nil
 	}
-	return f.suggestKeys(lineErrorf(p.Line, "%s repeats, and so is not taken for the key: %s is in line %d too", f.guessedKey, shorten(p.Text), earlier))
+	e := lineErrorf(p.Line, "%s repeats, and so is not taken for the key: %s is in line %d too", f.guessedKey, shorten(p.Text), earlier)
+	return f.doubtKey(f.suggestKeys(e))
 }
 
 // suggestKeys adds other possible keys to an error: each column, the first column combined with

@@ -35,10 +35,8 @@ func (t *exportTime) UnmarshalJSON(data []byte) error {
 // readRevision returns the revision in a record of kv, or nil if the record has none of its fields.
 // Without Options.Revisions only the number is read, so that other fields cannot cause an error.
 func (f *File) readRevision(line int, fields map[string]any) (*Revision, error) {
-	if number, isNumber := fields["revision"].(json.Number); isNumber && f.Format == KV && !f.Revisions { // BenchmarkEach
-		if n, err := strconv.ParseUint(number.String(), 10, 64); err == nil {
-			return &Revision{Number: n}, nil
-		}
+	if r := f.plainRevision(fields); r != nil {
+		return r, nil
 	}
 	names := []string{"revision"}
 	if f.Revisions {
@@ -62,4 +60,35 @@ func (f *File) readRevision(line int, fields map[string]any) (*Revision, error) 
 		return nil, lineErrorf(line, "the revision, a time or the headers are invalid: %v", err)
 	}
 	return &r, nil
+}
+
+// plainRevision is readRevision for a record as kv writes it, in a fraction of the time
+// (BenchmarkLoadOfEdits). It returns nil for all others.
+func (f *File) plainRevision(fields map[string]any) *Revision {
+	number, _ := fields["revision"].(json.Number)
+	if f.Format != KV || number == "" {
+		return nil
+	}
+	n, err := strconv.ParseUint(number.String(), 10, 64)
+	if err != nil {
+		return nil
+	}
+	r := &Revision{Number: n}
+	if !f.Revisions {
+		return r
+	}
+	hasTimes := r.Created.setPlain(fields["created"]) && r.Deadline.setPlain(fields["deadline"]) && r.Expires.setPlain(fields["expires"])
+	if !hasTimes {
+		return nil
+	}
+	if headers := fields["headers"]; headers != nil && json.Unmarshal(appendJSON(nil, headers), &r.Headers) != nil {
+		return nil
+	}
+	return r
+}
+
+// setPlain reports whether a field is missing or has a time in RFC 3339, and sets that time.
+func (t *exportTime) setPlain(field any) bool {
+	text, isString := field.(string)
+	return field == nil || isString && t.UnmarshalText([]byte(text)) == nil
 }

@@ -122,20 +122,25 @@ type textReader struct {
 	previous  rune
 	line      int
 	remaining int64 // the bytes that the current value may still consume
+	err       error // is returned by all later reads, because json.Decoder.More drops errors
 }
 
+// readLimit is how much may be read for one row or value. It allows for buffered readers.
+func (f *File) readLimit() int64 { return f.valueLimit() + 4*sampleSize }
+
 func (f *File) newTextReader(r io.Reader) *textReader {
-	return &textReader{file: f, input: bufio.NewReaderSize(r, sampleSize), previous: '\n', remaining: readLimit}
+	return &textReader{file: f, input: bufio.NewReaderSize(r, sampleSize), previous: '\n', remaining: f.readLimit()}
 }
 
 func (t *textReader) Read(p []byte) (int, error) {
 	if t.remaining <= 0 {
 		return 0, errTooLong
 	}
-	if t.pending.Len() == 0 {
-		if err := t.fill(); err != nil {
-			return 0, err
-		}
+	if t.pending.Len() == 0 && t.err == nil {
+		t.err = t.fill()
+	}
+	if t.err != nil {
+		return 0, t.err
 	}
 	n, err := t.pending.Read(p)
 	t.remaining -= int64(n)
@@ -221,7 +226,7 @@ func (t *textReader) takeLine(accept func(line []byte) bool) bool {
 
 // endValue resets the size limit for the next value, and returns the current line.
 func (t *textReader) endValue() int {
-	t.remaining = readLimit
+	t.remaining = t.file.readLimit()
 	return max(t.line, 1)
 }
 

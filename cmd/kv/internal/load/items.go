@@ -1,0 +1,253 @@
+package load
+
+import (
+	"maps"
+	"slices"
+	"strings"
+)
+
+// This file reads the records of JSON, YAML and TOML. The first object selects the fields of the key
+// and the value, and the others must agree with it, so that their order does not matter.
+
+// The names of the fields that need no option.
+const (
+	keyField   = "key"
+	valueField = "value"
+)
+
+// An item is an element of a list, or a line of JSON Lines.
+type item struct {
+	line   int
+	whole  any
+	fields map[string]any // nil if it is not an object
+	first  string         // the name of its first field
+}
+
+func (it item) names() []string { return slices.Sorted(maps.Keys(it.fields)) }
+
+func (it item) withoutValues() item {
+	fields := make(map[string]any, len(it.fields))
+	for name := range it.fields {
+		fields[name] = nil
+	}
+	return item{line: it.line, fields: fields}
+}
+
+// find returns a field that has one of the names in any letter case, or "".
+func (it item) find(names ...string) string {
+	for field := range it.fields {
+		trimmed := trimName(field)
+		if slices.ContainsFunc(names, func(name string) bool { return strings.EqualFold(trimmed, name) }) {
+			return field
+		}
+	}
+	return ""
+}
+
+// emitItem yields the pair of an item.
+func (f *File) emitItem(it item) error {
+	var err error
+	switch {
+	case f.observe != nil:
+		return f.observe(it)
+	case it.fields == nil && !f.Number:
+		return lineErrorf(it.line, `%s is not an object with a key, such as {"key": "color", "value": "red"}`, shorten(string(textOf(it.whole)))).
+			suggest("--number-rows")
+	case f.Flatten:
+		return lineErrorf(it.line, "--flatten is for one object whose fields are keys, and the file has objects with a key")
+	case it.fields == nil:
+	case len(it.fields) == 0 && !f.Number:
+		return lineErrorf(it.line, "the object has no fields, and so no key")
+	case f.names == nil:
+		err = f.chooseFields(it)
+	default:
+		err = f.checkAgreement(it)
+	}
+	if err != nil {
+		return err
+	}
+	return f.emitRecord(it)
+}
+
+// chooseFields finds the key and the value in the first object.
+func (f *File) chooseFields(it item) error {
+	if f.records > 0 && f.Value != "" {
+		return lineErrorf(it.line, "field %s is missing in the items before this one, which are not objects", quote(f.Value))
+	}
+	guess := it.first
+	if f.electedKey != nil {
+		guess = *f.electedKey
+	}
+	ordered := slices.Sorted(slices.Values(f.firstFields))
+	others := slices.DeleteFunc(it.names(), func(name string) bool {
+		_, isKnown := slices.BinarySearch(ordered, name)
+		return isKnown
+	})
+	names := slices.Concat(f.firstFields, others)
+	if len(it.fields) > 0 && !slices.Contains(names, guess) {
+		names = append(names, guess)
+	}
+	if f.allowsEmptyValues() && nameIndex(names, keyField) >= 0 && nameIndex(names, valueField) < 0 {
+		names = append(names, valueField)
+	}
+	f.firstObject = it.withoutValues()
+	f.firstIsOrdinary = len(it.fields) > 0 && it.origin() == ""
+	if err := f.chooseColumns(it.line, names, slices.Index(names, guess)); err != nil {
+		return err
+	}
+	if f.hasMixedValues {
+		f.value = wholeRecord
+	}
+	return nil
+}
+
+// allowsEmptyValues reports whether the options make a missing field "value" an empty value, if the
+// key is the field "key".
+func (o *Options) allowsEmptyValues() bool {
+	return strings.EqualFold(o.Value, valueField) && o.Key == "" && !o.Number
+}
+
+// isLikeFirst reports whether an object has the fields of an ordinary first one, and begins with the
+// key if that is guessed. Most do, and need no other check (BenchmarkEach).
+func (f *File) isLikeFirst(it item) bool {
+	if !f.firstIsOrdinary || len(it.fields) != len(f.firstObject.fields) || f.guessedKey != "" && it.first != f.names[f.key[0]] {
+		return false
+	}
+	for _, name := range f.names {
+		if _, found := it.fields[name]; !found {
+			return false
+		}
+	}
+	return true
+}
+
+// checkAgreement returns an error if a later object would select other fields than the first one.
+func (f *File) checkAgreement(it item) error {
+	switch {
+	case f.guessedKey != "":
+		if name := it.find(keyField); name != "" {
+			return f.mixedKeysError(name, f.firstObject, it)
+		}
+		if it.first != f.names[f.key[0]] {
+			return f.doubtKey(nil)
+		}
+	case !f.Number:
+		if err := f.checkKeyFields(it); err != nil {
+			return err
+		}
+	}
+	if !f.hasNamedKey || f.Value != "" || f.hasMixedValues {
+		return nil
+	}
+	return f.checkValueField(it)
+}
+
+// checkKeyFields returns an error if an object lacks a field of the key.
+func (f *File) checkKeyFields(it item) error {
+	for _, i := range f.key {
+		name := f.names[i]
+		switch _, found := it.fields[name]; {
+		case found:
+		case f.Key == "":
+			return f.mixedKeysError(name, it, f.firstObject)
+		default:
+			return f.suggestKeys(noColumnError(it.line, "field", name, it.names()))
+		}
+	}
+	return nil
+}
+
+// checkValueField returns an error if only one of an object and the first one has the field "value".
+func (f *File) checkValueField(it item) error {
+	if f.value == wholeRecord {
+		if name := it.find(valueField); name != "" {
+			return f.mixedValuesError(name, f.firstObject, it)
+		}
+		return nil
+	}
+	name := f.names[f.value]
+	if _, found := it.fields[name]; !found {
+		return f.mixedValuesError(name, it, f.firstObject)
+	}
+	return nil
+}
+
+func (f *File) mixedKeysError(name string, without, with item) error {
+	e := lineErrorf(without.line, "the key is missing: the object has no field %s, which the one in line %d has", quote(name), with.line)
+	for _, other := range without.names() {
+		if _, isCommon := with.fields[other]; isCommon && !strings.EqualFold(other, valueField) && len(e.Try) < maxSuggestions {
+			e.suggest("--key", other)
+		}
+	}
+	return e.suggest("--number-rows")
+}
+
+// mixedValuesError returns errRestart if --key resolves the ambiguity.
+func (f *File) mixedValuesError(name string, without, with item) error {
+	e := lineErrorf(without.line, "field %s is missing, which the object in line %d has", quote(name), with.line)
+	switch {
+	case without.find(valueField) != "":
+		e.Reason += ": the letter case differs"
+		return e.suggest("--value", valueField)
+	case f.Key != "":
+		f.hasMixedValues = true
+		return errRestart
+	}
+	e.Reason += ": is this value empty (--value value), or is each value the whole object (--key key)?"
+	return e.suggest("--value", valueField).suggest("--key", keyField)
+}
+
+// emitRecord yields the pair of an item, once the fields are chosen.
+func (f *File) emitRecord(it item) error {
+	key, err := f.nextKey(it.line, func(i int) string { return keyText(it.fields[f.names[i]]) })
+	if err != nil {
+		return f.doubtKey(err)
+	}
+	if f.value == wholeRecord {
+		return f.emitValue(it.line, key, textOf(it.whole), isJSON(it.whole))
+	}
+	chosen, name, err := f.valueOf(it)
+	if err != nil {
+		return err
+	}
+	for other := range it.fields {
+		if other != name && !slices.ContainsFunc(f.key, func(i int) bool { return f.names[i] == other }) {
+			f.omit(other)
+		}
+	}
+	return f.emitValue(it.line, key, textOf(chosen), isJSON(chosen))
+}
+
+// valueOf returns the value of an item, and the name of its field.
+func (f *File) valueOf(it item) (value any, name string, err error) {
+	name = f.names[f.value]
+	if value, found := it.fields[name]; found {
+		return value, name, nil
+	}
+	if it.fields == nil {
+		return nil, "", lineErrorf(it.line, "field %s is missing, because the item is not an object", quote(name))
+	}
+	if !f.allowsEmptyValues() || !f.hasNamedKey {
+		return nil, "", noColumnError(it.line, "field", name, it.names())
+	}
+	if name = it.find(valueField); name != "" {
+		return it.fields[name], name, nil
+	}
+	f.emptyValues++
+	return "", "", nil
+}
+
+// finishItems checks and notes what only all items show.
+func (f *File) finishItems() error {
+	switch {
+	case f.emptyValues > 0 && f.emptyValues == f.records:
+		return noColumnError(f.firstObject.line, "field", f.Value, f.firstObject.names())
+	case f.emptyValues > 0:
+		f.notef("the field %q is missing in %d of %d objects, whose keys get an empty value", valueField, f.emptyValues, f.records)
+	case f.hasMixedValues:
+		f.notef("only some objects have the field %q, so each value is the whole object", valueField)
+	case f.guessedKey != "":
+		f.notef("the keys are those of %s, and each value is an object; --key and --value name other fields", f.guessedKey)
+	}
+	return nil
+}
