@@ -26,6 +26,7 @@ type backupSource struct {
 	title string // for messages
 
 	point *repo.Point // or nil
+	file  *stableFile // of an archive that is read in place, or nil
 
 	// expiring has the keys of a temporary copy whose newest revision is a value with a deadline. The
 	// copy forgets them once they have expired.
@@ -53,7 +54,7 @@ func (a *app) findBackup(name string, at *optional[moment.Moment]) (source backu
 		source.Dir = name
 		return source, nil
 	}
-	source.Archive, err = a.openSeekable(name)
+	source.Archive, source.file, err = a.openArchive(name)
 	return source, err
 }
 
@@ -98,10 +99,10 @@ func (a *app) readBackup(name string, f func(*kv.DB) error, opts ...kv.OpenOptio
 	}
 	db, err := a.mount(source, opts...)
 	if err != nil {
-		return source.explain(err)
+		return source.unlessModified(source.explain(err))
 	}
 	defer db.Close() // it is only read
-	return f(db)
+	return source.unlessModified(f(db))
 }
 
 // mount verifies the bucket of the command in a backup, or all if it names none, and opens them for
@@ -141,25 +142,31 @@ func (s backupSource) explain(err error) error {
 	return err
 }
 
-// openSeekable opens an archive for random access. It copies pipes and compressed input to a
-// temporary file, but only as far as they are read. Their size is then unknown.
-func (a *app) openSeekable(name string) (*io.SectionReader, error) {
-	content, file, err := a.open("read", name)
+// openArchive opens an archive for random access, and returns its file if it is read in place. It
+// copies standard input, pipes and compressed input to a temporary file, but only as far as they are
+// read. Their size is then unknown.
+func (a *app) openArchive(name string) (*io.SectionReader, *stableFile, error) {
+	in, err := a.open("read", name)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	if file == nil {
-		file, err = a.temporaryFile()
-		if err != nil {
-			return nil, err
-		}
-		return io.NewSectionReader(&spool{source: content, file: file}, 0, math.MaxInt64), nil
+	if in.file != nil && name != stdio {
+		return io.NewSectionReader(in.file.file, 0, in.file.opened.Size()), in.file, nil
 	}
-	size, err := file.Seek(0, io.SeekEnd)
+	file, err := a.temporaryFile()
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	return io.NewSectionReader(file, 0, size), nil
+	return io.NewSectionReader(&spool{source: in, file: file}, 0, math.MaxInt64), nil, nil
+}
+
+// unlessModified returns err, unless an archive was modified while it was read in place. What has
+// been read may then differ from what was verified.
+func (s backupSource) unlessModified(err error) error {
+	if s.file != nil && s.file.isModifiedSince(s.file.opened) {
+		return inFile(s.name, errFileChanged)
+	}
+	return err
 }
 
 // laterProgress returns a function that updates a progress bar. The bar replaces the present one at

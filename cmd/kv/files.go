@@ -3,18 +3,13 @@ package main
 import (
 	"bufio"
 	"cmp"
-	"compress/gzip"
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"os"
 
 	"golang.org/x/text/encoding/unicode"
 	"golang.org/x/text/transform"
-
-	"github.com/revkv/kv/cmd/kv/internal/load"
-	"github.com/revkv/kv/cmd/kv/internal/ui"
 )
 
 // converted applies convert to each element of a list. The result is never nil, which JSON would
@@ -74,84 +69,6 @@ func writeBuffered(w io.Writer, write func(io.Writer) error) error {
 	err := write(buffer)
 	flushErr := buffer.Flush()
 	return cmp.Or(err, flushErr)
-}
-
-const gzipMagic = "\x1f\x8b"
-
-// open opens a file or standard input with a progress bar, and decompresses gzip. If the content
-// is that of an uncompressed regular file, it also returns that file.
-func (a *app) open(label, name string) (content io.Reader, seekable *os.File, err error) {
-	if name == stdio && a.ui.InTerminal { // the command would seem to hang
-		return nil, nil, usagef("the file is missing: add its name, or < file")
-	}
-	in := a.ui.In
-	var size int64
-	if name != stdio {
-		file, err := os.Open(name)
-		if err != nil {
-			return nil, nil, err
-		}
-		a.atEnd(file.Close)
-		info, err := file.Stat()
-		if err != nil {
-			return nil, nil, err
-		}
-		if info.IsDir() {
-			return nil, nil, fmt.Errorf("%s is a directory", name)
-		}
-		if info.Mode().IsRegular() {
-			seekable = file
-			size = info.Size()
-		}
-		in = file
-	}
-	buffered := bufio.NewReader(io.TeeReader(ui.Interruptible(a.ctx, in), a.ui.Progress(label, size)))
-	magic, _ := buffered.Peek(len(gzipMagic)) // the next read returns the error
-	if string(magic) != gzipMagic {
-		return buffered, seekable, nil
-	}
-	content, err = gzip.NewReader(buffered)
-	return content, nil, err
-}
-
-// openTwice opens a file for two passes. It copies pipes and compressed input to a temporary file.
-func (a *app) openTwice(label, name string) (load.Input, error) {
-	content, file, err := a.open("read", name)
-	if err != nil {
-		return nil, err
-	}
-	if file == nil {
-		return a.spooled(label, content)
-	}
-	return a.readTwice(label, file)
-}
-
-// readTwice is openTwice for an uncompressed regular file.
-func (a *app) readTwice(label string, file *os.File) (load.Input, error) {
-	size, err := file.Seek(0, io.SeekEnd) // both passes ignore data that is appended later
-	if err != nil {
-		return nil, err
-	}
-	bar := a.ui.Progress(label, 2*size)
-	return func() io.Reader {
-		return io.TeeReader(ui.Interruptible(a.ctx, io.NewSectionReader(file, 0, size)), bar)
-	}, nil
-}
-
-// spooled is openTwice for content that can be read only once.
-func (a *app) spooled(label string, content io.Reader) (load.Input, error) {
-	file, err := a.temporaryFile()
-	if err != nil {
-		return nil, err
-	}
-	s := &spool{source: content, file: file}
-	return func() io.Reader {
-		r := io.NewSectionReader(s, 0, math.MaxInt64)
-		if s.err == nil { // content is interruptible, and has a progress bar
-			return r
-		}
-		return io.TeeReader(ui.Interruptible(a.ctx, r), a.ui.Progress(label, s.size))
-	}, nil
 }
 
 // temporaryFile creates a file that is removed when the command exits. Except on Windows it has no

@@ -52,6 +52,7 @@ func TestEndlessInputIsRejected(t *testing.T) {
 		{"import --into B", "", "not a JSON object", 1},
 		{"import", "{", "more than 16777216 bytes", 17},
 		{"load B - --format yaml", "a: ", "exceeds 16 MiB", 17},
+		{"load B - --format csv", "key,value\na,\"", "line 2: the row has more than 64 MiB: is a quote not closed?", 65},
 	} {
 		r := p.pipe(io.MultiReader(strings.NewReader(c.start), &endless{c.mebibytes << 20}), c.line)
 		require.Equal(t, 1, r.status, c.line)
@@ -81,7 +82,9 @@ func TestTruncatedPipeWritesNothing(t *testing.T) {
 		w := gzip.NewWriter(&compressed)
 		_, err := io.WriteString(w, text+strings.Repeat("\n", 200_000))
 		require.NoError(t, errors.Join(err, w.Flush()))
-		require.Equal(t, 1, p.pipe(&compressed, line).status, line)
+		r := p.pipe(&compressed, line)
+		require.Equal(t, 1, r.status, line)
+		require.Contains(t, r.err, "the gzip file is truncated", line)
 	}
 	require.Contains(t, p.kv("info", "B").out, "Values Stored: 0")
 }

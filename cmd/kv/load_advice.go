@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"io"
 	"slices"
 	"strings"
 
@@ -13,9 +14,11 @@ const (
 	maxRecommendations = 4
 	// maxTrialBytes limits the keys and values that one trial reads.
 	maxTrialBytes = 16 << 20
+	// maxTrialInput limits its input, which can be endless without a further key.
+	maxTrialInput = load.MaxValue + 1<<20
 )
 
-// errTrialLimit stops a trial that has reached maxTrialBytes.
+// errTrialLimit stops a trial that has reached one of its limits.
 var errTrialLimit = errors.New("the trial has read enough")
 
 // An adviser searches for flags with which a rejected file loads. It tries the flags that the error
@@ -88,7 +91,11 @@ func containsAny(list, wanted []string) bool {
 func (v *adviser) try(flags []string) error {
 	l := v.loader
 	saved := l.Options
-	defer func() { l.Options = saved }()
+	l.isTrial = true
+	defer func() {
+		l.Options = saved
+		l.isTrial = false
+	}()
 	if err := l.parseFlags(flags); err != nil {
 		return err
 	}
@@ -111,4 +118,22 @@ func (v *adviser) try(flags []string) error {
 		return nil
 	}
 	return err
+}
+
+// read returns the file from its start.
+func (l *loader) read() io.Reader {
+	if l.isTrial {
+		return &trialReader{io.LimitedReader{R: l.input.read(), N: maxTrialInput}}
+	}
+	return l.input.read()
+}
+
+// A trialReader fails with errTrialLimit at its limit.
+type trialReader struct{ input io.LimitedReader }
+
+func (r *trialReader) Read(p []byte) (int, error) {
+	if r.input.N == 0 {
+		return 0, errTrialLimit
+	}
+	return r.input.Read(p)
 }

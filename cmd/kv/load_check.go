@@ -21,10 +21,13 @@ type checkResult struct {
 	last           map[uint64]position // the last pair of each key, by its hash to save memory
 	pairs          int
 	keys           int
+	bytes          int64 // of the keys and values of all pairs
 	duplicates     int
 	firstDuplicate string
 	invalid        int     // the number of invalid keys
 	firstInvalid   []error // the errors of the first ones
+
+	edited *exportIndex // with --edited and --original
 }
 
 // A position locates a pair. Its index counts from 1.
@@ -38,14 +41,19 @@ func hashKey(key string) uint64 { return maphash.String(keySeed, key) }
 func (l *loader) check(each func(load.Pair) error) error {
 	var err error
 	if l.file == nil {
-		l.file, err = load.Open(l.input, l.name, l.Options)
+		l.file, err = load.Open(l.read, l.name, l.Options)
 	} else {
 		l.file, err = l.file.Reopen(l.Options)
 	}
 	if err != nil {
 		return err
 	}
-	reset := func() { l.checkResult = checkResult{last: map[uint64]position{}} }
+	reset := func() {
+		l.checkResult = checkResult{last: map[uint64]position{}}
+		if l.Revisions {
+			l.edited = newExportIndex(l.file, l.originalName == "")
+		}
+	}
 	err = l.file.Each(reset, each)
 	l.keys = len(l.last)
 	switch {
@@ -91,6 +99,10 @@ func (l *loader) checkPair(p load.Pair) error {
 		l.duplicates++
 	}
 	l.pairs++
+	l.bytes += int64(len(p.Key) + len(p.Value))
+	if l.edited != nil {
+		l.edited.add(p)
+	}
 	if p.Value == nil {
 		delete(l.last, hash)
 	} else {

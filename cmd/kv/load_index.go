@@ -12,8 +12,9 @@ import (
 // An exportIndex summarizes the lines of an export. It holds hashes in place of keys and values.
 type exportIndex struct {
 	file   *load.File
+	pairs  int
 	last   map[uint64]lineSummary // by the hash of the key
-	listed map[keyRevision]int64  // the creation time of each line with a revision, or 0
+	listed map[keyRevision]int64  // the creation time of each line with a revision, or 0; can be nil
 }
 
 type keyRevision struct{ key, revision uint64 }
@@ -48,34 +49,48 @@ func unixNano(t time.Time) int64 {
 	return t.UnixNano()
 }
 
-// indexExport reads a file. The method lists needs allRevisions.
-func indexExport(file *load.File, allRevisions bool) (*exportIndex, error) {
-	x := &exportIndex{file: file}
-	index := 0
-	reset := func() {
-		index = 0
-		x.last = map[uint64]lineSummary{}
+// newExportIndex returns an empty index. The method lists needs allRevisions.
+func newExportIndex(file *load.File, allRevisions bool) *exportIndex {
+	x := &exportIndex{file: file, last: map[uint64]lineSummary{}}
+	if allRevisions {
 		x.listed = map[keyRevision]int64{}
 	}
-	err := file.Each(reset, func(p load.Pair) error {
-		index++
-		key := hashKey(p.Key)
-		s := summarize(p)
-		s.index = index
-		switch earlier := x.last[key]; {
-		case s.lastRevision == 0:
-			s.lastRevision = earlier.lastRevision
-			s.created = earlier.created
-		case allRevisions:
-			x.listed[keyRevision{key, s.lastRevision}] = s.created
-		}
-		x.last[key] = s
-		return nil
-	})
-	if err == nil && file.Incomplete() != "" { // an older line of a key would look like an edit
-		err = fmt.Errorf("%s, so the edits cannot be determined", file.Incomplete())
+	return x
+}
+
+// add adds the next line of the file.
+func (x *exportIndex) add(p load.Pair) {
+	x.pairs++
+	key := hashKey(p.Key)
+	s := summarize(p)
+	s.index = x.pairs
+	switch {
+	case s.lastRevision == 0:
+		earlier := x.last[key]
+		s.lastRevision = earlier.lastRevision
+		s.created = earlier.created
+	case x.listed != nil:
+		x.listed[keyRevision{key, s.lastRevision}] = s.created
 	}
-	return x, err
+	x.last[key] = s
+}
+
+// checkComplete rejects a file that lacks lines, because an older line of a key would look like an edit.
+func (x *exportIndex) checkComplete() error {
+	if evidence := x.file.Incomplete(); evidence != "" {
+		return fmt.Errorf("%s, so the edits cannot be determined", evidence)
+	}
+	return nil
+}
+
+// hasKeysOf reports whether the file has all keys of another one.
+func (x *exportIndex) hasKeysOf(other *exportIndex) bool {
+	for key := range other.last {
+		if _, found := x.last[key]; !found {
+			return false
+		}
+	}
+	return true
 }
 
 // eachLast calls f with the last line of each key.

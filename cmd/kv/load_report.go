@@ -113,6 +113,12 @@ func (l *loader) notes() []string {
 	if l.result.Evicted > 0 {
 		notes = append(notes, evictionNote(l.result.Evicted))
 	}
+	if l.sizeNote != "" {
+		notes = append(notes, l.sizeNote)
+	}
+	if l.input.isOutdated() {
+		notes = append(notes, outdatedNote)
+	}
 	return append(notes, l.lossNotes()...)
 }
 
@@ -134,6 +140,15 @@ func (l *loader) lossNotes() (notes []string) {
 		notes = append(notes, fmt.Sprintf("only the original has %s; --delete deletes such keys", count(l.notDeleted, "key")))
 	}
 	return notes
+}
+
+// progress says what a load has done before an error.
+func (l *loader) progress() string {
+	text := count(l.result.Written, "key")
+	if l.result.Deleted > 0 {
+		text += ", and deleted " + count(l.result.Deleted, "key")
+	}
+	return text
 }
 
 // show prints the result.

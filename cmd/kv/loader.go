@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"time"
@@ -24,21 +25,34 @@ type loader struct {
 	app        *app
 	parseFlags func([]string) error // applies additional flags to Options
 	name       string
-	input      load.Input
+	input      source
 	file       *load.File
 	limits     backend.Limits
 
 	checkResult
-	lastPairs   []lastPair // in the order of the file
-	isFilling   bool       // see fillsEmptyBucket
+	lastPairs []int // the index of the last pair of each key, in ascending order
+	isFilling bool  // see fillsEmptyBucket
+
+	// These modify a pass.
+	isTrial   bool                  // of an adviser
+	rewrites  func(key string) bool // if not nil, it selects the keys to write, changed or not
+	only      func(key string) bool // if not nil, all other keys are left to another pass
+	rehearsal *rehearsal            // if not nil, it receives the writes in place of the bucket
+
+	loadOutcome
+	keptNumbers keyList // see findRewrittenNumbers
+	sizeNote    string  // in a dry run, that the file may not fit
+	overflow    error   // in a dry run, why the load would be rejected
+}
+
+// A loadOutcome is what the passes over the bucket have done.
+type loadOutcome struct {
 	result      loadDocument
-	differences *ui.Table             // the first differences, in a dry run
-	rewrites    func(key string) bool // if not nil, it selects the keys to write, changed or not
+	differences *ui.Table // the first differences, in a dry run
 
 	// Effects that the user may not expect.
 	lostTTL, lostHeaders, overwritten keyList
-	keptNumbers                       keyList // see findRewrittenNumbers
-	notDeleted                        int     // keys that only the original has
+	notDeleted                        int // keys that only the original has
 }
 
 // run loads the file into the bucket.
@@ -51,40 +65,59 @@ func (l *loader) run() error {
 	if l.ttl > 0 && !l.limits.TTL {
 		return backend.ErrNoTTL
 	}
-	open := a.openTwice
+	open := a.openSource
 	if l.Revisions {
 		open = a.openExport
 	}
 	if l.input, err = open("load", l.name); err != nil {
 		return err
 	}
-	if err := l.check(l.checkPair); err != nil {
-		return inFile(l.name, fmt.Errorf("%w\nNothing was written.%s", err, l.advice(err)))
-	}
-	if l.Last > 0 { // the check has stopped early, but the writer of a pipe expects it to be read
-		if _, err := io.Copy(io.Discard, l.input()); err != nil {
-			return err
-		}
-	}
-	apply := l.apply
-	if l.Revisions {
-		edits, err := l.newEditLoader()
-		if err != nil {
-			return hint(err, "Nothing was written.")
-		}
-		apply = edits.apply
+	apply, err := l.prepare()
+	if err != nil {
+		return err
 	}
 	a.beginPass() // not earlier, because parsers have their own budget of memory
 	how := writing
 	if l.dryRun {
 		how = reading
 	}
-	err = a.withBucket(how, func(p backend.Backend, b backend.Bucket) error { return l.applyAndCount(p, b, apply) })
+	err = a.withBucket(how, func(_ backend.Backend, b backend.Bucket) error {
+		if cache := asEvicting(b); cache != nil {
+			return l.applyAndCount(cache, apply)
+		}
+		return l.applyWithinLimit(b, apply)
+	})
 	if err != nil {
-		return fmt.Errorf("%w%s%s", err, writtenBefore, count(l.result.Written, "key"))
+		return fmt.Errorf("%w%s%s", err, writtenBefore, l.progress())
 	}
 	if err := l.show(); err != nil {
 		return err
 	}
-	return l.conflictError()
+	return cmp.Or(l.overflow, l.conflictError())
+}
+
+// An applyFunc is the pass that writes to a bucket, or collects the differences in a dry run.
+type applyFunc func(backend.Bucket) error
+
+// prepare checks the files.
+func (l *loader) prepare() (applyFunc, error) {
+	err := l.check(l.checkPair)
+	if err == nil && l.Last > 0 { // the check has stopped early, but the writer of a pipe expects it to be read
+		_, err = io.Copy(io.Discard, l.input.read())
+	}
+	if err == nil && l.Last == 0 {
+		err = l.input.checkFinished(l.deleteOthers)
+	}
+	if err != nil {
+		return nil, inFile(l.name, fmt.Errorf("%w\nNothing was written.%s", err, l.advice(err)))
+	}
+	if !l.Revisions {
+		l.lastPairs = inFileOrder(l.last)
+		return l.apply, nil
+	}
+	edits, err := l.newEditLoader()
+	if err != nil {
+		return nil, hint(err, "Nothing was written.")
+	}
+	return edits.apply, nil
 }

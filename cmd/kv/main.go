@@ -18,7 +18,8 @@
 //	directory.go  locating and opening the directory
 //	copies.go     backups and the store of a server as that directory: see
 //	              backup_source.go, serverstore.go and expired.go
-//	files.go      input and output files; private.go sets their modes
+//	source.go     input files; stablefile.go notices if one changes
+//	files.go      output files; private.go sets their modes
 //	onepass.go    the memory of commands that read or write a whole bucket
 //	signals.go    interrupting a command
 //	settings.go   the settings of streams, and notes about those that change

@@ -71,7 +71,7 @@ func (a *app) planRevertFrom(pattern string, source backupSource) (plan revertPl
 	})
 	var spared []string
 	plan.changes, spared = source.spareExpired(plan.changes)
-	return plan, append(renewed, spared...), err
+	return plan, append(renewed, spared...), source.unlessModified(err)
 }
 
 // collectEagerly keeps the heap near the size of the keys. By default, the values that were compared

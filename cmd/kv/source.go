@@ -1,0 +1,182 @@
+package main
+
+import (
+	"bufio"
+	"compress/flate"
+	"compress/gzip"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"os"
+
+	"github.com/revkv/kv/cmd/kv/internal/ui"
+)
+
+// This file opens the files that commands read.
+
+const gzipMagic = "\x1f\x8b"
+
+// An openedFile is a file or standard input, for one pass.
+type openedFile struct {
+	io.Reader             // decompresses gzip
+	file      *stableFile // nil unless the content is that of an uncompressed regular file
+}
+
+// open opens a file or standard input with a progress bar.
+func (a *app) open(label, name string) (openedFile, error) {
+	in, err := a.openRaw(name)
+	if err != nil {
+		return openedFile{}, err
+	}
+	var size int64
+	file := asStable(in)
+	if file != nil {
+		size = file.opened.Size() - file.start
+		in = file.reader()
+	}
+	buffered := bufio.NewReader(io.TeeReader(ui.Interruptible(a.ctx, in), a.ui.Progress(label, size)))
+	magic, _ := buffered.Peek(len(gzipMagic)) // the next read returns the error
+	if string(magic) != gzipMagic {
+		return openedFile{buffered, file}, nil
+	}
+	content, err := gzip.NewReader(buffered)
+	if err != nil {
+		return openedFile{}, inFile(name, explainGzip(err))
+	}
+	return openedFile{Reader: gzipReader{content}}, nil
+}
+
+func (a *app) openRaw(name string) (io.Reader, error) {
+	if name == stdio && a.ui.InTerminal { // the command would seem to hang
+		return nil, usagef("the file is missing: add its name, or < file")
+	}
+	if name == stdio {
+		return a.ui.In, nil
+	}
+	file, err := os.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	a.atEnd(file.Close)
+	info, err := file.Stat()
+	if err != nil {
+		return nil, err
+	}
+	if info.IsDir() {
+		return nil, fmt.Errorf("%s is a directory", name)
+	}
+	return file, nil
+}
+
+// A gzipReader names the compression in its errors, which a parser would take for its own.
+type gzipReader struct{ content *gzip.Reader }
+
+func (r gzipReader) Read(p []byte) (int, error) {
+	n, err := r.content.Read(p)
+	return n, explainGzip(err)
+}
+
+func explainGzip(err error) error {
+	_, isCorrupt := errors.AsType[flate.CorruptInputError](err)
+	switch {
+	case err == io.ErrUnexpectedEOF:
+		return errors.New("the gzip file is truncated")
+	case isCorrupt, err == gzip.ErrChecksum, err == gzip.ErrHeader:
+		return fmt.Errorf("the gzip file is corrupt (%w)", err)
+	}
+	return err
+}
+
+// A source is a file for several passes, which all get the same content or fail.
+type source struct {
+	read    func() io.Reader // from the start
+	file    *stableFile      // as in openedFile
+	inPlace bool             // each pass reads file, and not a copy
+}
+
+// openSource copies standard input, pipes and compressed input to a temporary file.
+func (a *app) openSource(label, name string) (source, error) {
+	in, err := a.open("read", name)
+	if err != nil {
+		return source{}, err
+	}
+	if in.file != nil && name != stdio {
+		return a.sourceOf(label, in.file), nil
+	}
+	file, err := a.temporaryFile()
+	if err != nil {
+		return source{}, err
+	}
+	s := &spool{source: in, file: file}
+	read := func() io.Reader {
+		r := io.NewSectionReader(s, 0, math.MaxInt64)
+		if s.err == nil { // the input is interruptible, and has a progress bar
+			return r
+		}
+		return io.TeeReader(ui.Interruptible(a.ctx, r), a.ui.Progress(label, s.size))
+	}
+	return source{read: read, file: in.file}, nil
+}
+
+// sourceOf returns a source that reads a file in place.
+func (a *app) sourceOf(label string, file *stableFile) source {
+	const passes = 2
+	bar := a.ui.Progress(label, passes*file.opened.Size())
+	read := func() io.Reader { return io.TeeReader(ui.Interruptible(a.ctx, file.reader()), bar) }
+	return source{read: read, file: file, inPlace: true}
+}
+
+// checkFinished returns an error if a file has grown up to the end of the first pass, and either its
+// last line is incomplete, or the command needs all lines.
+func (s source) checkFinished(needsAll bool) error {
+	if s.file != nil && s.file.hasGrown() && (needsAll || !s.file.endsLine) {
+		return errors.New("the file is still being written: repeat the command when it is complete")
+	}
+	return nil
+}
+
+// verify returns an error if the next pass would find that the file has changed.
+func (s source) verify() error {
+	if !s.inPlace {
+		return nil
+	}
+	return s.file.verify()
+}
+
+// isOutdated reports whether the file has been modified since the first pass.
+func (s source) isOutdated() bool { return s.file != nil && s.file.isOutdated() }
+
+// namingChange adds the name of a file to the error that it has changed.
+func namingChange(name string, err error) error {
+	if errors.Is(err, errFileChanged) {
+		return inFile(name, err)
+	}
+	return err
+}
+
+const outdatedNote = "the file was modified after it had been checked, and that change is left out"
+
+// A spool lets a pipe be read several times. It copies only as much to a file as has been read, so
+// that invalid input is rejected before it fills the disk.
+type spool struct {
+	source io.Reader
+	file   *os.File
+	size   int64
+	err    error // why the source has ended; io.EOF if the file is complete
+}
+
+// ReadAt implements io.ReaderAt, but not for concurrent calls.
+func (s *spool) ReadAt(p []byte, offset int64) (int, error) {
+	if missing := offset + int64(len(p)) - s.size; missing > 0 && s.err == nil {
+		const chunkSize = 64 << 10
+		var copied int64
+		copied, s.err = io.CopyN(io.NewOffsetWriter(s.file, s.size), s.source, max(missing, chunkSize))
+		s.size += copied
+	}
+	n, err := s.file.ReadAt(p, offset)
+	if err == io.EOF {
+		return n, s.err
+	}
+	return n, err
+}

@@ -1,0 +1,151 @@
+package main
+
+import (
+	"bytes"
+	"errors"
+	"hash/maphash"
+	"io"
+	"io/fs"
+	"math"
+	"os"
+)
+
+// stableChunk is how many bytes share a hash in a stableFile.
+const stableChunk = 256 << 10
+
+var errFileChanged = errors.New("the file has changed while it was being read: repeat the command when it is complete")
+
+// A stableFile reads a regular file that another program may rewrite meanwhile. All its readers get
+// the same version of the content, or errFileChanged. The content ends where the first reader finds
+// the end.
+//
+// It keeps a hash of each chunk. A temporary copy would need a writable directory with room for it.
+type stableFile struct {
+	file   *os.File
+	start  int64       // the offset of the content
+	opened fs.FileInfo // when it was opened
+	ended  fs.FileInfo // when its end was first read, or nil
+
+	sums     []uint64 // of the chunks that have been read
+	size     int64    // of those chunks
+	endsLine bool     // the last of them ends with a line
+
+	chunk  []byte // the last one that was read
+	offset int64  // of chunk
+	err    error  // once a read has failed, all do
+}
+
+// asStable returns nil unless r is a regular file.
+func asStable(r io.Reader) *stableFile {
+	file, isFile := r.(*os.File)
+	if !isFile {
+		return nil
+	}
+	info, err := file.Stat()
+	if err != nil || !info.Mode().IsRegular() {
+		return nil
+	}
+	start, err := file.Seek(0, io.SeekCurrent)
+	if err != nil {
+		return nil
+	}
+	return &stableFile{file: file, start: start, opened: info}
+}
+
+// reader returns a reader from the start. Readers must not be used concurrently.
+func (f *stableFile) reader() io.Reader { return io.NewSectionReader(f, 0, math.MaxInt64) }
+
+// ReadAt implements io.ReaderAt, for offsets up to the end of what has been read.
+func (f *stableFile) ReadAt(p []byte, offset int64) (n int, err error) {
+	for n < len(p) && f.err == nil {
+		at := offset + int64(n)
+		switch {
+		case at >= f.offset && at < f.offset+int64(len(f.chunk)):
+			n += copy(p[n:], f.chunk[at-f.offset:])
+		case at < f.size:
+			f.err = f.readAgain(int(at / stableChunk))
+		case f.ended != nil:
+			return n, io.EOF
+		default:
+			f.err = f.readNext()
+		}
+	}
+	return n, f.err
+}
+
+// readNext reads a chunk for the first time. It advances the offset of the file, which other programs
+// share if that is standard input.
+func (f *stableFile) readNext() error {
+	info, err := f.file.Stat()
+	if err != nil {
+		return err
+	}
+	if err := f.readChunk(f.file, f.size); err != nil {
+		return err
+	}
+	if len(f.chunk) > 0 {
+		f.sums = append(f.sums, maphash.Bytes(keySeed, f.chunk))
+		f.size += int64(len(f.chunk))
+		text := bytes.TrimSuffix(f.chunk, []byte{0}) // of UTF-16
+		f.endsLine = bytes.HasSuffix(text, []byte("\n")) || bytes.HasSuffix(text, []byte("\r"))
+	}
+	if len(f.chunk) == stableChunk {
+		return nil
+	}
+	f.ended = info
+	return f.verify() // or the chunks could be from two versions
+}
+
+func (f *stableFile) readAgain(index int) error {
+	offset := int64(index) * stableChunk
+	if err := f.readChunk(io.NewSectionReader(f.file, f.start+offset, f.size-offset), offset); err != nil {
+		return err
+	}
+	if maphash.Bytes(keySeed, f.chunk) != f.sums[index] {
+		return errFileChanged
+	}
+	return nil
+}
+
+func (f *stableFile) readChunk(r io.Reader, offset int64) error {
+	if f.chunk == nil {
+		f.chunk = make([]byte, stableChunk)
+	}
+	n, err := io.ReadFull(r, f.chunk[:stableChunk])
+	f.chunk = f.chunk[:n]
+	f.offset = offset
+	if err == io.EOF || err == io.ErrUnexpectedEOF {
+		return nil
+	}
+	return err
+}
+
+// verify returns an error unless the file still has the content, after its end has been read.
+// Appended data is no change.
+func (f *stableFile) verify() error {
+	if f.err != nil || !f.isModifiedSince(f.opened) {
+		return f.err
+	}
+	if f.start+f.size < f.opened.Size() {
+		f.err = errFileChanged
+	}
+	for i := 0; i < len(f.sums) && f.err == nil; i++ {
+		f.err = f.readAgain(i)
+	}
+	return f.err
+}
+
+func (f *stableFile) isModifiedSince(before fs.FileInfo) bool {
+	now, err := f.file.Stat()
+	return err == nil && (now.Size() != before.Size() || !now.ModTime().Equal(before.ModTime()))
+}
+
+// hasGrown reports whether the file is larger than when it was opened, so that its writer may not
+// have finished.
+func (f *stableFile) hasGrown() bool {
+	now, err := f.file.Stat()
+	return err == nil && now.Size() > f.opened.Size()
+}
+
+// isOutdated reports whether the file has been modified since its end was read.
+func (f *stableFile) isOutdated() bool { return f.ended != nil && f.isModifiedSince(f.ended) }
