@@ -3,6 +3,7 @@ package page
 import (
 	"errors"
 	"net"
+	"strings"
 	"testing"
 
 	"github.com/chromedp/chromedp"
@@ -46,7 +47,27 @@ func TestPageNamesUnavailableBuckets(t *testing.T) {
 	w.shows("This bucket is offline or has no leader.")
 }
 
-func TestReasonOfAReadOnlySourceHasItsNotes(t *testing.T) {
-	s := &Server{source: &Source{ReadOnly: errors.New("it is a backup"), Notes: []string{"Note: one", "Note: two."}}}
-	require.Equal(t, "This page is read-only: it is a backup. Note: one. Note: two.", s.readOnlyReason(t.Context()))
+func TestPageOfACopyListsItsNotesAndOffersNoWrite(t *testing.T) {
+	t.Parallel()
+	browser := openBrowser(t)
+	db := kv.New()
+	t.Cleanup(func() { _ = db.Close() })
+	bucket(t, db, "shop", 5, "price.tea", "3", "price.tea", "4")
+	notes := []string{"Note: to see more: kv ls --dir backups", "Note: another"}
+	s := &site{t: t}
+	s.serve(&Source{Backend: backend.Directory(db), IsDirectory: true, ReadOnly: errors.New("it is a backup"), Notes: notes}, "127.0.0.1:0")
+
+	const (
+		listedNotes = `want => [...document.querySelectorAll('.notes li')].map(li => li.textContent).join('|') === want`
+		offersNone  = `names => ![...document.querySelectorAll('button:enabled, a.button')].some(b => b.textContent.match(names))`
+		hasNone     = `selector => !document.querySelector(selector)`
+	)
+	for route, text := range map[string]string{"key=price.tea": "Save as file", "key=price.tea&at=1": "Restore this value", "pane=settings": "Settings of shop"} {
+		w := open(t, browser, s.URL()+"#bucket=shop&"+route)
+		w.shows(text)
+		w.shows("connected This page is read-only: it is a backup.")
+		w.until(listedNotes, strings.Join(notes, "|"))
+		w.until(offersNone, "^(Check again|New|Revert|Restore|Undo|Edit|TTL|Delete|Save$)")
+		w.until(hasNone, ".settings :read-write, .settings [type=checkbox]:enabled")
+	}
 }

@@ -3,7 +3,12 @@
 /** @typedef {{name: string, description: string, keys: number, at_most?: boolean, revisions: number, bytes: number, history: number,
  *   oldest: number, newest: number, created?: string, updated?: string,
  *   replica?: {last_synced?: string}}} Bucket */
-/** @typedef {{source: string, add: string, locked?: string, error?: string, buckets: Bucket[], unavailable?: string[]}} State */
+/**
+ * @typedef {{
+ *   source: string, add: string, locked?: string, error?: string, buckets: Bucket[], unavailable?: string[],
+ *   frozen?: boolean, notes?: string[],
+ * }} State
+ */
 /** @typedef {{name: string, key: string, revision?: number, created?: string, size: number, keys?: number, value?: string}} Row */
 /** @typedef {{levels: Record<string, {rows: Row[], more: boolean}>, time?: string,
  *   time_selects?: number, complete: boolean}} Listing */

@@ -34,7 +34,7 @@ export const scopeLink = scope => link({ key: '', pane: 'back', ...scope })
  */
 export function canRevert() {
   const b = bucket()
-  return b !== undefined && !b.replica && state.route.at > 0 && state.route.at < b.newest
+  return b !== undefined && !b.replica && !state.server?.frozen && state.route.at > 0 && state.route.at < b.newest
 }
 
 /**

@@ -48,7 +48,7 @@ export const settingsForm = settings => h('form', {
 function settingField({ typed }, { name, label, hint, multiline, value }, isFirst) {
   const text = typed.get(name) ?? value
   const attributes = {
-    name, autocomplete: 'off', spellcheck: 'false', 'data-autofocus': isFirst,
+    name, autocomplete: 'off', spellcheck: 'false', 'data-autofocus': isFirst, readonly: state.server?.frozen,
     'data-id': value, // a field is rebuilt if its saved value changes
     oninput: /** @param {Event} event */ event => { typed.set(name, valueOf(event)) },
   }
@@ -63,7 +63,7 @@ const toggleOn = 'on'
 /** @param {Settings} settings @param {api.Setting} field */
 function toggleField({ typed }, { name, label, hint, value }) {
   const attributes = {
-    name, type: 'checkbox', checked: (typed.get(name) ?? value) === toggleOn,
+    name, type: 'checkbox', checked: (typed.get(name) ?? value) === toggleOn, disabled: state.server?.frozen,
     'data-id': value, // a field is rebuilt if its saved value changes
     oninput: /** @param {Event} event */ event => {
       typed.set(name, /** @type {HTMLInputElement} */ (event.target).checked ? toggleOn : '')
