@@ -1,13 +1,17 @@
 package backup
 
 import (
+	"bytes"
+	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/nats-io/nats.go/jetstream"
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/natskv/internal/archive"
 )
 
 // A backup from a machine whose clock was ahead keeps the length of its TTLs.
@@ -44,5 +48,27 @@ func TestRevisionsFromTheFutureExpire(t *testing.T) {
 				require.ErrorIs(t, err, kv.ErrKeyNotFound)
 			})
 		})
+	}
+}
+
+func TestTimesAreRaisedIfTheClockWasSetBack(t *testing.T) {
+	start := time.Now().Add(-time.Hour).UnixNano()
+	stored, want := []int64{20, 10, 15, 30}, []int64{20, 20, 20, 30}
+	var file bytes.Buffer
+	w, err := archive.NewTarWriter(&file, jetstream.StreamConfig{Name: "KV_B", MaxMsgsPerSubject: 1}, uint64(len(stored)))
+	require.NoError(t, err)
+	for i, offset := range stored {
+		require.NoError(t, w.Write(&archive.Message{Sequence: uint64(i + 1), Subject: fmt.Sprint("$KV.B.", i), Time: start + offset}))
+	}
+	require.NoError(t, w.Close())
+
+	db := kv.New()
+	defer db.Close()
+	b, err := ImportStream(t.Context(), db, "", &Source{Config: kv.Config{Bucket: "B"}, Subjects: "$KV.B.", File: bytes.NewReader(file.Bytes())})
+	require.NoError(t, err)
+	for i, offset := range want {
+		e, err := b.Get(t.Context(), fmt.Sprint(i))
+		require.NoError(t, err)
+		require.Equal(t, start+offset, e.Created.UnixNano())
 	}
 }
