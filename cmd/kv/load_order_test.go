@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"regexp"
@@ -17,7 +18,9 @@ var recordKinds = [][]string{
 	{`{"id":#,"name":"n#"}`, `{"name":"n#","id":#}`, `{"age":30,"id":#}`, `{"id":#}`, `{"on":true,"id":#}`, `{"name":"a #","id":#}`},
 	{`{"id":#,"name":"n#"}`, `{"id":#,"key":"k#"}`},
 	{`{"key":"k#","value":"plain #"}`, `{"key":"k#","value":"plain #","flags":1}`, `{"key":"k#","flags":0,"value":"cmVkIQ=="}`},
-	{`{"key":"k#","value":"v#"}`, `{"bucket":"A","key":"k#","revision":#,"base64":"AAE="}`, `{"bucket":"A","key":"k#","revision":#,"value":"v"}`},
+	{`{"key":"k#","value":"v#"}`, `{"key":"k#","revision":#,"operation":"PUT","created":"2026-01-02T15:04:05Z","base64":"AAE="}`},
+	{`{"key":"k#","value":"v#"}`, `{"bucket":"A","key":"k#","revision":#,"value":"v"}`},
+	{`{"key":"k#","value":"blue"}`, `{"key":"k#","value":"YQ=="}`, `{"key":"k#","flags":0,"value":"cmVkIQ=="}`},
 }
 
 // recordFormats join records.
@@ -108,9 +111,58 @@ func TestOptionalFirstFieldIsNotTheKey(t *testing.T) {
 	t.Parallel()
 	p := newDirectory(t)
 	p.kv("add", "B")
-	p.kv("load", "B", tempFile(t, "a.jsonl", `{"age":30,"id":1}`+"\n"+`{"id":2}`+"\n"+`{"id":3}`+"\n"))
+	p.kv("load", "B", tempFile(t, "a.jsonl", `{"age":30,"id":1}`+"\n"+`{"age":31,"id":2}`+"\n"+`{"id":3}`+"\n"))
 	require.Equal(t, "1\n2\n3\n", p.kv("ls", "B").out)
 
-	lacksID := `{"name":"c"}` + "\n" + `{"id":1,"name":"a"}` + "\n" + `{"id":2,"name":"b"}` + "\n"
+	lacksID := `{"name":"c"}` + "\n"
+	for i := range 4 {
+		lacksID += fmt.Sprintf(`{"id":%d,"name":"n%[1]d"}`+"\n", i)
+	}
 	require.Contains(t, p.try("load", "B", tempFile(t, "a.jsonl", lacksID)).err, `line 1: the key is missing: "id"`)
+}
+
+func TestOneRecordMakesNoFileAnExport(t *testing.T) {
+	t.Parallel()
+	for text, want := range map[string]string{
+		`{"key":"a","value":"blue"} {"key":"b","value":"c2VjcmV0IQ==","flags":1}`:        "",
+		`{"key":"a","value":"blue"} {"key":"b","value":"test","lockIndex":0}`:            "a=blue b=test",
+		`{"key":"a","value":1} {"key":"b","value":null,"operation":"edit","revision":2}`: "a=1 b=null",
+		`{"key":"a","value":"YQ=="} {"key":"b","value":"Yg==","flags":0}`:                "a=a b=b",
+	} {
+		p := newDirectory(t)
+		p.kv("add", "B")
+		r := p.try("load", "B", tempFile(t, "a.jsonl", text))
+		require.Equal(t, want == "", r.status != 0, r.err)
+		require.Equal(t, want, contents(t, p.dir, "B"))
+	}
+}
+
+// A repeating input yields a text again and again, and fails after some bytes.
+type repeating struct {
+	text    string
+	offset  int
+	allowed int
+}
+
+func (r *repeating) Read(p []byte) (int, error) {
+	if r.offset > r.allowed {
+		return 0, errors.New("read too far")
+	}
+	for i := range p {
+		p[i] = r.text[r.offset%len(r.text)]
+		r.offset++
+	}
+	return len(p), nil
+}
+
+func TestEndlessRecordsThatDisagreeAreRejected(t *testing.T) {
+	t.Parallel()
+	p := newDirectory(t)
+	p.kv("add", "B")
+	for text, want := range map[string]string{
+		`{"a":1,"b":2}` + "\n" + `{"b":2,"a":1}` + "\n":               `field "a" repeats`,
+		`{"key":"a","flags":0,"value":"?"}` + "\n" + `{"p":1}` + "\n": "the key is missing",
+	} {
+		require.Contains(t, p.pipe(&repeating{text: text, allowed: 4 << 20}, "load B").err, want)
+	}
 }

@@ -23,7 +23,7 @@ const (
 // The memory that a streamed value takes at the peak of a load, with garbage.
 const (
 	valueCopies      = 5   // for each byte
-	propertiesCopies = 16  // in the library for Java properties
+	propertiesCopies = 20  // in the library for Java properties
 	objectCost       = 16  // for each object in JSON
 	fieldCost        = 300 // for each field of the widest one
 	cellCost         = 64  // for each cell of a row
@@ -48,7 +48,9 @@ func (f *File) newBudget() budget {
 var valueBudget = sync.OnceValue(func() budget {
 	const minimum = 32 << 20
 	memory, addresses := availableMemory()
-	return budget(max(min(memory, addresses/2), minimum)) // threads and freed buffers take addresses too
+	// Threads and freed buffers take addresses too, but the heap has reserved some already.
+	const reserved = 48 << 20
+	return budget(max(min(memory, addresses/3*2+reserved), minimum))
 })
 
 // valueLimit returns the size limit of one row or value.

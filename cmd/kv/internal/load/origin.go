@@ -24,7 +24,6 @@ func (f *File) detectExport(sample []byte, isEtcdResponse bool) {
 		f.hasFields("same", "from", "to") && mentions(sample, "revision"), // kv diff
 		f.hasFields("now", "becomes"):                                     // kv revert
 		f.Format = KV
-		f.isConfirmed = true
 	}
 }
 
@@ -52,60 +51,57 @@ func (it item) origin() Format {
 	return originOf(slices.Collect(maps.Keys(it.fields)))
 }
 
-// provenOrigin returns the export that an item is from, if its content agrees with its fields.
-func (it item) provenOrigin() Format {
-	if it.fields["format"] == exportMarker {
-		return KV
+// isFromKV reports whether an item has the fields and the values that only kv writes.
+func (it item) isFromKV() bool {
+	switch it.fields["operation"] {
+	case "PUT", "DELETE", "PURGE":
+		return it.origin() == KV && it.fields["created"] != nil
 	}
-	origin := it.origin()
-	switch origin {
-	case Consul:
-		if it.find("lockindex") == "" && !it.hasEncoded(valueField) {
-			return ""
-		}
-	case Etcd:
-		if !it.hasEncoded(keyField) {
-			return ""
-		}
-	case KV:
-		operation, _ := it.fields[it.find("operation")].(string)
-		if it.find(valueField, "base64") == "" && (operation == "" || operation == "PUT") {
-			return ""
-		}
-	}
-	return origin
+	return it.fields["format"] == exportMarker
 }
 
-// hasEncoded reports whether a field looks like base64.
-func (it item) hasEncoded(name string) bool {
+// encodingOrigin returns Consul or Etcd if an item has their fields, and otherwise "".
+func (it item) encodingOrigin() Format {
+	if origin := it.origin(); origin != KV {
+		return origin
+	}
+	return ""
+}
+
+// isEncodedAs reports whether an item looks like base64 where Consul or etcd has it.
+func (it item) isEncodedAs(origin Format) bool {
+	name := valueField
+	if origin == Etcd {
+		name = keyField
+	}
 	text, _ := it.fields[it.find(name)].(string)
 	_, err := base64.StdEncoding.DecodeString(text)
 	return err == nil && strings.HasSuffix(text, "=") || looksEncoded(text)
 }
 
-// reconsiderFormat makes a file an export if any record proves it, such as one after a line that was
-// added by hand. If the first record only resembles an export, a different one casts doubt on that.
+// reconsiderFormat ends a pass if a record contradicts the format that the first one suggests. Lines
+// can be added to an export by hand, also before its first one.
 func (d *jsonReader) reconsiderFormat(it item) error {
-	if d.isConfirmed || !d.detected || d.wantsRecords() || d.Flatten {
-		return nil
-	}
-	proven := it.provenOrigin()
 	switch {
-	case proven != "" && d.isExport():
-		d.isConfirmed = true
-	case proven != "":
-		d.Format = proven
-		d.isConfirmed = true
-		return errRestart
-	case d.isExport() && it.origin() == "":
+	case !d.canChangeFormat():
+		return nil
+	case d.isExport() && it.encodingOrigin() == "", !d.isExport() && it.encodingOrigin() != "":
 		return errFormatInDoubt
+	case it.isFromKV():
+		d.Format = KV
+		return errRestart
 	}
 	return nil
 }
 
+// canChangeFormat reports whether later records can still change the format.
+func (f *File) canChangeFormat() bool {
+	return f.detected && !f.isConfirmed && f.Format != KV && !f.wantsRecords() && !f.Flatten
+}
+
 // doubtExport returns the error of an export, unless later records may show that the file is none.
 func (d *jsonReader) doubtExport(err error) error {
-	if err != nil && d.detected && !d.isConfirmed {
+	if err != nil && d.canChangeFormat() {
 		return errFormatInDoubt
 	}
 	return err

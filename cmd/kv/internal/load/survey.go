@@ -23,9 +23,9 @@ var (
 // errSurveyed ends a survey early.
 var errSurveyed = errors.New("the survey has seen enough")
 
-// maxUniform is the number of further records after which a survey expects no other kind. Without it, endless
-// invalid input would never be rejected.
-const maxUniform = 100_000
+// surveySize is how many further records a survey reads at first. It must not simply read all, or
+// endless invalid input would never be rejected.
+const surveySize = 100_000
 
 // resolveDoubt runs the survey that the error of a pass requests, and then returns errRestart.
 func (f *File) resolveDoubt(err error) error {
@@ -38,17 +38,24 @@ func (f *File) resolveDoubt(err error) error {
 	return err
 }
 
-// survey is Each for the items themselves.
-func (f *File) survey(begin func(), observe func(item) error) error {
-	err := f.read(func(t *textReader) error {
-		f.pass = pass{observe: observe}
+// survey is Each for the first items themselves. It reports whether the file has no more.
+func (f *File) survey(limit int, begin func(), observe func(item) error) (isComplete bool, err error) {
+	err = f.read(func(t *textReader) error {
+		remaining := limit
+		f.pass = pass{observe: func(it item) error {
+			if remaining == 0 {
+				return errSurveyed
+			}
+			remaining--
+			return observe(it)
+		}}
 		begin()
 		return f.readPairs(t)
 	})
 	if err == errSurveyed {
-		return nil
+		return false, nil
 	}
-	return err
+	return true, err
 }
 
 // doubtKey returns err, unless the key field was guessed from the first object alone.
@@ -59,61 +66,74 @@ func (f *File) doubtKey(err error) error {
 	return err
 }
 
-// electKey selects the field with which most objects begin. It fails if several first fields would
-// make valid keys.
+// An election is what a survey has found about the first fields of the objects.
+type election struct {
+	objects int
+	votes   map[string]int // how many objects begin with a field
+	valid   []string       // those of these fields whose values are distinct, valid keys
+}
+
+// electKey selects the key among the fields with which the objects begin.
 func (f *File) electKey() error {
-	firstLine := f.firstObject.line
-	votes, candidates, err := f.countFirstFields()
-	if err == nil && len(candidates) > 1 {
-		candidates, err = f.validKeys(candidates)
-	}
-	if err != nil {
-		return err
-	}
-	if len(candidates) > 1 {
-		e := lineErrorf(firstLine, "the objects begin with different fields, each of which could be the key: %s", listNames(candidates))
-		for _, name := range candidates[:min(len(candidates), maxSuggestions)] {
-			e.suggest("--key", name)
+	const growth = 8
+	first := f.firstObject
+	for limit := f.records + surveySize; ; limit *= growth {
+		var e election
+		isComplete, err := f.countVotes(&e, first, limit)
+		if err == nil && len(e.valid) > 0 {
+			e.valid, err = f.validKeys(e.valid, limit)
 		}
-		return e
+		if err != nil {
+			return err
+		}
+		if isComplete || len(e.valid) == 0 {
+			return f.decide(&e, first.line)
+		}
 	}
-	names := append(candidates, slices.Sorted(maps.Keys(votes))...) // the first of a tie wins
-	f.electedKey = new(slices.MaxFunc(names, func(a, b string) int { return cmp.Compare(votes[a], votes[b]) }))
+}
+
+// decide sets the elected key. If no field is valid, the next pass says why the most common one is not.
+func (f *File) decide(e *election, line int) error {
+	// A field with which few objects begin is more likely a sign that these lack their key.
+	const smallestShare = 4
+	if i := nameIndex(e.valid, f.Value); i >= 0 && f.Value != "" && len(e.valid) > 1 {
+		e.valid = slices.Delete(e.valid, i, i+1)
+	}
+	switch {
+	case len(e.valid) > 1:
+		err := lineErrorf(line, "the objects begin with different fields, each of which could be the key: %s", listNames(e.valid))
+		for _, name := range e.valid[:min(len(e.valid), maxSuggestions)] {
+			err.suggest("--key", name)
+		}
+		return err
+	case len(e.valid) == 1 && e.votes[e.valid[0]]*smallestShare >= e.objects:
+		f.electedKey = &e.valid[0]
+	default:
+		names := append(e.valid, slices.Sorted(maps.Keys(e.votes))...) // the first of a tie wins
+		f.electedKey = new(slices.MaxFunc(names, func(a, b string) int { return cmp.Compare(e.votes[a], e.votes[b]) }))
+	}
 	return nil
 }
 
-// countFirstFields returns how many objects begin with each field, and those of these fields that have
-// text or a number in all objects.
-func (f *File) countFirstFields() (votes map[string]int, everywhere []string, err error) {
-	first := f.firstObject
-	enough := f.records + maxUniform
-	var objects int
-	begin := func() {
-		objects = 0
-		votes = map[string]int{}
-		everywhere = first.names()
-	}
-	err = f.survey(begin, func(it item) error {
-		if len(it.fields) == 0 { // the file is invalid with any key
-			everywhere = nil
-			return errSurveyed
-		}
+// countVotes fills in an election. It takes each field for valid that the first object has too.
+func (f *File) countVotes(e *election, first item, limit int) (isComplete bool, err error) {
+	begin := func() { *e = election{votes: map[string]int{}} }
+	isComplete, err = f.survey(limit, begin, func(it item) error {
 		if name := it.find(keyField); name != "" {
 			return f.mixedKeysError(name, first, it)
 		}
-		objects++
-		votes[it.first]++
-		everywhere = slices.DeleteFunc(everywhere, func(name string) bool { return keyText(it.fields[name]) == "" })
-		if objects >= enough && (len(votes) == 1 || len(everywhere) == 0) {
-			return errSurveyed
+		e.objects++
+		if len(it.fields) > 0 {
+			e.votes[it.first]++
 		}
 		return nil
 	})
-	return votes, slices.DeleteFunc(everywhere, func(name string) bool { return votes[name] == 0 }), err
+	e.valid = slices.DeleteFunc(first.names(), func(name string) bool { return e.votes[name] == 0 })
+	return isComplete, err
 }
 
 // validKeys returns the fields whose values are distinct, valid keys.
-func (f *File) validKeys(names []string) ([]string, error) {
+func (f *File) validKeys(names []string, limit int) ([]string, error) {
 	seed := maphash.MakeSeed()
 	seen := map[string]map[uint64]bool{} // the hashes of the values of each remaining field
 	begin := func() {
@@ -121,7 +141,7 @@ func (f *File) validKeys(names []string) ([]string, error) {
 			seen[name] = map[uint64]bool{}
 		}
 	}
-	err := f.survey(begin, func(it item) error {
+	_, err := f.survey(limit, begin, func(it item) error {
 		for name, hashes := range seen {
 			key := strings.TrimSpace(keyText(it.fields[name]))
 			hash := maphash.String(seed, key)
@@ -135,33 +155,55 @@ func (f *File) validKeys(names []string) ([]string, error) {
 	return slices.Sorted(maps.Keys(seen)), err
 }
 
-// confirmExport decides whether a file is the export that its first record resembles. It is ordinary
-// JSON if other records do not resemble one, and no record proves it.
-func (f *File) confirmExport() error {
-	enough := f.records + maxUniform
-	var records, others int
-	var isProved bool
-	begin := func() {
-		records = 0
-		others = 0
-	}
-	err := f.survey(begin, func(it item) error {
-		records++
-		isProved = it.provenOrigin() != ""
-		if it.origin() == "" {
-			others++
-		}
-		if isProved || records >= enough && others == 0 {
-			return errSurveyed
+// A census counts the records that have the fields of Consul or etcd, and the others.
+type census struct {
+	origin    Format // of the first record with such fields
+	line      int    // of that record
+	isEncoded bool   // one of these records has base64 too
+	others    int
+	plain     map[Format]int // the others that lack the base64 of an export
+}
+
+func (c *census) add(it item) error {
+	origin := it.encodingOrigin()
+	if origin == "" {
+		c.others++
+		for _, format := range []Format{Consul, Etcd} {
+			if !it.isEncodedAs(format) {
+				c.plain[format]++
+			}
 		}
 		return nil
-	})
-	f.isConfirmed = true
-	if others > 0 && !isProved {
-		f.Format = JSONL
-		if f.shape == recordList {
-			f.Format = JSON
-		}
 	}
-	return err
+	if c.origin == "" {
+		c.origin = origin
+		c.line = it.line
+	}
+	c.isEncoded = c.isEncoded || it.isEncodedAs(origin)
+	return nil
+}
+
+// confirmExport decides whether a file is an export of Consul or etcd, as some of its records suggest.
+func (f *File) confirmExport() error {
+	var c census
+	begin := func() { c = census{plain: map[Format]int{}} }
+	if _, err := f.survey(f.records+surveySize, begin, c.add); err != nil {
+		return err
+	}
+	ordinary := JSONL
+	if f.shape == recordList {
+		ordinary = JSON
+	}
+	switch {
+	case c.origin == "":
+	case c.others == 0, c.isEncoded && c.plain[c.origin] == 0:
+		f.Format = c.origin
+	case c.isEncoded:
+		return lineErrorf(c.line, "only some records look like an export of %s, which has base64", c.origin).
+			suggest("--format", string(c.origin)).suggest("--format", string(ordinary))
+	default:
+		f.Format = ordinary
+	}
+	f.isConfirmed = true
+	return nil
 }
