@@ -150,7 +150,7 @@ func (a *app) openArchive(name string) (*io.SectionReader, *stableFile, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	if in.file != nil && name != stdio {
+	if in.canBeReadInPlace(name) {
 		return io.NewSectionReader(in.file.file, 0, in.file.opened.Size()), in.file, nil
 	}
 	file, err := a.temporaryFile()

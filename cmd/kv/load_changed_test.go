@@ -60,3 +60,27 @@ func TestLoadNeedsNoTemporaryDirectory(t *testing.T) {
 	t.Setenv("TMPDIR", os.DevNull)
 	require.Contains(t, p.kv("load", "B", path).err, "Loaded 1 key")
 }
+
+func TestLoadThatDeletesFirstFinishesIfItsFileChanges(t *testing.T) {
+	t.Parallel()
+	rows := func(prefix string) string {
+		text := []byte("key,value\n")
+		for i := range 1000 {
+			text = fmt.Appendf(text, "%s.%d,%0600d\n", prefix, i, i)
+		}
+		return tempFile(t, "rows.csv", string(text))
+	}
+	for _, evicts := range []string{"--evict=false", "--evict"} {
+		p := newServer(t)
+		p.kv("add", "B", "--max-bucket-size", "900KB", evicts)
+		p.kv("load", "B", rows("old"))
+		path := rows("new")
+		changed := make(chan error, 1)
+		firstWrite, err := p.conn.Subscribe("$KV.B.>", func(*nats.Msg) { changed <- rewriteFile(path, nil) })
+		require.NoError(t, err)
+		require.NoError(t, firstWrite.AutoUnsubscribe(1))
+		require.NoError(t, p.conn.Flush())
+		require.Contains(t, p.kv("load", "B", path, "--delete").err, "Loaded 1,000 keys")
+		require.NoError(t, <-changed)
+	}
+}

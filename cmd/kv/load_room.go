@@ -1,14 +1,16 @@
 package main
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"math"
 	"sync"
+	"sync/atomic"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
+	"github.com/revkv/kv/cmd/kv/internal/load"
 	"github.com/revkv/kv/internal/refill"
 )
 
@@ -27,6 +29,9 @@ func (l *loader) applyWithinLimit(b backend.Bucket, apply applyFunc) error {
 	case l.dryRun:
 		return apply(b)
 	}
+	if err := l.pinInput(); err != nil {
+		return err
+	}
 	l.only = func(key string) bool { return r.freeing[hashKey(key)] }
 	if err := apply(b); err != nil {
 		return err
@@ -39,8 +44,7 @@ func (l *loader) applyWithinLimit(b backend.Bucket, apply applyFunc) error {
 func (l *loader) applyOversized(b backend.Bucket, apply applyFunc, r *rehearsal) error {
 	sizes := fmt.Sprintf("the load needs %d bytes, and the limit of the bucket is %d", r.needed(), r.limit)
 	mayExpire := l.ttl > 0 || b.Config().TTL > 0 // which frees space during the load
-	mayShrink := r.needed() <= r.start           // an overfull bucket accepts such writes
-	if mayExpire || mayShrink || !l.deleteOthers {
+	if mayExpire || !l.deleteOthers {
 		if l.dryRun {
 			l.sizeNote = "the file does not fit: " + sizes
 		}
@@ -65,8 +69,16 @@ func (l *loader) rehearse(b backend.Bucket, apply applyFunc) *rehearsal {
 		return nil
 	}
 	status, err := b.Status(l.app.ctx)
-	if err != nil || l.largestSize(status) <= limit {
+	if err != nil {
 		return nil
+	}
+	if largest, err := l.largestGrowth(b); err != nil || status.Bytes+largest <= limit {
+		return nil
+	}
+	if l.dryRun && !l.app.onServer() {
+		if status.Bytes, err = backend.UnexpiredBytes(l.app.ctx, b); err != nil {
+			return nil
+		}
 	}
 	r := &rehearsal{
 		bucket: b, limit: limit, start: status.Bytes, peak: status.Bytes, isAtomic: !l.app.onServer(),
@@ -85,17 +97,30 @@ func (l *loader) rehearse(b backend.Bucket, apply applyFunc) *rehearsal {
 	return r
 }
 
-// largestSize estimates the size of a bucket after the load if no write frees space.
-func (l *loader) largestSize(status kv.Status) int64 {
-	size := status.Bytes + l.bytes
-	overhead := int64(refill.Overhead + len(status.Config.Bucket))
-	if l.app.onServer() || l.Revisions { // headers
-		size += int64(l.keys) * overhead
+// largestGrowth returns what the load adds to a bucket if it trims no revision.
+func (l *loader) largestGrowth(b backend.Bucket) (int64, error) {
+	overhead, err := backend.SizeOf(b, l.writeOf(load.Pair{}))
+	if err != nil {
+		return 0, err
 	}
-	if l.app.onServer() && l.deleteOthers { // markers need space there, and repeat their keys
-		size += status.Bytes + int64(status.Values)*overhead
+	if l.Revisions { // conditions and headers
+		overhead += refill.Overhead
 	}
-	return size
+	growth := l.bytes + int64(l.keys)*overhead
+	if !l.deleteOthers || !backend.MarkersNeedSpace(b) {
+		return growth, nil
+	}
+	marker, err := backend.SizeOf(b, backend.Write{Method: backend.Delete, Revision: math.MaxUint64})
+	if err != nil {
+		return 0, err
+	}
+	for key, err := range l.missingKeys(b) {
+		if err != nil {
+			return 0, err
+		}
+		growth += marker + int64(len(key))
+	}
+	return growth, nil
 }
 
 // A writer is a bucket or a rehearsal.
@@ -116,6 +141,7 @@ type rehearsal struct {
 	bucket       backend.Bucket
 	limit, start int64
 	isAtomic     bool // the limit applies to the result of a batch, and not to each write
+	failure      atomic.Pointer[error]
 
 	mu        sync.Mutex
 	peak      int64           // an upper bound of the size so far, in the order of the file
@@ -135,8 +161,12 @@ func (r *rehearsal) needed() int64 {
 
 // Write implements writer. Concurrent writes have no order, so none can rely on what another frees.
 func (r *rehearsal) Write(ctx context.Context, w backend.Write) (uint64, error) {
+	if err := r.failure.Load(); err != nil { // each further request could take a timeout
+		return 0, *err
+	}
 	f, err := backend.FootprintOf(ctx, r.bucket, w)
 	if err != nil {
+		r.failure.Store(&err)
 		return 0, err
 	}
 	r.mu.Lock()
@@ -152,7 +182,7 @@ func (r *rehearsal) WriteAll(ctx context.Context, writes []backend.Write) (int, 
 	if !r.isAtomic {
 		errs := make([]error, len(writes))
 		inParallel(len(writes), func(i int) { _, errs[i] = r.Write(ctx, writes[i]) })
-		return len(writes), errors.Join(errs...)
+		return len(writes), cmp.Or(errs...)
 	}
 	before := r.peak
 	needsSpace := false

@@ -128,3 +128,29 @@ func TestDryRunSaysThatACacheIsTooSmall(t *testing.T) {
 	p.kv("add", "B", "--max-bucket-size", "10", "--evict")
 	require.Contains(t, p.kv("load", "B", tempFile(t, "new.csv", "key,value\na,123456\nb,123456\n"), "--dry-run").err, "would evict")
 }
+
+func TestDryRunDoesNotCountExpiredKeys(t *testing.T) {
+	t.Parallel()
+	p := newDirectory(t)
+	p.kv("add", "B", "--max-bucket-size", "30")
+	p.kv("put", "B", "a", strings.Repeat("x", 20), "--ttl", "1s")
+	p.awaitExpiry()
+	p.kv("load", "B", tempFile(t, "new.csv", "key,value\nb,12345678901234567890\n"), "--delete", "--dry-run")
+}
+
+func TestOverfullBucketAcceptsOnlyALoadThatItCanFinish(t *testing.T) {
+	t.Parallel()
+	rows := func(value string, more ...string) string {
+		text := "key,value\n"
+		for i := range maxBatchWrites {
+			text += fmt.Sprintf("k.%d,%s\n", i, value)
+		}
+		return tempFile(t, "rows.csv", text+strings.Join(more, "\n"))
+	}
+	p := newDirectory(t)
+	p.kv("add", "B")
+	p.kv("load", "B", rows("long value"))
+	p.kv("edit", "B", "--max-bucket-size", "100")
+	require.Contains(t, p.try("load", "B", rows("short", "new,1"), "--delete").err, writtenBefore+"0 keys")
+	p.kv("load", "B", rows("short"), "--delete")
+}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"path/filepath"
+	"reflect"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -33,6 +34,9 @@ func (a *app) revertFrom(pattern, name string, at *optional[moment.Moment], dryR
 		return err
 	}
 	plan, renewed, err := a.planRevertFrom(pattern, source)
+	if errors.Is(err, errFileChanged) && source.file != nil {
+		plan, renewed, err = a.planAgain(pattern, name, plan)
+	}
 	if err != nil {
 		return err
 	}
@@ -72,6 +76,21 @@ func (a *app) planRevertFrom(pattern string, source backupSource) (plan revertPl
 	var spared []string
 	plan.changes, spared = source.spareExpired(plan.changes)
 	return plan, append(renewed, spared...), source.unlessModified(err)
+}
+
+// planAgain repeats planRevertFrom for an archive that was modified meanwhile. Perhaps only its time
+// has changed, and then it gives the same plan.
+func (a *app) planAgain(pattern, name string, first revertPlan) (revertPlan, []string, error) {
+	source, err := a.findBackup(name, new(optional[moment.Moment]))
+	if err != nil {
+		return first, nil, err
+	}
+	plan, renewed, err := a.planRevertFrom(pattern, source)
+	isSame := func(c, d kv.Change) bool { return c.Now.Key == d.Now.Key && reflect.DeepEqual(c.Before, d.Before) }
+	if err != nil || !slices.EqualFunc(first.changes, plan.changes, isSame) {
+		return first, nil, inFile(name, errFileChanged)
+	}
+	return plan, renewed, nil
 }
 
 // collectEagerly keeps the heap near the size of the keys. By default, the values that were compared

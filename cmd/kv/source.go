@@ -19,8 +19,15 @@ const gzipMagic = "\x1f\x8b"
 
 // An openedFile is a file or standard input, for one pass.
 type openedFile struct {
-	io.Reader             // decompresses gzip
-	file      *stableFile // nil unless the content is that of an uncompressed regular file
+	io.Reader                // decompresses gzip
+	file         *stableFile // nil unless it is a regular file
+	isCompressed bool
+}
+
+// canBeReadInPlace reports whether a file can be read again without a copy. Standard input is copied,
+// because it need not start at the beginning of its file.
+func (f openedFile) canBeReadInPlace(name string) bool {
+	return f.file != nil && !f.isCompressed && name != stdio
 }
 
 // open opens a file or standard input with a progress bar.
@@ -38,13 +45,13 @@ func (a *app) open(label, name string) (openedFile, error) {
 	buffered := bufio.NewReader(io.TeeReader(ui.Interruptible(a.ctx, in), a.ui.Progress(label, size)))
 	magic, _ := buffered.Peek(len(gzipMagic)) // the next read returns the error
 	if string(magic) != gzipMagic {
-		return openedFile{buffered, file}, nil
+		return openedFile{Reader: buffered, file: file}, nil
 	}
 	content, err := gzip.NewReader(buffered)
 	if err != nil {
 		return openedFile{}, inFile(name, explainGzip(err))
 	}
-	return openedFile{Reader: gzipReader{content}}, nil
+	return openedFile{Reader: gzipReader{content}, file: file, isCompressed: true}, nil
 }
 
 func (a *app) openRaw(name string) (io.Reader, error) {
@@ -90,9 +97,10 @@ func explainGzip(err error) error {
 
 // A source is a file for several passes, which all get the same content or fail.
 type source struct {
-	read    func() io.Reader // from the start
-	file    *stableFile      // as in openedFile
-	inPlace bool             // each pass reads file, and not a copy
+	read         func() io.Reader // from the start
+	file         *stableFile      // as in openedFile
+	inPlace      bool             // each pass reads file, and not a copy
+	isCompressed bool
 }
 
 // openSource copies standard input, pipes and compressed input to a temporary file.
@@ -101,7 +109,7 @@ func (a *app) openSource(label, name string) (source, error) {
 	if err != nil {
 		return source{}, err
 	}
-	if in.file != nil && name != stdio {
+	if in.canBeReadInPlace(name) {
 		return a.sourceOf(label, in.file), nil
 	}
 	file, err := a.temporaryFile()
@@ -116,7 +124,7 @@ func (a *app) openSource(label, name string) (source, error) {
 		}
 		return io.TeeReader(ui.Interruptible(a.ctx, r), a.ui.Progress(label, s.size))
 	}
-	return source{read: read, file: in.file}, nil
+	return source{read: read, file: in.file, isCompressed: in.isCompressed}, nil
 }
 
 // sourceOf returns a source that reads a file in place.
@@ -130,18 +138,32 @@ func (a *app) sourceOf(label string, file *stableFile) source {
 // checkFinished returns an error if a file has grown up to the end of the first pass, and either its
 // last line is incomplete, or the command needs all lines.
 func (s source) checkFinished(needsAll bool) error {
-	if s.file != nil && s.file.hasGrown() && (needsAll || !s.file.endsLine) {
+	if s.file == nil || !s.file.hasGrown() {
+		return nil
+	}
+	if needsAll || !s.isCompressed && !s.file.endsLine {
 		return errors.New("the file is still being written: repeat the command when it is complete")
 	}
 	return nil
 }
 
-// verify returns an error if the next pass would find that the file has changed.
-func (s source) verify() error {
-	if !s.inPlace {
-		return nil
+// pinned returns a source that reads a copy of the file, after the first pass. Without room for one,
+// it only checks that the file has not changed so far.
+func (a *app) pinned(s source) (source, error) {
+	if !s.inPlace || s.file.isInMemory() {
+		return s, nil
 	}
-	return s.file.verify()
+	file, err := a.temporaryFile()
+	if err != nil {
+		return s, s.file.verify()
+	}
+	size, err := io.Copy(file, s.read())
+	if err != nil {
+		_ = file.Truncate(0) // the space is also freed at the exit
+		return s, s.file.verify()
+	}
+	read := func() io.Reader { return ui.Interruptible(a.ctx, io.NewSectionReader(file, 0, size)) }
+	return source{read: read, file: s.file}, nil
 }
 
 // isOutdated reports whether the file has been modified since the first pass.

@@ -135,6 +135,9 @@ func (f *stableFile) verify() error {
 	return f.err
 }
 
+// isInMemory reports whether readers need the file no more, after its end has been read.
+func (f *stableFile) isInMemory() bool { return f.err == nil && int64(len(f.chunk)) == f.size }
+
 func (f *stableFile) isModifiedSince(before fs.FileInfo) bool {
 	now, err := f.file.Stat()
 	return err == nil && (now.Size() != before.Size() || !now.ModTime().Equal(before.ModTime()))
