@@ -15,7 +15,7 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/ui"
 )
 
-// BenchmarkLoadOfEdits returns an export of 100,000 keys with one edit, in dry runs that take turns.
+// BenchmarkLoadOfEdits loads an export of 100,000 keys with one edit, in dry runs that take turns.
 // It reports the time of each flag as a multiple of that of a plain load.
 func BenchmarkLoadOfEdits(b *testing.B) {
 	dir := b.TempDir()

@@ -1,19 +1,43 @@
 package main
 
 import (
+	"bytes"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 
-	"github.com/nats-io/nats.go"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv/internal/proxy"
 )
 
-// A command writes only the lines that it has checked, and deletes nothing unless it has written all.
+// firstWrite is how a write to bucket B begins on a connection.
+const firstWrite = "PUB $KV.B."
+
+// rewritingAt returns the place of a server behind a proxy. That rewrites a file before it delivers
+// the first request with a text.
+func (p *place) rewritingAt(text, name string, content []byte) *place {
+	var once sync.Once
+	link := proxy.NewSwitch(p.t)
+	link.EditRequests = func(chunk []byte) []byte {
+		if bytes.Contains(chunk, []byte(text)) {
+			once.Do(func() { assert.NoError(p.t, rewriteFile(name, content)) })
+		}
+		return chunk
+	}
+	link.Forward(p.conn.ConnectedAddr())
+	return &place{t: p.t, flags: []string{"--server", link.URL(), "--timeout", "1m"}}
+}
+
+// A command writes only the lines that it has checked, and deletes nothing unless it has written
+// all.
 func TestFileThatChangesWhileItIsWritten(t *testing.T) {
 	t.Parallel()
-	const rows = 6 * maxBatchWrites
+	const rows = 6 * maxBatchWrites // the command reads two batches and a chunk ahead
 	value := strings.Repeat("e", 200)
 	var lines []byte
 	for i := range rows {
@@ -31,56 +55,75 @@ func TestFileThatChangesWhileItIsWritten(t *testing.T) {
 			p.kv("add", "B")
 			p.kv("put", "B", "other", "kept")
 			path := tempFile(t, "rows.jsonl", string(lines))
-			changed := make(chan error, 1)
-			firstWrite, err := p.conn.Subscribe("$KV.B.>", func(*nats.Msg) { changed <- rewriteFile(path, fileChanges[change](lines)) })
-			require.NoError(t, err)
-			require.NoError(t, firstWrite.AutoUnsubscribe(1))
-			require.NoError(t, p.conn.Flush())
 
-			r := p.try(append(command, path)...)
-			require.NotContains(t, r.err, "Nothing was written")
-			require.NoError(t, <-changed)
+			r := p.rewritingAt(firstWrite, path, fileChanges[change](lines)).try(append(command, path)...)
+			require.Equal(t, 1, r.status)
 			values := p.values()
 			written := strings.Count(values, "k.")
 			require.Equal(t, written, strings.Count(values, value))
-			if r.status == 0 { // the change came too late
-				require.Equal(t, rows, written)
-				return
-			}
 			require.Contains(t, r.err, errFileChanged.Error()+writtenBefore+strings.TrimSuffix(count(written, "key"), "keys"))
 			require.Contains(t, values, "other,kept")
 		})
 	}
 }
 
-func TestLoadNeedsNoTemporaryDirectory(t *testing.T) {
-	p := newDirectory(t)
-	p.kv("add", "B")
-	path := tempFile(t, "rows.csv", "key,value\na,"+strings.Repeat("x", 3*stableChunk)+"\n")
-	t.Setenv("TMPDIR", os.DevNull)
-	require.Contains(t, p.kv("load", "B", path).err, "Loaded 1 key")
+// wideTable returns a table of 600 KB, whose keys have a prefix.
+func wideTable(t *testing.T, prefix string) string {
+	text := []byte("key,value\n")
+	for i := range 1000 {
+		text = fmt.Appendf(text, "%s.%d,%0600d\n", prefix, i, i)
+	}
+	return tempFile(t, "rows.csv", string(text))
 }
 
-func TestLoadThatDeletesFirstFinishesIfItsFileChanges(t *testing.T) {
+func TestLoadThatDeletesFirstFinishesIfAFileChanges(t *testing.T) {
 	t.Parallel()
-	rows := func(prefix string) string {
-		text := []byte("key,value\n")
-		for i := range 1000 {
-			text = fmt.Appendf(text, "%s.%d,%0600d\n", prefix, i, i)
-		}
-		return tempFile(t, "rows.csv", string(text))
-	}
-	for _, evicts := range []string{"--evict=false", "--evict"} {
+	for _, flag := range []string{"", "--evict", "--original"} {
 		p := newServer(t)
-		p.kv("add", "B", "--max-bucket-size", "900KB", evicts)
-		p.kv("load", "B", rows("old"))
-		path := rows("new")
-		changed := make(chan error, 1)
-		firstWrite, err := p.conn.Subscribe("$KV.B.>", func(*nats.Msg) { changed <- rewriteFile(path, nil) })
-		require.NoError(t, err)
-		require.NoError(t, firstWrite.AutoUnsubscribe(1))
-		require.NoError(t, p.conn.Flush())
-		require.Contains(t, p.kv("load", "B", path, "--delete").err, "Loaded 1,000 keys")
-		require.NoError(t, <-changed)
+		p.kv("add", "B", "--max-bucket-size", "950KB", fmt.Sprint("--evict=", flag == "--evict"))
+		old, changing := wideTable(t, "old"), wideTable(t, "new")
+		p.kv("load", "B", old)
+		load := []string{"load", "B", changing, "--delete"}
+		if flag == "--original" {
+			load = append(load, flag, old)
+			changing = old
+		}
+		require.Contains(t, p.rewritingAt(firstWrite, changing, nil).kv(load...).err, "Loaded 1,000 keys into bucket B, deleted 1000")
 	}
+}
+
+func TestLoadNeedsNoTemporaryDirectory(t *testing.T) {
+	p := newDirectory(t)
+	p.kv("add", "B", "--max-bucket-size", "950KB")
+	files := []string{wideTable(t, "old"), wideTable(t, "new")}
+	t.Setenv("TMPDIR", os.DevNull)
+	for _, file := range files {
+		require.Contains(t, p.kv("load", "B", file, "--delete").err, "Loaded 1,000 keys")
+	}
+}
+
+func TestRevertFromAnArchiveThatIsRewritten(t *testing.T) {
+	t.Parallel()
+	archiveOf := func(value string) (name string, content []byte) {
+		p := newDirectory(t)
+		p.kv("add", "B")
+		p.kv("put", "B", "a", value)
+		name = filepath.Join(t.TempDir(), "backup.tar")
+		p.kv("backup", name)
+		content, err := os.ReadFile(name)
+		require.NoError(t, err)
+		return name, content
+	}
+	name, same := archiveOf("old")
+	p := newServer(t)
+	p.kv("add", "B")
+	p.kv("put", "B", "a", "bad")
+	revert := []string{"revert", "B", ">", "--from", name, "--force"}
+
+	p.rewritingAt("CONNECT", name, same).kv(revert...)
+	require.Equal(t, "a,old", p.values())
+
+	p.kv("put", "B", "a", "bad")
+	require.Contains(t, p.rewritingAt("CONNECT", name, same[:len(same)/4]).try(revert...).err, errFileChanged.Error())
+	require.Equal(t, "a,bad", p.values())
 }

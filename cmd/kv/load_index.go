@@ -75,7 +75,8 @@ func (x *exportIndex) add(p load.Pair) {
 	x.last[key] = s
 }
 
-// checkComplete rejects a file that lacks lines, because an older line of a key would look like an edit.
+// checkComplete rejects a file that lacks lines, because an older line of a key would look like an
+// edit.
 func (x *exportIndex) checkComplete() error {
 	if evidence := x.file.Incomplete(); evidence != "" {
 		return fmt.Errorf("%s, so the edits cannot be determined", evidence)

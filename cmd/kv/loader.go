@@ -22,22 +22,23 @@ type loader struct {
 	dryRun       bool
 	originalName string // --original; see editLoader
 
-	app        *app
-	parseFlags func([]string) error // applies additional flags to Options
-	name       string
-	input      source
-	file       *load.File
-	limits     backend.Limits
+	app           *app
+	parseFlags    func([]string) error // applies additional flags to Options
+	name          string
+	input         source
+	originalInput source // with --original
+	file          *load.File
+	limits        backend.Limits
 
 	checkResult
 	lastPairs []int // the index of the last pair of each key, in ascending order
 	isFilling bool  // see fillsEmptyBucket
 
 	// These modify a pass.
-	isTrial   bool                  // of an adviser
-	rewrites  func(key string) bool // if not nil, it selects the keys to write, changed or not
-	only      func(key string) bool // if not nil, all other keys are left to another pass
-	rehearsal *rehearsal            // if not nil, it receives the writes in place of the bucket
+	isTrial    bool                  // of an adviser
+	rewrites   func(key string) bool // if not nil, it selects the keys to write, changed or not
+	inThisPass func(key string) bool // if not nil, all other keys are left to another pass
+	rehearsal  *rehearsal            // if not nil, it receives the writes in place of the bucket
 
 	loadOutcome
 	keptNumbers keyList // see findRewrittenNumbers

@@ -33,8 +33,8 @@ func (n *clusterNode) storedRevision(bucket string) uint64 {
 	return 0
 }
 
-// storesOfCluster returns the store_dir of each member of a stopped cluster. The first has missed the
-// revisions 3 to 5 of the bucket shop. Only one member has the bucket flags.
+// storesOfCluster returns the store_dir of each member of a stopped cluster. The first has missed
+// the revisions 3 to 5 of the bucket shop. Only one member has the bucket flags.
 func storesOfCluster(t *testing.T) (stores []string, hasFlags []bool) {
 	nodes := startCluster(t)
 	conn, err := nats.Connect(nodes[1].server.ClientURL(), nats.Timeout(clusterPatience), nats.MaxReconnects(-1))

@@ -24,8 +24,8 @@ type openedFile struct {
 	isCompressed bool
 }
 
-// canBeReadInPlace reports whether a file can be read again without a copy. Standard input is copied,
-// because it need not start at the beginning of its file.
+// canBeReadInPlace reports whether a file can be read again without a copy. Standard input is
+// copied, because it need not start at the beginning of its file.
 func (f openedFile) canBeReadInPlace(name string) bool {
 	return f.file != nil && !f.isCompressed && name != stdio
 }
@@ -147,9 +147,9 @@ func (s source) checkFinished(needsAll bool) error {
 	return nil
 }
 
-// pinned returns a source that reads a copy of the file, after the first pass. Without room for one,
-// it only checks that the file has not changed so far.
-func (a *app) pinned(s source) (source, error) {
+// copyOrVerify returns a source that reads a copy of the file, after the first pass. Without room
+// for one, it only checks that the file has not changed so far.
+func (a *app) copyOrVerify(s source) (source, error) {
 	if !s.inPlace || s.file.isInMemory() {
 		return s, nil
 	}

@@ -15,7 +15,7 @@ const stableChunk = 256 << 10
 
 var errFileChanged = errors.New("the file has changed while it was being read: repeat the command when it is complete")
 
-// A stableFile reads a regular file that another program may rewrite meanwhile. All its readers get
+// A stableFile reads a regular file that another program may rewrite concurrently. All readers get
 // the same version of the content, or errFileChanged. The content ends where the first reader finds
 // the end.
 //
@@ -73,8 +73,8 @@ func (f *stableFile) ReadAt(p []byte, offset int64) (n int, err error) {
 	return n, f.err
 }
 
-// readNext reads a chunk for the first time. It advances the offset of the file, which other programs
-// share if that is standard input.
+// readNext reads a chunk for the first time. It advances the offset of the file, which other
+// programs share if that is standard input.
 func (f *stableFile) readNext() error {
 	info, err := f.file.Stat()
 	if err != nil {

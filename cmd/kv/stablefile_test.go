@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// rewriteFile replaces the content of a file in place, as ">" does. Its time then differs on any file
-// system.
+// rewriteFile replaces the content of a file in place, as ">" does. Its time then differs on any
+// file system.
 func rewriteFile(name string, content []byte) error {
 	if err := os.WriteFile(name, content, 0o600); err != nil {
 		return err
@@ -119,7 +119,7 @@ func TestStandardInputIsReadFromItsOffset(t *testing.T) {
 	require.Empty(t, rest)
 }
 
-func TestArchiveThatChangesIsNoSourceOfARevert(t *testing.T) {
+func TestModifiedArchiveIsReported(t *testing.T) {
 	t.Parallel()
 	f, path := openStable(t, []byte("archive"))
 	s := backupSource{name: path, file: f}

@@ -227,7 +227,8 @@ func (f *File) valueOf(it item) (value any, name string, err error) {
 	if it.fields == nil {
 		return nil, "", lineErrorf(it.line, "field %s is missing, because the item is not an object", quote(name))
 	}
-	if !f.allowsEmptyValues() || !f.hasNamedKey || it.origin() != "" { // an export omits values for other reasons
+	isExported := it.origin() != "" || it.find("base64") != "" // which omits "value" for other reasons
+	if !f.allowsEmptyValues() || !f.hasNamedKey || isExported {
 		return nil, "", noColumnError(it.line, "field", name, it.names())
 	}
 	if name = it.find(valueField); name != "" {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
 	"sync"
@@ -49,7 +50,7 @@ var valueBudget = sync.OnceValue(func() budget {
 	const minimum = 32 << 20
 	memory, addresses := availableMemory()
 	// Threads and freed buffers take addresses too, but the heap has reserved some already.
-	const reserved = 48 << 20
+	const reserved = 24 << 20
 	return budget(max(min(memory, addresses/3*2+reserved), minimum))
 })
 
@@ -59,6 +60,18 @@ func (f *File) valueLimit() int64 {
 		return int64(min(MaxValue, f.available/propertiesCopies))
 	}
 	return int64(min(MaxValue, f.available/valueCopies))
+}
+
+// A value is large from this size on.
+const largeValue = 4 << 20
+
+// collectIfTight frees the buffers of a large value if memory is scarce. A concurrent collection
+// comes too late for their successors, which then need twice the addresses.
+func (f *File) collectIfTight() {
+	const ample = 2 * valueCopies * MaxValue
+	if f.hasLargeValue && f.available < ample {
+		runtime.GC()
+	}
 }
 
 // valueLimitText describes valueLimit in a message.

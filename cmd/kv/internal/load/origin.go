@@ -68,40 +68,92 @@ func (it item) encodingOrigin() Format {
 	return ""
 }
 
-// isEncodedAs reports whether an item looks like base64 where Consul or etcd has it.
-func (it item) isEncodedAs(origin Format) bool {
-	name := valueField
+// encodedField returns the field in which each record of Consul or etcd has base64.
+func (it item) encodedField(origin Format) any {
 	if origin == Etcd {
-		name = keyField
+		return it.fields[it.find(keyField)]
 	}
-	text, _ := it.fields[it.find(name)].(string)
+	return it.fields[it.find(valueField)]
+}
+
+// isDecodableAs reports whether an export could have the content of an item.
+func (it item) isDecodableAs(origin Format) bool {
+	field := it.encodedField(origin)
+	text, isString := field.(string)
 	_, err := base64.StdEncoding.DecodeString(text)
-	return err == nil && strings.HasSuffix(text, "=") || looksEncoded(text)
+	return field == nil || isString && err == nil
+}
+
+// isEncodedAs is isDecodableAs, but false for most words, which can be base64 by chance.
+func (it item) isEncodedAs(origin Format) bool {
+	text, _ := it.encodedField(origin).(string)
+	return it.isDecodableAs(origin) && strings.HasSuffix(text, "=") || looksEncoded(text)
+}
+
+// hasForeignOperation reports whether an item has an operation that means nothing to kv.
+func (it item) hasForeignOperation() bool {
+	operation, isString := it.fields[it.find("operation")].(string)
+	return isString && !slices.Contains([]string{"PUT", "DEL", "DELETE", "PURGE"}, strings.ToUpper(operation))
 }
 
 // reconsiderFormat ends a pass if a record contradicts the format that the first one suggests. Lines
 // can be added to an export by hand, also before its first one.
 func (d *jsonReader) reconsiderFormat(it item) error {
-	switch {
-	case !d.canChangeFormat():
+	if !d.canChangeFormat() {
 		return nil
-	case d.isExport() && it.encodingOrigin() == "", !d.isExport() && it.encodingOrigin() != "":
-		return errFormatInDoubt
-	case it.isFromKV():
+	}
+	if d.Format == KV {
+		return d.checkFirstOfKV(it)
+	}
+	origin := it.encodingOrigin()
+	switch isExport := d.isExport(); {
+	case !isExport && it.isFromKV():
 		d.Format = KV
+		d.isConfirmed = true
 		return errRestart
+	case isExport == (origin != ""):
+		return nil
+	case !d.isSurveyed:
+		return errFormatInDoubt
+	case isExport:
+		return d.mixedOriginsError(it.line, d.Format)
+	case it.isEncodedAs(origin): // after the end of the survey
+		return d.mixedOriginsError(it.line, origin)
 	}
 	return nil
 }
 
-// canChangeFormat reports whether later records can still change the format.
+// checkFirstOfKV reads a file as ordinary JSON if its first record only has the field names of kv.
+func (d *jsonReader) checkFirstOfKV(it item) error {
+	if it.hasForeignOperation() && it.find("bucket", "created") == "" {
+		d.Format = d.ordinaryFormat()
+		return errRestart
+	}
+	d.isConfirmed = true
+	return nil
+}
+
+// canChangeFormat reports whether records can still change the format.
 func (f *File) canChangeFormat() bool {
-	return f.detected && !f.isConfirmed && f.Format != KV && !f.wantsRecords() && !f.Flatten
+	return f.detected && !f.isConfirmed && !f.wantsRecords() && !f.Flatten
+}
+
+// ordinaryFormat returns the format of records that are no export.
+func (f *File) ordinaryFormat() Format {
+	if f.shape == recordList {
+		return JSON
+	}
+	return JSONL
+}
+
+func (f *File) mixedOriginsError(line int, origin Format) error {
+	return lineErrorf(line, "only some records look like an export of %s, which has base64", origin).
+		suggest("--format", string(origin)).suggest("--format", string(f.ordinaryFormat()))
 }
 
 // doubtExport returns the error of an export, unless later records may show that the file is none.
 func (d *jsonReader) doubtExport(err error) error {
-	if err != nil && d.canChangeFormat() {
+	if err != nil && d.canChangeFormat() && !d.isSurveyed {
 		return errFormatInDoubt
 	}
 	return err

@@ -44,7 +44,8 @@ func (r *rawJSON) UnmarshalJSON(text []byte) error {
 	return nil
 }
 
-// parseShallow parses valid JSON in UTF-8 like ui.Parse, but returns an object or an array as a container.
+// parseShallow parses valid JSON in UTF-8 like ui.Parse, but returns an object or an array as a
+// container.
 func parseShallow(text string) any {
 	t := &jsonText{text: strings.TrimSpace(text)}
 	if t.text[0] == '{' || t.text[0] == '[' {
@@ -200,8 +201,8 @@ func (t *jsonText) value(start, end int) any {
 	return json.Number(t.text[start:end])
 }
 
-// fieldsOf returns the fields of a parsed value, or nil if it is not an object. The name of the first
-// one is known only in a container.
+// fieldsOf returns the fields of a parsed value, or nil if it is not an object. The name of the
+// first one is known only in a container.
 func fieldsOf(value any) (fields map[string]any, first string) {
 	c, isContainer := value.(container)
 	if !isContainer || c.text[c.start] != '{' {

@@ -92,7 +92,8 @@ func (f *File) electKey() error {
 	}
 }
 
-// decide sets the elected key. If no field is valid, the next pass says why the most common one is not.
+// decide sets the elected key. If no field is valid, the next pass says why the most common one is
+// not.
 func (f *File) decide(e *election, line int) error {
 	// A field with which few objects begin is more likely a sign that these lack their key.
 	const smallestShare = 4
@@ -155,24 +156,22 @@ func (f *File) validKeys(names []string, limit int) ([]string, error) {
 	return slices.Sorted(maps.Keys(seen)), err
 }
 
-// A census counts the records that have the fields of Consul or etcd, and the others.
+// A census is what a survey has found about the records that have the fields of Consul or etcd.
 type census struct {
-	origin    Format // of the first record with such fields
-	line      int    // of that record
-	isEncoded bool   // one of these records has base64 too
-	others    int
-	plain     map[Format]int // the others that lack the base64 of an export
+	origin      Format          // of the first record with such fields
+	line        int             // of that record
+	isEncoded   bool            // one of these records looks like base64 too
+	hasOthers   bool            // a record lacks such fields
+	undecodable map[Format]bool // a record lacks the base64 of an export
 }
 
 func (c *census) add(it item) error {
+	for _, format := range []Format{Consul, Etcd} {
+		c.undecodable[format] = c.undecodable[format] || !it.isDecodableAs(format)
+	}
 	origin := it.encodingOrigin()
 	if origin == "" {
-		c.others++
-		for _, format := range []Format{Consul, Etcd} {
-			if !it.isEncodedAs(format) {
-				c.plain[format]++
-			}
-		}
+		c.hasOthers = true
 		return nil
 	}
 	if c.origin == "" {
@@ -183,27 +182,23 @@ func (c *census) add(it item) error {
 	return nil
 }
 
-// confirmExport decides whether a file is an export of Consul or etcd, as some of its records suggest.
+// confirmExport decides whether a file is an export of Consul or etcd, as some of its records
+// suggest.
 func (f *File) confirmExport() error {
 	var c census
-	begin := func() { c = census{plain: map[Format]int{}} }
+	begin := func() { c = census{undecodable: map[Format]bool{}} }
 	if _, err := f.survey(f.records+surveySize, begin, c.add); err != nil {
 		return err
 	}
-	ordinary := JSONL
-	if f.shape == recordList {
-		ordinary = JSON
-	}
 	switch {
 	case c.origin == "":
-	case c.others == 0, c.isEncoded && c.plain[c.origin] == 0:
+	case !c.hasOthers:
 		f.Format = c.origin
-	case c.isEncoded:
-		return lineErrorf(c.line, "only some records look like an export of %s, which has base64", c.origin).
-			suggest("--format", string(c.origin)).suggest("--format", string(ordinary))
+	case c.undecodable[c.origin] && !c.isEncoded:
+		f.Format = f.ordinaryFormat()
 	default:
-		f.Format = ordinary
+		return f.mixedOriginsError(c.line, c.origin)
 	}
-	f.isConfirmed = true
+	f.isSurveyed = true
 	return nil
 }

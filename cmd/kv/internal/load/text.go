@@ -143,7 +143,12 @@ func (t *textReader) Read(p []byte) (int, error) {
 		return 0, t.err
 	}
 	n, err := t.pending.Read(p)
+	before := t.file.readLimit() - t.remaining
 	t.remaining -= int64(n)
+	if before/largeValue != (before+int64(n))/largeValue {
+		t.file.hasLargeValue = true
+		t.file.collectIfTight()
+	}
 	return n, err
 }
 

@@ -29,14 +29,14 @@ func (l *loader) applyWithinLimit(b backend.Bucket, apply applyFunc) error {
 	case l.dryRun:
 		return apply(b)
 	}
-	if err := l.pinInput(); err != nil {
+	if err := l.copyInputs(); err != nil {
 		return err
 	}
-	l.only = func(key string) bool { return r.freeing[hashKey(key)] }
+	l.inThisPass = func(key string) bool { return r.freeing[hashKey(key)] }
 	if err := apply(b); err != nil {
 		return err
 	}
-	l.only = func(key string) bool { return !r.freeing[hashKey(key)] }
+	l.inThisPass = func(key string) bool { return !r.freeing[hashKey(key)] }
 	return apply(b)
 }
 
@@ -61,8 +61,8 @@ func (l *loader) applyOversized(b backend.Bucket, apply applyFunc, r *rehearsal)
 	return apply(b)
 }
 
-// rehearse runs apply without writing. It returns nil if that is unnecessary, or fails: the load
-// itself then reports the error, or does without the permission.
+// rehearse runs apply without writing. It returns nil if that is unnecessary. It also does so after
+// an error, such as a denied read, and the load then proceeds without a check of its size.
 func (l *loader) rehearse(b backend.Bucket, apply applyFunc) *rehearsal {
 	limit := b.Config().MaxBytes
 	if limit <= 0 || !l.deleteOthers && !l.dryRun {
@@ -151,7 +151,8 @@ type rehearsal struct {
 	spare     int64           // the least Footprint.Spare of a write that needs space
 }
 
-// needed returns the lowest limit with which the writes succeed, if those that free space come first.
+// needed returns the lowest limit with which the writes succeed, if those that free space come
+// first.
 func (r *rehearsal) needed() int64 {
 	if r.spare == math.MaxInt64 { // no write needs space
 		return 0
