@@ -127,3 +127,18 @@ func TestRevertFromAnArchiveThatIsRewritten(t *testing.T) {
 	require.Contains(t, p.rewritingAt("CONNECT", name, same[:len(same)/4]).try(revert...).err, errFileChanged.Error())
 	require.Equal(t, "a,bad", p.values())
 }
+
+func TestLoadOfALineThatIsCompletedLaterFails(t *testing.T) {
+	t.Parallel()
+	const start = "key,value\na,1"
+	for end, status := range map[string]int{"": 1, "\n": 0} {
+		p := newServer(t)
+		p.kv("add", "B")
+		p.kv("put", "B", "other", "kept")
+		path := tempFile(t, "rows.csv", start+end)
+		r := p.rewritingAt(firstWrite, path, []byte(start+end+"2\n")).try("load", "B", path, "--delete")
+		require.Equal(t, status, r.status, r.err)
+		require.Equal(t, status == 0, strings.Contains(r.err, outdatedNote))
+		require.Equal(t, status == 1, strings.Contains(p.values(), "other"))
+	}
+}

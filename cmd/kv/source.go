@@ -135,8 +135,8 @@ func (a *app) sourceOf(label string, file *stableFile) source {
 	return source{read: read, file: file, inPlace: true}
 }
 
-// checkFinished returns an error if a file has grown up to the end of the first pass, and either its
-// last line is incomplete, or the command needs all lines.
+// checkFinished returns an error if a file has grown, and either the last line that was read is
+// incomplete, or the command needs all lines.
 func (s source) checkFinished(needsAll bool) error {
 	if s.file == nil || !s.file.hasGrown() {
 		return nil
