@@ -19,7 +19,6 @@ var recordKinds = [][]string{
 	{`{"id":#,"name":"n#"}`, `{"id":#,"key":"k#"}`},
 	{`{"key":"k#","value":"plain #"}`, `{"key":"k#","value":"plain #","flags":1}`, `{"key":"k#","flags":0,"value":"cmVkIQ=="}`},
 	{`{"key":"k#","value":"v#"}`, `{"key":"k#","revision":#,"operation":"PUT","created":"2026-01-02T15:04:05Z","base64":"AAE="}`},
-	{`{"key":"k#","value":"v#"}`, `{"key":"k#","value":null,"operation":"edit","revision":#}`},
 	{`{"key":"k#","value":"v#"}`, `{"bucket":"A","key":"k#","revision":#,"value":"v"}`},
 	{`{"key":"k#","value":"blue"}`, `{"key":"k#","value":"YQ=="}`, `{"key":"k#","flags":0,"value":"cmVkIQ=="}`},
 }
@@ -125,12 +124,13 @@ func TestOptionalFirstFieldIsNotTheKey(t *testing.T) {
 func TestOneRecordMakesNoFileAnExport(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
-		`{"key":"a","value":"blue"} {"key":"b","value":"c2VjcmV0IQ==","flags":1}`:        "",
-		`{"key":"a/","value":"","flags":0} {"key":"b","value":"Yg=="}`:                   "",
-		`{"key":"b","value":null,"operation":"edit","revision":2} {"key":"a","value":1}`: "a=1 b=null",
-		`{"key":"a","value":"red"} {"key":"b","value":"test","lockIndex":0}`:             "a=red b=test",
-		`{"key":"a","value":1} {"key":"b","value":null,"operation":"edit","revision":2}`: "a=1 b=null",
-		`{"key":"a","value":"YQ=="} {"key":"b","value":"Yg==","flags":0}`:                "",
+		`{"key":"a","value":"blue"} {"key":"b","value":"c2VjcmV0IQ==","flags":1}`:                            "",
+		`{"key":"a/","value":"","flags":0} {"key":"b","value":"Yg=="}`:                                       "",
+		`{"key":"b","value":null,"operation":"edit","revision":2} {"key":"a","value":1}`:                     "",
+		`{"key":"a","value":1,"operation":"SET","revision":1} {"key":"b","operation":"DELETE","revision":2}`: "a=1",
+		`{"key":"a","value":"red"} {"key":"b","value":"test","lockIndex":0}`:                                 "a=red b=test",
+		`{"key":"a","value":1} {"key":"b","value":null,"operation":"edit","revision":2}`:                     "a=1 b=null",
+		`{"key":"a","value":"YQ=="} {"key":"b","value":"Yg==","flags":0}`:                                    "",
 	} {
 		p := newDirectory(t)
 		p.kv("add", "B")

@@ -103,7 +103,7 @@ func (d *jsonReader) reconsiderFormat(it item) error {
 		return nil
 	}
 	if d.Format == KV {
-		return d.checkFirstOfKV(it)
+		return d.checkOperation(it)
 	}
 	origin := it.encodingOrigin()
 	switch isExport := d.isExport(); {
@@ -123,14 +123,19 @@ func (d *jsonReader) reconsiderFormat(it item) error {
 	return nil
 }
 
-// checkFirstOfKV reads a file as ordinary JSON if its first record only has the field names of kv.
-func (d *jsonReader) checkFirstOfKV(it item) error {
-	if it.hasForeignOperation() && it.find("bucket", "created") == "" {
-		d.Format = d.ordinaryFormat()
-		return errRestart
+// checkOperation rejects a record that would count as a deletion, although it may only have the
+// field names of kv by chance. A line that kv has certainly written ends these checks.
+func (d *jsonReader) checkOperation(it item) error {
+	d.isConfirmed = it.isFromKV()
+	if !it.hasForeignOperation() {
+		return nil
 	}
-	d.isConfirmed = true
-	return nil
+	hasValue := it.fields[it.find(valueField)] != nil || it.fields[it.find("base64")] != nil
+	if hasValue || it.find("bucket", "created") != "" {
+		return nil
+	}
+	return lineErrorf(it.line, "the fields are those of kv, but the operation is not: is this a deletion (--format kv), or an ordinary record?").
+		suggest("--format", string(KV)).suggest("--format", string(d.ordinaryFormat()))
 }
 
 // canChangeFormat reports whether records can still change the format.
