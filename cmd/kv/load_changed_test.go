@@ -130,15 +130,25 @@ func TestRevertFromAnArchiveThatIsRewritten(t *testing.T) {
 
 func TestLoadOfALineThatIsCompletedLaterFails(t *testing.T) {
 	t.Parallel()
-	const start = "key,value\na,1"
-	for end, status := range map[string]int{"": 1, "\n": 0} {
+	original := tempFile(t, "original.csv", "key,value\nother,kept\n")
+	for _, c := range []struct {
+		end, added string
+		flags      []string
+		status     int
+	}{
+		{"", "2\n", nil, 1},
+		{"", "2\n", []string{"--original", original}, 1},
+		{"", "\nb,2\n", nil, 0},
+		{"\n", "b,2\n", nil, 0},
+	} {
 		p := newServer(t)
 		p.kv("add", "B")
 		p.kv("put", "B", "other", "kept")
-		path := tempFile(t, "rows.csv", start+end)
-		r := p.rewritingAt(firstWrite, path, []byte(start+end+"2\n")).try("load", "B", path, "--delete")
-		require.Equal(t, status, r.status, r.err)
-		require.Equal(t, status == 0, strings.Contains(r.err, outdatedNote))
-		require.Equal(t, status == 1, strings.Contains(p.values(), "other"))
+		text := "key,value\na,1" + c.end
+		path := tempFile(t, "rows.csv", text)
+		r := p.rewritingAt(firstWrite, path, []byte(text+c.added)).try(append([]string{"load", "B", path, "--delete"}, c.flags...)...)
+		require.Equal(t, c.status, r.status, r.err)
+		require.Equal(t, c.status == 0, strings.Contains(r.err, outdatedNote))
+		require.Equal(t, c.status == 1, strings.Contains(p.values(), "other"))
 	}
 }

@@ -125,6 +125,7 @@ func TestOneRecordMakesNoFileAnExport(t *testing.T) {
 	t.Parallel()
 	for text, want := range map[string]string{
 		`{"key":"a","value":"blue"} {"key":"b","value":"c2VjcmV0IQ==","flags":1}`:                            "",
+		`{"key":"b","operation":"REMOVE","revision":2} {"key":"a","value":1,"operation":"PUT","revision":1}`: "a=1",
 		`{"key":"a/","value":"","flags":0} {"key":"b","value":"Yg=="}`:                                       "",
 		`{"key":"b","value":null,"operation":"edit","revision":2} {"key":"a","value":1}`:                     "",
 		`{"key":"a","value":1,"operation":"SET","revision":1} {"key":"b","operation":"DELETE","revision":2}`: "a=1",

@@ -141,7 +141,7 @@ func (s source) checkFinished(needsAll bool) error {
 	if s.file == nil || !s.file.hasGrown() {
 		return nil
 	}
-	if needsAll || !s.isCompressed && !s.file.endsLine {
+	if needsAll || !s.isCompressed && s.file.cutsLine() {
 		return errors.New("the file is still being written: repeat the command when it is complete")
 	}
 	return nil

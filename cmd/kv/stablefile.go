@@ -150,5 +150,15 @@ func (f *stableFile) hasGrown() bool {
 	return err == nil && now.Size() > f.opened.Size()
 }
 
+// cutsLine reports whether the file now continues the last line of the content.
+func (f *stableFile) cutsLine() bool {
+	if f.endsLine {
+		return false
+	}
+	var next [1]byte
+	_, _ = f.file.ReadAt(next[:], f.start+f.size) // without a byte, the line is still incomplete
+	return next[0] != '\n' && next[0] != '\r'
+}
+
 // isOutdated reports whether the file has been modified since its end was read.
 func (f *stableFile) isOutdated() bool { return f.ended != nil && f.isModifiedSince(f.ended) }

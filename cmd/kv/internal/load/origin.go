@@ -90,12 +90,6 @@ func (it item) isEncodedAs(origin Format) bool {
 	return it.isDecodableAs(origin) && strings.HasSuffix(text, "=") || looksEncoded(text)
 }
 
-// hasForeignOperation reports whether an item has an operation that means nothing to kv.
-func (it item) hasForeignOperation() bool {
-	operation, isString := it.fields[it.find("operation")].(string)
-	return isString && !slices.Contains([]string{"PUT", "DEL", "DELETE", "PURGE"}, strings.ToUpper(operation))
-}
-
 // reconsiderFormat ends a pass if a record contradicts the format that the first one suggests. Lines
 // can be added to an export by hand, also before its first one.
 func (d *jsonReader) reconsiderFormat(it item) error {
@@ -103,7 +97,8 @@ func (d *jsonReader) reconsiderFormat(it item) error {
 		return nil
 	}
 	if d.Format == KV {
-		return d.checkOperation(it)
+		d.noteOperation(it)
+		return nil
 	}
 	origin := it.encodingOrigin()
 	switch isExport := d.isExport(); {
@@ -123,19 +118,16 @@ func (d *jsonReader) reconsiderFormat(it item) error {
 	return nil
 }
 
-// checkOperation rejects a record that would count as a deletion, although it may only have the
-// field names of kv by chance. A line that kv has certainly written ends these checks.
-func (d *jsonReader) checkOperation(it item) error {
-	d.isConfirmed = it.isFromKV()
-	if !it.hasForeignOperation() {
-		return nil
-	}
+// noteOperation finds a record that counts as a deletion, although the file may only have the field
+// names of kv by chance. Any further sign of kv confirms the format.
+func (d *jsonReader) noteOperation(it item) {
+	operation, _ := it.fields[it.find("operation")].(string)
+	isOwn := slices.Contains([]string{"PUT", "DEL", "DELETE", "PURGE"}, strings.ToUpper(operation))
+	d.isConfirmed = isOwn || it.isFromKV() || it.find("bucket", "created") != ""
 	hasValue := it.fields[it.find(valueField)] != nil || it.fields[it.find("base64")] != nil
-	if hasValue || it.find("bucket", "created") != "" {
-		return nil
+	if operation != "" && !hasValue {
+		d.export.doubtfulDeletion = it.line
 	}
-	return lineErrorf(it.line, "the fields are those of kv, but the operation is not: is this a deletion (--format kv), or an ordinary record?").
-		suggest("--format", string(KV)).suggest("--format", string(d.ordinaryFormat()))
 }
 
 // canChangeFormat reports whether records can still change the format.
