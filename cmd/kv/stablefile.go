@@ -155,8 +155,9 @@ func (f *stableFile) cutsLine() bool {
 	if f.endsLine {
 		return false
 	}
-	var next [1]byte
-	_, _ = f.file.ReadAt(next[:], f.start+f.size) // without a byte, the line is still incomplete
+	next := make([]byte, 2)
+	_, _ = f.file.ReadAt(next, f.start+f.size) // without more bytes, the line is still incomplete
+	next = bytes.TrimPrefix(next, []byte{0})   // of UTF-16
 	return next[0] != '\n' && next[0] != '\r'
 }
 

@@ -127,3 +127,14 @@ func TestModifiedArchiveIsReported(t *testing.T) {
 	require.NoError(t, rewriteFile(path, []byte("another")))
 	require.ErrorIs(t, s.unlessModified(nil), errFileChanged)
 }
+
+func TestLineEndThatComesLateCutsNoLine(t *testing.T) {
+	t.Parallel()
+	for added, isCut := range map[string]bool{"\n": false, "\r\n": false, "\x00\r\x00\n": false, "2\n": true, "\x002": true} {
+		f, path := openStable(t, []byte("a,1"))
+		_, err := io.Copy(io.Discard, f.reader())
+		require.NoError(t, err)
+		require.NoError(t, rewriteFile(path, []byte("a,1"+added)))
+		require.Equal(t, isCut, f.cutsLine(), "%q", added)
+	}
+}
