@@ -184,3 +184,27 @@ func TestClusterListsMissingStreams(t *testing.T) {
 		assert.Equal(c, []string{"a", "b", "c"}, names)
 	})
 }
+
+// A member of a cluster can deny a stream that another one has just created.
+func TestNewBucketIsOpenedThroughAMemberThatLags(t *testing.T) {
+	const forever = 1000
+	for denials, want := range map[int64]error{3: nil, forever: kv.ErrBucketNotFound} {
+		onCluster(t, func(c *clusterTest) {
+			var remaining atomic.Int64
+			link := &distantLink{server: c.server}
+			link.EditRequests = func(data []byte) []byte {
+				const info, otherInfo = "STREAM.INFO.KV_b ", "STREAM.INFO.KV_x "
+				if bytes.Contains(data, []byte("STREAM.CREATE.KV_b ")) {
+					remaining.Store(denials)
+				}
+				if bytes.Contains(data, []byte(info)) && remaining.Add(-1) >= 0 {
+					return bytes.ReplaceAll(data, []byte(info), []byte(otherInfo))
+				}
+				return data
+			}
+			db := c.openWith(jetStream(c, link.connect(c.T)))
+			require.ErrorIs(c, errOf(db.EnsureBucket(c.ctx, kv.Config{Bucket: "b"})), want)
+			require.Less(c, denials-remaining.Load(), int64(30), "requests")
+		})
+	}
+}

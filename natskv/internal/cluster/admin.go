@@ -32,7 +32,7 @@ func (r *remote) Create(ctx context.Context, cfg kv.Config) error {
 	if b := r.opened(cfg.Bucket); b != nil {
 		b.changes.raise() // the caller compares configurations
 	}
-	err = r.Follow(ctx, cfg.Bucket)
+	err = r.followNew(ctx, cfg.Bucket)
 	switch {
 	case err == nil, !created:
 		return err
@@ -40,6 +40,21 @@ func (r *remote) Create(ctx context.Context, cfg kv.Config) error {
 		return outcomeUnknown(op, cfg.Bucket, fmt.Errorf("the bucket was created, but not opened: %w", err))
 	}
 	return fmt.Errorf("%w (the bucket was created)", err)
+}
+
+// followNew is Follow for a stream that may have been created a moment ago. A member of a cluster can
+// still report that as missing, so only a lasting absence means that it has been deleted again.
+func (r *remote) followNew(ctx context.Context, name string) error {
+	const maxRetries = 25
+	for retries := 0; ; retries++ {
+		err := r.Follow(ctx, name)
+		if !errors.Is(err, kv.ErrBucketNotFound) || retries == maxRetries {
+			return err
+		}
+		if err := r.pause(ctx, retryPause); err != nil {
+			return err
+		}
+	}
 }
 
 // createStream creates the stream of a bucket. Only a single server gets one replica by default.

@@ -24,10 +24,11 @@ func TestThreeProcessesSellEachSeatOnce(t *testing.T) {
 	out, err := os.OpenFile(filepath.Join(t.TempDir(), "output"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o666)
 	require.NoError(t, err)
 	defer out.Close()
-	require.NoError(t, run(t.Context(), "github.com/revkv/kv/natskv/examples/tickets", out))
+	runErr := run(t.Context(), "github.com/revkv/kv/natskv/examples/tickets", out)
 
 	output, err := os.ReadFile(out.Name())
 	require.NoError(t, err)
+	require.NoError(t, runErr, "%s", output)
 	var processes, total int
 	for line := range strings.Lines(string(output)) {
 		var sold, taken int
