@@ -1,212 +1,168 @@
 package main
 
 import (
-	"cmp"
-	"context"
+	"errors"
 	"fmt"
-	"math"
-	"sync"
-	"sync/atomic"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
-	"github.com/revkv/kv/cmd/kv/internal/load"
-	"github.com/revkv/kv/internal/refill"
 )
 
 // This file loads into a bucket that has a size limit, and does not evict.
+//
+// A load with --delete writes in the order of the file for as long as the next batch fits. Only if
+// one does not, it rehearses the rest as a dry run. It then performs the writes that free space
+// before the others, or stops because the result cannot fit.
 
-// applyWithinLimit runs apply. If the bucket could become full before --delete frees space, it
-// rehearses the load first. It then performs the writes that free space before the others, or
-// rejects a load that cannot fit.
+// A capacity is the state of a load with regard to the size limit.
+type capacity struct {
+	space     *space       // if not nil, each batch is passed to admit
+	admitted  []uint64     // the hashes of the keys that were written
+	rehearsed []sizedBatch // the writes of a dry run
+
+	sizeNote string // in a dry run, that the file may not fit
+	overflow error  // in a dry run, why the load would be rejected
+}
+
+// applyWithinLimit runs apply.
 func (l *loader) applyWithinLimit(b backend.Bucket, apply applyFunc) error {
-	r := l.rehearse(b, apply)
-	switch {
-	case r == nil || !r.overflows:
-		return apply(b)
-	case r.needed() > r.limit:
-		return l.applyOversized(b, apply, r)
-	case l.dryRun:
+	if b.Config().MaxBytes <= 0 || !l.deleteOthers && !l.dryRun {
 		return apply(b)
 	}
-	if err := l.copyInputs(); err != nil {
+	s, err := newSpace(l.app.ctx, b)
+	if err != nil { // the load does not depend on the check
+		return apply(b)
+	}
+	l.space = s
+	if l.dryRun {
+		return l.predict(b, apply)
+	}
+	if l.exceeds(s.limit) {
+		return l.makeRoom(b, apply)
+	}
+	if err := apply(b); !errors.Is(err, errNoRoom) {
 		return err
 	}
-	l.inThisPass = func(key string) bool { return r.freeing[hashKey(key)] }
+	l.omitHandledKeys()
+	return l.makeRoom(b, apply)
+}
+
+// exceeds reports whether the keys and values that the bucket must hold are larger than a size.
+func (l *loader) exceeds(size int64) bool {
+	return l.pairs == l.keys && !l.Revisions && !l.keep && l.bytes > size
+}
+
+// admit precedes the writes of a batch. It returns errNoRoom if they may not fit.
+func (l *loader) admit(batch sizedBatch) error {
+	if len(batch.writes) == 0 {
+		return nil
+	}
+	if l.dryRun {
+		l.rehearsed = append(l.rehearsed, batch)
+		return nil
+	}
+	if err := l.space.take(l.app.ctx, batch); err != nil {
+		return err
+	}
+	for _, w := range batch.writes {
+		l.admitted = append(l.admitted, w.key)
+	}
+	return nil
+}
+
+// omitHandledKeys limits further passes to the keys that were neither written nor in conflict.
+func (l *loader) omitHandledKeys() {
+	handled := map[uint64]bool{}
+	for _, key := range l.admitted {
+		handled[key] = true
+	}
+	for _, c := range l.result.Conflicts {
+		handled[hashKey(c.Key)] = true
+	}
+	l.handled = handled
+	l.result.Unchanged = 0 // those passes count them again
+}
+
+// predict is a dry run that also says whether the load fits.
+func (l *loader) predict(b backend.Bucket, apply applyFunc) error {
 	if err := apply(b); err != nil {
 		return err
 	}
-	l.inThisPass = func(key string) bool { return !r.freeing[hashKey(key)] }
-	return apply(b)
+	s := l.space
+	if s.acceptsInOrder(l.rehearsed) {
+		return nil
+	}
+	// Only --delete lists the bucket, which can be far larger than the file.
+	isMeasured := l.deleteOthers && s.measure(l.app.ctx) == nil
+	needed := s.needed(l.rehearsed)
+	switch {
+	case needed <= s.limit || s.acceptsInOrder(l.rehearsed):
+	case !isMeasured:
+		l.sizeNote = fmt.Sprintf("the file may not fit: the load needs up to %d bytes, and the limit of the bucket is %d", needed, s.limit)
+	case l.mayExpire(b):
+		l.sizeNote = "the file does not fit: " + sizesText(needed, s.limit)
+	default:
+		l.overflow = overflowError(b, needed)
+	}
+	return nil
 }
 
-// applyOversized handles a load whose result exceeds the limit.
-func (l *loader) applyOversized(b backend.Bucket, apply applyFunc, r *rehearsal) error {
-	sizes := fmt.Sprintf("the load needs %d bytes, and the limit of the bucket is %d", r.needed(), r.limit)
-	mayExpire := l.ttl > 0 || b.Config().TTL > 0 // which frees space during the load
-	if mayExpire || !l.deleteOthers {
-		if l.dryRun {
-			l.sizeNote = "the file does not fit: " + sizes
-		}
-		return apply(b)
-	}
-	if b.Config().History > 1 {
-		sizes += "; replaced and deleted values stay in its history"
-	}
-	err := &kv.BucketError{Op: "load", Bucket: b.Name(), Reason: sizes, Err: kv.ErrBucketFull}
-	if !l.dryRun {
+// makeRoom performs the writes that remain, in an order in which they fit.
+func (l *loader) makeRoom(b backend.Bucket, apply applyFunc) error {
+	s := l.space
+	err := l.rehearse(b, apply)
+	l.space = nil
+	if err != nil {
 		return err
 	}
-	l.overflow = err
+	if s.measure(l.app.ctx) != nil || s.acceptsInOrder(l.rehearsed) {
+		return apply(b)
+	}
+	switch needed := s.needed(l.rehearsed); {
+	case needed <= s.limit:
+		return l.freeSpaceFirst(b, apply, s.freeing(l.rehearsed))
+	case l.mayExpire(b):
+		return apply(b)
+	default:
+		return overflowError(b, needed)
+	}
+}
+
+// rehearse runs apply as a dry run that only sets l.rehearsed.
+func (l *loader) rehearse(b backend.Bucket, apply applyFunc) error {
+	outcome := l.loadOutcome
+	l.dryRun = true
+	err := apply(b)
+	l.dryRun = false
+	l.loadOutcome = outcome
+	return err
+}
+
+// freeSpaceFirst runs apply for the keys whose writes free space, and then for the others.
+func (l *loader) freeSpaceFirst(b backend.Bucket, apply applyFunc, freeing map[uint64]bool) error {
+	if err := l.copyInputs(); err != nil {
+		return err
+	}
+	l.inThisPass = func(key uint64) bool { return freeing[key] }
+	if err := apply(b); err != nil {
+		return err
+	}
+	l.inThisPass = func(key uint64) bool { return !freeing[key] }
 	return apply(b)
 }
 
-// rehearse runs apply without writing. It returns nil if that is unnecessary. It also does so after
-// an error, such as a denied read, and the load then proceeds without a check of its size.
-func (l *loader) rehearse(b backend.Bucket, apply applyFunc) *rehearsal {
-	limit := b.Config().MaxBytes
-	if limit <= 0 || !l.deleteOthers && !l.dryRun {
-		return nil
-	}
-	status, err := b.Status(l.app.ctx)
-	if err != nil {
-		return nil
-	}
-	if largest, err := l.largestGrowth(b); err != nil || status.Bytes+largest <= limit {
-		return nil
-	}
-	if l.dryRun && !l.app.onServer() {
-		if status.Bytes, err = backend.UnexpiredBytes(l.app.ctx, b); err != nil {
-			return nil
-		}
-	}
-	r := &rehearsal{
-		bucket: b, limit: limit, start: status.Bytes, peak: status.Bytes, isAtomic: !l.app.onServer(),
-		freeing: map[uint64]bool{}, spare: math.MaxInt64,
-	}
-	dryRun := l.dryRun
-	l.dryRun = false
-	l.rehearsal = r
-	err = apply(b)
-	l.rehearsal = nil
-	l.dryRun = dryRun
-	l.loadOutcome = loadOutcome{}
-	if err != nil {
-		return nil
-	}
-	return r
+// mayExpire reports whether keys of the file can expire during the load, which frees space.
+func (l *loader) mayExpire(b backend.Bucket) bool { return l.ttl > 0 || b.Config().TTL > 0 }
+
+func sizesText(needed, limit int64) string {
+	return fmt.Sprintf("the load needs %d bytes, and the limit of the bucket is %d", needed, limit)
 }
 
-// largestGrowth returns what the load adds to a bucket if it trims no revision.
-func (l *loader) largestGrowth(b backend.Bucket) (int64, error) {
-	overhead, err := backend.SizeOf(b, l.writeOf(load.Pair{}))
-	if err != nil {
-		return 0, err
+func overflowError(b backend.Bucket, needed int64) error {
+	cfg := b.Config()
+	reason := sizesText(needed, cfg.MaxBytes)
+	if cfg.History > 1 {
+		reason += "; replaced and deleted values stay in its history"
 	}
-	if l.Revisions { // conditions and headers
-		overhead += refill.Overhead
-	}
-	growth := l.bytes + int64(l.keys)*overhead
-	if !l.deleteOthers || !backend.MarkersNeedSpace(b) {
-		return growth, nil
-	}
-	marker, err := backend.SizeOf(b, backend.Write{Method: backend.Delete, Revision: math.MaxUint64})
-	if err != nil {
-		return 0, err
-	}
-	for key, err := range l.missingKeys(b) {
-		if err != nil {
-			return 0, err
-		}
-		growth += marker + int64(len(key))
-	}
-	return growth, nil
-}
-
-// A writer is a bucket or a rehearsal.
-type writer interface {
-	Write(ctx context.Context, w backend.Write) (uint64, error)
-	WriteAll(ctx context.Context, writes []backend.Write) (int, error)
-}
-
-func (l *loader) writerTo(b backend.Bucket) writer {
-	if l.rehearsal != nil {
-		return l.rehearsal
-	}
-	return b
-}
-
-// A rehearsal computes how writes to distinct keys would change the size of a bucket.
-type rehearsal struct {
-	bucket       backend.Bucket
-	limit, start int64
-	isAtomic     bool // the limit applies to the result of a batch, and not to each write
-	failure      atomic.Pointer[error]
-
-	mu        sync.Mutex
-	peak      int64           // an upper bound of the size so far, in the order of the file
-	overflows bool            // in that order, a write may be rejected
-	freeing   map[uint64]bool // the keys whose writes free space, by their hashes
-	growth    int64           // of all writes, except markers that the limit does not apply to
-	spare     int64           // the least Footprint.Spare of a write that needs space
-}
-
-// needed returns the lowest limit with which the writes succeed, if those that free space come
-// first.
-func (r *rehearsal) needed() int64 {
-	if r.spare == math.MaxInt64 { // no write needs space
-		return 0
-	}
-	return r.start + r.growth + r.spare
-}
-
-// Write implements writer. Concurrent writes have no order, so none can rely on what another frees.
-func (r *rehearsal) Write(ctx context.Context, w backend.Write) (uint64, error) {
-	if err := r.failure.Load(); err != nil { // each further request could take a timeout
-		return 0, *err
-	}
-	f, err := backend.FootprintOf(ctx, r.bucket, w)
-	if err != nil {
-		r.failure.Store(&err)
-		return 0, err
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.record(w.Key, f)
-	r.peak += max(f.Growth, 0)
-	r.overflows = r.overflows || f.NeedsSpace && r.peak+f.Spare > r.limit
-	return 0, nil
-}
-
-// WriteAll implements writer.
-func (r *rehearsal) WriteAll(ctx context.Context, writes []backend.Write) (int, error) {
-	if !r.isAtomic {
-		errs := make([]error, len(writes))
-		inParallel(len(writes), func(i int) { _, errs[i] = r.Write(ctx, writes[i]) })
-		return len(writes), cmp.Or(errs...)
-	}
-	before := r.peak
-	needsSpace := false
-	for _, w := range writes {
-		f, err := backend.FootprintOf(ctx, r.bucket, w)
-		if err != nil {
-			return 0, err
-		}
-		r.record(w.Key, f)
-		r.peak += f.Growth
-		needsSpace = needsSpace || f.NeedsSpace
-	}
-	r.overflows = r.overflows || needsSpace && r.peak > max(r.limit, before)
-	return len(writes), nil
-}
-
-func (r *rehearsal) record(key string, f backend.Footprint) {
-	switch {
-	case f.Growth < 0:
-		r.freeing[hashKey(key)] = true
-		r.growth += f.Growth
-	case f.NeedsSpace:
-		r.growth += f.Growth
-		r.spare = min(r.spare, f.Spare)
-	}
+	return &kv.BucketError{Op: "load", Bucket: b.Name(), Reason: reason, Err: kv.ErrBucketFull}
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
@@ -9,8 +10,13 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
 	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv/internal/testsize"
 )
 
 // sizedRows returns a table with some of 40 keys, whose values have various sizes.
@@ -33,8 +39,8 @@ func (p *place) bytesOf(bucket string) int {
 
 var neededBytes = regexp.MustCompile(`the load needs (\d+) bytes`)
 
-// A load with --delete is complete if the bucket has the size that its error names, and otherwise
-// changes nothing.
+// A load with --delete is complete if the bucket has the size that its error names. A small one
+// otherwise changes nothing.
 func TestLoadIntoABucketWithASizeLimit(t *testing.T) {
 	t.Parallel()
 	url, _ := serve(t, filepath.Join(t.TempDir(), "served"))
@@ -94,22 +100,121 @@ func TestLoadIntoABucketWithASizeLimit(t *testing.T) {
 	}
 }
 
+// paddedRows returns rows whose keys have a prefix, and whose values have a width.
+func paddedRows(prefix string, n, width int) string {
+	var text strings.Builder
+	for i := range n {
+		fmt.Fprintf(&text, "%s.%04d,%0*d\n", prefix, i, width, i)
+	}
+	return text.String()
+}
+
+func tableFile(t *testing.T, rows ...string) string {
+	return tempFile(t, "rows.csv", "key,value\n"+strings.Join(rows, ""))
+}
+
 func TestLoadReplacesAllKeysOfAFullBucket(t *testing.T) {
 	t.Parallel()
-	rows := func(prefix string) string {
-		var text strings.Builder
-		text.WriteString("key,value\n")
-		for i := range maxBatchWrites + 500 {
-			fmt.Fprintf(&text, "%s.%04d,%0500d\n", prefix, i, i)
-		}
-		return tempFile(t, "rows.csv", text.String())
-	}
+	oldRows, newRows := tableFile(t, paddedRows("old", 1500, 500)), tableFile(t, paddedRows("new", 1500, 500))
 	for _, p := range []*place{newDirectory(t), newServer(t)} {
 		p.kv("add", "B", "--max-bucket-size", "1MB")
-		p.kv("load", "B", rows("old"))
-		require.Contains(t, p.kv("load", "B", rows("new"), "--dry-run").err, "the file does not fit")
-		require.NotContains(t, p.kv("load", "B", rows("new"), "--dry-run", "--delete").err, "Note")
-		require.Contains(t, p.kv("load", "B", rows("new"), "--delete").err, "Loaded 1,500 keys into bucket B, deleted 1500\n")
+		p.kv("load", "B", oldRows)
+		require.Contains(t, p.kv("load", "B", newRows, "--dry-run").err, "the file may not fit")
+		require.NotContains(t, p.kv("load", "B", newRows, "--dry-run", "--delete").err, "Note")
+		require.Contains(t, p.kv("load", "B", newRows, "--delete").err, "Loaded 1,500 keys into bucket B, deleted 1500\n")
+	}
+}
+
+// A replicated bucket that is full rejects delete markers too.
+func TestLoadLeavesRoomForMarkersOnACluster(t *testing.T) {
+	testsize.SkipIfShort(t, "elections take seconds")
+	t.Parallel()
+	nodes := startCluster(t)
+	address := nodes[0].clients.Address()
+	conn, err := nats.Connect(address, nats.Timeout(time.Minute))
+	require.NoError(t, err)
+	defer conn.Close()
+	js, err := jetstream.New(conn)
+	require.NoError(t, err)
+	persist(t, func(ctx context.Context) error {
+		_, err := js.CreateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: "B", Replicas: 3})
+		return err
+	})
+	awaitLeader(t, js, nodes)
+
+	const rowSize = 144 // on the server
+	p := &place{t: t, flags: []string{"--server", address, "--timeout", "1m"}}
+	p.kv("load", "B", tableFile(t, paddedRows("old", maxBatchWrites, 100)))
+	require.Equal(t, maxBatchWrites*rowSize, p.bytesOf("B"))
+	p.kv("edit", "B", "--max-bucket-size", strconv.Itoa(2*maxBatchWrites*rowSize+1))
+	loaded := p.kv("load", "B", tableFile(t, paddedRows("new", maxBatchWrites+100, 100)), "--delete")
+	require.Contains(t, loaded.err, "Loaded 1,100 keys into bucket B, deleted 1000\n")
+}
+
+// The limit is reached in the middle of the file. The result must be that of a bucket without one.
+func TestLoadThatRunsOutOfRoomHandlesEachKeyOnce(t *testing.T) {
+	t.Parallel()
+	same := paddedRows("same", 300, 10)
+	before := tableFile(t, same, paddedRows("grows", 1200, 10), paddedRows("old", 500, 1000))
+	after := tableFile(t, same, paddedRows("grows", 1200, 100), paddedRows("new", 500, 1000))
+	for _, p := range []*place{newDirectory(t), newServer(t)} {
+		for _, flags := range [][]string{nil, {"--ttl", "1h"}, {"--keep"}, {"--original", before}} {
+			var results, values []any
+			for _, limit := range []string{"100MB", "900KB"} {
+				p.try("rm", "B", "--force")
+				p.kv("add", "B", "--max-bucket-size", limit, "--marker-ttl", "1h")
+				p.kv("load", "B", before)
+				p.kv("put", "B", "grows.0001", "x", "--ttl", "1h") // a conflict, or a loss
+				p.kv("put", "B", "grows.1100", "x", "--ttl", "1h")
+				r := p.try(append([]string{"load", "B", after, "--delete", "--json"}, flags...)...)
+				require.Contains(t, r.out, `"deleted": 500`, r.err)
+				results = append(results, r.out, decodeObject(t, p.kv("info", "B", "--json").out)["newest"])
+				values = append(values, p.values())
+			}
+			require.NotNil(t, results[1])
+			require.Equal(t, results[:2], results[2:], flags)
+			require.Equal(t, values[0], values[1], flags)
+		}
+	}
+}
+
+func TestLoadThatCannotFitDeletesNothing(t *testing.T) {
+	t.Parallel()
+	p := newDirectory(t)
+	p.kv("add", "B", "--max-bucket-size", "300KB", "--history", "2")
+	p.kv("load", "B", tableFile(t, paddedRows("old", 1000, 100)))
+	rejected := p.try("load", "B", tableFile(t, paddedRows("new", 2000, 100)), "--delete")
+	require.Regexp(t, neededBytes, rejected.err)
+	require.Contains(t, rejected.err, writtenBefore+"1,000 keys\n")
+	require.Len(t, strings.Fields(p.values()), 2000)
+
+	rejected = p.try("load", "B", tableFile(t, paddedRows("other", 3000, 100)), "--delete")
+	require.Contains(t, rejected.err, writtenBefore+"0 keys\n", "the file alone exceeds the limit")
+}
+
+func TestSizeLimitAddsNoRequestsForEachKey(t *testing.T) {
+	t.Parallel()
+	const keys = 3 * maxBatchWrites
+	server := startNATS(t, "")
+	p := &place{t: t, flags: []string{"--server", server.ClientURL(), "--timeout", "1m"}}
+	requests := func(args ...string) int64 {
+		before, err := server.Varz(nil)
+		require.NoError(t, err)
+		p.kv(args...)
+		after, err := server.Varz(nil)
+		require.NoError(t, err)
+		return after.InMsgs - before.InMsgs
+	}
+	for _, history := range []int{1, 2} {
+		p.try("rm", "B", "--force")
+		p.kv("add", "B", "--history", strconv.Itoa(history))
+		for width := range history {
+			p.kv("load", "B", tableFile(t, paddedRows("k", keys, 101+width)))
+		}
+		p.kv("edit", "B", "--max-bucket-size", strconv.Itoa(p.bytesOf("B")+1000))
+		load := []string{"load", "B", tableFile(t, paddedRows("k", keys, 100)), "--delete"}
+		require.InDelta(t, keys, requests(append(load, "--dry-run")...), keys/10)
+		require.InDelta(t, 2*keys, requests(load...), keys/10)
 	}
 }
 

@@ -37,13 +37,12 @@ type loader struct {
 	// These modify a pass.
 	isTrial    bool                  // of an adviser
 	rewrites   func(key string) bool // if not nil, it selects the keys to write, changed or not
-	inThisPass func(key string) bool // if not nil, all other keys are left to another pass
-	rehearsal  *rehearsal            // if not nil, it receives the writes in place of the bucket
+	handled    map[uint64]bool       // the hashes of the keys that an earlier pass has handled
+	inThisPass func(key uint64) bool // if not nil, all other hashes are left to another pass
 
+	capacity
 	loadOutcome
 	keptNumbers keyList // see findRewrittenNumbers
-	sizeNote    string  // in a dry run, that the file may not fit
-	overflow    error   // in a dry run, why the load would be rejected
 }
 
 // A loadOutcome is what the passes over the bucket have done.

@@ -2,47 +2,26 @@ package backend
 
 import (
 	"context"
-	"errors"
+	"iter"
+	"math"
+	"strconv"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/onserver"
 	"github.com/revkv/kv/store"
 )
 
-// A Footprint is the effect of a write on the size that Config.MaxBytes limits.
-type Footprint struct {
-	Growth     int64 // the new revision, less the one that it trims
-	NeedsSpace bool  // a full bucket rejects the write
-	Spare      int64 // must be free afterwards, because a NATS server trims only after its check
-}
+// This file computes what revisions count towards Config.MaxBytes.
 
-// FootprintOf returns the footprint that a write would have now.
-func FootprintOf(ctx context.Context, b Bucket, w Write) (Footprint, error) {
-	added, err := SizeOf(b, w)
-	if err != nil {
-		return Footprint{}, err
-	}
-	if remote := onNATS(b); remote != nil {
-		trimmed, err := remote.trimmedSize(ctx, w.Key)
-		return Footprint{Growth: added - trimmed, NeedsSpace: added > trimmed, Spare: trimmed}, err
-	}
-	history, err := b.History(ctx, w.Key)
-	if err != nil && !errors.Is(err, kv.ErrKeyNotFound) && !errors.Is(err, kv.ErrInvalidKey) {
-		return Footprint{}, err
-	}
-	growth := added
-	if len(history) >= max(int(b.Config().History), 1) {
-		growth -= revisionSize(w.Key, history[0].Value, history[0].Headers)
-	}
-	return Footprint{Growth: growth, NeedsSpace: growth > 0 && w.operation() == store.Put}, nil
-}
+// IsOnNATS reports whether a NATS server enforces the size limit of a bucket. The engine does so for
+// all others.
+func IsOnNATS(b Bucket) bool { return onNATS(b) != nil }
 
-// MarkersNeedSpace reports whether a full bucket can reject a Delete.
-func MarkersNeedSpace(b Bucket) bool { return onNATS(b) != nil }
+// IsReplicated reports whether several members of a cluster store a bucket.
+func IsReplicated(b Bucket) bool { return IsOnNATS(b) && onNATS(b).ClusterReplicas() > 1 }
 
-// onNATS returns nil unless a bucket is on a NATS server. The engine holds all others.
 func onNATS(b Bucket) *Remote {
 	if remote, ok := b.(*Remote); ok && !remote.isServed() {
 		return remote
@@ -50,11 +29,24 @@ func onNATS(b Bucket) *Remote {
 	return nil
 }
 
-// SizeOf returns what the revision of a write counts towards Config.MaxBytes.
+// DepthOf returns how many revisions of a key a bucket keeps. A stream can keep more than
+// Config.History can express.
+func DepthOf(b Bucket) int64 {
+	remote, ok := b.(*Remote)
+	switch {
+	case !ok:
+		return int64(max(b.Config().History, 1))
+	case remote.StreamConfig().MaxMsgsPerSubject <= 0:
+		return math.MaxInt64
+	}
+	return remote.StreamConfig().MaxMsgsPerSubject
+}
+
+// SizeOf returns the size of the revision that a write adds.
 func SizeOf(b Bucket, w Write) (int64, error) {
 	remote := onNATS(b)
 	if remote == nil {
-		return revisionSize(w.Key, w.Value, w.Headers), nil
+		return revisionSize(w.Key, len(w.Value), w.Headers), nil
 	}
 	msg, err := remote.messageOf(w)
 	if err != nil {
@@ -67,62 +59,66 @@ func SizeOf(b Bucket, w Write) (int64, error) {
 	return remote.storedSize(msg), nil
 }
 
-// UnexpiredBytes returns the size that a writer would find in a directory. The Status of a reader
-// includes revisions that have expired since the last write.
-func UnexpiredBytes(ctx context.Context, b Bucket) (size int64, _ error) {
-	for e, err := range b.Watch(ctx, Watch{Pattern: ">", From: 1}) {
-		if err != nil {
-			return 0, err
-		}
-		size += revisionSize(e.Key, e.Value, e.Headers)
+// BareSize returns the size of a revision without headers.
+func BareSize(b Bucket, key string, valueSize int) int64 {
+	if remote := onNATS(b); remote != nil {
+		return remote.storedSize(&nats.Msg{Subject: remote.subject(key)}) + int64(valueSize)
 	}
-	return size, nil
+	return revisionSize(key, valueSize, nil)
+}
+
+// A Footprint is the size of a revision of a key.
+type Footprint struct {
+	Key  string
+	Size int64
+}
+
+// Footprints lists all revisions of a bucket from the oldest on, without reading their values.
+func Footprints(ctx context.Context, b Bucket) iter.Seq2[Footprint, error] {
+	if remote, ok := b.(*Remote); ok {
+		return remote.footprints(ctx)
+	}
+	return func(yield func(Footprint, error) bool) {
+		for e, err := range b.Watch(ctx, Watch{Pattern: ">", From: 1, MetaOnly: true}) {
+			if !yield(Footprint{e.Key, revisionSize(e.Key, e.Size, e.Headers)}, err) {
+				return
+			}
+		}
+	}
+}
+
+func (b *Remote) footprints(ctx context.Context) iter.Seq2[Footprint, error] {
+	return func(yield func(Footprint, error) bool) {
+		for m, err := range b.onServer().List(ctx, onserver.Query{Pattern: ">", From: 1, MetaOnly: true}) {
+			if err != nil {
+				yield(Footprint{}, b.streamError("watch", err))
+				return
+			}
+			if !yield(b.footprintOf(m), nil) {
+				return
+			}
+		}
+	}
+}
+
+// footprintOf measures a message whose value the server has replaced by a header with its size.
+func (b *Remote) footprintOf(m *onserver.Message) Footprint {
+	header := nats.Header(m.Header)
+	valueSize, _ := strconv.Atoi(header.Get(nats.MsgSize))
+	header.Del(nats.MsgSize)
+	if b.isServed() {
+		e := b.listedEntry(m)
+		return Footprint{e.Key, revisionSize(e.Key, valueSize, e.Headers)}
+	}
+	size := b.storedSize(&nats.Msg{Subject: m.Subject, Header: header}) + int64(valueSize)
+	return Footprint{b.keyOf(m.Subject), size}
 }
 
 // revisionSize returns what a revision counts in the engine.
-func revisionSize(key string, value []byte, headers map[string][]string) int64 {
+func revisionSize(key string, valueSize int, headers map[string][]string) int64 {
 	var r store.Record
 	r.SetHeaders(headers)
-	return int64(len(key) + len(value) + len(r.Value))
-}
-
-// directGetHeaders are those that a server adds to a stored message in its response.
-var directGetHeaders = []string{
-	jetstream.StreamHeader, jetstream.SubjectHeader, jetstream.SequenceHeader, jetstream.TimeStampHeaer,
-	jetstream.LastSequenceHeader, "Nats-Num-Pending",
-}
-
-// trimmedSize returns the size of the message that the next write of a key trims, or 0.
-func (b *Remote) trimmedSize(ctx context.Context, key string) (int64, error) {
-	var oldest *jetstream.RawStreamMsg
-	err := b.onServer().UnlessDenied(ctx, func(ctx context.Context) (err error) {
-		oldest, err = b.nextToTrim(ctx, key)
-		return err
-	})
-	if errors.Is(err, jetstream.ErrMsgNotFound) {
-		return 0, nil
-	}
-	if err != nil {
-		return 0, err
-	}
-	for _, name := range directGetHeaders {
-		delete(oldest.Header, name)
-	}
-	return b.storedSize(&nats.Msg{Subject: oldest.Subject, Header: oldest.Header, Data: oldest.Data}), nil
-}
-
-func (b *Remote) nextToTrim(ctx context.Context, key string) (*jetstream.RawStreamMsg, error) {
-	if !b.keepsHistory() {
-		return b.stream.GetLastMsgForSubject(ctx, b.subject(key))
-	}
-	count, err := b.onServer().Count(ctx, key)
-	if err != nil {
-		return nil, err
-	}
-	if int64(count) != b.StreamConfig().MaxMsgsPerSubject {
-		return nil, jetstream.ErrMsgNotFound
-	}
-	return b.stream.GetMsg(ctx, 1, jetstream.WithGetMsgSubject(b.subject(key)))
+	return int64(len(key) + valueSize + len(r.Value))
 }
 
 // What a NATS server counts for a message, apart from its subject, headers and data.

@@ -42,14 +42,17 @@ func (b *Remote) list(ctx context.Context, q onserver.Query) iter.Seq2[kv.Entry,
 				yield(kv.Entry{}, b.streamError("watch", err))
 				return
 			}
-			e := b.entry(&jetstream.RawStreamMsg{
-				Subject: m.Subject, Header: nats.Header(m.Header), Data: m.Data, Sequence: m.Revision, Time: m.Created,
-			})
-			if !yield(e, nil) {
+			if !yield(b.listedEntry(m), nil) {
 				return
 			}
 		}
 	}
+}
+
+func (b *Remote) listedEntry(m *onserver.Message) kv.Entry {
+	return b.entry(&jetstream.RawStreamMsg{
+		Subject: m.Subject, Header: nats.Header(m.Header), Data: m.Data, Sequence: m.Revision, Time: m.Created,
+	})
 }
 
 // streamError converts an error of [onserver.Stream] to that of the engine. It returns nil for nil.
