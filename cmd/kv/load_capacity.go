@@ -99,8 +99,8 @@ func (l *loader) predict(b backend.Bucket, apply applyFunc) error {
 	case needed <= s.limit || s.acceptsInOrder(l.rehearsed):
 	case !isMeasured:
 		l.sizeNote = fmt.Sprintf("the file may not fit: the load needs up to %d bytes, and the limit of the bucket is %d", needed, s.limit)
-	case l.mayExpire(b):
-		l.sizeNote = "the file does not fit: " + sizesText(needed, s.limit)
+	case s.mayExpire:
+		l.sizeNote = "the file does not fit, unless keys or markers expire: " + sizesText(needed, s.limit)
 	default:
 		l.overflow = overflowError(b, needed)
 	}
@@ -121,7 +121,7 @@ func (l *loader) makeRoom(b backend.Bucket, apply applyFunc) error {
 	switch needed := s.needed(l.rehearsed); {
 	case needed <= s.limit:
 		return l.freeSpaceFirst(b, apply, s.freeing(l.rehearsed))
-	case l.mayExpire(b):
+	case s.mayExpire:
 		return apply(b)
 	default:
 		return overflowError(b, needed)
@@ -150,9 +150,6 @@ func (l *loader) freeSpaceFirst(b backend.Bucket, apply applyFunc, freeing map[u
 	l.inThisPass = func(key uint64) bool { return !freeing[key] }
 	return apply(b)
 }
-
-// mayExpire reports whether keys of the file can expire during the load, which frees space.
-func (l *loader) mayExpire(b backend.Bucket) bool { return l.ttl > 0 || b.Config().TTL > 0 }
 
 func sizesText(needed, limit int64) string {
 	return fmt.Sprintf("the load needs %d bytes, and the limit of the bucket is %d", needed, limit)

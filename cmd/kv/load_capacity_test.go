@@ -243,6 +243,21 @@ func TestDryRunDoesNotCountExpiredKeys(t *testing.T) {
 	p.kv("load", "B", tempFile(t, "new.csv", "key,value\nb,12345678901234567890\n"), "--delete", "--dry-run")
 }
 
+// The server holds expired delete markers until a write finds the bucket full.
+func TestExpiredMarkersDoNotStopALoad(t *testing.T) {
+	t.Parallel()
+	p := newServer(t)
+	p.kv("add", "B", "--transactions", "--delete-marker-ttl", "1s", "--history", "2")
+	p.kv("put", "B", "a", strings.Repeat("x", 5000))
+	p.kv("del", "B", "a", "--force")
+	p.kv("edit", "B", "--max-bucket-size", "6000")
+	p.kv("put", "B", "clock", "1", "--ttl", "2s")
+	require.Eventually(t, func() bool { return p.try("get", "B", "clock").status != 0 }, time.Minute, 100*time.Millisecond)
+	rows := tableFile(t, paddedRows("k", 1, 5000))
+	p.kv("load", "B", rows, "--delete", "--dry-run")
+	p.kv("load", "B", rows, "--delete")
+}
+
 func TestOverfullBucketAcceptsOnlyALoadThatItCanFinish(t *testing.T) {
 	t.Parallel()
 	rows := func(value string, more ...string) string {

@@ -20,6 +20,7 @@ type space struct {
 
 	onNATS       bool // the limit is checked before trimming, and also for delete markers
 	isReplicated bool // and every write in flight counts in full
+	mayExpire    bool // which frees space at times that are not predicted
 
 	// trims has the size of the revision that the next write of a key trims, by the hash of the key.
 	// It is nil before measure.
@@ -41,10 +42,12 @@ type sizedBatch struct {
 }
 
 func newSpace(ctx context.Context, b backend.Bucket) (*space, error) {
+	cfg := b.Config()
 	s := &space{
-		bucket: b, limit: b.Config().MaxBytes, depth: backend.DepthOf(b),
+		bucket: b, limit: cfg.MaxBytes, depth: backend.DepthOf(b),
 		onNATS: backend.IsOnNATS(b), isReplicated: backend.IsReplicated(b),
 	}
+	s.mayExpire = cfg.TTL > 0 || s.onNATS && cfg.DeleteMarkerTTL > 0 // a rejected write erases expired markers
 	return s, s.refresh(ctx)
 }
 
@@ -85,8 +88,9 @@ func (s *space) measure(ctx context.Context) error {
 	return nil
 }
 
-// sized reduces a write, given the newest revision of its key, which can be zero.
+// sized reduces a write, given the newest revision of its key, which can be zero. It notes a TTL.
 func (s *space) sized(w backend.Write, newest kv.Entry) sizedWrite {
+	s.mayExpire = s.mayExpire || w.HasTTL
 	added, _ := backend.SizeOf(s.bucket, w) // the write itself returns the error
 	sized := sizedWrite{key: hashKey(w.Key), added: added, isMarker: w.Method == backend.Delete}
 	if newest.Revision != 0 && s.depth == 1 {
