@@ -6,14 +6,31 @@ import (
 	"os"
 	"os/exec"
 	"syscall"
+
+	"github.com/revkv/kv/cmd/kv/internal/ui"
 )
 
 // The C library reserves 64 MiB of addresses for each thread, although Go does not use them. Under
-// "ulimit -v", a thread that starts late can so take what a large value needs, and crash the program.
+// "ulimit -v", a large value then lacks them, and a thread that starts late can crash the program.
 const (
 	arenasVariable = "MALLOC_ARENA_MAX" // the library reads it only at the start
 	ampleAddresses = 4 << 30
 )
+
+// This precedes main, because init runs on the main thread. A restart on another one would lose the
+// signal that the process gets when its parent dies.
+func init() {
+	if arenasCanExhaustAddresses() && nameOfCommand(os.Args[1:]) == "load" {
+		restartWithOneArena()
+	}
+}
+
+// nameOfCommand returns the name of the command that a command line would run.
+func nameOfCommand(args []string) string {
+	root := newRoot(&app{ui: ui.New(os.Stdin, os.Stdout, os.Stderr)})
+	cmd, _, _ := root.Find(commandFirst(root, args)) // the root, if there is no such command
+	return cmd.Name()
+}
 
 // arenasCanExhaustAddresses reports whether restartWithOneArena would help.
 func arenasCanExhaustAddresses() bool {

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
-	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
@@ -39,11 +38,12 @@ func (p *place) bytesOf(bucket string) int {
 
 var neededBytes = regexp.MustCompile(`the load needs (\d+) bytes`)
 
-// A load with --delete is complete if the bucket has the size that its error names. A small one
-// otherwise changes nothing.
+// A load with --delete is complete if the bucket has the size that its error names. Otherwise it
+// deletes nothing.
 func TestLoadIntoABucketWithASizeLimit(t *testing.T) {
 	t.Parallel()
-	url, _ := serve(t, filepath.Join(t.TempDir(), "served"))
+	files := newDirectory(t)
+	url, _ := serve(t, files.dir)
 	served := &place{t: t, flags: []string{"--server", url, "--timeout", "1m"}}
 	server := newServer(t)
 	for _, c := range []struct {
@@ -51,9 +51,13 @@ func TestLoadIntoABucketWithASizeLimit(t *testing.T) {
 		settings string
 		isExact  bool // a NATS server needs room for a value beside the one that it replaces
 	}{
-		{newDirectory(t), "", true}, {served, "", true}, {server, "", false}, {server, "--storage memory", false}, {server, "--transactions", false},
+		{newDirectory(t), "", true}, {files, "", true}, {served, "", true}, {served, "--storage memory", true},
+		{server, "", false}, {server, "--storage memory", false}, {server, "--transactions", false},
 	} {
-		p := c.p
+		p, measured := c.p, c.p
+		if p == served { // which reports the size that a NATS server would
+			measured = files
+		}
 		for seed := range uint64(6) {
 			random := rand.New(rand.NewPCG(seed, 0))
 			add := strings.Fields(fmt.Sprint("add B --max-bucket-size 1MB --history ", 1+seed%2, " ", c.settings))
@@ -70,20 +74,24 @@ func TestLoadIntoABucketWithASizeLimit(t *testing.T) {
 				p.kv("load", "B", exported, "--delete")
 			}
 			fill()
-			start, before := p.bytesOf("B"), p.values()
+			start, before := measured.bytesOf("B"), strings.Fields(p.kv("ls", "B").out)
 			p.kv(load...)
-			end, after := p.bytesOf("B"), p.values()
+			end, after := measured.bytesOf("B"), p.values()
 			require.Greater(t, end, start)
 
 			fill()
 			p.kv("edit", "B", "--max-bucket-size", strconv.Itoa(start+1))
-			rejected, dry := p.try(load...), p.try(append(load, "--dry-run")...)
-			require.Equal(t, 1, rejected.status)
+			dry := p.try(append(load, "--dry-run")...)
 			require.Equal(t, 1, dry.status)
-			require.Equal(t, before, p.values())
+			require.Regexp(t, neededBytes, dry.err)
+			rejected := p.try(load...)
+			require.Equal(t, 1, rejected.status)
 			require.Regexp(t, neededBytes, rejected.err)
+			require.Subset(t, strings.Fields(p.kv("ls", "B").out), before)
 			needed := neededBytes.FindStringSubmatch(rejected.err)
-			require.Contains(t, dry.err, needed[0])
+			if c.isExact {
+				require.Contains(t, dry.err, needed[0])
+			}
 			limit, _ := strconv.Atoi(needed[1])
 			if c.isExact {
 				require.LessOrEqual(t, limit, end, "markers need no space")
@@ -119,14 +127,14 @@ func TestLoadReplacesAllKeysOfAFullBucket(t *testing.T) {
 	for _, p := range []*place{newDirectory(t), newServer(t)} {
 		p.kv("add", "B", "--max-bucket-size", "1MB")
 		p.kv("load", "B", oldRows)
-		require.Contains(t, p.kv("load", "B", newRows, "--dry-run").err, "the file may not fit")
+		require.Contains(t, p.kv("load", "B", newRows, "--dry-run").err, "the file probably does not fit")
 		require.NotContains(t, p.kv("load", "B", newRows, "--dry-run", "--delete").err, "Note")
 		require.Contains(t, p.kv("load", "B", newRows, "--delete").err, "Loaded 1,500 keys into bucket B, deleted 1500\n")
 	}
 }
 
-// A replicated bucket that is full rejects delete markers too.
-func TestLoadLeavesRoomForMarkersOnACluster(t *testing.T) {
+// A replicated bucket that is full also rejects the writes that would free space.
+func TestLoadLeavesRoomOnACluster(t *testing.T) {
 	testsize.SkipIfShort(t, "elections take seconds")
 	t.Parallel()
 	nodes := startCluster(t)
@@ -149,6 +157,13 @@ func TestLoadLeavesRoomForMarkersOnACluster(t *testing.T) {
 	p.kv("edit", "B", "--max-bucket-size", strconv.Itoa(2*maxBatchWrites*rowSize+1))
 	loaded := p.kv("load", "B", tableFile(t, paddedRows("new", maxBatchWrites+100, 100)), "--delete")
 	require.Contains(t, loaded.err, "Loaded 1,100 keys into bucket B, deleted 1000\n")
+
+	// Writes that shrink values need room too.
+	p.kv("edit", "B", "--max-bucket-size", "4MB")
+	p.kv("load", "B", tableFile(t, paddedRows("large", 10, 250_000)), "--delete")
+	p.kv("edit", "B", "--max-bucket-size", strconv.Itoa(p.bytesOf("B")+1_000_000))
+	loaded = p.kv("load", "B", tableFile(t, paddedRows("small", 2*maxBatchWrites, 900), paddedRows("large", 10, 50_000)), "--delete")
+	require.Contains(t, loaded.err, "Loaded 2,010 keys")
 }
 
 // The limit is reached in the middle of the file. The result must be that of a bucket without one.
@@ -225,6 +240,29 @@ func TestLoadThatFitsDeletesLast(t *testing.T) {
 	p.kv("load", "B", tempFile(t, "old.csv", "key,value\na,1\nb,12345678901234567890\nc,1\n"))
 	p.kv("load", "B", tempFile(t, "new.csv", "key,value\na,12345678901234567890\nb,1\n"), "--delete")
 	require.Regexp(t, `(?s)"key":"a".*"key":"b".*"key":"c"`, p.kv("export", "B").out)
+}
+
+func TestDryRunCountsMarkersThatPrecedeAValue(t *testing.T) {
+	t.Parallel()
+	p := newDirectory(t)
+	p.kv("add", "B", "--max-bucket-size", "120KB", "--history", "2")
+	p.kv("load", "B", tableFile(t, paddedRows("k", maxBatchWrites, 100)))
+	export := p.kv("export", "B").out
+	edited := regexp.MustCompile(`"PUT"(.*),"value":"\d+"`).ReplaceAllString(export, `"DELETE"$1`) +
+		`{"key":"new","value":"` + strings.Repeat("x", 10_000) + `"}` + "\n"
+	dry := p.try("load", "B", tempFile(t, "edited.jsonl", edited), "--original", tempFile(t, "export.jsonl", export), "--delete", "--dry-run")
+	require.Contains(t, dry.err, "the load needs 122003 bytes")
+}
+
+func TestDryRunExpectsAFullHistoryToBeTrimmed(t *testing.T) {
+	t.Parallel()
+	p := newDirectory(t)
+	p.kv("add", "B", "--max-bucket-size", "25KB", "--history", "2")
+	p.kv("load", "B", tableFile(t, paddedRows("k", 100, 100)))
+	p.kv("load", "B", tableFile(t, paddedRows("k", 100, 101)))
+	rows := tableFile(t, paddedRows("k", 100, 102))
+	require.Equal(t, "Nothing was written\n", p.kv("load", "B", rows, "--dry-run").err)
+	require.Equal(t, "Nothing was written\n", p.kv("load", "B", rows, "--dry-run", "--delete").err)
 }
 
 func TestDryRunSaysThatACacheIsTooSmall(t *testing.T) {

@@ -22,6 +22,7 @@ type checkResult struct {
 	pairs          int
 	keys           int
 	bytes          int64 // of the keys and values of all pairs
+	largestPair    int64
 	duplicates     int
 	firstDuplicate string
 	invalid        int     // the number of invalid keys
@@ -99,7 +100,9 @@ func (l *loader) checkPair(p load.Pair) error {
 		l.duplicates++
 	}
 	l.pairs++
-	l.bytes += int64(len(p.Key) + len(p.Value))
+	size := int64(len(p.Key) + len(p.Value))
+	l.bytes += size
+	l.largestPair = max(l.largestPair, size)
 	if l.edited != nil {
 		l.edited.add(p)
 	}

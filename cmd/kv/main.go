@@ -21,7 +21,7 @@
 //	source.go     input files; stablefile.go notices if one changes
 //	files.go      output files; private.go sets their modes
 //	onepass.go    the memory of commands that read or write a whole bucket
-//	arenas_*.go   the addresses of load under "ulimit -v"
+//	arenas_linux.go  the address space of load under "ulimit -v"
 //	signals.go    interrupting a command
 //	settings.go   the settings of streams, and notes about those that change
 package main
@@ -33,12 +33,8 @@ import (
 )
 
 func main() {
-	screen := ui.New(os.Stdin, os.Stdout, os.Stderr)
-	if arenasCanExhaustAddresses() && nameOfCommand(os.Args[1:], screen) == "load" {
-		restartWithOneArena()
-	}
 	ctx, stop := interruptible()
-	status := run(ctx, os.Args[1:], screen)
+	status := run(ctx, os.Args[1:], ui.New(os.Stdin, os.Stdout, os.Stderr))
 	stop()
 	os.Exit(status)
 }

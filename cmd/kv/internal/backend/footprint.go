@@ -42,6 +42,17 @@ func DepthOf(b Bucket) int64 {
 	return remote.StreamConfig().MaxMsgsPerSubject
 }
 
+// UsedBytes returns the size of a bucket. A bucket that the engine serves reports that of a NATS
+// server instead, to which its limit does not apply.
+func UsedBytes(ctx context.Context, b Bucket) (int64, error) {
+	status, err := b.Status(ctx)
+	if remote, ok := b.(*Remote); ok && remote.isServed() {
+		overhead := remote.storedSize(&nats.Msg{Subject: remote.subject("")})
+		return status.Bytes - int64(status.Values)*overhead, err
+	}
+	return status.Bytes, err
+}
+
 // SizeOf returns the size of the revision that a write adds.
 func SizeOf(b Bucket, w Write) (int64, error) {
 	remote := onNATS(b)
@@ -73,13 +84,13 @@ type Footprint struct {
 	Size int64
 }
 
-// Footprints lists all revisions of a bucket from the oldest on, without reading their values.
-func Footprints(ctx context.Context, b Bucket) iter.Seq2[Footprint, error] {
+// Footprints lists all revisions of some keys from the oldest on, without reading their values.
+func Footprints(ctx context.Context, b Bucket, pattern string) iter.Seq2[Footprint, error] {
 	if remote, ok := b.(*Remote); ok {
-		return remote.footprints(ctx)
+		return remote.footprints(ctx, pattern)
 	}
 	return func(yield func(Footprint, error) bool) {
-		for e, err := range b.Watch(ctx, Watch{Pattern: ">", From: 1, MetaOnly: true}) {
+		for e, err := range b.Watch(ctx, Watch{Pattern: pattern, From: 1, MetaOnly: true}) {
 			if !yield(Footprint{e.Key, revisionSize(e.Key, e.Size, e.Headers)}, err) {
 				return
 			}
@@ -87,9 +98,9 @@ func Footprints(ctx context.Context, b Bucket) iter.Seq2[Footprint, error] {
 	}
 }
 
-func (b *Remote) footprints(ctx context.Context) iter.Seq2[Footprint, error] {
+func (b *Remote) footprints(ctx context.Context, pattern string) iter.Seq2[Footprint, error] {
 	return func(yield func(Footprint, error) bool) {
-		for m, err := range b.onServer().List(ctx, onserver.Query{Pattern: ">", From: 1, MetaOnly: true}) {
+		for m, err := range b.onServer().List(ctx, onserver.Query{Pattern: pattern, From: 1, MetaOnly: true}) {
 			if err != nil {
 				yield(Footprint{}, b.streamError("watch", err))
 				return
