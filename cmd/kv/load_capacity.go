@@ -3,7 +3,6 @@ package main
 import (
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
@@ -11,25 +10,21 @@ import (
 
 // This file loads into a bucket that has a size limit, and does not evict.
 //
-// A load with --delete writes in the order of the file until the bucket is full. Only then it
-// rehearses the rest as a dry run. It performs the writes that free space before the others, or stops
-// because the result cannot fit.
+// A load with --delete writes in the order of the file until the bucket is full. Only then does it
+// rehearse the rest as a dry run, or at once if the file alone exceeds the limit. It then frees space
+// before it performs the other writes, or stops because the result cannot fit.
 
 // A capacity is the state of a load with regard to the size limit.
 type capacity struct {
 	mayResume bool     // written is needed
 	written   []uint64 // the hashes of the keys that were written or deleted
 
-	space     *space       // if not nil, admit needs the sizes of the writes
-	rehearsed []sizedBatch // the writes of a dry run
+	space     *space // if not nil, a dry run adds its writes to rehearsed
+	rehearsed []sizedBatch
 
 	sizeNote string // in a dry run, that the file may not fit
 	overflow error  // in a dry run, why the load would be rejected
 }
-
-// errNearlyFull interrupts the writes to a replicated bucket. Once that is full, it also rejects the
-// writes that would free space.
-var errNearlyFull = errors.New("the bucket is nearly full")
 
 // applyWithinLimit runs apply.
 func (l *loader) applyWithinLimit(b backend.Bucket, apply applyFunc) error {
@@ -37,18 +32,20 @@ func (l *loader) applyWithinLimit(b backend.Bucket, apply applyFunc) error {
 	switch {
 	case limit <= 0:
 		return apply(b)
+	case !l.deleteOthers:
+		if l.dryRun && l.exceeds(limit) {
+			l.sizeNote = "the file does not fit: it is larger than the size limit of the bucket"
+		}
+		return apply(b)
 	case l.dryRun:
 		return l.predict(b, apply)
-	case !l.deleteOthers:
-		return apply(b)
 	case l.exceeds(limit):
 		return l.makeRoom(b, apply)
 	}
-	if s := newSpace(b); s.isReplicated && s.refresh(l.app.ctx) == nil {
-		l.space = s
-	}
+	const overhead = 512                          // at least that of a message, with its headers
+	backend.PaceWrites(b, l.largestPair+overhead) // leaves room for a write that frees space
 	l.mayResume = true
-	if err := apply(b); !isAny(err, kv.ErrBucketFull, errNearlyFull) {
+	if err := apply(b); !errors.Is(err, kv.ErrBucketFull) {
 		return err
 	}
 	l.omitHandledKeys()
@@ -60,25 +57,11 @@ func (l *loader) exceeds(size int64) bool {
 	return l.pairs == l.keys && !l.Revisions && !l.keep && l.bytes > size
 }
 
-// admit precedes the writes of a batch, and can return errNearlyFull.
-func (l *loader) admit(batch sizedBatch) error {
-	switch s := l.space; {
-	case len(batch.writes) == 0:
-	case l.dryRun:
+// recordRehearsed follows a batch in a dry run.
+func (l *loader) recordRehearsed(batch sizedBatch) {
+	if len(batch.writes) > 0 {
 		l.rehearsed = append(l.rehearsed, batch)
-	case s.take(batch, l.largestInFlight()):
-	case s.refresh(l.app.ctx) == nil && s.take(batch, l.largestInFlight()): // the size was an upper bound
-	default:
-		return errNearlyFull
 	}
-	return nil
-}
-
-// largestInFlight estimates the most bytes that the writes of the load have in flight.
-func (l *loader) largestInFlight() int64 {
-	const overhead = 256 // of a message, or a whole delete marker
-	const n = backend.WritesInFlight
-	return min(n*l.largestPair, maxBatchBytes+l.largestPair) + n*overhead
 }
 
 // recordWrite follows the successful write of a key.
@@ -103,6 +86,7 @@ func (l *loader) omitHandledKeys() {
 
 // makeRoom performs the writes that remain, in an order in which they fit.
 func (l *loader) makeRoom(b backend.Bucket, apply applyFunc) error {
+	backend.PaceWrites(b, 0)
 	s := newSpace(b)
 	if err := l.rehearse(s, apply); err != nil {
 		return err
@@ -132,31 +116,30 @@ func (l *loader) rehearse(s *space, apply applyFunc) error {
 	return err
 }
 
-// freeSpaceFirst runs apply for the keys whose writes free space, and then for the others.
+// freeSpaceFirst runs apply for the keys of each phase.
 func (l *loader) freeSpaceFirst(s *space, apply applyFunc) error {
 	if err := l.copyInputs(); err != nil {
 		return err
 	}
-	freeing := map[uint64]bool{}
+	phaseOf := map[uint64]phase{} // keys that were not rehearsed are growing
 	for _, batch := range l.rehearsed {
 		for _, w := range batch.writes {
-			freeing[w.key] = s.frees(w)
+			phaseOf[w.key] = s.phaseOf(w)
 		}
 	}
-	l.inThisPass = func(key uint64) bool { return freeing[key] }
-	if err := apply(s.bucket); err != nil {
-		return err
+	for _, p := range phases {
+		l.inThisPass = func(key uint64) bool { return phaseOf[key] == p }
+		if err := apply(s.bucket); err != nil {
+			return err
+		}
 	}
-	l.inThisPass = func(key uint64) bool { return !freeing[key] }
-	return apply(s.bucket)
+	return nil
 }
 
-// predict is a dry run that also says whether the load fits, as far as it can find that out.
+// predict is a dry run with --delete that also says whether the load fits, unless the bucket cannot be
+// measured. It lists the revisions only if the size alone leaves a doubt.
 func (l *loader) predict(b backend.Bucket, apply applyFunc) error {
 	s := newSpace(b)
-	if !l.deleteOthers && !l.isSizeCheap(s.limit) {
-		return apply(b)
-	}
 	l.space = s
 	if err := apply(b); err != nil {
 		return err
@@ -164,37 +147,18 @@ func (l *loader) predict(b backend.Bucket, apply applyFunc) error {
 	if len(l.rehearsed) == 0 || s.refresh(l.app.ctx) != nil || s.acceptsInOrder(l.rehearsed) {
 		return nil
 	}
-	if l.deleteOthers && s.measure(l.app.ctx, l.Prefix) == nil {
-		l.judge(s)
+	if s.measure(l.app.ctx, l.Prefix) != nil || s.acceptsInOrder(l.rehearsed) {
 		return nil
-	}
-	s.estimate(l.rehearsed)
-	if needed := s.needed(l.rehearsed); needed > s.limit {
-		l.sizeNote = "the file probably does not fit: " + sizesText(needed, s.limit)
-	}
-	return nil
-}
-
-// isSizeCheap reports whether asking for the size of a bucket takes little time beside the load. In a
-// directory it loads all keys.
-func (l *loader) isSizeCheap(limit int64) bool {
-	const smallBucket, timesTheFile = 1 << 20, 10
-	return l.app.onServer() || limit <= max(smallBucket, timesTheFile*l.bytes)
-}
-
-// judge records the outcome that a load with --delete would have in a measured space.
-func (l *loader) judge(s *space) {
-	if s.acceptsInOrder(l.rehearsed) {
-		return
 	}
 	switch needed := s.needed(l.rehearsed); {
 	case needed > s.limit && s.mayExpire:
 		l.sizeNote = "the file does not fit, unless keys or markers expire: " + sizesText(needed, s.limit)
 	case needed > s.limit:
-		l.overflow = overflowError(s.bucket, needed)
-	case !s.acceptsInOrder(slices.Concat(s.split(l.rehearsed))):
+		l.overflow = overflowError(b, needed)
+	case !s.acceptsInOrder(s.inPhases(l.rehearsed)):
 		l.sizeNote = "the load comes so close to the size limit of the bucket that it may stop"
 	}
+	return nil
 }
 
 func sizesText(needed, limit int64) string {

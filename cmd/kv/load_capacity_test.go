@@ -127,7 +127,7 @@ func TestLoadReplacesAllKeysOfAFullBucket(t *testing.T) {
 	for _, p := range []*place{newDirectory(t), newServer(t)} {
 		p.kv("add", "B", "--max-bucket-size", "1MB")
 		p.kv("load", "B", oldRows)
-		require.Contains(t, p.kv("load", "B", newRows, "--dry-run").err, "the file probably does not fit")
+		require.Contains(t, p.kv("load", "B", tableFile(t, paddedRows("k", 2500, 500)), "--dry-run").err, "the file does not fit")
 		require.NotContains(t, p.kv("load", "B", newRows, "--dry-run", "--delete").err, "Note")
 		require.Contains(t, p.kv("load", "B", newRows, "--delete").err, "Loaded 1,500 keys into bucket B, deleted 1500\n")
 	}
@@ -164,6 +164,12 @@ func TestLoadLeavesRoomOnACluster(t *testing.T) {
 	p.kv("edit", "B", "--max-bucket-size", strconv.Itoa(p.bytesOf("B")+1_000_000))
 	loaded = p.kv("load", "B", tableFile(t, paddedRows("small", 2*maxBatchWrites, 900), paddedRows("large", 10, 50_000)), "--delete")
 	require.Contains(t, loaded.err, "Loaded 2,010 keys")
+
+	// There is no room for two of these writes in flight, and none for one before the deletions.
+	for _, free := range []int{60_000, 1000} {
+		p.kv("edit", "B", "--max-bucket-size", strconv.Itoa(p.bytesOf("B")+free))
+		p.kv("load", "B", tableFile(t, paddedRows("small", free/100, 900), paddedRows("large", 10, 49_000+free/100)), "--delete")
+	}
 }
 
 // The limit is reached in the middle of the file. The result must be that of a bucket without one.

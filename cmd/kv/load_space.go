@@ -19,11 +19,11 @@ type space struct {
 	size   int64 // unknown before refresh or measure
 
 	onNATS       bool // the limit is checked before trimming, and also for delete markers
-	isReplicated bool // each write in flight counts in full, even if it frees space
+	isReplicated bool // every write needs room, even if it frees space
 	mayExpire    bool // expiry can free space during the load
 
 	// trims has the size of the revision that the next write of a key trims, by the hash of the key.
-	// It is nil before measure or estimate.
+	// It is nil before measure, and the predictions are then upper bounds.
 	trims map[uint64]int64
 }
 
@@ -97,16 +97,6 @@ func (s *space) measure(ctx context.Context, prefix string) error {
 	return nil
 }
 
-// estimate sets s.trims as if each key had a full history of revisions like its newest one.
-func (s *space) estimate(batches []sizedBatch) {
-	s.trims = map[uint64]int64{}
-	for _, batch := range batches {
-		for _, w := range batch.writes {
-			s.trims[w.key] = w.replaced
-		}
-	}
-}
-
 // sized reduces a write, given the newest revision of its key, which can be zero. It notes a TTL.
 func (s *space) sized(w backend.Write, newest kv.Entry) sizedWrite {
 	s.mayExpire = s.mayExpire || w.HasTTL
@@ -131,8 +121,6 @@ func (s *space) trimmed(w sizedWrite) int64 {
 
 func (s *space) growth(w sizedWrite) int64 { return w.added - s.trimmed(w) }
 
-func (s *space) frees(w sizedWrite) bool { return s.growth(w) < 0 }
-
 // needsRoom reports whether a full bucket without replicas rejects a write.
 func (s *space) needsRoom(w sizedWrite) bool { return s.growth(w) > 0 && (s.onNATS || !w.isMarker) }
 
@@ -142,12 +130,11 @@ func (s *space) accepts(size int64, batch sizedBatch) (after int64, ok bool) {
 	after = size
 	peak := size    // if the writes that free space come last
 	var spare int64 // for a revision that is not trimmed yet
-	var total, largest int64
+	var largest int64
 	needsRoom := false
 	for _, w := range batch.writes {
 		after += s.growth(w)
 		peak += max(s.growth(w), 0)
-		total += w.added
 		largest = max(largest, w.added)
 		if s.needsRoom(w) {
 			needsRoom = true
@@ -155,8 +142,8 @@ func (s *space) accepts(size int64, batch sizedBatch) (after int64, ok bool) {
 		}
 	}
 	switch {
-	case s.isReplicated && total > 0:
-		return after, min(size+total, peak+backend.WritesInFlight*largest) <= s.limit
+	case s.isReplicated && len(batch.writes) > 0:
+		return after, peak+largest <= s.limit
 	case !needsRoom:
 		return after, true
 	case s.onNATS:
@@ -178,42 +165,50 @@ func (s *space) acceptsInOrder(batches []sizedBatch) bool {
 	return true
 }
 
-// take adds a batch to the size, unless the bucket may reject it, or it grows into a reserve.
-func (s *space) take(batch sizedBatch, reserve int64) bool {
-	after, ok := s.accepts(s.size, batch)
-	if !ok || after > s.size && after+reserve > s.limit {
-		return false
+// A phase is a part of a load into a full bucket.
+type phase int
+
+const (
+	growing  phase = iota // all writes that free no space
+	deleting              // markers are small, so they fit where a shorter value may not
+	shrinking
+)
+
+// phases has the order in which they run.
+var phases = []phase{deleting, shrinking, growing}
+
+func (s *space) phaseOf(w sizedWrite) phase {
+	switch {
+	case s.growth(w) >= 0:
+		return growing
+	case w.isMarker:
+		return deleting
 	}
-	s.size = after
-	return true
+	return shrinking
 }
 
-// split separates the writes that free space from the others.
-func (s *space) split(batches []sizedBatch) (freeing, others []sizedBatch) {
-	keeps := func(w sizedWrite) bool { return !s.frees(w) }
-	for _, batch := range batches {
-		freeing = append(freeing, sizedBatch{slices.DeleteFunc(slices.Clone(batch.writes), keeps), batch.isAtomic})
-		others = append(others, sizedBatch{slices.DeleteFunc(slices.Clone(batch.writes), s.frees), batch.isAtomic})
-	}
-	return freeing, others
-}
-
-// needed returns a limit below which some writes fail, even if those that free space come first, and
-// each batch has the best order.
-func (s *space) needed(batches []sizedBatch) (limit int64) {
-	freeing, others := s.split(batches)
-	size := s.size
-	for _, batch := range freeing {
-		for _, w := range batch.writes {
-			size += s.growth(w)
+// inPhases returns some writes in the order of their phases.
+func (s *space) inPhases(batches []sizedBatch) (ordered []sizedBatch) {
+	for _, p := range phases {
+		isInOtherPhase := func(w sizedWrite) bool { return s.phaseOf(w) != p }
+		for _, batch := range batches {
+			batch.writes = slices.DeleteFunc(slices.Clone(batch.writes), isInOtherPhase)
+			ordered = append(ordered, batch)
 		}
 	}
-	for _, batch := range others {
+	return ordered
+}
+
+// needed returns a limit below which some writes fail in phases, even if each batch has the best order.
+// The space is measured.
+func (s *space) needed(batches []sizedBatch) (limit int64) {
+	size := s.size
+	for _, batch := range s.inPhases(batches) {
 		var spares []int64
-		var markers int64 // which a full bucket accepts
+		var unchecked int64 // the growth of the writes that a full bucket accepts
 		for _, w := range batch.writes {
 			if !s.needsRoom(w) {
-				markers += s.growth(w)
+				unchecked += s.growth(w)
 				continue
 			}
 			size += s.growth(w)
@@ -225,7 +220,7 @@ func (s *space) needed(batches []sizedBatch) (limit int64) {
 		if len(spares) > 0 && s.onNATS {
 			limit += slices.Min(spares)
 		}
-		size += markers
+		size += unchecked
 	}
 	return limit
 }
