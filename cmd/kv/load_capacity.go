@@ -10,14 +10,14 @@ import (
 
 // This file loads into a bucket that has a size limit, and does not evict.
 //
-// A load with --delete writes in the order of the file until the bucket is full. Only then does it
-// rehearse the rest as a dry run, or at once if the file alone exceeds the limit. It then frees space
-// before it performs the other writes, or stops because the result cannot fit.
+// A load with --delete writes in the order of the file until the bucket is full, or has only a reserve
+// left if it has replicas. Only then does it rehearse the rest as a dry run. It performs those writes
+// in phases, beginning with the ones that free space, or stops because the result cannot fit.
 
 // A capacity is the state of a load with regard to the size limit.
 type capacity struct {
-	mayResume bool     // written is needed
-	written   []uint64 // the hashes of the keys that were written or deleted
+	mayResume bool     // the first attempt is running
+	written   []uint64 // the hashes of the keys that it has written or deleted
 
 	space     *space // if not nil, a dry run adds its writes to rehearsed
 	rehearsed []sizedBatch
@@ -42,14 +42,26 @@ func (l *loader) applyWithinLimit(b backend.Bucket, apply applyFunc) error {
 	case l.exceeds(limit):
 		return l.makeRoom(b, apply)
 	}
-	const overhead = 512                          // at least that of a message, with its headers
-	backend.PaceWrites(b, l.largestPair+overhead) // leaves room for a write that frees space
+	if backend.IsReplicated(b) {
+		backend.PaceWrites(b, l.reserveIn(b))
+	}
 	l.mayResume = true
 	if err := apply(b); !errors.Is(err, kv.ErrBucketFull) {
 		return err
 	}
 	l.omitHandledKeys()
 	return l.makeRoom(b, apply)
+}
+
+// reserveIn returns the room that a replicated bucket must keep for a write that frees space: for any
+// pair of the file if it has that much, and otherwise for a delete marker.
+func (l *loader) reserveIn(b backend.Bucket) int64 {
+	const overhead = 512 // of a message with its headers, or a whole marker
+	reserve := l.largestPair + overhead
+	if used, err := backend.UsedBytes(l.app.ctx, b); err != nil || used+reserve > b.Config().MaxBytes {
+		return overhead
+	}
+	return reserve
 }
 
 // exceeds reports whether the keys and values that the bucket must hold are larger than a size.
@@ -86,12 +98,13 @@ func (l *loader) omitHandledKeys() {
 
 // makeRoom performs the writes that remain, in an order in which they fit.
 func (l *loader) makeRoom(b backend.Bucket, apply applyFunc) error {
-	backend.PaceWrites(b, 0)
+	const noReserve = 0
+	backend.PaceWrites(b, noReserve)
 	s := newSpace(b)
 	if err := l.rehearse(s, apply); err != nil {
 		return err
 	}
-	if s.measure(l.app.ctx, l.Prefix) != nil || s.acceptsInOrder(l.rehearsed) {
+	if !l.needsPlan(s) {
 		return apply(b)
 	}
 	switch needed := s.needed(l.rehearsed); {
@@ -102,6 +115,19 @@ func (l *loader) makeRoom(b backend.Bucket, apply applyFunc) error {
 	default:
 		return overflowError(b, needed)
 	}
+}
+
+// needsPlan reports whether the bucket may reject the rehearsed writes in their order. The space is
+// then measured. If that fails, the load does without a plan.
+func (l *loader) needsPlan(s *space) bool {
+	ctx := l.app.ctx
+	if len(l.rehearsed) == 0 || s.refresh(ctx) != nil {
+		return false
+	}
+	if s.acceptsInOrder(l.rehearsed) { // by upper bounds, which need no listing
+		return false
+	}
+	return s.measure(ctx, l.Prefix) == nil && !s.acceptsInOrder(l.rehearsed)
 }
 
 // rehearse runs apply as a dry run that only sets l.rehearsed.
@@ -121,13 +147,13 @@ func (l *loader) freeSpaceFirst(s *space, apply applyFunc) error {
 	if err := l.copyInputs(); err != nil {
 		return err
 	}
-	phaseOf := map[uint64]phase{} // keys that were not rehearsed are growing
+	phaseOf := map[uint64]phase{} // other keys are in the last phase
 	for _, batch := range l.rehearsed {
 		for _, w := range batch.writes {
 			phaseOf[w.key] = s.phaseOf(w)
 		}
 	}
-	for _, p := range phases {
+	for _, p := range s.phasesOf(l.rehearsed) {
 		l.inThisPass = func(key uint64) bool { return phaseOf[key] == p }
 		if err := apply(s.bucket); err != nil {
 			return err
@@ -136,18 +162,14 @@ func (l *loader) freeSpaceFirst(s *space, apply applyFunc) error {
 	return nil
 }
 
-// predict is a dry run with --delete that also says whether the load fits, unless the bucket cannot be
-// measured. It lists the revisions only if the size alone leaves a doubt.
+// predict is a dry run with --delete that also says whether the load fits.
 func (l *loader) predict(b backend.Bucket, apply applyFunc) error {
 	s := newSpace(b)
 	l.space = s
 	if err := apply(b); err != nil {
 		return err
 	}
-	if len(l.rehearsed) == 0 || s.refresh(l.app.ctx) != nil || s.acceptsInOrder(l.rehearsed) {
-		return nil
-	}
-	if s.measure(l.app.ctx, l.Prefix) != nil || s.acceptsInOrder(l.rehearsed) {
+	if !l.needsPlan(s) {
 		return nil
 	}
 	switch needed := s.needed(l.rehearsed); {

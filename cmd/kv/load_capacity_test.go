@@ -170,6 +170,14 @@ func TestLoadLeavesRoomOnACluster(t *testing.T) {
 		p.kv("edit", "B", "--max-bucket-size", strconv.Itoa(p.bytesOf("B")+free))
 		p.kv("load", "B", tableFile(t, paddedRows("small", free/100, 900), paddedRows("large", 10, 49_000+free/100)), "--delete")
 	}
+
+	// A large value must be replaced before new keys take its room, or after short ones have made it.
+	p.kv("edit", "B", "--max-bucket-size", "4MB")
+	p.kv("load", "B", tableFile(t, paddedRows("large", 1, 300_001)), "--delete")
+	p.kv("edit", "B", "--max-bucket-size", strconv.Itoa(p.bytesOf("B")+550_000))
+	p.kv("load", "B", tableFile(t, paddedRows("small", 400, 900), paddedRows("large", 1, 300_002)), "--delete")
+	p.kv("edit", "B", "--max-bucket-size", strconv.Itoa(p.bytesOf("B")+5000))
+	p.kv("load", "B", tableFile(t, paddedRows("large", 1, 200_000), paddedRows("small", 400, 10)), "--delete")
 }
 
 // The limit is reached in the middle of the file. The result must be that of a bucket without one.

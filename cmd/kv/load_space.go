@@ -2,6 +2,8 @@ package main
 
 import (
 	"context"
+	"maps"
+	"math/bits"
 	"slices"
 	"strings"
 
@@ -165,31 +167,53 @@ func (s *space) acceptsInOrder(batches []sizedBatch) bool {
 	return true
 }
 
-// A phase is a part of a load into a full bucket.
+// A phase is a part of a load into a full bucket. Lower ones run first:
+//
+//  1. Delete markers that free space. They are small, so they fit where a shorter value may not.
+//  2. Other writes that free space. With replicas each needs room, so small ones come first.
+//  3. All others. On NATS they need room beside what they trim, so those that trim much come first.
 type phase int
 
 const (
-	growing  phase = iota // all writes that free no space
-	deleting              // markers are small, so they fit where a shorter value may not
-	shrinking
+	sizeClasses = 16 // see sizeClass
+
+	deletingPhase       phase = firstShrinkingPhase - 1
+	firstShrinkingPhase phase = lastPhase - 2*sizeClasses
+	lastPhase           phase = 0
 )
 
-// phases has the order in which they run.
-var phases = []phase{deleting, shrinking, growing}
+// sizeClass groups sizes within a factor of 16, because each phase reads the file again.
+func sizeClass(size int64) phase { return phase(bits.Len64(uint64(size)) / 4) }
 
 func (s *space) phaseOf(w sizedWrite) phase {
+	frees := s.growth(w) < 0
 	switch {
-	case s.growth(w) >= 0:
-		return growing
-	case w.isMarker:
-		return deleting
+	case frees && w.isMarker:
+		return deletingPhase
+	case frees && s.isReplicated:
+		return firstShrinkingPhase + sizeClass(w.added)
+	case frees:
+		return firstShrinkingPhase
+	case s.onNATS:
+		return lastPhase - sizeClass(s.trimmed(w))
 	}
-	return shrinking
+	return lastPhase
+}
+
+// phasesOf returns the phases of some writes in order. They end with lastPhase.
+func (s *space) phasesOf(batches []sizedBatch) []phase {
+	phases := map[phase]bool{lastPhase: true}
+	for _, batch := range batches {
+		for _, w := range batch.writes {
+			phases[s.phaseOf(w)] = true
+		}
+	}
+	return slices.Sorted(maps.Keys(phases))
 }
 
 // inPhases returns some writes in the order of their phases.
 func (s *space) inPhases(batches []sizedBatch) (ordered []sizedBatch) {
-	for _, p := range phases {
+	for _, p := range s.phasesOf(batches) {
 		isInOtherPhase := func(w sizedWrite) bool { return s.phaseOf(w) != p }
 		for _, batch := range batches {
 			batch.writes = slices.DeleteFunc(slices.Clone(batch.writes), isInOtherPhase)
@@ -199,9 +223,9 @@ func (s *space) inPhases(batches []sizedBatch) (ordered []sizedBatch) {
 	return ordered
 }
 
-// needed returns a limit below which some writes fail in phases, even if each batch has the best order.
-// The space is measured.
-func (s *space) needed(batches []sizedBatch) (limit int64) {
+// needed returns the size that a measured space reaches with the last write that needs room. With a
+// lower limit, the writes are certain to fail. Replicas can need more, depending on the server.
+func (s *space) needed(batches []sizedBatch) (needed int64) {
 	size := s.size
 	for _, batch := range s.inPhases(batches) {
 		var spares []int64
@@ -215,12 +239,12 @@ func (s *space) needed(batches []sizedBatch) (limit int64) {
 			spares = append(spares, s.trimmed(w))
 		}
 		if len(spares) > 0 {
-			limit = size
+			needed = size
 		}
 		if len(spares) > 0 && s.onNATS {
-			limit += slices.Min(spares)
+			needed += slices.Min(spares) // if that write is the last one
 		}
 		size += unchecked
 	}
-	return limit
+	return needed
 }

@@ -9,29 +9,28 @@ import (
 )
 
 // A room paces the writes to a replicated bucket with a size limit. Its leader counts each write in
-// flight in full, even one that frees space. So it can reject writes that fit one after the other,
-// and a bucket that is full stays so.
+// flight in full, even one that frees space. So it rejects concurrent writes that would fit one after
+// the other, and a full bucket rejects even delete markers.
 type room struct {
-	bucket  *Remote
-	reserve int64 // bytes that stay free
+	bucket   *Remote
+	reserve  int64 // bytes that stay free
+	inFlight sync.WaitGroup
 
-	mu       sync.Mutex
-	idle     *sync.Cond // no write is in flight
-	inFlight int
-	free     int64 // a lower bound
-	isExact  bool  // no write has begun since free was requested
+	mu     sync.Mutex // is held while a write waits, so that smaller ones do not take its room
+	free   int64      // a lower bound
+	isFull bool       // a write has reached the reserve
 }
 
 // PaceWrites makes later writes to a replicated bucket wait until those in flight leave room for
-// them. A write that would take some of a reserve then fails with kv.ErrBucketFull. No write may be
-// in progress. Other buckets are unaffected.
+// them. Once a write would take some of a reserve, it and all later ones fail with kv.ErrBucketFull.
+// With a reserve of 0, only the server rejects writes.
+//
+// No write may be in progress. Other buckets are unaffected.
 func PaceWrites(b Bucket, reserve int64) {
-	if !IsReplicated(b) {
-		return
+	if IsReplicated(b) {
+		remote := onNATS(b)
+		remote.room = &room{bucket: remote, reserve: reserve}
 	}
-	r := &room{bucket: onNATS(b), reserve: reserve}
-	r.idle = sync.NewCond(&r.mu)
-	r.bucket.room = r
 }
 
 // enter precedes a write. Unless it returns an error, leave must follow that.
@@ -42,36 +41,26 @@ func (r *room) enter(ctx context.Context, w Write) error {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for size+r.reserve > r.free && !r.isExact {
-		if r.inFlight > 0 {
-			r.idle.Wait()
-			continue
-		}
-		r.refresh(ctx)
+	if !r.isFull && size+r.reserve > r.free {
+		r.inFlight.Wait() // those writes have the same context
+		r.free = r.freeBytes(ctx)
+		r.isFull = r.reserve > 0 && size+r.reserve > r.free
 	}
-	if size+r.reserve > r.free && r.reserve > 0 { // without a reserve, the server decides
+	if r.isFull {
 		return &kv.BucketError{Op: string(w.Method), Bucket: r.bucket.Name(), Err: kv.ErrBucketFull}
 	}
 	r.free -= size
-	r.isExact = false
-	r.inFlight++
+	r.inFlight.Add(1)
 	return nil
 }
 
-// refresh sets r.free. Pacing ends if the limit is gone, or the server does not respond.
-func (r *room) refresh(ctx context.Context) {
-	r.free = math.MaxInt64
-	r.isExact = true
-	if status, err := r.bucket.Status(ctx); err == nil && status.Config.MaxBytes > 0 {
-		r.free = status.Config.MaxBytes - status.Bytes
-	}
-}
+func (r *room) leave() { r.inFlight.Done() }
 
-func (r *room) leave() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.inFlight--
-	if r.inFlight == 0 {
-		r.idle.Broadcast()
+// freeBytes asks the server. After an error it ends the pacing, because the writes may still succeed.
+func (r *room) freeBytes(ctx context.Context) int64 {
+	status, err := r.bucket.Status(ctx)
+	if err != nil || status.Config.MaxBytes <= 0 {
+		return math.MaxInt64
 	}
+	return status.Config.MaxBytes - status.Bytes
 }
