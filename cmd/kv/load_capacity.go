@@ -58,7 +58,7 @@ func (l *loader) applyWithinLimit(b backend.Bucket, apply applyFunc) error {
 func (l *loader) reserveIn(b backend.Bucket) int64 {
 	const overhead = 512 // of a message with its headers, or a whole marker
 	reserve := l.largestPair + overhead
-	if used, err := backend.UsedBytes(l.app.ctx, b); err != nil || used+reserve > b.Config().MaxBytes {
+	if used, err := backend.UsedBytes(l.app.ctx, b); err != nil || used+backend.RoomFor(reserve) > b.Config().MaxBytes {
 		return overhead
 	}
 	return reserve
@@ -177,7 +177,8 @@ func (l *loader) predict(b backend.Bucket, apply applyFunc) error {
 		l.sizeNote = "the file does not fit, unless keys or markers expire: " + sizesText(needed, s.limit)
 	case needed > s.limit:
 		l.overflow = overflowError(b, needed)
-	case !s.acceptsInOrder(s.inPhases(l.rehearsed)):
+	case !s.acceptsInOrder(s.inPhases(l.rehearsed)),
+		s.onNATS && needed+l.largestPair > s.limit: // the first attempt can take the room of a large value
 		l.sizeNote = "the load comes so close to the size limit of the bucket that it may stop"
 	}
 	return nil

@@ -178,6 +178,18 @@ func TestLoadLeavesRoomOnACluster(t *testing.T) {
 	p.kv("load", "B", tableFile(t, paddedRows("small", 400, 900), paddedRows("large", 1, 300_002)), "--delete")
 	p.kv("edit", "B", "--max-bucket-size", strconv.Itoa(p.bytesOf("B")+5000))
 	p.kv("load", "B", tableFile(t, paddedRows("large", 1, 200_000), paddedRows("small", 400, 10)), "--delete")
+
+	// With hardly more room than the largest value takes, the writes still share their round trips.
+	p.kv("edit", "B", "--max-bucket-size", strconv.Itoa(p.bytesOf("B")+200_600))
+	infos, err := conn.SubscribeSync("$JS.API.STREAM.INFO.KV_B")
+	require.NoError(t, err)
+	require.NoError(t, conn.Flush())
+	p.kv("load", "B", tableFile(t, paddedRows("large", 1, 200_000), paddedRows("small", 400, 9)), "--delete")
+	require.NoError(t, conn.Flush())
+	requests, _, err := infos.Pending()
+	require.NoError(t, err)
+	require.NotZero(t, requests)
+	require.Less(t, requests, 50)
 }
 
 // The limit is reached in the middle of the file. The result must be that of a bucket without one.
@@ -277,6 +289,15 @@ func TestDryRunExpectsAFullHistoryToBeTrimmed(t *testing.T) {
 	rows := tableFile(t, paddedRows("k", 100, 102))
 	require.Equal(t, "Nothing was written\n", p.kv("load", "B", rows, "--dry-run").err)
 	require.Equal(t, "Nothing was written\n", p.kv("load", "B", rows, "--dry-run", "--delete").err)
+}
+
+func TestDryRunSaysThatNewKeysMayTakeTheRoomOfAValue(t *testing.T) {
+	t.Parallel()
+	p := newServer(t)
+	p.kv("add", "B", "--max-bucket-size", "250KB")
+	p.kv("load", "B", tableFile(t, paddedRows("large", 1, 40_000)))
+	rows := tableFile(t, paddedRows("small", maxBatchWrites, 140), paddedRows("large", 1, 40_001))
+	require.Contains(t, p.kv("load", "B", rows, "--delete", "--dry-run").err, "it may stop")
 }
 
 func TestDryRunSaysThatACacheIsTooSmall(t *testing.T) {

@@ -22,8 +22,8 @@ type room struct {
 }
 
 // PaceWrites makes later writes to a replicated bucket wait until those in flight leave room for
-// them. Once a write would take some of a reserve, it and all later ones fail with kv.ErrBucketFull.
-// With a reserve of 0, only the server rejects writes.
+// them. A reserve stays free: once the bucket has less than [RoomFor] it beside a write, that and all
+// later ones fail with kv.ErrBucketFull. With a reserve of 0, only the server rejects writes.
 //
 // No write may be in progress. Other buckets are unaffected.
 func PaceWrites(b Bucket, reserve int64) {
@@ -31,6 +31,13 @@ func PaceWrites(b Bucket, reserve int64) {
 		remote := onNATS(b)
 		remote.room = &room{bucket: remote, reserve: reserve}
 	}
+}
+
+// RoomFor returns a reserve plus a window for writes in flight. Without that, each write would wait for
+// the previous one, and for the size of the bucket.
+func RoomFor(reserve int64) int64 {
+	const window = 32 << 10
+	return reserve + min(reserve, window)
 }
 
 // enter precedes a write. Unless it returns an error, leave must follow that.
@@ -44,7 +51,7 @@ func (r *room) enter(ctx context.Context, w Write) error {
 	if !r.isFull && size+r.reserve > r.free {
 		r.inFlight.Wait() // those writes have the same context
 		r.free = r.freeBytes(ctx)
-		r.isFull = r.reserve > 0 && size+r.reserve > r.free
+		r.isFull = r.reserve > 0 && size+RoomFor(r.reserve) > r.free
 	}
 	if r.isFull {
 		return &kv.BucketError{Op: string(w.Method), Bucket: r.bucket.Name(), Err: kv.ErrBucketFull}
