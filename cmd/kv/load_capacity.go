@@ -54,7 +54,7 @@ func (l *loader) applyWithinLimit(b backend.Bucket, apply applyFunc) error {
 }
 
 // reserveIn returns the room that a replicated bucket must keep for a write that frees space: for any
-// pair of the file if it has that much, and otherwise for a delete marker.
+// pair of the file if it has backend.RoomFor that, and otherwise for a delete marker.
 func (l *loader) reserveIn(b backend.Bucket) int64 {
 	const overhead = 512 // of a message with its headers, or a whole marker
 	reserve := l.largestPair + overhead

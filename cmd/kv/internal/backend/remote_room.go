@@ -18,12 +18,13 @@ type room struct {
 
 	mu     sync.Mutex // is held while a write waits, so that smaller ones do not take its room
 	free   int64      // a lower bound
-	isFull bool       // a write has reached the reserve
+	isFull bool       // a write has been rejected
 }
 
 // PaceWrites makes later writes to a replicated bucket wait until those in flight leave room for
-// them. A reserve stays free: once the bucket has less than [RoomFor] it beside a write, that and all
-// later ones fail with kv.ErrBucketFull. With a reserve of 0, only the server rejects writes.
+// them. They fail with kv.ErrBucketFull from the first one on that would take some of a reserve, or
+// finds less than RoomFor(reserve) free after it has waited. With a reserve of 0, only the server
+// rejects writes.
 //
 // No write may be in progress. Other buckets are unaffected.
 func PaceWrites(b Bucket, reserve int64) {
@@ -34,7 +35,7 @@ func PaceWrites(b Bucket, reserve int64) {
 }
 
 // RoomFor returns a reserve plus a window for writes in flight. Without that, each write would wait for
-// the previous one, and for the size of the bucket.
+// the previous one and for a status request. The window is at most as large as the reserve.
 func RoomFor(reserve int64) int64 {
 	const window = 32 << 10
 	return reserve + min(reserve, window)
@@ -51,7 +52,7 @@ func (r *room) enter(ctx context.Context, w Write) error {
 	if !r.isFull && size+r.reserve > r.free {
 		r.inFlight.Wait() // those writes have the same context
 		r.free = r.freeBytes(ctx)
-		r.isFull = r.reserve > 0 && size+RoomFor(r.reserve) > r.free
+		r.isFull = r.reserve > 0 && r.free < max(size+r.reserve, RoomFor(r.reserve))
 	}
 	if r.isFull {
 		return &kv.BucketError{Op: string(w.Method), Bucket: r.bucket.Name(), Err: kv.ErrBucketFull}
