@@ -88,8 +88,22 @@ func TestLoadThatDeletesFirstFinishesIfAFileChanges(t *testing.T) {
 			load = append(load, flag, old)
 			changing = old
 		}
-		require.Contains(t, p.rewritingAt(firstWrite, changing, nil).kv(load...).err, "Loaded 1,000 keys into bucket B, deleted 1000")
+		const firstDeletion = firstWrite + "old."
+		require.Contains(t, p.rewritingAt(firstDeletion, changing, nil).kv(load...).err, "Loaded 1,000 keys into bucket B, deleted 1000")
 	}
+}
+
+func TestLoadDeletesNothingIfAFileChangesBeforeTheBucketIsFull(t *testing.T) {
+	t.Parallel()
+	p := newServer(t)
+	p.kv("add", "B", "--max-bucket-size", "950KB")
+	p.kv("load", "B", wideTable(t, "old"))
+	changing := wideTable(t, "new")
+	r := p.rewritingAt(firstWrite, changing, nil).try("load", "B", changing, "--delete")
+	require.Equal(t, 1, r.status)
+	values := p.values()
+	require.Contains(t, r.err, errFileChanged.Error()+writtenBefore+count(strings.Count(values, "new."), "key"))
+	require.Equal(t, 1000, strings.Count(values, "old."))
 }
 
 func TestLoadNeedsNoTemporaryDirectory(t *testing.T) {
