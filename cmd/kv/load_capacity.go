@@ -10,9 +10,10 @@ import (
 
 // This file loads into a bucket that has a size limit, and does not evict.
 //
-// A load with --delete writes in the order of the file until the bucket is full, or has only a reserve
-// left if it has replicas. Only then does it rehearse the rest as a dry run. It performs those writes
-// in phases, beginning with the ones that free space, or stops because the result cannot fit.
+// A load with --delete first attempts to write in the order of the file. That attempt ends when the
+// bucket rejects a write, or earlier with replicas: see load_replicas.go. The load then rehearses the
+// rest as a dry run. It performs those writes in phases, beginning with the ones that free space, or
+// stops because the result cannot fit.
 
 // A stage is a step of such a load.
 type stage int
@@ -26,12 +27,20 @@ const (
 
 // A capacity is the state of a load with regard to the size limit.
 type capacity struct {
-	stage    stage
-	finished []uint64 // the hashes of the keys that the stage has written, deleted or found unchanged
+	stage stage
 
-	space           *space // if not nil, a dry run adds its writes to rehearsed
-	rehearsed       []sizedBatch
-	rehearsedLosses map[uint64]loss // by the hash of the key, so that no old value is read again
+	// finished has the hashes of the keys that this stage has written, deleted or found unchanged.
+	// Later stages skip them: see omitHandledKeys.
+	finished []uint64
+
+	// space is not nil while the sizes of writes matter: in a dry run, which adds them to rehearsed,
+	// and in the first attempt on a replicated bucket.
+	space     *space
+	rehearsed []sizedBatch
+
+	// rehearsedLosses has what the rehearsed writes destroy besides a value, by the hash of the key.
+	// The report needs that, and the old entries are not read again.
+	rehearsedLosses map[uint64]loss
 
 	sizeNote string // in a dry run, that the file may not fit
 	overflow error  // in a dry run, why the load would be rejected
@@ -53,23 +62,15 @@ func (l *loader) applyWithinLimit(b backend.Bucket, apply applyFunc) error {
 	case l.exceeds(limit):
 		return l.makeRoom(b, apply)
 	}
-	backend.PaceWrites(b, l.reserve())
 	l.stage = firstAttempt
+	if backend.IsReplicated(b) {
+		l.space = newSpace(b)
+	}
 	if err := apply(b); !errors.Is(err, kv.ErrBucketFull) {
 		return err
 	}
 	l.omitHandledKeys()
 	return l.makeRoom(b, apply)
-}
-
-// messageOverhead bounds what a NATS server counts for a delete marker, or for a pair beyond its size.
-const messageOverhead = 512
-
-// reserve returns the room that a replicated bucket keeps for a write that frees space. It is small,
-// because a load that would fit into it is rehearsed without need.
-func (l *loader) reserve() int64 {
-	const maxPair = 4 << 10
-	return min(l.largestPair, maxPair) + messageOverhead
 }
 
 // exceeds reports whether the keys and values that the bucket must hold are larger than a size. It is
@@ -78,7 +79,7 @@ func (l *loader) exceeds(size int64) bool {
 	return l.pairs == l.keys && !l.Revisions && !l.keep && l.bytes > size
 }
 
-// recordRehearsed follows a batch in a dry run.
+// recordRehearsed keeps the sizes of a batch that a dry run would write.
 func (l *loader) recordRehearsed(batch sizedBatch) {
 	if len(batch.writes) > 0 {
 		l.rehearsed = append(l.rehearsed, batch)
@@ -95,7 +96,7 @@ func (l *loader) writeRehearsed(b backend.Bucket, writes []backend.Write) error 
 	return l.writeAll(b, writes, losses)
 }
 
-// recordFinished follows the successful write of a key, or the decision to leave it unchanged.
+// recordFinished notes that a key was written, or needs no write.
 func (l *loader) recordFinished(key string) {
 	if l.stage == firstAttempt || l.stage == rehearsal {
 		l.finished = append(l.finished, hashKey(key))
@@ -124,13 +125,12 @@ func (l *loader) omitHandledKeys() {
 
 // makeRoom performs the writes that remain, in an order in which they fit.
 func (l *loader) makeRoom(b backend.Bucket, apply applyFunc) error {
-	const noReserve = 0
-	backend.PaceWrites(b, noReserve)
+	backend.PaceWrites(b)
 	s := newSpace(b)
 	if err := l.rehearse(s, apply); err != nil {
 		return err
 	}
-	if !l.needsPlan(s) {
+	if !l.needsPhases(s) {
 		return apply(b)
 	}
 	switch needed := s.needed(l.rehearsed); {
@@ -139,13 +139,13 @@ func (l *loader) makeRoom(b backend.Bucket, apply applyFunc) error {
 	case s.mayExpire:
 		return apply(b)
 	default:
-		return overflowError(b, needed)
+		return s.overflowError(needed)
 	}
 }
 
-// needsPlan reports whether the bucket may reject the rehearsed writes in their order. The space is
-// then measured. If that fails, the load does without a plan.
-func (l *loader) needsPlan(s *space) bool { return l.isNearLimit(s) && l.isRejected(s) }
+// needsPhases reports whether the bucket may reject the rehearsed writes in their order. If so, it
+// has measured the space. It returns false if it cannot, so that the load keeps that order.
+func (l *loader) needsPhases(s *space) bool { return l.isNearLimit(s) && l.isRejected(s) }
 
 // isNearLimit reads the size of the bucket, and reports whether the rehearsed writes may exceed its
 // limit. It uses upper bounds, which need no listing.
@@ -200,11 +200,10 @@ func sizesText(needed, limit int64) string {
 	return fmt.Sprintf("the load needs %d bytes, and the limit of the bucket is %d", needed, limit)
 }
 
-func overflowError(b backend.Bucket, needed int64) error {
-	cfg := b.Config()
-	reason := sizesText(needed, cfg.MaxBytes)
-	if cfg.History > 1 {
+func (s *space) overflowError(needed int64) error {
+	reason := sizesText(needed, s.limit)
+	if s.bucket.Config().History > 1 {
 		reason += "; replaced and deleted values stay in its history"
 	}
-	return &kv.BucketError{Op: "load", Bucket: b.Name(), Reason: reason, Err: kv.ErrBucketFull}
+	return &kv.BucketError{Op: "load", Bucket: s.bucket.Name(), Reason: reason, Err: kv.ErrBucketFull}
 }

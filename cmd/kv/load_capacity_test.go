@@ -12,13 +12,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nats-io/nats.go"
-	"github.com/nats-io/nats.go/jetstream"
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
-	"github.com/revkv/kv/internal/testsize"
 )
 
 // sizedRows returns a table with some of 40 keys, whose values have various sizes.
@@ -138,72 +135,6 @@ func TestLoadReplacesAllKeysOfAFullBucket(t *testing.T) {
 		require.NotContains(t, p.kv("load", "B", newRows, "--dry-run", "--delete").err, "Note")
 		require.Contains(t, p.kv("load", "B", newRows, "--delete").err, "Loaded 1,500 keys into bucket B, deleted 1500\n")
 	}
-}
-
-// A replicated bucket that is full also rejects the writes that would free space.
-func TestLoadLeavesRoomOnACluster(t *testing.T) {
-	testsize.SkipIfShort(t, "elections take seconds")
-	t.Parallel()
-	nodes := startCluster(t)
-	address := nodes[0].clients.Address()
-	conn, err := nats.Connect(address, nats.Timeout(time.Minute))
-	require.NoError(t, err)
-	defer conn.Close()
-	js, err := jetstream.New(conn)
-	require.NoError(t, err)
-	persist(t, func(ctx context.Context) error {
-		_, err := js.CreateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: "B", Replicas: 3})
-		return err
-	})
-	awaitLeader(t, js, nodes)
-
-	const rowSize = 144 // on the server
-	p := &place{t: t, flags: []string{"--server", address, "--timeout", "1m"}}
-	p.kv("load", "B", tableFile(t, paddedRows("old", maxBatchWrites, 100)))
-	require.Equal(t, maxBatchWrites*rowSize, p.bytesOf("B"))
-	p.kv("edit", "B", "--max-bucket-size", strconv.Itoa(2*maxBatchWrites*rowSize+1))
-	loaded := p.kv("load", "B", tableFile(t, paddedRows("new", maxBatchWrites+100, 100)), "--delete")
-	require.Contains(t, loaded.err, "Loaded 1,100 keys into bucket B, deleted 1000\n")
-
-	// Writes that shrink values need room too. The reserve is too small for large ones.
-	for _, c := range []struct {
-		width   int
-		mayStop bool
-	}{{4000, false}, {50_000, true}} {
-		p.kv("edit", "B", "--max-bucket-size", "4MB")
-		p.kv("load", "B", tableFile(t, paddedRows("large", 10, 250_000)), "--delete")
-		p.kv("edit", "B", "--max-bucket-size", strconv.Itoa(p.bytesOf("B")+1_000_000))
-		load := []string{"load", "B", tableFile(t, paddedRows("small", 2*maxBatchWrites, 900), paddedRows("large", 10, c.width)), "--delete"}
-		require.Equal(t, c.mayStop, strings.Contains(p.kv(append(load, "--dry-run")...).err, "it may stop"))
-		if !c.mayStop {
-			require.Contains(t, p.kv(load...).err, "Loaded 2,010 keys")
-		}
-	}
-
-	// There is no room for two of these writes in flight, and none for one before the deletions.
-	p.kv("edit", "B", "--max-bucket-size", "8MB")
-	p.kv("load", "B", tableFile(t, paddedRows("small", 2*maxBatchWrites, 900), paddedRows("large", 10, 50_000)), "--delete")
-	for _, free := range []int{60_000, 1000} {
-		p.kv("edit", "B", "--max-bucket-size", strconv.Itoa(p.bytesOf("B")+free))
-		p.kv("load", "B", tableFile(t, paddedRows("small", free/100, 900), paddedRows("large", 10, 49_000+free/100)), "--delete")
-	}
-
-	// A large value is replaced after short ones have made room for it.
-	p.kv("edit", "B", "--max-bucket-size", "4MB")
-	p.kv("load", "B", tableFile(t, paddedRows("small", 400, 900), paddedRows("large", 1, 300_000)), "--delete")
-	p.kv("edit", "B", "--max-bucket-size", strconv.Itoa(p.bytesOf("B")+5000))
-	p.kv("load", "B", tableFile(t, paddedRows("large", 1, 200_000), paddedRows("small", 400, 10)), "--delete")
-
-	// A load that leaves less room than its largest value takes is neither paced nor rehearsed.
-	p.kv("edit", "B", "--max-bucket-size", strconv.Itoa(p.bytesOf("B")+150_000))
-	requests, err := conn.SubscribeSync("$JS.API.>")
-	require.NoError(t, err)
-	require.NoError(t, conn.Flush())
-	p.kv("load", "B", tableFile(t, paddedRows("large", 1, 200_000), paddedRows("small", 400, 9)), "--delete")
-	require.NoError(t, conn.Flush())
-	sent, _, err := requests.Pending()
-	require.NoError(t, err)
-	require.InDelta(t, 400, sent, 50, "one read for each key")
 }
 
 // The limit is reached in the middle of the file. The result must be that of a bucket without one.

@@ -38,7 +38,7 @@ func (l *loader) predict(b backend.Bucket, apply applyFunc) error {
 	case needed > s.limit && s.mayExpire:
 		l.sizeNote = "the file does not fit, unless keys or markers expire: " + sizesText(needed, s.limit)
 	case needed > s.limit:
-		l.overflow = overflowError(b, needed)
+		l.overflow = s.overflowError(needed)
 	case l.mayStop(s, needed):
 		l.sizeNote = "the load comes so close to the size limit of the bucket that it may stop"
 	}
@@ -90,11 +90,12 @@ func (l *loader) isOversized(s *space) bool {
 
 // mayStop reports whether a load whose result fits can find no room for a write.
 func (l *loader) mayStop(s *space, needed int64) bool {
+	const messageOverhead = 512 // bounds what a NATS server counts beyond the key and the value
 	switch {
 	case !s.acceptsInOrder(s.inPhases(l.rehearsed)):
 		return true
 	case s.onNATS && needed+l.largestPair+messageOverhead > s.limit:
 		return true // if the largest write comes last, it needs room beside the revision that it replaces
 	}
-	return s.isReplicated && !s.shrinksWith(l.reserve(), l.rehearsed)
+	return s.isReplicated && s.mayGetStuck(l.rehearsed)
 }

@@ -3,11 +3,11 @@ package main
 import (
 	"context"
 	"maps"
+	"math"
 	"math/bits"
 	"slices"
 	"strings"
 
-	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
 )
 
@@ -36,7 +36,7 @@ type space struct {
 type sizedWrite struct {
 	key      uint64 // its hash
 	added    int64
-	replaced int64 // the newest revision of the key, without its headers
+	replaced int64 // the newest revision of the key; its headers count only in a replicated bucket
 	isMarker bool
 }
 
@@ -56,14 +56,20 @@ func newSpace(b backend.Bucket) *space {
 	return s
 }
 
-// refresh asks the bucket for its size.
+// refresh asks the bucket for its size, and for its limit, which can have changed.
 func (s *space) refresh(ctx context.Context) error {
-	size, revisions, err := backend.Usage(ctx, s.bucket)
-	if err == nil {
-		s.size = size
-		s.revisions = revisions
+	const unlimited = math.MaxInt64 / 2 // so that sums do not overflow
+	status, err := backend.Usage(ctx, s.bucket)
+	if err != nil {
+		return err
 	}
-	return err
+	s.size = status.Bytes
+	s.revisions = status.Values
+	s.limit = status.Config.MaxBytes
+	if s.limit <= 0 {
+		s.limit = unlimited
+	}
+	return nil
 }
 
 // measure sets the size, and lists the revisions of the keys with a prefix to set s.trims.
@@ -104,11 +110,12 @@ func (s *space) measure(ctx context.Context, prefix string) error {
 }
 
 // sized reduces a write, given the newest revision of its key, which can be zero. It notes a TTL.
-func (s *space) sized(w backend.Write, newest kv.Entry) sizedWrite {
+func (s *space) sized(w backend.Write, newest backend.Stored) sizedWrite {
 	s.mayExpire = s.mayExpire || w.HasTTL
 	added, _ := backend.SizeOf(s.bucket, w) // the write itself returns the error
 	sized := sizedWrite{key: hashKey(w.Key), added: added, isMarker: w.Method == backend.Delete}
-	if newest.Revision != 0 {
+	sized.replaced = newest.Bytes
+	if newest.Bytes == 0 && newest.Revision != 0 {
 		sized.replaced = backend.BareSize(s.bucket, w.Key, newest.Size)
 	}
 	return sized
@@ -225,18 +232,6 @@ func (s *space) inPhases(batches []sizedBatch) (ordered []sizedBatch) {
 		}
 	}
 	return ordered
-}
-
-// shrinksWith reports whether the bucket accepts the writes that free space when it has only some
-// bytes free.
-func (s *space) shrinksWith(free int64, batches []sizedBatch) bool {
-	full := *s
-	full.size = s.limit - free
-	shrinking := s.inPhases(batches)
-	for i, batch := range shrinking {
-		shrinking[i].writes = slices.DeleteFunc(batch.writes, func(w sizedWrite) bool { return s.growth(w) >= 0 })
-	}
-	return full.acceptsInOrder(shrinking)
 }
 
 // needed returns the size that a space reaches with the last write that needs room. If it is measured

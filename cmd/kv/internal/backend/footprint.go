@@ -9,6 +9,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/revkv/kv"
 	"github.com/revkv/kv/internal/onserver"
 	"github.com/revkv/kv/internal/seam"
 	"github.com/revkv/kv/store"
@@ -43,15 +44,14 @@ func DepthOf(b Bucket) int64 {
 	return remote.StreamConfig().MaxMsgsPerSubject
 }
 
-// Usage returns the size of a bucket, and its number of revisions. The status of a bucket that the
-// engine serves has the size on a NATS server instead, to which its limit does not apply.
-func Usage(ctx context.Context, b Bucket) (size int64, revisions int, err error) {
+// Usage returns the status of a bucket, with the size to which its limit applies. The status of a
+// bucket that the engine serves has the size on a NATS server instead.
+func Usage(ctx context.Context, b Bucket) (kv.Status, error) {
 	status, err := b.Status(ctx)
-	size = status.Bytes
 	if remote, ok := b.(*Remote); ok && remote.isServed() {
-		size -= int64(status.Values) * remote.storedSize(&nats.Msg{Subject: remote.subject("")})
+		status.Bytes -= int64(status.Values) * remote.storedSize(&nats.Msg{Subject: remote.subject("")})
 	}
-	return size, status.Values, err
+	return status, err
 }
 
 // UnloadedRevisions returns an upper bound for the revisions that Usage would load from a directory.
@@ -85,6 +85,35 @@ func BareSize(b Bucket, key string, valueSize int) int64 {
 		return remote.storedSize(&nats.Msg{Subject: remote.subject(key)}) + int64(valueSize)
 	}
 	return revisionSize(key, valueSize, nil)
+}
+
+// A Stored is the newest revision of a key, which can be zero.
+type Stored struct {
+	kv.Entry
+	Bytes int64 // what it counts with its headers, or 0 if that is unknown
+}
+
+// GetStored is [Bucket.GetOrMarker] with a size, if a bucket is replicated. Even an expired revision,
+// which is not found, has a size.
+func GetStored(ctx context.Context, b Bucket, key string) (Stored, error) {
+	if !IsReplicated(b) {
+		e, err := b.GetOrMarker(ctx, key)
+		return Stored{Entry: e}, err
+	}
+	remote := onNATS(b)
+	msg, err := remote.rawMessage(ctx, "get", key, 0)
+	if err != nil {
+		return Stored{}, err
+	}
+	for _, added := range []string{jetstream.StreamHeader, jetstream.SubjectHeader, jetstream.SequenceHeader, jetstream.TimeStampHeaer} {
+		msg.Header.Del(added) // by a direct read
+	}
+	size := remote.storedSize(&nats.Msg{Subject: msg.Subject, Header: msg.Header, Data: msg.Data})
+	e := remote.entry(msg)
+	if remote.isHidden(e) {
+		return Stored{Bytes: size}, remote.keyError("get", key, 0, jetstream.ErrKeyNotFound)
+	}
+	return Stored{e, size}, nil
 }
 
 // A Footprint is the size of a revision of a key.
