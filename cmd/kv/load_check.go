@@ -22,7 +22,6 @@ type checkResult struct {
 	pairs          int
 	keys           int
 	bytes          int64 // of the keys and values of all pairs
-	largestPair    int64
 	duplicates     int
 	firstDuplicate string
 	invalid        int     // the number of invalid keys
@@ -100,9 +99,7 @@ func (l *loader) checkPair(p load.Pair) error {
 		l.duplicates++
 	}
 	l.pairs++
-	size := int64(len(p.Key) + len(p.Value))
-	l.bytes += size
-	l.largestPair = max(l.largestPair, size)
+	l.bytes += int64(len(p.Key) + len(p.Value))
 	if l.edited != nil {
 		l.edited.add(p)
 	}

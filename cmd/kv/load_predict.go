@@ -90,11 +90,17 @@ func (l *loader) isOversized(s *space) bool {
 
 // mayStop reports whether a load whose result fits can find no room for a write.
 func (l *loader) mayStop(s *space, needed int64) bool {
-	const messageOverhead = 512 // bounds what a NATS server counts beyond the key and the value
+	const margin = 512 // for the headers that a write adds only when it is sent
+	var largest int64
+	for _, batch := range l.rehearsed {
+		for _, w := range batch.writes {
+			largest = max(largest, w.added)
+		}
+	}
 	switch {
 	case !s.acceptsInOrder(s.inPhases(l.rehearsed)):
 		return true
-	case s.onNATS && needed+l.largestPair+messageOverhead > s.limit:
+	case s.onNATS && needed+largest+margin > s.limit:
 		return true // if the largest write comes last, it needs room beside the revision that it replaces
 	}
 	return s.isReplicated && s.mayGetStuck(l.rehearsed)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/revkv/kv"
@@ -10,9 +11,10 @@ import (
 // A replicated bucket that is full rejects even the writes that free space. So the first attempt of
 // a load checks each batch of values before it writes them, and ends if the batch lacks room.
 //
-// The check reports only what is certain, because a load that fits must not pay for a rehearsal. It
-// knows what a write frees only if the history is 1 or the key is new, and it knows no later batch. So
-// the attempt can still fill the bucket: a dry run asks mayGetStuck whether it may.
+// The check reports only a write that the server would reject in the order of the file, because a load
+// that fits must not pay for a rehearsal. It knows no later batch. With a history above 1, it
+// checks nothing after the first overwrite, which trims an unknown revision or none. So the attempt can
+// still fill the bucket: a dry run asks mayGetStuck whether it may.
 
 // checksRoom reports whether the load is in its first attempt on a replicated bucket.
 func (l *loader) checksRoom() bool {
@@ -46,28 +48,70 @@ func (c *roomCheck) finish(batch sizedBatch) error {
 	return nil
 }
 
-// lacksRoom reports whether a replicated bucket of a size is certain to reject a write of a batch
-// that grows, or one that follows growth. Other rejections cost no room.
+// lacksRoom reports whether a replicated bucket of a size would reject a write of a batch. It ignores
+// a write that neither grows nor follows growth, because the bucket is then no fuller than before. It
+// returns false at a write whose growth is unknown.
 func (s *space) lacksRoom(batch sizedBatch, size int64) bool {
 	before := size
 	for _, w := range batch.writes {
-		if w.replaced > 0 && s.depth > 1 { // the write trims an unknown revision, or none
-			return false
-		}
 		growth := w.added - w.replaced
+		isKnown := w.replaced == 0 || s.depth == 1
 		isAccepted := size+w.added <= s.limit
-		if !isAccepted && (growth > 0 || size > before) {
+		switch {
+		case !isAccepted && (size > before || isKnown && growth > 0):
 			return true
-		}
-		if isAccepted {
+		case !isKnown:
+			return false
+		case isAccepted:
 			size += growth
 		}
 	}
 	return false
 }
 
+// handleIfRoom decides on all pending edits, and performs their writes if the bucket has room for
+// them. Removals after the last edits run only if those have succeeded, and the files are intact. It
+// sets the error of each edit, and returns any reason why it has left some out.
+func (e *editLoader) handleIfRoom(errs []error) error {
+	room := e.startRoomCheck()
+	inParallel(len(errs), func(i int) { errs[i] = e.examine(&e.pending[i]) })
+	err := room.finish(e.pendingSizes())
+	split := e.lastEdits
+	if split == 0 {
+		e.performAll(e.pending, errs, err)
+		return err
+	}
+	e.lastEdits = 0
+	e.performAll(e.pending[:split], errs[:split], err)
+	err = cmp.Or(err, cmp.Or(errs[:split]...))
+	if err == nil {
+		err = e.checkLastLine()
+	}
+	if hasRemovals := split < len(e.pending); err == nil && hasRemovals {
+		err = e.originalInput.checkUnchanged() // they were read from it before the edits were written
+	}
+	e.performAll(e.pending[split:], errs[split:], err)
+	return err
+}
+
+// performAll performs the writes of examined edits, and sets their errors. With a refusal, they get
+// that error instead.
+func (e *editLoader) performAll(edits []edit, errs []error, refusal error) {
+	inParallel(len(edits), func(i int) {
+		ed := &edits[i]
+		switch {
+		case errs[i] != nil || ed.write == nil:
+		case refusal != nil:
+			errs[i] = refusal
+		default:
+			ed.write = e.writeFor(ed) // time has passed, and a TTL counts from the write
+			errs[i] = e.perform(ed)
+		}
+	})
+}
+
 // mayGetStuck reports whether the first attempt can leave a replicated bucket without room for one of
-// the writes that free space. It errs towards true.
+// the writes that free space.
 func (s *space) mayGetStuck(batches []sizedBatch) bool {
 	var largest int64 // of the writes that free space
 	for _, batch := range batches {
@@ -84,7 +128,7 @@ func (s *space) mayGetStuck(batches []sizedBatch) bool {
 func (s *space) peakOfFirstAttempt(batches []sizedBatch) int64 {
 	size, peak := s.size, s.size
 	for _, batch := range batches {
-		// The check can miss deletions, and expiry can let a batch pass it.
+		// A plain load does not check its deletions, and expiry can let a batch pass the check.
 		if !batch.writes[0].isMarker && !s.mayExpire && s.lacksRoom(batch, size) {
 			break
 		}

@@ -17,7 +17,7 @@ import (
 )
 
 // newReplicatedBucket starts a cluster whose bucket B has three replicas.
-func newReplicatedBucket(t *testing.T) (*place, *nats.Conn) {
+func newReplicatedBucket(t *testing.T) *place {
 	testsize.SkipIfShort(t, "elections take seconds")
 	t.Parallel()
 	nodes := startCluster(t)
@@ -32,7 +32,7 @@ func newReplicatedBucket(t *testing.T) (*place, *nats.Conn) {
 		return err
 	})
 	awaitLeader(t, js, nodes)
-	return &place{t: t, flags: []string{"--server", address, "--timeout", "1m"}}, conn
+	return &place{t: t, flags: []string{"--server", address, "--timeout", "1m"}, conn: conn}
 }
 
 // fill gives bucket B the rows of a file, and a limit that leaves some bytes free.
@@ -44,7 +44,7 @@ func (p *place) fill(file string, free int) {
 
 // A replicated bucket that is full also rejects the writes that would free space.
 func TestLoadLeavesRoomOnACluster(t *testing.T) {
-	p, _ := newReplicatedBucket(t)
+	p := newReplicatedBucket(t)
 
 	// The first batch would leave no room for a deletion.
 	const rowSize = 144 // on the server
@@ -95,7 +95,7 @@ func TestLoadLeavesRoomOnACluster(t *testing.T) {
 
 // In each case the file's own order would fill the bucket.
 func TestLoadForeseesWhatFillsACluster(t *testing.T) {
-	p, _ := newReplicatedBucket(t)
+	p := newReplicatedBucket(t)
 	small, large := paddedRows("small", maxBatchWrites, 10), paddedRows("large", 10, 50_000)
 	for _, c := range []struct {
 		name        string
@@ -104,6 +104,7 @@ func TestLoadForeseesWhatFillsACluster(t *testing.T) {
 		isEdit      bool
 	}{
 		{"only the conditions of edits take room", small + large, paddedRows("small", maxBatchWrites, 9), 20_000, true},
+		{"the edits fit, but not a removal after them", paddedRows("old", 1, 20_000), paddedRows("n", 100, 10), 100*108 + 50, true},
 		{"nothing is deleted", large, paddedRows("new", 700, 200) + paddedRows("large", 10, 9000), 100_000, false},
 		{
 			"a shorter value is rejected first",
@@ -126,16 +127,46 @@ func TestLoadForeseesWhatFillsACluster(t *testing.T) {
 	require.Contains(t, p.kv("load", "B", rows, "--delete", "--dry-run").err, "it may stop")
 }
 
+// The removals are read before the last edits are written, but wait for them.
+func TestRemovalsOnAClusterFollowTheEdits(t *testing.T) {
+	p := newReplicatedBucket(t)
+	const edits = "key,value\na,1"
+	for _, changed := range []string{"original", "edited"} {
+		files := map[string]string{"original": tableFile(t, paddedRows("old", 3, 100_000)), "edited": tempFile(t, "edited.csv", edits)}
+		p.fill(files["original"], 1_000_000)
+		changing := p.rewritingAt(firstWrite, files[changed], []byte(edits+"2\n"))
+		r := changing.try("load", "B", files["edited"], "--original", files["original"], "--delete")
+		require.Equal(t, 1, r.status, changed)
+		require.Contains(t, r.err, writtenBefore+"1 key\n", changed)
+		require.Equal(t, changed == "original", strings.Count(r.err, files["original"]) == 1)
+		require.Len(t, strings.Fields(p.kv("ls", "B").out), 4, changed)
+	}
+
+	// Without removals, the original no longer matters.
+	rows := paddedRows("old", 3, 100_000)
+	original := tableFile(t, rows)
+	p.rewritingAt(firstWrite, original, nil).kv("load", "B", tableFile(t, rows, "b,1\n"), "--original", original, "--delete")
+}
+
+// The marker of a long key can be the largest write of a load.
+func TestDryRunCountsTheKeyOfAMarker(t *testing.T) {
+	t.Parallel()
+	p := newServer(t)
+	p.kv("add", "B")
+	p.fill(tableFile(t, paddedRows(strings.Repeat("o", 700), 1, 1)), 1700)
+	require.Contains(t, p.kv("load", "B", tableFile(t, paddedRows("n", 20, 10)), "--delete", "--dry-run").err, "it may stop")
+}
+
 // Expired delete markers are no reason for a rehearsal, because the load erases them.
 func TestRoomCheckErasesExpiredMarkers(t *testing.T) {
-	p, conn := newReplicatedBucket(t)
+	p := newReplicatedBucket(t)
 	p.kv("edit", "B", "--transactions", "--delete-marker-ttl", "1s", "--history", "2")
 	p.kv("put", "B", "old", strings.Repeat("x", 50_000))
 	p.kv("del", "B", "old", "--force")
 	p.kv("put", "B", "clock", "1", "--ttl", "2s")
 	require.Eventually(t, func() bool { return p.try("get", "B", "clock").status != 0 }, time.Minute, 100*time.Millisecond)
 	p.kv("edit", "B", "--max-bucket-size", "60000")
-	reads := readsOf(t, conn, func() { p.kv("load", "B", tableFile(t, paddedRows("new", 1, 50_000)), "--delete") })
+	reads := readsOf(t, p.conn, func() { p.kv("load", "B", tableFile(t, paddedRows("new", 1, 50_000)), "--delete") })
 	require.Equal(t, 2, reads["new.0000"], "for the comparison, and before the write")
 }
 
@@ -165,7 +196,7 @@ func TestSpaceFollowsTheLimitOfItsBucket(t *testing.T) {
 
 // A load that the server accepts in its order is not rehearsed, however little room it leaves.
 func TestLoadThatFitsOnAClusterReadsEachKeyOnce(t *testing.T) {
-	p, conn := newReplicatedBucket(t)
+	p := newReplicatedBucket(t)
 	const keys = 400
 	large, small := paddedRows("large", 1, 200_000), paddedRows("small", keys, 10)
 	p.kv("load", "B", tableFile(t, paddedRows("again", keys, 30)))
@@ -180,7 +211,7 @@ func TestLoadThatFitsOnAClusterReadsEachKeyOnce(t *testing.T) {
 		{"the last bytes before a deletion", small + "two,1\n", small + "six,1\n", 150},
 	} {
 		p.fill(tableFile(t, large, c.before), c.free)
-		requireOnePass(t, conn, c.name, func() { p.kv("load", "B", tableFile(t, large, c.now), "--delete") })
+		requireOnePass(t, p.conn, c.name, func() { p.kv("load", "B", tableFile(t, large, c.now), "--delete") })
 	}
 
 	// The revision that a write trims is larger than the newest value suggests.
@@ -188,12 +219,12 @@ func TestLoadThatFitsOnAClusterReadsEachKeyOnce(t *testing.T) {
 	p.fill(rows, 1_000_000)
 	p.kv("load", "B", tableFile(t, paddedRows("small", keys, 9)), "--original", rows)
 	p.kv("edit", "B", "--max-bucket-size", strconv.Itoa(p.bytesOf("B")+18_000))
-	requireOnePass(t, conn, "it has headers", func() { p.kv("load", "B", tableFile(t, paddedRows("small", keys, 60)), "--delete") })
+	requireOnePass(t, p.conn, "it has headers", func() { p.kv("load", "B", tableFile(t, paddedRows("small", keys, 60)), "--delete") })
 
 	p.kv("edit", "B", "--history", "2")
 	p.fill(tableFile(t, paddedRows("small", keys, 500)), 1_000_000)
 	p.fill(rows, 120_000)
-	requireOnePass(t, conn, "it is an older one", func() { p.kv("load", "B", tableFile(t, paddedRows("small", keys, 500)), "--delete") })
+	requireOnePass(t, p.conn, "it is an older one", func() { p.kv("load", "B", tableFile(t, paddedRows("small", keys, 500)), "--delete") })
 }
 
 func requireOnePass(t *testing.T, conn *nats.Conn, name string, load func()) {

@@ -112,6 +112,9 @@ func (s *space) measure(ctx context.Context, prefix string) error {
 // sized reduces a write, given the newest revision of its key, which can be zero. It notes a TTL.
 func (s *space) sized(w backend.Write, newest backend.Stored) sizedWrite {
 	s.mayExpire = s.mayExpire || w.HasTTL
+	if w.Method == backend.Create {
+		w.Revision = newest.Revision // of a marker, which its condition names
+	}
 	added, _ := backend.SizeOf(s.bucket, w) // the write itself returns the error
 	sized := sizedWrite{key: hashKey(w.Key), added: added, isMarker: w.Method == backend.Delete}
 	sized.replaced = newest.Bytes

@@ -166,6 +166,14 @@ func (a *app) copyOrVerify(s source) (source, error) {
 	return source{read: read, file: s.file}, nil
 }
 
+// checkUnchanged returns the error that another pass would get from a change of the file.
+func (s source) checkUnchanged() error {
+	if !s.inPlace || s.file.isInMemory() {
+		return nil
+	}
+	return s.file.verify()
+}
+
 // isOutdated reports whether the file has been modified since the first pass.
 func (s source) isOutdated() bool { return s.file != nil && s.file.isOutdated() }
 

@@ -87,14 +87,14 @@ func BareSize(b Bucket, key string, valueSize int) int64 {
 	return revisionSize(key, valueSize, nil)
 }
 
-// A Stored is the newest revision of a key, which can be zero.
+// A Stored is the newest revision of a key. Its entry is zero if there is none.
 type Stored struct {
 	kv.Entry
 	Bytes int64 // what it counts with its headers, or 0 if that is unknown
 }
 
-// GetStored is [Bucket.GetOrMarker] with a size, if a bucket is replicated. Even an expired revision,
-// which is not found, has a size.
+// GetStored is [Bucket.GetOrMarker], and also sets the size if the bucket is replicated. It does so
+// even for an expired revision, which is not found.
 func GetStored(ctx context.Context, b Bucket, key string) (Stored, error) {
 	if !IsReplicated(b) {
 		e, err := b.GetOrMarker(ctx, key)
