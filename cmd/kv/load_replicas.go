@@ -13,8 +13,8 @@ import (
 //
 // The check reports only a write that the server would reject in the order of the file, because a load
 // that fits must not pay for a rehearsal. It knows no later batch. With a history above 1, it
-// checks nothing after the first overwrite, which trims an unknown revision or none. So the attempt can
-// still fill the bucket: a dry run asks mayGetStuck whether it may.
+// checks a batch only up to its first overwrite, which trims an unknown revision or none. So the
+// attempt can still fill the bucket: a dry run asks mayGetStuck whether it may.
 
 // checksRoom reports whether the load is in its first attempt on a replicated bucket.
 func (l *loader) checksRoom() bool {
@@ -49,8 +49,8 @@ func (c *roomCheck) finish(batch sizedBatch) error {
 }
 
 // lacksRoom reports whether a replicated bucket of a size would reject a write of a batch. It ignores
-// a write that neither grows nor follows growth, because the bucket is then no fuller than before. It
-// returns false at a write whose growth is unknown.
+// a rejected write that is not known to grow, unless the batch has made the bucket larger by then. It
+// looks no further than the first write whose growth is unknown.
 func (s *space) lacksRoom(batch sizedBatch, size int64) bool {
 	before := size
 	for _, w := range batch.writes {
@@ -70,8 +70,9 @@ func (s *space) lacksRoom(batch sizedBatch, size int64) bool {
 }
 
 // handleIfRoom decides on all pending edits, and performs their writes if the bucket has room for
-// them. Removals after the last edits run only if those have succeeded, and the files are intact. It
-// sets the error of each edit, and returns any reason why it has left some out.
+// them. Removals after the last edits run only if those have succeeded, the last line of the edited
+// file was complete, and the original is unchanged. It sets the error of each edit, and returns the
+// refusal of the batch, or the error that would hold back removals.
 func (e *editLoader) handleIfRoom(errs []error) error {
 	room := e.startRoomCheck()
 	inParallel(len(errs), func(i int) { errs[i] = e.examine(&e.pending[i]) })
