@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -15,15 +16,20 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/ui"
 )
 
+// timed runs a command that must succeed, and returns its duration.
+func timed(b *testing.B, input string, args ...string) time.Duration {
+	screen := &ui.Screen{In: strings.NewReader(input), Out: bufio.NewWriter(io.Discard), Err: io.Discard}
+	began := time.Now()
+	require.Zero(b, run(b.Context(), args, screen), args)
+	return time.Since(began)
+}
+
 // BenchmarkLoadOfEdits loads an export of 100,000 keys with one edit, in dry runs that take turns.
 // It reports the time of each flag as a multiple of that of a plain load.
 func BenchmarkLoadOfEdits(b *testing.B) {
 	dir := b.TempDir()
 	command := func(input string, args ...string) time.Duration {
-		screen := &ui.Screen{In: strings.NewReader(input), Out: bufio.NewWriter(io.Discard), Err: io.Discard}
-		began := time.Now()
-		require.Zero(b, run(b.Context(), append(args, "--dir", filepath.Join(dir, "buckets")), screen), args)
-		return time.Since(began)
+		return timed(b, input, append(args, "--dir", filepath.Join(dir, "buckets"))...)
 	}
 	rows := []byte("key,value\n")
 	for i := range 100_000 {
@@ -45,4 +51,55 @@ func BenchmarkLoadOfEdits(b *testing.B) {
 	}
 	b.ReportMetric(withEdited.Seconds()/plain.Seconds(), "edited/plain")
 	b.ReportMetric(withOriginal.Seconds()/plain.Seconds(), "original/plain")
+}
+
+// BenchmarkDryRun rewrites all keys with --delete, in dry runs that take turns in two buckets with full
+// histories. One has no size limit, and the other is nearly full.
+func BenchmarkDryRun(b *testing.B) {
+	for _, c := range []struct {
+		place         string
+		history, keys int
+		revisionSize  int // of a row of paddedRows
+	}{
+		{"dir", 2, 10_000, 26}, {"dir", 5, 10_000, 26}, {"dir", 64, 100, 26},
+		{"server", 1, 10_000, 62}, {"server", 2, 10_000, 62},
+	} {
+		b.Run(fmt.Sprintf("%s/history=%d/keys=%d", c.place, c.history, c.keys), func(b *testing.B) {
+			const width, free = 20, 1000
+			const unlimited, full = "U", "F"
+			where := "--dir=" + b.TempDir()
+			if c.place == "server" {
+				where = "--server=" + startNATS(b, "").ClientURL()
+			}
+			rows := paddedRows("k", c.keys, width)
+			files := []string{tableFile(b, rows), tableFile(b, strings.ReplaceAll(rows, ",0", ",1"))}
+			for _, bucket := range []string{unlimited, full} {
+				timed(b, "", "add", bucket, "--history", strconv.Itoa(c.history), where)
+				for i := range c.history + 1 { // on a server, first revisions have a header
+					timed(b, "", "load", bucket, files[(i+1)%2], where)
+				}
+			}
+			timed(b, "", "edit", full, "--max-bucket-size", strconv.Itoa(c.history*c.keys*c.revisionSize+free), where)
+
+			took := map[string]time.Duration{}
+			for b.Loop() {
+				for _, bucket := range []string{unlimited, full} {
+					took[bucket] += timed(b, "", "load", bucket, files[c.history%2], "--delete", "--dry-run", where)
+				}
+			}
+			b.ReportMetric(took[full].Seconds()/took[unlimited].Seconds(), "full/unlimited")
+		})
+	}
+}
+
+// BenchmarkLoadOnServer reads and rewrites 10,000 keys. The server runs in the same process.
+func BenchmarkLoadOnServer(b *testing.B) {
+	const keys = 10_000
+	where := "--server=" + startNATS(b, "").ClientURL()
+	files := []string{tableFile(b, paddedRows("k", keys, 20)), tableFile(b, paddedRows("k", keys, 21))}
+	timed(b, "", "add", "B", where)
+	timed(b, "", "load", "B", files[1], where)
+	for i := 0; b.Loop(); i++ {
+		timed(b, "", "load", "B", files[i%2], where)
+	}
 }

@@ -19,7 +19,8 @@ import (
 type stage int
 
 const (
-	noStage stage = iota // the load has no --delete or no size limit, or is a dry run
+	noStage    stage = iota // the load has no --delete or no size limit
+	prediction              // the only stage of a dry run: see load_predict.go
 	firstAttempt
 	rehearsal
 	afterRehearsal
@@ -145,18 +146,15 @@ func (l *loader) makeRoom(b backend.Bucket, apply applyFunc) error {
 
 // needsPhases reports whether the bucket may reject the rehearsed writes in their order. If so, it
 // has measured the space. It returns false if it cannot, so that the load keeps that order.
-func (l *loader) needsPhases(s *space) bool { return l.isNearLimit(s) && l.isRejected(s) }
-
-// isNearLimit reads the size of the bucket, and reports whether the rehearsed writes may exceed its
-// limit. It uses upper bounds, which need no listing.
-func (l *loader) isNearLimit(s *space) bool {
-	return len(l.rehearsed) > 0 && s.refresh(l.app.ctx) == nil && !s.acceptsInOrder(l.rehearsed)
-}
-
-// isRejected lists the sizes of all revisions, and reports whether the bucket may reject the rehearsed
-// writes in their order.
-func (l *loader) isRejected(s *space) bool {
-	return s.measure(l.app.ctx, l.Prefix) == nil && !s.acceptsInOrder(l.rehearsed)
+func (l *loader) needsPhases(s *space) bool {
+	if len(l.rehearsed) == 0 {
+		return false
+	}
+	if err := s.refresh(l.app.ctx); err != nil || s.acceptsInOrder(l.rehearsed) { // even by the upper bounds
+		return false
+	}
+	err := s.measure(l.app.ctx, l.Prefix)
+	return err == nil && !s.acceptsInOrder(l.rehearsed)
 }
 
 // rehearse runs apply as a dry run that sets l.rehearsed, and finishes the unchanged keys.

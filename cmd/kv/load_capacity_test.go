@@ -121,7 +121,7 @@ func paddedRows(prefix string, n, width int) string {
 	return text.String()
 }
 
-func tableFile(t *testing.T, rows ...string) string {
+func tableFile(t testing.TB, rows ...string) string {
 	return tempFile(t, "rows.csv", "key,value\n"+strings.Join(rows, ""))
 }
 
@@ -220,16 +220,19 @@ func TestDryRunOfAFewKeysReadsLittleOfALargeBucket(t *testing.T) {
 	require.Contains(t, p.kv("load", "B", mixed, "--original", original, "--delete", "--dry-run").err, "up to 1 more bytes")
 	oversized := p.try("load", "B", tableFile(t, paddedRows("k", 20, 100_000)), "--prefix", "p.", "--delete", "--dry-run")
 	require.Equal(t, 1, oversized.status)
-	require.Contains(t, oversized.err, "the file has 2000160 bytes")
+	require.Contains(t, oversized.err, "the load needs 2800160 bytes")
 
 	p = newServer(t)
-	p.kv("add", "B", "--history", "2")
-	for width := range 2 {
+	p.kv("add", "B", "--history", "3")
+	for width := range 3 {
 		p.kv("load", "B", tableFile(t, paddedRows("k", 2500, 20+width)))
 	}
 	p.kv("edit", "B", "--max-bucket-size", strconv.Itoa(p.bytesOf("B")+1000))
 	rows := tableFile(t, paddedRows("k", 2500, 30))
 	require.Contains(t, p.kv("load", "B", rows, "--delete", "--dry-run").err, "the file may not fit: the load needs up to")
+	oversized = p.try("load", "B", tableFile(t, paddedRows("k", 20, 100_000)), "--prefix", "p.", "--delete", "--dry-run")
+	require.Equal(t, 1, oversized.status)
+	require.Contains(t, oversized.err, "the file has 2000160 bytes")
 }
 
 // A load that finds the bucket full reads only the changed keys of the rejected batch again.

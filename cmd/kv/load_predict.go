@@ -2,37 +2,69 @@ package main
 
 import (
 	"fmt"
+	"iter"
+	"maps"
+	"slices"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
 )
 
-// This file has the dry run of a load with --delete into a bucket with a size limit. Its cost must
-// depend on the file and the changes, and not on the size of the bucket. So it is exact only if it can
-// afford the sizes of all revisions, and otherwise works with bounds.
+// This file has the dry run of a load with --delete into a bucket with a size limit. It must cost little
+// more than one without a limit (BenchmarkDryRun). So it is exact only if it can afford the sizes of all
+// revisions, and otherwise works with bounds.
 
 // predict is a dry run that also says whether the load fits.
 func (l *loader) predict(b backend.Bucket, apply applyFunc) error {
 	s := newSpace(b)
 	l.space = s
-	if err := apply(b); err != nil {
+	l.stage = prediction
+	if err := apply(b); err != nil || len(l.rehearsed) == 0 {
 		return err
 	}
-	if backend.UnloadedRevisions(b) > uint64(l.readBudget()) {
-		l.noteUnchecked(s)
+	if backend.UnloadedRevisions(b) > uint64(l.affordable(toLoad)) {
+		l.noteUnchecked(s, "it would have to read the whole bucket")
 		return nil
 	}
-	if !l.isNearLimit(s) {
-		return nil
+	fits, err := l.fitsInOrder(s)
+	switch {
+	case err != nil: // the differences are still right
+		l.noteUnchecked(s, "of an error: "+err.Error())
+	case !fits:
+		l.reportShortage(s)
 	}
-	isExact := l.mayList(s)
-	if isExact && !l.isRejected(s) {
-		return nil
+	return l.app.ctx.Err()
+}
+
+// fitsInOrder reports whether the bucket is certain to accept the rehearsed writes in their order. It
+// measures the space if the bounds do not prove that, and if it can afford to.
+func (l *loader) fitsInOrder(s *space) (fits bool, err error) {
+	if !s.isMeasured() {
+		status, err := backend.RecentUsage(l.app.ctx, s.bucket)
+		if err != nil {
+			return false, err
+		}
+		s.setUsage(status)
 	}
+	switch {
+	case s.acceptsInOrder(l.rehearsed):
+		return true, nil
+	case s.isMeasured() && s.isRemote: // revisions can have expired between the opening and the listing
+		err = s.refresh(l.app.ctx)
+	case !s.isMeasured() && l.mayList(s.revisions):
+		err = s.measure(l.app.ctx, l.Prefix)
+	}
+	return s.acceptsInOrder(l.rehearsed), err
+}
+
+// reportShortage sets the error or the note of a load that may not fit in its order. It sets neither
+// if the load fits once it has freed space.
+func (l *loader) reportShortage(s *space) {
+	isExact := s.isMeasured()
 	switch needed := s.needed(l.rehearsed); {
 	case !isExact && l.isOversized(s):
 		reason := fmt.Sprintf("the file has %d bytes of keys and values, and the limit of the bucket is %d", l.bytes, s.limit)
-		l.overflow = &kv.BucketError{Op: "load", Bucket: b.Name(), Reason: reason, Err: kv.ErrBucketFull}
+		l.overflow = &kv.BucketError{Op: "load", Bucket: s.bucket.Name(), Reason: reason, Err: kv.ErrBucketFull}
 	case needed > s.limit && !isExact:
 		l.sizeNote = fmt.Sprintf("the file may not fit: the load needs up to %d bytes, and the limit of the bucket is %d", needed, s.limit)
 	case needed > s.limit && s.mayExpire:
@@ -42,32 +74,88 @@ func (l *loader) predict(b backend.Bucket, apply applyFunc) error {
 	case l.mayStop(s, needed):
 		l.sizeNote = "the load comes so close to the size limit of the bucket that it may stop"
 	}
-	return nil
 }
 
-// readBudget returns how many revisions a dry run can read in a fraction of the time that it has taken.
-func (l *loader) readBudget() int {
-	const (
-		negligible     = 2000
-		localAdvantage = 2
-	)
-	budget := negligible + l.result.Unchanged + l.result.Differences
-	if l.app.onServer() {
-		return budget
-	}
-	return localAdvantage * budget
+// A budget is a number of additional revisions that a dry run can read at little cost.
+type budget struct {
+	base   int
+	perKey int // of the load
 }
 
-// mayList reports whether a dry run lists the revisions of a refreshed space.
-func (l *loader) mayList(s *space) bool {
-	if l.Revisions && l.app.onServer() { // edits must work without the permission for a consumer
+var (
+	toLoad         = budget{base: 4000, perKey: 2} // from a directory
+	toListInMemory = budget{base: 8000, perKey: 4}
+	toListOnServer = budget{base: 500, perKey: 1}
+)
+
+func (l *loader) affordable(b budget) int {
+	return b.base + b.perKey*(l.result.Unchanged+l.result.Differences)
+}
+
+// mayList reports whether a dry run may list some additional revisions.
+func (l *loader) mayList(revisions int) bool {
+	switch {
+	case !l.space.isRemote:
+		return revisions <= l.affordable(toListInMemory)
+	case l.Revisions: // edits must work without the permission for a consumer
 		return false
 	}
-	return s.revisions <= l.readBudget()
+	return revisions <= l.affordable(toListOnServer)
+}
+
+// missingKeysOfPrediction is missingKeys. Near the limit it lists all revisions instead of the newest
+// ones, so that measuring the space needs no second listing.
+func (l *loader) missingKeysOfPrediction(b backend.Bucket) iter.Seq2[string, error] {
+	status, err := backend.RecentUsage(l.app.ctx, b)
+	if err != nil {
+		return l.missingKeys(b) // fitsInOrder reports the error
+	}
+	s := l.space
+	s.setUsage(status)
+	if !l.mayList(s.revisions-s.keys) || !l.isNearLimit(s) {
+		return l.missingKeys(b)
+	}
+	return l.measureAndYieldMissingKeys
+}
+
+// isNearLimit estimates whether the rehearsed values and the deletions after them may exceed the limit.
+func (l *loader) isNearLimit(s *space) bool {
+	const usualMarkerSize = 128           // with larger ones, fitsInOrder may have to list again
+	others := s.keys - l.result.Unchanged // the keys that are not in the file
+	for _, batch := range l.rehearsed {
+		for _, w := range batch.writes {
+			if w.replaced > 0 {
+				others--
+			}
+		}
+	}
+	markers := sizedBatch{writes: []sizedWrite{{added: int64(max(others, 0)) * usualMarkerSize}}}
+	return !s.acceptsInOrder(append(slices.Clip(l.rehearsed), markers))
+}
+
+func (l *loader) measureAndYieldMissingKeys(yield func(string, error) bool) {
+	missing := map[string]bool{}
+	listing := l.space.bucket.Footprints(l.app.ctx, "") // a filter could need another permission
+	err := l.space.setHistories(listing, l.Prefix, func(f backend.Footprint) {
+		if _, isInFile := l.last[hashKey(f.Key)]; f.IsValue && !isInFile {
+			missing[f.Key] = true
+		} else {
+			delete(missing, f.Key)
+		}
+	})
+	if err != nil {
+		yield("", err)
+		return
+	}
+	for _, key := range slices.Sorted(maps.Keys(missing)) {
+		if !yield(key, nil) {
+			return
+		}
+	}
 }
 
 // noteUnchecked is the prediction for a space whose size is unknown, and can be above its limit.
-func (l *loader) noteUnchecked(s *space) {
+func (l *loader) noteUnchecked(s *space, reason string) {
 	var growth int64
 	for _, batch := range l.rehearsed {
 		for _, w := range batch.writes {
@@ -78,7 +166,7 @@ func (l *loader) noteUnchecked(s *space) {
 	}
 	if growth > 0 {
 		l.sizeNote = fmt.Sprintf("the load needs up to %d more bytes; the dry run has not compared that with the size limit, "+
-			"because it would have to read the whole bucket", growth)
+			"because %s", growth, reason)
 	}
 }
 

@@ -2,12 +2,14 @@ package main
 
 import (
 	"context"
+	"iter"
 	"maps"
 	"math"
 	"math/bits"
 	"slices"
 	"strings"
 
+	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
 )
 
@@ -19,17 +21,31 @@ type space struct {
 	limit  int64
 	depth  int64 // of the history
 
-	// These are zero before refresh.
+	// These are zero before setUsage.
 	size      int64
+	keys      int // including deleted ones
 	revisions int
 
+	isRemote     bool // on a NATS server, or one of natskv
 	onNATS       bool // the limit is checked before trimming, and also for delete markers
 	isReplicated bool // every write needs room, even if it frees space
 	mayExpire    bool // expiry can free space during the load
 
-	// trims has the size of the revision that the next write of a key trims, by the hash of the key.
-	// It is nil before measure, and the predictions are then upper bounds.
-	trims map[uint64]int64
+	histories histories // nil until the space is measured; the predictions are then upper bounds
+}
+
+// histories has what the next write of each key would trim, by the hash of the key.
+type histories map[uint64]struct{ length, oldestSize uint32 }
+
+// add records the next revision of a key.
+func (all histories) add(f backend.Footprint) {
+	key := hashKey(f.Key)
+	h := all[key]
+	if h.length == 0 {
+		h.oldestSize = uint32(f.Size)
+	}
+	h.length++
+	all[key] = h
 }
 
 // A sizedWrite is a write, reduced to its effect on the size of a bucket.
@@ -52,62 +68,64 @@ func newSpace(b backend.Bucket) *space {
 		bucket: b, limit: cfg.MaxBytes, depth: backend.DepthOf(b),
 		onNATS: backend.IsOnNATS(b), isReplicated: backend.IsReplicated(b),
 	}
+	_, s.isRemote = b.(*backend.Remote)
 	s.mayExpire = cfg.TTL > 0 || s.onNATS && cfg.DeleteMarkerTTL > 0 // a rejected write erases expired markers
 	return s
 }
 
 // refresh asks the bucket for its size, and for its limit, which can have changed.
 func (s *space) refresh(ctx context.Context) error {
-	const unlimited = math.MaxInt64 / 2 // so that sums do not overflow
 	status, err := backend.Usage(ctx, s.bucket)
 	if err != nil {
 		return err
 	}
+	s.setUsage(status)
+	return nil
+}
+
+func (s *space) setUsage(status kv.Status) {
+	const unlimited = math.MaxInt64 / 2 // so that sums do not overflow
 	s.size = status.Bytes
+	s.keys = status.Keys + status.Markers
 	s.revisions = status.Values
 	s.limit = status.Config.MaxBytes
 	if s.limit <= 0 {
 		s.limit = unlimited
 	}
-	return nil
 }
 
-// measure sets the size, and lists the revisions of the keys with a prefix to set s.trims.
+// measure lists the revisions of the keys with a prefix, and sets the histories and the size.
 func (s *space) measure(ctx context.Context, prefix string) error {
-	// The status of a directory that is only read includes expired revisions, so their sum replaces it.
-	_, isRemote := s.bucket.(*backend.Remote)
-	pattern := ">"
-	if isRemote {
-		pattern = prefix[:strings.LastIndexByte(prefix, '.')+1] + ">"
+	err := s.setHistories(s.bucket.Footprints(ctx, prefix), prefix, func(backend.Footprint) {})
+	if err != nil || !s.isRemote {
+		return err
 	}
-	type history struct{ length, oldest int64 }
-	histories := map[uint64]history{}
+	return s.refresh(ctx)
+}
+
+// setHistories reads a listing, and calls visit with each revision whose key has a prefix. In a
+// directory it also sets the size, because the status of a reader includes expired revisions.
+func (s *space) setHistories(listing iter.Seq2[backend.Footprint, error], prefix string, visit func(backend.Footprint)) error {
+	listed := histories{}
 	var sum int64
-	for f, err := range backend.Footprints(ctx, s.bucket, pattern) {
+	for f, err := range listing {
 		if err != nil {
 			return err
 		}
 		sum += f.Size
-		key := hashKey(f.Key)
-		h := histories[key]
-		if h.length == 0 {
-			h.oldest = f.Size
-		}
-		h.length++
-		histories[key] = h
-	}
-	s.trims = map[uint64]int64{}
-	for key, h := range histories {
-		if h.length >= s.depth {
-			s.trims[key] = h.oldest
+		if strings.HasPrefix(f.Key, prefix) {
+			listed.add(f)
+			visit(f)
 		}
 	}
-	if isRemote {
-		return s.refresh(ctx)
+	s.histories = listed
+	if !s.isRemote {
+		s.size = sum
 	}
-	s.size = sum
 	return nil
 }
+
+func (s *space) isMeasured() bool { return s.histories != nil }
 
 // sized reduces a write, given the newest revision of its key, which can be zero. It notes a TTL.
 func (s *space) sized(w backend.Write, newest backend.Stored) sizedWrite {
@@ -124,12 +142,12 @@ func (s *space) sized(w backend.Write, newest backend.Stored) sizedWrite {
 	return sized
 }
 
-// trimmed returns the size of the revision that a write trims, or a lower bound without s.trims.
+// trimmed returns the size of the revision that a write trims, or a lower bound without s.histories.
 func (s *space) trimmed(w sizedWrite) int64 {
-	switch {
-	case s.trims != nil:
-		return s.trims[w.key]
-	case s.depth == 1:
+	switch h := s.histories[w.key]; {
+	case int64(h.length) >= s.depth:
+		return int64(h.oldestSize)
+	case !s.isMeasured() && s.depth == 1:
 		return w.replaced
 	}
 	return 0
@@ -149,8 +167,9 @@ func (s *space) accepts(size int64, batch sizedBatch) (after int64, ok bool) {
 	var largest int64
 	needsRoom := false
 	for _, w := range batch.writes {
-		after += s.growth(w)
-		peak += max(s.growth(w), 0)
+		growth := s.growth(w)
+		after += growth
+		peak += max(growth, 0)
 		largest = max(largest, w.added)
 		if s.needsRoom(w) {
 			needsRoom = true

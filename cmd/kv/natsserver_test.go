@@ -20,13 +20,13 @@ import (
 )
 
 // startNATS starts a real server with JetStream on a free port. The configuration adds to that.
-func startNATS(t *testing.T, config string) *natsserver.Server {
+func startNATS(t testing.TB, config string) *natsserver.Server {
 	t.Helper()
 	return startNATSIn(t, t.TempDir(), config)
 }
 
 // startNATSIn is startNATS with the directory for the streams.
-func startNATSIn(t *testing.T, dir, config string) *natsserver.Server {
+func startNATSIn(t testing.TB, dir, config string) *natsserver.Server {
 	t.Helper()
 	options, err := natsserver.ProcessConfigFile(tempFile(t, "nats.conf", config))
 	require.NoError(t, err)
@@ -54,7 +54,7 @@ func stopNATS(s *natsserver.Server) {
 	s.WaitForShutdown()
 }
 
-func tempFile(t *testing.T, name, content string) string {
+func tempFile(t testing.TB, name, content string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), name)
 	require.NoError(t, os.WriteFile(path, []byte(content), 0o600))

@@ -2,9 +2,11 @@ package backend
 
 import (
 	"context"
+	"errors"
 	"iter"
 	"math"
 	"strconv"
+	"strings"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
@@ -22,7 +24,10 @@ import (
 func IsOnNATS(b Bucket) bool { return onNATS(b) != nil }
 
 // IsReplicated reports whether several members of a cluster store a bucket.
-func IsReplicated(b Bucket) bool { return IsOnNATS(b) && onNATS(b).ClusterReplicas() > 1 }
+func IsReplicated(b Bucket) bool {
+	remote, ok := b.(*Remote)
+	return ok && remote.StreamConfig().Replicas > 1 && !remote.isServed()
+}
 
 func onNATS(b Bucket) *Remote {
 	if remote, ok := b.(*Remote); ok && !remote.isServed() {
@@ -48,10 +53,25 @@ func DepthOf(b Bucket) int64 {
 // bucket that the engine serves has the size on a NATS server instead.
 func Usage(ctx context.Context, b Bucket) (kv.Status, error) {
 	status, err := b.Status(ctx)
-	if remote, ok := b.(*Remote); ok && remote.isServed() {
-		status.Bytes -= int64(status.Values) * remote.storedSize(&nats.Msg{Subject: remote.subject("")})
+	if remote, ok := b.(*Remote); ok {
+		status = remote.usageOf(status)
 	}
 	return status, err
+}
+
+// RecentUsage is like [Usage], but sends no request: on a server it is from when the bucket was opened.
+func RecentUsage(ctx context.Context, b Bucket) (kv.Status, error) {
+	if remote, ok := b.(*Remote); ok {
+		return remote.usageOf(statusOf(remote.opened)), nil
+	}
+	return b.Status(ctx)
+}
+
+func (b *Remote) usageOf(status kv.Status) kv.Status {
+	if b.isServed() {
+		status.Bytes -= int64(status.Values) * b.storedSize(&nats.Msg{Subject: b.subject("")})
+	}
+	return status
 }
 
 // UnloadedRevisions returns an upper bound for the revisions that Usage would load from a directory.
@@ -100,43 +120,62 @@ func GetStored(ctx context.Context, b Bucket, key string) (Stored, error) {
 		e, err := b.GetOrMarker(ctx, key)
 		return Stored{Entry: e}, err
 	}
-	remote := onNATS(b)
+	remote := b.(*Remote)
 	msg, err := remote.rawMessage(ctx, "get", key, 0)
 	if err != nil {
 		return Stored{}, err
 	}
+	return remote.storedOf(msg)
+}
+
+func (b *Remote) storedOf(msg *jetstream.RawStreamMsg) (Stored, error) {
 	for _, added := range []string{jetstream.StreamHeader, jetstream.SubjectHeader, jetstream.SequenceHeader, jetstream.TimeStampHeaer} {
 		msg.Header.Del(added) // by a direct read
 	}
-	size := remote.storedSize(&nats.Msg{Subject: msg.Subject, Header: msg.Header, Data: msg.Data})
-	e := remote.entry(msg)
-	if remote.isHidden(e) {
-		return Stored{Bytes: size}, remote.keyError("get", key, 0, jetstream.ErrKeyNotFound)
+	size := b.storedSize(&nats.Msg{Subject: msg.Subject, Header: msg.Header, Data: msg.Data})
+	e := b.entry(msg)
+	if b.isHidden(e) {
+		return Stored{Bytes: size}, b.keyError("get", e.Key, 0, jetstream.ErrKeyNotFound)
 	}
 	return Stored{e, size}, nil
 }
 
 // A Footprint is the size of a revision of a key.
 type Footprint struct {
-	Key  string
-	Size int64
+	Key     string
+	Size    int64
+	IsValue bool // it is no marker, and has not expired
 }
 
-// Footprints lists all revisions of some keys from the oldest on, without reading their values.
-func Footprints(ctx context.Context, b Bucket, pattern string) iter.Seq2[Footprint, error] {
-	if remote, ok := b.(*Remote); ok {
-		return remote.footprints(ctx, pattern)
-	}
+// Footprints implements [Bucket]. A watcher would count the newer revisions of each one that it
+// delivers, which is slow with a long history (BenchmarkDryRun).
+func (b Local) Footprints(ctx context.Context, _ string) iter.Seq2[Footprint, error] {
 	return func(yield func(Footprint, error) bool) {
-		for e, err := range b.Watch(ctx, Watch{Pattern: pattern, From: 1, MetaOnly: true}) {
-			if !yield(Footprint{e.Key, revisionSize(e.Key, e.Size, e.Headers)}, err) {
+		engine := seam.EngineOf(b.Bucket)
+		view, err := engine.View(ctx)
+		if err != nil {
+			yield(Footprint{}, err)
+			return
+		}
+		defer view.Close()
+		for v := range view.Versions() {
+			if !yield(Footprint{Key: v.Key, Size: v.Bytes(), IsValue: v.Op == store.Put}, nil) {
 				return
 			}
+		}
+		err = engine.Err()
+		if err == nil && view.IsReplaced() {
+			err = errors.New("the bucket was reloaded during the listing")
+		}
+		if err != nil {
+			yield(Footprint{}, err)
 		}
 	}
 }
 
-func (b *Remote) footprints(ctx context.Context, pattern string) iter.Seq2[Footprint, error] {
+// Footprints implements [Bucket].
+func (b *Remote) Footprints(ctx context.Context, prefix string) iter.Seq2[Footprint, error] {
+	pattern := prefix[:strings.LastIndexByte(prefix, '.')+1] + ">"
 	return func(yield func(Footprint, error) bool) {
 		for m, err := range b.onServer().List(ctx, onserver.Query{Pattern: pattern, From: 1, MetaOnly: true}) {
 			if err != nil {
@@ -155,12 +194,12 @@ func (b *Remote) footprintOf(m *onserver.Message) Footprint {
 	header := nats.Header(m.Header)
 	valueSize, _ := strconv.Atoi(header.Get(nats.MsgSize))
 	header.Del(nats.MsgSize)
-	if b.isServed() {
-		e := b.listedEntry(m)
-		return Footprint{e.Key, revisionSize(e.Key, valueSize, e.Headers)}
-	}
 	size := b.storedSize(&nats.Msg{Subject: m.Subject, Header: header}) + int64(valueSize)
-	return Footprint{b.keyOf(m.Subject), size}
+	e := b.listedEntry(m) // removes the headers of the protocol
+	if b.isServed() {
+		size = revisionSize(e.Key, valueSize, e.Headers)
+	}
+	return Footprint{Key: e.Key, Size: size, IsValue: e.Operation == kv.Put && !b.isHidden(e)}
 }
 
 // revisionSize returns what a revision counts in the engine.
