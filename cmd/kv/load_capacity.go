@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
@@ -51,7 +52,7 @@ type capacity struct {
 func (l *loader) applyWithinLimit(b backend.Bucket, apply applyFunc) error {
 	limit := b.Config().MaxBytes
 	switch {
-	case limit <= 0:
+	case limit <= 0, backend.IsMirror(b):
 		return apply(b)
 	case !l.deleteOthers:
 		if l.dryRun && l.exceeds(limit) {
@@ -83,7 +84,19 @@ func (l *loader) exceeds(size int64) bool {
 // recordRehearsed keeps the sizes of a batch that a dry run would write.
 func (l *loader) recordRehearsed(batch sizedBatch) {
 	if len(batch.writes) > 0 {
+		batch.writes = slices.Clone(batch.writes) // without spare capacity
 		l.rehearsed = append(l.rehearsed, batch)
+	}
+}
+
+// rehearsedWrites yields the writes of all rehearsed batches.
+func (l *loader) rehearsedWrites(yield func(sizedWrite) bool) {
+	for _, batch := range l.rehearsed {
+		for _, w := range batch.writes {
+			if !yield(w) {
+				return
+			}
+		}
 	}
 }
 
@@ -150,7 +163,7 @@ func (l *loader) needsPhases(s *space) bool {
 	if len(l.rehearsed) == 0 {
 		return false
 	}
-	if err := s.refresh(l.app.ctx); err != nil || s.acceptsInOrder(l.rehearsed) { // even by the upper bounds
+	if err := s.refresh(l.app.ctx); err != nil || s.acceptsInOrder(l.rehearsed) { // that saves the listing
 		return false
 	}
 	err := s.measure(l.app.ctx, l.Prefix)
@@ -180,10 +193,8 @@ func (l *loader) freeSpaceFirst(s *space, apply applyFunc) error {
 		return err
 	}
 	phaseOf := map[uint64]phase{} // other keys are in the last phase
-	for _, batch := range l.rehearsed {
-		for _, w := range batch.writes {
-			phaseOf[w.key] = s.phaseOf(w)
-		}
+	for w := range l.rehearsedWrites {
+		phaseOf[w.key] = s.phaseOf(w)
 	}
 	for _, p := range s.phasesOf(l.rehearsed) {
 		l.inThisPass = func(key uint64) bool { return phaseOf[key] == p }

@@ -220,7 +220,7 @@ func TestDryRunOfAFewKeysReadsLittleOfALargeBucket(t *testing.T) {
 	require.Contains(t, p.kv("load", "B", mixed, "--original", original, "--delete", "--dry-run").err, "up to 1 more bytes")
 	oversized := p.try("load", "B", tableFile(t, paddedRows("k", 20, 100_000)), "--prefix", "p.", "--delete", "--dry-run")
 	require.Equal(t, 1, oversized.status)
-	require.Contains(t, oversized.err, "the load needs 2800160 bytes")
+	require.Contains(t, oversized.err, "the file has 2000160 bytes")
 
 	p = newServer(t)
 	p.kv("add", "B", "--history", "3")

@@ -2,9 +2,6 @@ package main
 
 import (
 	"fmt"
-	"iter"
-	"maps"
-	"slices"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
@@ -12,7 +9,7 @@ import (
 
 // This file has the dry run of a load with --delete into a bucket with a size limit. It must cost little
 // more than one without a limit (BenchmarkDryRun). So it is exact only if it can afford the sizes of all
-// revisions, and otherwise works with bounds.
+// revisions, and otherwise works with bounds: see load_measure.go.
 
 // predict is a dry run that also says whether the load fits.
 func (l *loader) predict(b backend.Bucket, apply applyFunc) error {
@@ -22,14 +19,14 @@ func (l *loader) predict(b backend.Bucket, apply applyFunc) error {
 	if err := apply(b); err != nil || len(l.rehearsed) == 0 {
 		return err
 	}
-	if backend.UnloadedRevisions(b) > uint64(l.affordable(toLoad)) {
+	if backend.UnloadedRevisions(b) > uint64(l.affordable(toReadFromDisk)) {
 		l.noteUnchecked(s, "it would have to read the whole bucket")
 		return nil
 	}
 	fits, err := l.fitsInOrder(s)
 	switch {
 	case err != nil: // the differences are still right
-		l.noteUnchecked(s, "of an error: "+err.Error())
+		l.noteUnchecked(s, "reading the sizes failed: "+err.Error())
 	case !fits:
 		l.reportShortage(s)
 	}
@@ -40,7 +37,7 @@ func (l *loader) predict(b backend.Bucket, apply applyFunc) error {
 // measures the space if the bounds do not prove that, and if it can afford to.
 func (l *loader) fitsInOrder(s *space) (fits bool, err error) {
 	if !s.isMeasured() {
-		status, err := backend.RecentUsage(l.app.ctx, s.bucket)
+		status, err := backend.CachedUsage(l.app.ctx, s.bucket)
 		if err != nil {
 			return false, err
 		}
@@ -51,8 +48,8 @@ func (l *loader) fitsInOrder(s *space) (fits bool, err error) {
 		return true, nil
 	case s.isMeasured() && s.isRemote: // revisions can have expired between the opening and the listing
 		err = s.refresh(l.app.ctx)
-	case !s.isMeasured() && l.mayList(s.revisions):
-		err = s.measure(l.app.ctx, l.Prefix)
+	case !s.isMeasured() && l.mayMeasureSeparately(s):
+		err = s.measure(l.app.ctx, allKeys)
 	}
 	return s.acceptsInOrder(l.rehearsed), err
 }
@@ -67,7 +64,7 @@ func (l *loader) reportShortage(s *space) {
 		l.overflow = &kv.BucketError{Op: "load", Bucket: s.bucket.Name(), Reason: reason, Err: kv.ErrBucketFull}
 	case needed > s.limit && !isExact:
 		l.sizeNote = fmt.Sprintf("the file may not fit: the load needs up to %d bytes, and the limit of the bucket is %d", needed, s.limit)
-	case needed > s.limit && s.mayExpire:
+	case needed > s.limit && (s.mayExpire || s.hasTTLs):
 		l.sizeNote = "the file does not fit, unless keys or markers expire: " + sizesText(needed, s.limit)
 	case needed > s.limit:
 		l.overflow = s.overflowError(needed)
@@ -76,92 +73,12 @@ func (l *loader) reportShortage(s *space) {
 	}
 }
 
-// A budget is a number of additional revisions that a dry run can read at little cost.
-type budget struct {
-	base   int
-	perKey int // of the load
-}
-
-var (
-	toLoad         = budget{base: 4000, perKey: 2} // from a directory
-	toListInMemory = budget{base: 8000, perKey: 4}
-	toListOnServer = budget{base: 500, perKey: 1}
-)
-
-func (l *loader) affordable(b budget) int {
-	return b.base + b.perKey*(l.result.Unchanged+l.result.Differences)
-}
-
-// mayList reports whether a dry run may list some additional revisions.
-func (l *loader) mayList(revisions int) bool {
-	switch {
-	case !l.space.isRemote:
-		return revisions <= l.affordable(toListInMemory)
-	case l.Revisions: // edits must work without the permission for a consumer
-		return false
-	}
-	return revisions <= l.affordable(toListOnServer)
-}
-
-// missingKeysOfPrediction is missingKeys. Near the limit it lists all revisions instead of the newest
-// ones, so that measuring the space needs no second listing.
-func (l *loader) missingKeysOfPrediction(b backend.Bucket) iter.Seq2[string, error] {
-	status, err := backend.RecentUsage(l.app.ctx, b)
-	if err != nil {
-		return l.missingKeys(b) // fitsInOrder reports the error
-	}
-	s := l.space
-	s.setUsage(status)
-	if !l.mayList(s.revisions-s.keys) || !l.isNearLimit(s) {
-		return l.missingKeys(b)
-	}
-	return l.measureAndYieldMissingKeys
-}
-
-// isNearLimit estimates whether the rehearsed values and the deletions after them may exceed the limit.
-func (l *loader) isNearLimit(s *space) bool {
-	const usualMarkerSize = 128           // with larger ones, fitsInOrder may have to list again
-	others := s.keys - l.result.Unchanged // the keys that are not in the file
-	for _, batch := range l.rehearsed {
-		for _, w := range batch.writes {
-			if w.replaced > 0 {
-				others--
-			}
-		}
-	}
-	markers := sizedBatch{writes: []sizedWrite{{added: int64(max(others, 0)) * usualMarkerSize}}}
-	return !s.acceptsInOrder(append(slices.Clip(l.rehearsed), markers))
-}
-
-func (l *loader) measureAndYieldMissingKeys(yield func(string, error) bool) {
-	missing := map[string]bool{}
-	listing := l.space.bucket.Footprints(l.app.ctx, "") // a filter could need another permission
-	err := l.space.setHistories(listing, l.Prefix, func(f backend.Footprint) {
-		if _, isInFile := l.last[hashKey(f.Key)]; f.IsValue && !isInFile {
-			missing[f.Key] = true
-		} else {
-			delete(missing, f.Key)
-		}
-	})
-	if err != nil {
-		yield("", err)
-		return
-	}
-	for _, key := range slices.Sorted(maps.Keys(missing)) {
-		if !yield(key, nil) {
-			return
-		}
-	}
-}
-
 // noteUnchecked is the prediction for a space whose size is unknown, and can be above its limit.
 func (l *loader) noteUnchecked(s *space, reason string) {
 	var growth int64
-	for _, batch := range l.rehearsed {
-		for _, w := range batch.writes {
-			if s.needsRoom(w) {
-				growth += s.growth(w)
-			}
+	for w := range l.rehearsedWrites {
+		if s.needsRoom(w) {
+			growth += s.growth(w)
 		}
 	}
 	if growth > 0 {
@@ -180,10 +97,8 @@ func (l *loader) isOversized(s *space) bool {
 func (l *loader) mayStop(s *space, needed int64) bool {
 	const margin = 512 // for the headers that a write adds only when it is sent
 	var largest int64
-	for _, batch := range l.rehearsed {
-		for _, w := range batch.writes {
-			largest = max(largest, w.added)
-		}
+	for w := range l.rehearsedWrites {
+		largest = max(largest, w.added)
 	}
 	switch {
 	case !s.acceptsInOrder(s.inPhases(l.rehearsed)):

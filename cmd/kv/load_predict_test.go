@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go/jetstream"
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
@@ -93,6 +94,63 @@ func TestDryRunShowsTheSameDifferencesNearTheLimit(t *testing.T) {
 		require.Equal(t, want, got.out)
 		require.Regexp(t, neededBytes, got.err)
 	}
+}
+
+func TestDryRunListsALongHistoryOnlyIfTheLoadIsLikelyToFail(t *testing.T) {
+	t.Parallel()
+	p := newServer(t)
+	p.fillHistories(100, 10)
+	fits := []string{"load", "B", tableFile(t, paddedRows("k", 100, 20)), "--delete", "--dry-run"}
+	unlimited := p.apiRequests(fits...)
+	p.kv("edit", "B", "--max-bucket-size", strconv.Itoa(p.bytesOf("B")+1000))
+	require.Equal(t, unlimited, p.apiRequests(fits...))
+	overflows := p.try("load", "B", tableFile(t, paddedRows("k", 100, 100)), "--delete", "--dry-run")
+	require.Equal(t, 1, overflows.status)
+	require.Regexp(t, neededBytes, overflows.err)
+}
+
+func TestDryRunAvoidsListingsThatCostMoreThanItsLoad(t *testing.T) {
+	t.Parallel()
+	const mb = 1 << 20
+	for name, c := range map[string]struct {
+		space
+		want bool
+	}{
+		"a short history":          {space{isRemote: true, keys: 10, revisions: 400, size: mb / 10}, true},
+		"large older values":       {space{isRemote: true, keys: 10, revisions: 400, size: 200 * mb}, false},
+		"large values, no history": {space{isRemote: true, keys: 400, revisions: 400, size: 200 * mb}, true},
+		"a mass deletion":          {space{keys: 1e6, revisions: 1e6, size: 30 * mb}, false},
+	} {
+		l := &loader{}
+		l.recordRehearsed(sizedBatch{writes: []sizedWrite{{added: 50}}})
+		c.limit = c.size
+		c.depth = 64
+		require.Equal(t, c.want, l.measuresWithMissingKeys(&c.space), name)
+	}
+}
+
+func TestDryRunKnowsThatOtherKeysExpire(t *testing.T) {
+	t.Parallel()
+	for _, p := range []*place{newDirectory(t), newServer(t)} {
+		p.kv("add", "B", "--max-bucket-size", "1500", "--marker-ttl", "1h")
+		p.kv("put", "B", "session", strings.Repeat("x", 1000), "--ttl", "1h")
+		dry := p.kv("load", "B", tableFile(t, paddedRows("k", 1, 1000)), "--prefix", "p.", "--delete", "--dry-run")
+		require.Contains(t, dry.err, "the file does not fit, unless keys or markers expire")
+	}
+}
+
+func TestLimitOfAMirrorDoesNotRejectALoad(t *testing.T) {
+	t.Parallel()
+	p := newServer(t)
+	p.kv("add", "B")
+	js, err := jetstream.New(p.conn)
+	require.NoError(t, err)
+	_, err = js.CreateKeyValue(t.Context(), jetstream.KeyValueConfig{Bucket: "M", MaxBytes: 500, Mirror: &jetstream.StreamSource{Name: "B"}})
+	require.NoError(t, err)
+	rows := tableFile(t, paddedRows("k", 1, 1000))
+	p.kv("load", "M", rows, "--delete", "--dry-run")
+	p.kv("load", "M", rows, "--delete")
+	require.Equal(t, "k.0000\n", p.kv("ls", "B").out)
 }
 
 // An unlistable is a bucket whose revisions cannot be listed.

@@ -26,15 +26,16 @@ type space struct {
 	keys      int // including deleted ones
 	revisions int
 
-	isRemote     bool // on a NATS server, or one of natskv
+	isRemote     bool // on a server, which can also be "kv serve"
 	onNATS       bool // the limit is checked before trimming, and also for delete markers
 	isReplicated bool // every write needs room, even if it frees space
 	mayExpire    bool // expiry can free space during the load
 
 	histories histories // nil until the space is measured; the predictions are then upper bounds
+	hasTTLs   bool      // a measured revision expires
 }
 
-// histories has what the next write of each key would trim, by the hash of the key.
+// histories describes the revisions of each key, by its hash. A write to a full history trims the oldest.
 type histories map[uint64]struct{ length, oldestSize uint32 }
 
 // add records the next revision of a key.
@@ -94,7 +95,7 @@ func (s *space) setUsage(status kv.Status) {
 	}
 }
 
-// measure lists the revisions of the keys with a prefix, and sets the histories and the size.
+// measure lists the revisions of the keys with the prefix, and sets the histories and the size.
 func (s *space) measure(ctx context.Context, prefix string) error {
 	err := s.setHistories(s.bucket.Footprints(ctx, prefix), prefix, func(backend.Footprint) {})
 	if err != nil || !s.isRemote {
@@ -103,7 +104,7 @@ func (s *space) measure(ctx context.Context, prefix string) error {
 	return s.refresh(ctx)
 }
 
-// setHistories reads a listing, and calls visit with each revision whose key has a prefix. In a
+// setHistories reads a listing, and calls visit with each revision whose key has the prefix. In a
 // directory it also sets the size, because the status of a reader includes expired revisions.
 func (s *space) setHistories(listing iter.Seq2[backend.Footprint, error], prefix string, visit func(backend.Footprint)) error {
 	listed := histories{}
@@ -113,6 +114,7 @@ func (s *space) setHistories(listing iter.Seq2[backend.Footprint, error], prefix
 			return err
 		}
 		sum += f.Size
+		s.hasTTLs = s.hasTTLs || f.HasTTL
 		if strings.HasPrefix(f.Key, prefix) {
 			listed.add(f)
 			visit(f)

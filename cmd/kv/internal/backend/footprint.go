@@ -12,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/mvcc"
 	"github.com/revkv/kv/internal/onserver"
 	"github.com/revkv/kv/internal/seam"
 	"github.com/revkv/kv/store"
@@ -27,6 +28,12 @@ func IsOnNATS(b Bucket) bool { return onNATS(b) != nil }
 func IsReplicated(b Bucket) bool {
 	remote, ok := b.(*Remote)
 	return ok && remote.StreamConfig().Replicas > 1 && !remote.isServed()
+}
+
+// IsMirror reports whether the writes to a bucket go to another one, which has its own limit.
+func IsMirror(b Bucket) bool {
+	remote, ok := b.(*Remote)
+	return ok && remote.StreamConfig().Mirror != nil
 }
 
 func onNATS(b Bucket) *Remote {
@@ -59,8 +66,8 @@ func Usage(ctx context.Context, b Bucket) (kv.Status, error) {
 	return status, err
 }
 
-// RecentUsage is like [Usage], but sends no request: on a server it is from when the bucket was opened.
-func RecentUsage(ctx context.Context, b Bucket) (kv.Status, error) {
+// CachedUsage is like [Usage], but sends no request: on a server it is from when the bucket was opened.
+func CachedUsage(ctx context.Context, b Bucket) (kv.Status, error) {
 	if remote, ok := b.(*Remote); ok {
 		return remote.usageOf(statusOf(remote.opened)), nil
 	}
@@ -145,10 +152,11 @@ type Footprint struct {
 	Key     string
 	Size    int64
 	IsValue bool // it is no marker, and has not expired
+	HasTTL  bool
 }
 
-// Footprints implements [Bucket]. A watcher would count the newer revisions of each one that it
-// delivers, which is slow with a long history (BenchmarkDryRun).
+// Footprints implements [Bucket]. It reads a view of the engine, because a watcher computes
+// Entry.Delta, in quadratic time for a history (BenchmarkDryRun).
 func (b Local) Footprints(ctx context.Context, _ string) iter.Seq2[Footprint, error] {
 	return func(yield func(Footprint, error) bool) {
 		engine := seam.EngineOf(b.Bucket)
@@ -159,7 +167,7 @@ func (b Local) Footprints(ctx context.Context, _ string) iter.Seq2[Footprint, er
 		}
 		defer view.Close()
 		for v := range view.Versions() {
-			if !yield(Footprint{Key: v.Key, Size: v.Bytes(), IsValue: v.Op == store.Put}, nil) {
+			if !yield(Footprint{Key: v.Key, Size: v.Bytes(), IsValue: v.Op == store.Put, HasTTL: v.Deadline > 0 && v.Deadline != mvcc.Exempt}, nil) {
 				return
 			}
 		}
@@ -199,7 +207,7 @@ func (b *Remote) footprintOf(m *onserver.Message) Footprint {
 	if b.isServed() {
 		size = revisionSize(e.Key, valueSize, e.Headers)
 	}
-	return Footprint{Key: e.Key, Size: size, IsValue: e.Operation == kv.Put && !b.isHidden(e)}
+	return Footprint{Key: e.Key, Size: size, IsValue: e.Operation == kv.Put && !b.isHidden(e), HasTTL: !e.Expires.IsZero()}
 }
 
 // revisionSize returns what a revision counts in the engine.
