@@ -73,6 +73,27 @@ type election struct {
 	valid   []string       // those of these fields whose values are distinct, valid keys
 }
 
+// isRare reports whether less than a quarter of the objects begin with a field.
+func (e *election) isRare(name string) bool {
+	const smallestShare = 4
+	return e.votes[name]*smallestShare < e.objects
+}
+
+// isException reports whether too few objects begin with a field to decide against the others.
+func (e *election) isException(name string) bool { return e.votes[name] == 1 || e.isRare(name) }
+
+// mostCommonInvalid returns the invalid field with the most votes, or "".
+func (e *election) mostCommonInvalid() (found string) {
+	most := 0
+	for _, name := range slices.Sorted(maps.Keys(e.votes)) {
+		if e.votes[name] > most && !slices.Contains(e.valid, name) {
+			found = name
+			most = e.votes[name]
+		}
+	}
+	return found
+}
+
 // electKey selects the key among the fields with which the objects begin.
 func (f *File) electKey() error {
 	const growth = 8
@@ -95,10 +116,12 @@ func (f *File) electKey() error {
 // decide sets the elected key. If no field is valid, the next pass says why the most common one is
 // not.
 func (f *File) decide(e *election, line int) error {
-	// A field with which few objects begin is more likely a sign that these lack their key.
-	const smallestShare = 4
+	rival := e.mostCommonInvalid()
 	if i := nameIndex(e.valid, f.Value); i >= 0 && f.Value != "" && len(e.valid) > 1 {
 		e.valid = slices.Delete(e.valid, i, i+1)
+	}
+	if common := slices.DeleteFunc(slices.Clone(e.valid), e.isException); len(common) > 0 {
+		e.valid = common
 	}
 	switch {
 	case len(e.valid) > 1:
@@ -107,7 +130,9 @@ func (f *File) decide(e *election, line int) error {
 			err.suggest("--key", name)
 		}
 		return err
-	case len(e.valid) == 1 && e.votes[e.valid[0]]*smallestShare >= e.objects:
+	case len(e.valid) == 1 && e.votes[rival] > e.votes[e.valid[0]] && (f.DeletesOthers || e.isException(e.valid[0])):
+		f.electedKey = &rival // the other objects may lack their key
+	case len(e.valid) == 1 && !e.isRare(e.valid[0]):
 		f.electedKey = &e.valid[0]
 	default:
 		names := append(e.valid, slices.Sorted(maps.Keys(e.votes))...) // the first of a tie wins
