@@ -53,6 +53,25 @@ func BenchmarkLoadOfEdits(b *testing.B) {
 	b.ReportMetric(withOriginal.Seconds()/plain.Seconds(), "original/plain")
 }
 
+// BenchmarkLoadOfBulkEdits rewrites 100,000 JSON values with --original, and back with a plain load.
+func BenchmarkLoadOfBulkEdits(b *testing.B) {
+	var lines strings.Builder
+	for i := range 100_000 {
+		fmt.Fprintf(&lines, `{"key":"k%d","value":{"name":"old%[1]d","price":%[1]d.5}}`+"\n", i)
+	}
+	original := tempFile(b, "original.jsonl", lines.String())
+	edited := tempFile(b, "edited.jsonl", strings.ReplaceAll(lines.String(), "old", "new"))
+	where := "--dir=" + b.TempDir()
+	timed(b, "", "add", "B", where)
+	timed(b, "", "load", "B", original, where)
+	var plain, withOriginal time.Duration
+	for b.Loop() {
+		withOriginal += timed(b, "", "load", "B", edited, "--original", original, where)
+		plain += timed(b, "", "load", "B", original, where)
+	}
+	b.ReportMetric(withOriginal.Seconds()/plain.Seconds(), "original/plain")
+}
+
 // BenchmarkDryRun rewrites all keys with --delete, in dry runs that take turns in two buckets with full
 // histories. One has no size limit, and the other is nearly full.
 func BenchmarkDryRun(b *testing.B) {

@@ -28,6 +28,7 @@ type lineSummary struct {
 	headers      uint64 // a hash
 	deadline     int64  // in Unix nanoseconds, or 0
 	isMarker     bool
+	hasOddNumber bool // one that is not plain: see load.HasOnlyPlainNumbers
 	onlyValue    bool // the line says nothing about headers and deadlines
 }
 
@@ -64,6 +65,7 @@ func (x *exportIndex) add(p load.Pair) {
 	key := hashKey(p.Key)
 	s := summarize(p)
 	s.index = x.pairs
+	s.hasOddNumber = p.IsJSON && !load.HasOnlyPlainNumbers(p.Value)
 	switch {
 	case s.lastRevision == 0:
 		earlier := x.last[key]

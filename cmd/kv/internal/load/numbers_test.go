@@ -56,3 +56,18 @@ func TestRestoreNumbersAllocatesLinearly(t *testing.T) {
 		assert.Less(t, int(after.TotalAlloc-before.TotalAlloc)/len(original), 300, shape)
 	}
 }
+
+func TestPlainNumbersNeedNoRestoring(t *testing.T) {
+	plain := []string{`0`, `1`, `100`, `-0.5`, `0.1`, `1.5`, `999999999999999`, `["1.10\"1e3",true,1]`}
+	for _, original := range plain {
+		require.True(t, HasOnlyPlainNumbers([]byte(original)), original)
+		for _, edited := range plain {
+			restored, err := RestoreNumbers([]byte(edited), []byte(original))
+			require.NoError(t, err)
+			require.Equal(t, edited, string(restored))
+		}
+	}
+	for _, odd := range []string{`-0`, `1.0`, `1e2`, `1E+2`, `0.10000000000000001`, `9007199254740993`, `{"a\\":[1,1.50]}`} {
+		require.False(t, HasOnlyPlainNumbers([]byte(odd)), odd)
+	}
+}
