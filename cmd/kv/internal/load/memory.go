@@ -27,7 +27,7 @@ const (
 	propertiesCopies = 20  // in the library for Java properties
 	objectCost       = 16  // for each object in JSON
 	fieldCost        = 300 // for each field of the widest one
-	cellCost         = 64  // for each cell of a row
+	cellCost         = 128 // for each cell of a row
 )
 
 var errOutOfMemory = errors.New("the file has too many names and values to parse it whole in the available memory: " +
@@ -60,6 +60,30 @@ func (f *File) valueLimit() int64 {
 		return int64(min(MaxValue, f.available/propertiesCopies))
 	}
 	return int64(min(MaxValue, f.available/valueCopies))
+}
+
+// canEscape reports whether there is memory for the cells of a row as strings of JSON.
+func (f *File) canEscape(cells []string) bool {
+	const shortEscape, longEscape = len(`\n`), len(`\u0000`)
+	limit := int64(f.available/valueCopies) + readAhead
+	var size int64
+	for _, cell := range cells {
+		size += int64(len(cell))
+	}
+	if size*int64(longEscape) <= limit {
+		return true
+	}
+	for _, cell := range cells {
+		for i := range len(cell) {
+			switch c := cell[i]; {
+			case c == '"', c == '\\', c == '\n', c == '\t':
+				size += int64(shortEscape - 1)
+			case c < ' ':
+				size += int64(longEscape - 1)
+			}
+		}
+	}
+	return size <= limit
 }
 
 // A value is large from this size on.

@@ -125,8 +125,11 @@ type textReader struct {
 	err       error // is returned by all later reads, because json.Decoder.More drops errors
 }
 
-// readLimit is how much may be read for one row or value. It allows for buffered readers.
-func (f *File) readLimit() int64 { return f.valueLimit() + 4*sampleSize }
+// readAhead allows for buffered readers in a limit.
+const readAhead = 4 * sampleSize
+
+// readLimit is how much may be read for one row or value.
+func (f *File) readLimit() int64 { return f.valueLimit() + readAhead }
 
 func (f *File) newTextReader(r io.Reader) *textReader {
 	return &textReader{file: f, input: bufio.NewReaderSize(r, sampleSize), previous: '\n', remaining: f.readLimit()}
