@@ -142,7 +142,7 @@ func TestRevertFromAnArchiveThatIsRewritten(t *testing.T) {
 	require.Equal(t, "a,bad", p.values())
 }
 
-func TestLoadOfALineThatIsCompletedLaterFails(t *testing.T) {
+func TestLoadOfAFileThatIsCompletedLaterDeletesNothing(t *testing.T) {
 	t.Parallel()
 	original := tempFile(t, "original.csv", "key,value\nother,kept\n")
 	for _, c := range []struct {
@@ -152,8 +152,10 @@ func TestLoadOfALineThatIsCompletedLaterFails(t *testing.T) {
 	}{
 		{"", "2\n", nil, 1},
 		{"", "2\n", []string{"--original", original}, 1},
-		{"", "\nb,2\n", nil, 0},
-		{"\n", "b,2\n", nil, 0},
+		{"\n", "other,kept\n", nil, 1},
+		{"\n", "other,kept\n", []string{"--original", original}, 1},
+		{"", "\nb,2\n", []string{"--prefix", "p."}, 0}, // there is nothing to delete
+		{"\n", "b,2\n", []string{"--prefix", "p."}, 0},
 	} {
 		p := newServer(t)
 		p.kv("add", "B")
@@ -163,6 +165,6 @@ func TestLoadOfALineThatIsCompletedLaterFails(t *testing.T) {
 		r := p.rewritingAt(firstWrite, path, []byte(text+c.added)).try(append([]string{"load", "B", path, "--delete"}, c.flags...)...)
 		require.Equal(t, c.status, r.status, r.err)
 		require.Equal(t, c.status == 0, strings.Contains(r.err, outdatedNote))
-		require.Equal(t, c.status == 1, strings.Contains(p.values(), "other"))
+		require.Contains(t, p.values(), "other")
 	}
 }

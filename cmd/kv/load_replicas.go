@@ -70,7 +70,7 @@ func (s *space) lacksRoom(batch sizedBatch, size int64) bool {
 }
 
 // handleIfRoom decides on all pending edits, and performs their writes if the bucket has room for
-// them. Removals after the last edits run only if those have succeeded, the last line of the edited
+// them. Removals after the last edits run only if those have succeeded, the edited
 // file was complete, and the original is unchanged. It sets the error of each edit, and returns the
 // refusal of the batch, or the error that would hold back removals.
 func (e *editLoader) handleIfRoom(errs []error) error {
@@ -88,7 +88,11 @@ func (e *editLoader) handleIfRoom(errs []error) error {
 	if err == nil {
 		err = e.checkLastLine()
 	}
-	if hasRemovals := split < len(e.pending); err == nil && hasRemovals {
+	hasRemovals := split < len(e.pending)
+	if err == nil && hasRemovals {
+		err = e.checkBeforeDeleting()
+	}
+	if err == nil && hasRemovals {
 		err = e.originalInput.checkUnchanged() // they were read from it before the edits were written
 	}
 	e.performAll(e.pending[split:], errs[split:], err)
