@@ -154,6 +154,7 @@ func TestLoadOfAFileThatIsCompletedLaterDeletesNothing(t *testing.T) {
 		{"", "2\n", []string{"--original", original}, 1},
 		{"\n", "other,kept\n", nil, 1},
 		{"\n", "other,kept\n", []string{"--original", original}, 1},
+		{"\n", "other,kept\n", []string{"--lines", "1-1000"}, 1},
 		{"", "\nb,2\n", []string{"--prefix", "p."}, 0}, // there is nothing to delete
 		{"\n", "b,2\n", []string{"--prefix", "p."}, 0},
 	} {
@@ -167,4 +168,19 @@ func TestLoadOfAFileThatIsCompletedLaterDeletesNothing(t *testing.T) {
 		require.Equal(t, c.status == 0, strings.Contains(r.err, outdatedNote))
 		require.Contains(t, p.values(), "other")
 	}
+}
+
+func TestLineThatDeletesDoesNotHideTheGrowthOfItsFile(t *testing.T) {
+	t.Parallel()
+	p := newServer(t)
+	p.kv("add", "B")
+	p.kv("put", "B", "a", "1")
+	p.kv("put", "B", "other", "kept")
+	original := tempFile(t, "original.jsonl", p.kv("export", "B").out)
+	text := `{"key":"a","revision":1,"operation":"DELETE"}` + "\n" + `{"key":"new","value":"1"}` + "\n"
+	path := tempFile(t, "edited.jsonl", text)
+	grown := []byte(text + `{"key":"other","value":"kept"}` + "\n")
+	r := p.rewritingAt(firstWrite, path, grown).try("load", "B", path, "--original", original, "--delete")
+	require.Contains(t, r.err, "the file is still being written")
+	require.Contains(t, p.values(), "other,kept")
 }

@@ -107,15 +107,20 @@ func (l *loader) mayMeasureSeparately(s *space) bool {
 	return l.isLikelyToOverflow(s) && s.revisions+l.costOfValues(s) <= l.affordable(toConfirmOverflow)
 }
 
-// isLikelyToOverflow reports whether the result exceeds the limit even if each overwrite trims a
-// revision as large as the one that it replaces, and at least an average one.
+// isLikelyToOverflow reports whether the result exceeds the limit even if as many overwrites as
+// possible trim a revision, as large as the one that they replace and at least an average one.
 func (l *loader) isLikelyToOverflow(s *space) bool {
 	average := s.size / int64(max(s.revisions, 1))
+	fullHistories := int64(s.keys) // at most
+	if s.depth > 1 {
+		fullHistories = int64(s.revisions-s.keys) / (s.depth - 1)
+	}
 	size := s.size
 	for w := range l.rehearsedWrites {
 		size += w.added
-		if w.replaced > 0 {
+		if w.replaced > 0 && fullHistories > 0 {
 			size -= max(w.replaced, average)
+			fullHistories--
 		}
 	}
 	return size > s.limit

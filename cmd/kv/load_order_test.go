@@ -111,8 +111,8 @@ func TestOptionalFirstFieldIsNotTheKey(t *testing.T) {
 	t.Parallel()
 	p := newDirectory(t)
 	p.kv("add", "B")
-	p.kv("load", "B", tempFile(t, "a.jsonl", `{"age":30,"id":1}`+"\n"+`{"age":31,"id":2}`+"\n"+`{"age":32,"id":3} {"id":4} {"id":5}`))
-	require.Equal(t, "1\n2\n3\n4\n5\n", p.kv("ls", "B").out)
+	p.kv("load", "B", tempFile(t, "a.jsonl", `{"age":30,"id":1}`+"\n"+`{"age":31,"id":2}`+"\n"+`{"id":3}`+"\n"))
+	require.Equal(t, "1\n2\n3\n", p.kv("ls", "B").out)
 
 	lacksID := `{"name":"c"}` + "\n"
 	for i := range 4 {
@@ -121,25 +121,22 @@ func TestOptionalFirstFieldIsNotTheKey(t *testing.T) {
 	require.Contains(t, p.try("load", "B", tempFile(t, "a.jsonl", lacksID)).err, `line 1: the key is missing: "id"`)
 }
 
-func TestFewRecordsDoNotChooseTheKey(t *testing.T) {
+func TestRecordWithoutItsKeyDoesNotReplaceAllKeys(t *testing.T) {
 	t.Parallel()
-	usual := []string{`{"id":1,"name":"a"}`, `{"id":2,"name":"b"}`, `{"id":3,"name":"c"}`}
-	for _, c := range []struct {
-		odd        []string
-		flag, keys string // no keys if the file is rejected
-	}{
-		{[]string{`{"name":"d"}`}, "--delete=false", ""},
-		{[]string{`{"name":"d"}`, `{"name":"e"}`}, "--delete", ""},
-		{[]string{`{"name":"d","id":4}`}, "--value=id", "a\nb\nc\nd\n"},
-		{[]string{`{"name":"d","id":4}`}, "--delete", "1\n2\n3\n4\n"},
-	} {
-		for name, join := range recordFormats {
-			for _, records := range [][]string{slices.Concat(usual, c.odd), slices.Concat(c.odd, usual)} {
-				p := newDirectory(t)
-				p.kv("add", "B")
-				r := p.try("load", "B", tempFile(t, name, join(records)), c.flag)
-				require.Equal(t, c.keys, p.kv("ls", "B").out, records)
-				require.Equal(t, c.keys == "", strings.Contains(r.err, "--key name"), r.err)
+	const a, b, lacksID = `{"id":1,"name":"a"}`, `{"id":2,"name":"b"}`, `{"name":"c"}`
+	for name, join := range recordFormats {
+		for _, records := range [][]string{{a, b, lacksID}, {lacksID, a, b}, {a, lacksID}} {
+			p := newDirectory(t)
+			p.kv("add", "B")
+			p.kv("load", "B", tempFile(t, name, join([]string{a, b})))
+			file := tempFile(t, name, join(records))
+			r := p.try("load", "B", file, "--delete")
+			require.Equal(t, 1, r.status)
+			require.Contains(t, r.err, "--key name")
+			require.Equal(t, "1\n2\n", p.kv("ls", "B").out)
+
+			for range 2 { // without keys to delete, and with keys that confirm the guess
+				require.Contains(t, p.kv("load", "B", file, "--delete", "--prefix", "p.").err, `Note: field "name" is taken for the key only because "id"`)
 			}
 		}
 	}

@@ -107,6 +107,9 @@ func TestDryRunListsALongHistoryOnlyIfTheLoadIsLikelyToFail(t *testing.T) {
 	overflows := p.try("load", "B", tableFile(t, paddedRows("k", 100, 100)), "--delete", "--dry-run")
 	require.Equal(t, 1, overflows.status)
 	require.Regexp(t, neededBytes, overflows.err)
+
+	p.kv("edit", "B", "--history", "20") // so that no write trims
+	require.Equal(t, 1, p.try(fits...).status)
 }
 
 func TestDryRunAvoidsListingsThatCostMoreThanItsLoad(t *testing.T) {

@@ -47,8 +47,9 @@ type loader struct {
 
 // A loadOutcome is what the passes over the bucket have done.
 type loadOutcome struct {
-	result      loadDocument
-	differences *ui.Table // the first differences, in a dry run
+	result         loadDocument
+	differences    *ui.Table // the first differences, in a dry run
+	deletedByLines int       // the part of result.Deleted that lines of an edited file ask for
 
 	// Effects that the user may not expect.
 	lostTTL, lostHeaders, overwritten keyList
@@ -107,6 +108,9 @@ func (l *loader) prepare() (applyFunc, error) {
 	}
 	if err == nil && l.Last == 0 {
 		err = l.input.checkFinished(l.deleteOthers)
+	}
+	if err == nil && l.deleteOthers {
+		err = l.checkGuessedKey()
 	}
 	if err != nil {
 		return nil, inFile(l.name, fmt.Errorf("%w\nNothing was written.%s", err, l.advice(err)))

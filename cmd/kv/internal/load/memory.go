@@ -76,7 +76,7 @@ func (f *File) canEscape(cells []string) bool {
 	for _, cell := range cells {
 		for i := range len(cell) {
 			switch c := cell[i]; {
-			case c == '"', c == '\\', c == '\n', c == '\t':
+			case c == '"', c == '\\', c == '\n', c == '\r', c == '\t', c == '\f', c == '\b':
 				size += int64(shortEscape - 1)
 			case c < ' ':
 				size += int64(longEscape - 1)

@@ -50,9 +50,6 @@ type Options struct {
 
 	Revisions bool // read all fields of Pair.Revision, and not only its number
 
-	// DeletesOthers makes the guess of the key stricter, because a wrong one would delete all keys.
-	DeletesOthers bool
-
 	memory budget // replaces the available memory in tests
 }
 

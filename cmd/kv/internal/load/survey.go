@@ -73,27 +73,6 @@ type election struct {
 	valid   []string       // those of these fields whose values are distinct, valid keys
 }
 
-// isRare reports whether less than a quarter of the objects begin with a field.
-func (e *election) isRare(name string) bool {
-	const smallestShare = 4
-	return e.votes[name]*smallestShare < e.objects
-}
-
-// isException reports whether too few objects begin with a field to decide against the others.
-func (e *election) isException(name string) bool { return e.votes[name] == 1 || e.isRare(name) }
-
-// mostCommonInvalid returns the invalid field with the most votes, or "".
-func (e *election) mostCommonInvalid() (found string) {
-	most := 0
-	for _, name := range slices.Sorted(maps.Keys(e.votes)) {
-		if e.votes[name] > most && !slices.Contains(e.valid, name) {
-			found = name
-			most = e.votes[name]
-		}
-	}
-	return found
-}
-
 // electKey selects the key among the fields with which the objects begin.
 func (f *File) electKey() error {
 	const growth = 8
@@ -116,12 +95,10 @@ func (f *File) electKey() error {
 // decide sets the elected key. If no field is valid, the next pass says why the most common one is
 // not.
 func (f *File) decide(e *election, line int) error {
-	rival := e.mostCommonInvalid()
+	// A field with which few objects begin is more likely a sign that these lack their key.
+	const smallestShare = 4
 	if i := nameIndex(e.valid, f.Value); i >= 0 && f.Value != "" && len(e.valid) > 1 {
 		e.valid = slices.Delete(e.valid, i, i+1)
-	}
-	if common := slices.DeleteFunc(slices.Clone(e.valid), e.isException); len(common) > 0 {
-		e.valid = common
 	}
 	switch {
 	case len(e.valid) > 1:
@@ -130,16 +107,31 @@ func (f *File) decide(e *election, line int) error {
 			err.suggest("--key", name)
 		}
 		return err
-	case len(e.valid) == 1 && e.votes[rival] > e.votes[e.valid[0]] && (f.DeletesOthers || e.isException(e.valid[0])):
-		f.electedKey = &rival // the other objects may lack their key
-	case len(e.valid) == 1 && !e.isRare(e.valid[0]):
+	case len(e.valid) == 1 && e.votes[e.valid[0]]*smallestShare >= e.objects:
 		f.electedKey = &e.valid[0]
+		f.keyDoubt = f.doubtElection(e, line)
 	default:
 		names := append(e.valid, slices.Sorted(maps.Keys(e.votes))...) // the first of a tie wins
 		f.electedKey = new(slices.MaxFunc(names, func(a, b string) int { return cmp.Compare(e.votes[a], e.votes[b]) }))
 	}
 	return nil
 }
+
+// doubtElection returns an error if at least as many objects begin with an invalid field as with the
+// elected one. The file does not tell whether that field is optional, or a key that some objects lack.
+func (f *File) doubtElection(e *election, line int) error {
+	key := *f.electedKey
+	for _, name := range slices.Sorted(maps.Keys(e.votes)) {
+		if name != key && !strings.EqualFold(name, f.Value) && e.votes[name] >= e.votes[key] {
+			return lineErrorf(line, "field %s is taken for the key only because %s is missing, repeated or invalid in some objects",
+				quote(key), quote(name)).suggest("--key", key)
+		}
+	}
+	return nil
+}
+
+// KeyDoubt returns why the guessed key field may be wrong, or nil. It is valid after Each.
+func (f *File) KeyDoubt() error { return f.keyDoubt }
 
 // countVotes fills in an election. It takes each field for valid that the first object has too.
 func (f *File) countVotes(e *election, first item, limit int) (isComplete bool, err error) {
