@@ -155,6 +155,7 @@ func TestLoadOfAFileThatIsCompletedLaterDeletesNothing(t *testing.T) {
 		{"\n", "other,kept\n", nil, 1},
 		{"\n", "other,kept\n", []string{"--original", original}, 1},
 		{"\n", "other,kept\n", []string{"--lines", "1-1000"}, 1},
+		{"", "2\n", []string{"--lines", "1-2"}, 1},
 		{"", "\nb,2\n", []string{"--prefix", "p."}, 0}, // there is nothing to delete
 		{"\n", "b,2\n", []string{"--prefix", "p."}, 0},
 	} {

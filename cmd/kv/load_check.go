@@ -71,27 +71,6 @@ func (l *loader) check(each func(load.Pair) error) error {
 	return nil
 }
 
-// checkGuessedKey rejects a doubtful guess of the key field if --delete would then delete all keys.
-func (l *loader) checkGuessedKey() error {
-	doubt := l.file.KeyDoubt()
-	if doubt == nil {
-		return nil
-	}
-	return l.app.read(func(b backend.Bucket) error {
-		isEmpty := true
-		for e, err := range withPrefix(b.Entries(l.app.ctx, ">", kv.MetaOnly()), l.Prefix) {
-			if _, isInFile := l.last[hashKey(e.Key)]; isInFile || err != nil {
-				return err
-			}
-			isEmpty = false
-		}
-		if isEmpty {
-			return nil
-		}
-		return fmt.Errorf("%w, and --delete would then delete all existing keys", doubt)
-	})
-}
-
 func (l *loader) invalidKeysError() error {
 	err := errors.Join(l.firstInvalid...)
 	if more := l.invalid - len(l.firstInvalid); more > 0 {

@@ -107,8 +107,9 @@ func (l *loader) mayMeasureSeparately(s *space) bool {
 	return l.isLikelyToOverflow(s) && s.revisions+l.costOfValues(s) <= l.affordable(toConfirmOverflow)
 }
 
-// isLikelyToOverflow reports whether the result exceeds the limit even if as many overwrites as
-// possible trim a revision, as large as the one that they replace and at least an average one.
+// isLikelyToOverflow reports whether the result exceeds the limit even in a favourable case: as many
+// histories as possible are full, and an overwrite of one frees the replaced or the average size,
+// whichever is larger.
 func (l *loader) isLikelyToOverflow(s *space) bool {
 	average := s.size / int64(max(s.revisions, 1))
 	fullHistories := int64(s.keys) // at most

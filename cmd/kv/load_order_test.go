@@ -124,21 +124,23 @@ func TestOptionalFirstFieldIsNotTheKey(t *testing.T) {
 func TestRecordWithoutItsKeyDoesNotReplaceAllKeys(t *testing.T) {
 	t.Parallel()
 	const a, b, lacksID = `{"id":1,"name":"a"}`, `{"id":2,"name":"b"}`, `{"name":"c"}`
+	const same = `{"id":"admin","name":"admin"}`
 	for name, join := range recordFormats {
-		for _, records := range [][]string{{a, b, lacksID}, {lacksID, a, b}, {a, lacksID}} {
-			p := newDirectory(t)
-			p.kv("add", "B")
-			p.kv("load", "B", tempFile(t, name, join([]string{a, b})))
-			file := tempFile(t, name, join(records))
-			r := p.try("load", "B", file, "--delete")
-			require.Equal(t, 1, r.status)
-			require.Contains(t, r.err, "--key name")
-			require.Equal(t, "1\n2\n", p.kv("ls", "B").out)
-
-			for range 2 { // without keys to delete, and with keys that confirm the guess
-				require.Contains(t, p.kv("load", "B", file, "--delete", "--prefix", "p.").err, `Note: field "name" is taken for the key only because "id"`)
+		p := newDirectory(t)
+		p.kv("add", "B")
+		original := tempFile(t, name, join([]string{a, b, same}))
+		p.kv("load", "B", original)
+		for _, records := range [][]string{{a, b, lacksID}, {lacksID, a, b}, {a, lacksID, `{"name":"d"}`}, {a, same, lacksID}} {
+			for _, flag := range []string{"--dry-run", "--dry-run=false", "--original=" + original} {
+				r := p.try("load", "B", tempFile(t, name, join(records)), "--delete", flag)
+				require.Equal(t, 1, r.status)
+				require.Contains(t, r.err, "--key id")
+				require.Equal(t, "1\n2\nadmin\n", p.kv("ls", "B").out)
 			}
 		}
+		optionalAge := []string{`{"id":7}`, `{"age":30,"id":8}`, `{"age":31,"id":9}`}
+		p.kv("load", "B", tempFile(t, name, join(optionalAge)), "--delete")
+		require.Equal(t, "7\n8\n9\n", p.kv("ls", "B").out)
 	}
 }
 

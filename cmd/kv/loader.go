@@ -83,6 +83,9 @@ func (l *loader) run() error {
 		how = reading
 	}
 	err = a.withBucket(how, func(_ backend.Backend, b backend.Bucket) error {
+		if err := l.checkKeyField(b); err != nil {
+			return err
+		}
 		if cache := asEvicting(b); cache != nil {
 			return l.applyAndCount(cache, apply)
 		}
@@ -108,9 +111,6 @@ func (l *loader) prepare() (applyFunc, error) {
 	}
 	if err == nil && l.Last == 0 {
 		err = l.input.checkFinished(l.deleteOthers)
-	}
-	if err == nil && l.deleteOthers {
-		err = l.checkGuessedKey()
 	}
 	if err != nil {
 		return nil, inFile(l.name, fmt.Errorf("%w\nNothing was written.%s", err, l.advice(err)))

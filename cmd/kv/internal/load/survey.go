@@ -5,10 +5,12 @@ import (
 	"errors"
 	"hash/maphash"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/textkey"
 )
 
 // The first record suggests the key and the format. If later ones contradict it, or it leads to an
@@ -109,7 +111,6 @@ func (f *File) decide(e *election, line int) error {
 		return err
 	case len(e.valid) == 1 && e.votes[e.valid[0]]*smallestShare >= e.objects:
 		f.electedKey = &e.valid[0]
-		f.keyDoubt = f.doubtElection(e, line)
 	default:
 		names := append(e.valid, slices.Sorted(maps.Keys(e.votes))...) // the first of a tie wins
 		f.electedKey = new(slices.MaxFunc(names, func(a, b string) int { return cmp.Compare(e.votes[a], e.votes[b]) }))
@@ -117,21 +118,32 @@ func (f *File) decide(e *election, line int) error {
 	return nil
 }
 
-// doubtElection returns an error if at least as many objects begin with an invalid field as with the
-// elected one. The file does not tell whether that field is optional, or a key that some objects lack.
-func (f *File) doubtElection(e *election, line int) error {
-	key := *f.electedKey
-	for _, name := range slices.Sorted(maps.Keys(e.votes)) {
-		if name != key && !strings.EqualFold(name, f.Value) && e.votes[name] >= e.votes[key] {
-			return lineErrorf(line, "field %s is taken for the key only because %s is missing, repeated or invalid in some objects",
-				quote(key), quote(name)).suggest("--key", key)
-		}
+// ElectedKey returns the key field if the objects begin with different fields, and otherwise "". It is
+// valid after Each.
+func (f *File) ElectedKey() string {
+	if f.electedKey == nil {
+		return ""
 	}
-	return nil
+	return *f.electedKey
 }
 
-// KeyDoubt returns why the guessed key field may be wrong, or nil. It is valid after Each.
-func (f *File) KeyDoubt() error { return f.keyDoubt }
+// EachRivalKey visits the objects that begin with neither the elected key nor the value. It yields
+// their first field, and the key that this would give. It can repeat objects.
+func (f *File) EachRivalKey(yield func(field, key string)) error {
+	defer func(checked pass) { f.pass = checked }(f.pass)
+	_, err := f.survey(math.MaxInt, func() {}, func(it item) error {
+		if it.first == f.ElectedKey() || strings.EqualFold(it.first, f.Value) {
+			return nil
+		}
+		key := strings.TrimSpace(keyText(it.fields[it.first]))
+		if f.Encode {
+			key = textkey.Encode(key)
+		}
+		yield(it.first, f.Prefix+key)
+		return nil
+	})
+	return err
+}
 
 // countVotes fills in an election. It takes each field for valid that the first object has too.
 func (f *File) countVotes(e *election, first item, limit int) (isComplete bool, err error) {
