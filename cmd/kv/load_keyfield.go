@@ -2,6 +2,8 @@ package main
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
@@ -38,8 +40,7 @@ func (e *editLoader) checkKeyFieldOfEdits() error {
 	return e.compareKeyField(existing)
 }
 
-// compareKeyField fails if more existing keys match the other first fields than the guessed one. It
-// modifies the set of their hashes.
+// compareKeyField fails if the hashes of the existing keys show that another field is the key.
 func (l *loader) compareKeyField(existing map[uint64]bool) error {
 	kept := 0
 	for key := range existing {
@@ -50,19 +51,38 @@ func (l *loader) compareKeyField(existing map[uint64]bool) error {
 	if kept == len(existing) {
 		return nil
 	}
-	var rival string
-	matches := 0
-	err := l.file.EachRivalKey(func(field, key string) {
-		if existing[hashKey(key)] {
-			delete(existing, hashKey(key)) // it counts once
-			matches++
-			rival = field
-		}
-	})
-	if err != nil || matches <= kept {
+	rival, matches, err := l.bestRival(existing)
+	if err != nil {
 		return namingChange(l.name, err)
 	}
+	// A few keys can match by chance. They suffice only if the file itself begins with the rival.
+	matchesMost := matches > max(len(existing)/2, 1)
+	if matches <= kept || !matchesMost && rival != l.file.FirstField() {
+		return nil
+	}
 	err = fmt.Errorf("existing keys match field %q, but that is missing, repeated or invalid in some objects", rival)
-	return hint(inFile(l.name, err), "To find them, use --key %s --dry-run. To replace the existing keys, use --key %s.",
+	return hint(inFile(l.name, err), "To find those objects, use --key %s --dry-run. To replace the existing keys, use --key %s.",
 		quoted(rival), quoted(l.file.ElectedKey()))
+}
+
+// bestRival returns the other first field that matches the most existing keys, and their number.
+func (l *loader) bestRival(existing map[uint64]bool) (rival string, matches int, err error) {
+	matched := map[string]map[uint64]bool{} // by field
+	err = l.file.EachRivalKey(func(field, key string) {
+		hash := hashKey(key)
+		if !existing[hash] {
+			return
+		}
+		if matched[field] == nil {
+			matched[field] = map[uint64]bool{}
+		}
+		matched[field][hash] = true
+	})
+	for _, field := range slices.Sorted(maps.Keys(matched)) {
+		if len(matched[field]) > matches {
+			rival = field
+			matches = len(matched[field])
+		}
+	}
+	return rival, matches, err
 }

@@ -130,7 +130,10 @@ func TestRecordWithoutItsKeyDoesNotReplaceAllKeys(t *testing.T) {
 		p.kv("add", "B")
 		original := tempFile(t, name, join([]string{a, b, same}))
 		p.kv("load", "B", original)
-		for _, records := range [][]string{{a, b, lacksID}, {lacksID, a, b}, {a, lacksID, `{"name":"d"}`}, {a, same, lacksID}} {
+		for _, records := range [][]string{
+			{a, b, lacksID}, {lacksID, a, b}, {a, lacksID, `{"name":"d"}`}, {a, same, lacksID},
+			{lacksID, a, `{"age":1,"id":2,"name":"b"}`},
+		} {
 			for _, flag := range []string{"--dry-run", "--dry-run=false", "--original=" + original} {
 				r := p.try("load", "B", tempFile(t, name, join(records)), "--delete", flag)
 				require.Equal(t, 1, r.status)
@@ -138,7 +141,7 @@ func TestRecordWithoutItsKeyDoesNotReplaceAllKeys(t *testing.T) {
 				require.Equal(t, "1\n2\nadmin\n", p.kv("ls", "B").out)
 			}
 		}
-		optionalAge := []string{`{"id":7}`, `{"age":30,"id":8}`, `{"age":31,"id":9}`}
+		optionalAge := []string{`{"id":7}`, `{"age":2,"id":8}`, `{"age":31,"id":9}`} // 2 is a key by chance
 		p.kv("load", "B", tempFile(t, name, join(optionalAge)), "--delete")
 		require.Equal(t, "7\n8\n9\n", p.kv("ls", "B").out)
 	}

@@ -30,7 +30,7 @@ func (it item) withoutValues() item {
 	for name := range it.fields {
 		fields[name] = nil
 	}
-	return item{line: it.line, fields: fields}
+	return item{line: it.line, first: it.first, fields: fields}
 }
 
 // find returns a field that has one of the names in any letter case, or "".

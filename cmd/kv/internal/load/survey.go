@@ -111,6 +111,7 @@ func (f *File) decide(e *election, line int) error {
 		return err
 	case len(e.valid) == 1 && e.votes[e.valid[0]]*smallestShare >= e.objects:
 		f.electedKey = &e.valid[0]
+		f.rivals = f.rivalsOf(e)
 	default:
 		names := append(e.valid, slices.Sorted(maps.Keys(e.votes))...) // the first of a tie wins
 		f.electedKey = new(slices.MaxFunc(names, func(a, b string) int { return cmp.Compare(e.votes[a], e.votes[b]) }))
@@ -127,19 +128,35 @@ func (f *File) ElectedKey() string {
 	return *f.electedKey
 }
 
-// EachRivalKey visits the objects that begin with neither the elected key nor the value. It yields
-// their first field, and the key that this would give. It can repeat objects.
+// FirstField returns the field with which the first object begins. It is valid after Each.
+func (f *File) FirstField() string { return f.firstObject.first }
+
+// rivalsOf returns the fields with which objects begin, apart from the elected key and the value.
+func (f *File) rivalsOf(e *election) map[string]bool {
+	rivals := map[string]bool{}
+	for name := range e.votes {
+		if name != f.ElectedKey() && !strings.EqualFold(name, f.Value) {
+			rivals[name] = true
+		}
+	}
+	return rivals
+}
+
+// EachRivalKey yields the keys that the objects would have, if another of their first fields had been
+// elected.
 func (f *File) EachRivalKey(yield func(field, key string)) error {
 	defer func(checked pass) { f.pass = checked }(f.pass)
 	_, err := f.survey(math.MaxInt, func() {}, func(it item) error {
-		if it.first == f.ElectedKey() || strings.EqualFold(it.first, f.Value) {
-			return nil
+		for name, value := range it.fields {
+			if !f.rivals[name] {
+				continue
+			}
+			key := strings.TrimSpace(keyText(value))
+			if f.Encode {
+				key = textkey.Encode(key)
+			}
+			yield(name, f.Prefix+key)
 		}
-		key := strings.TrimSpace(keyText(it.fields[it.first]))
-		if f.Encode {
-			key = textkey.Encode(key)
-		}
-		yield(it.first, f.Prefix+key)
 		return nil
 	})
 	return err
