@@ -11,11 +11,17 @@ import (
 
 // If only some objects begin with a field, the file does not tell whether that field is optional, or is
 // the key, which the others lack. With a wrong guess, --delete would replace all keys. So the guess is
-// compared with the keys that exist.
+// compared with the keys that exist. A file that begins with the guessed field is exempt: scripts rely on
+// that field being the key, and another one can match by chance.
+
+func (l *loader) doubtsKeyField() bool {
+	_, isOverruled := l.file.OverruledField()
+	return l.deleteOthers && isOverruled
+}
 
 // checkKeyField compares the guess of a plain load with the bucket.
 func (l *loader) checkKeyField(b backend.Bucket) error {
-	if !l.deleteOthers || l.Revisions || l.file.ElectedKey() == "" {
+	if l.Revisions || !l.doubtsKeyField() {
 		return nil
 	}
 	existing := map[uint64]bool{}
@@ -30,7 +36,7 @@ func (l *loader) checkKeyField(b backend.Bucket) error {
 
 // checkKeyFieldOfEdits compares the guess with the original, which needs no permission for a listing.
 func (e *editLoader) checkKeyFieldOfEdits() error {
-	if !e.deleteOthers || e.file.ElectedKey() == "" {
+	if !e.doubtsKeyField() {
 		return nil
 	}
 	existing := map[uint64]bool{}
@@ -55,9 +61,7 @@ func (l *loader) compareKeyField(existing map[uint64]bool) error {
 	if err != nil {
 		return namingChange(l.name, err)
 	}
-	// A few keys can match by chance. They suffice only if the file itself begins with the rival.
-	matchesMost := matches > max(len(existing)/2, 1)
-	if matches <= kept || !matchesMost && rival != l.file.FirstField() {
+	if matches <= kept {
 		return nil
 	}
 	err = fmt.Errorf("existing keys match field %q, but that is missing, repeated or invalid in some objects", rival)
@@ -78,6 +82,8 @@ func (l *loader) bestRival(existing map[uint64]bool) (rival string, matches int,
 		}
 		matched[field][hash] = true
 	})
+	rival, _ = l.file.OverruledField() // it wins a tie
+	matches = len(matched[rival])
 	for _, field := range slices.Sorted(maps.Keys(matched)) {
 		if len(matched[field]) > matches {
 			rival = field

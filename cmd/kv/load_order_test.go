@@ -131,8 +131,8 @@ func TestRecordWithoutItsKeyDoesNotReplaceAllKeys(t *testing.T) {
 		original := tempFile(t, name, join([]string{a, b, same}))
 		p.kv("load", "B", original)
 		for _, records := range [][]string{
-			{a, b, lacksID}, {lacksID, a, b}, {a, lacksID, `{"name":"d"}`}, {a, same, lacksID},
-			{lacksID, a, `{"age":1,"id":2,"name":"b"}`},
+			{a, b, lacksID}, {a, lacksID, `{"age":2,"name":"d"}`}, {a, lacksID, `{"name":"d"}`}, {a, same, lacksID},
+			{`{"age":1,"id":2,"name":"b"}`, lacksID, a},
 		} {
 			for _, flag := range []string{"--dry-run", "--dry-run=false", "--original=" + original} {
 				r := p.try("load", "B", tempFile(t, name, join(records)), "--delete", flag)
@@ -141,7 +141,10 @@ func TestRecordWithoutItsKeyDoesNotReplaceAllKeys(t *testing.T) {
 				require.Equal(t, "1\n2\nadmin\n", p.kv("ls", "B").out)
 			}
 		}
-		optionalAge := []string{`{"id":7}`, `{"age":2,"id":8}`, `{"age":31,"id":9}`} // 2 is a key by chance
+		valueFirst := join([]string{`{"v":0,"id":1,"name":"a"}`, `{"id":2,"name":"b","v":0}`, `{"name":"c","v":0}`})
+		require.Contains(t, p.try("load", "B", tempFile(t, name, valueFirst), "--delete", "--value", "v").err, "--key id")
+
+		optionalAge := []string{`{"id":7}`, `{"age":2,"id":8}`, `{"age":1,"id":9}`} // the ages are keys by chance
 		p.kv("load", "B", tempFile(t, name, join(optionalAge)), "--delete")
 		require.Equal(t, "7\n8\n9\n", p.kv("ls", "B").out)
 	}

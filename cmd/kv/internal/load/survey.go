@@ -111,10 +111,12 @@ func (f *File) decide(e *election, line int) error {
 		return err
 	case len(e.valid) == 1 && e.votes[e.valid[0]]*smallestShare >= e.objects:
 		f.electedKey = &e.valid[0]
-		f.rivals = f.rivalsOf(e)
 	default:
 		names := append(e.valid, slices.Sorted(maps.Keys(e.votes))...) // the first of a tie wins
 		f.electedKey = new(slices.MaxFunc(names, func(a, b string) int { return cmp.Compare(e.votes[a], e.votes[b]) }))
+	}
+	if slices.Contains(e.valid, *f.electedKey) {
+		f.rivals = f.rivalsOf(e)
 	}
 	return nil
 }
@@ -128,14 +130,18 @@ func (f *File) ElectedKey() string {
 	return *f.electedKey
 }
 
-// FirstField returns the field with which the first object begins. It is valid after Each.
-func (f *File) FirstField() string { return f.firstObject.first }
+// OverruledField returns the first field of the first object, if another one was elected against rivals.
+// It is valid after Each.
+func (f *File) OverruledField() (name string, ok bool) {
+	name = f.firstObject.first
+	return name, len(f.rivals) > 0 && name != f.ElectedKey()
+}
 
 // rivalsOf returns the fields with which objects begin, apart from the elected key and the value.
 func (f *File) rivalsOf(e *election) map[string]bool {
 	rivals := map[string]bool{}
 	for name := range e.votes {
-		if name != f.ElectedKey() && !strings.EqualFold(name, f.Value) {
+		if isValue := f.Value != "" && strings.EqualFold(name, f.Value); name != f.ElectedKey() && !isValue {
 			rivals[name] = true
 		}
 	}
