@@ -64,9 +64,10 @@ func (l *loader) compareKeyField(existing map[uint64]bool) error {
 	if matches <= kept {
 		return nil
 	}
-	err = fmt.Errorf("existing keys match field %q, but that is missing, repeated or invalid in some objects", rival)
-	return hint(inFile(l.name, err), "To find those objects, use --key %s --dry-run. To replace the existing keys, use --key %s.",
-		quoted(rival), quoted(l.file.ElectedKey()))
+	elected := l.file.ElectedKey()
+	err = fmt.Errorf("the objects suggest that field %q is the key, but more existing keys match %q", elected, rival)
+	return hint(inFile(l.name, err), "--key %s keeps those keys, or names an object that lacks one. --key %s replaces them.",
+		quoted(rival), quoted(elected))
 }
 
 // bestRival returns the other first field that matches the most existing keys, and their number.

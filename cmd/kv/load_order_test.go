@@ -143,6 +143,8 @@ func TestRecordWithoutItsKeyDoesNotReplaceAllKeys(t *testing.T) {
 		}
 		valueFirst := join([]string{`{"v":0,"id":1,"name":"a"}`, `{"id":2,"name":"b","v":0}`, `{"name":"c","v":0}`})
 		require.Contains(t, p.try("load", "B", tempFile(t, name, valueFirst), "--delete", "--value", "v").err, "--key id")
+		keyIsValue := join([]string{a, `{"name":"b","id":2}`})
+		require.Contains(t, p.try("load", "B", tempFile(t, name, keyIsValue), "--delete", "--value", "id").err, "--key id")
 
 		optionalAge := []string{`{"id":7}`, `{"age":2,"id":8}`, `{"age":1,"id":9}`} // the ages are keys by chance
 		p.kv("load", "B", tempFile(t, name, join(optionalAge)), "--delete")

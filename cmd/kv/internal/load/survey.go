@@ -137,11 +137,11 @@ func (f *File) OverruledField() (name string, ok bool) {
 	return name, len(f.rivals) > 0 && name != f.ElectedKey()
 }
 
-// rivalsOf returns the fields with which objects begin, apart from the elected key and the value.
+// rivalsOf returns the fields with which objects begin, apart from the elected key.
 func (f *File) rivalsOf(e *election) map[string]bool {
 	rivals := map[string]bool{}
 	for name := range e.votes {
-		if isValue := f.Value != "" && strings.EqualFold(name, f.Value); name != f.ElectedKey() && !isValue {
+		if name != f.ElectedKey() {
 			rivals[name] = true
 		}
 	}
