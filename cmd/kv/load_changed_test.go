@@ -2,6 +2,8 @@ package main
 
 import (
 	"bytes"
+	"compress/gzip"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -168,6 +170,52 @@ func TestLoadOfAFileThatIsCompletedLaterDeletesNothing(t *testing.T) {
 		require.Equal(t, c.status, r.status, r.err)
 		require.Equal(t, c.status == 0, strings.Contains(r.err, outdatedNote))
 		require.Contains(t, p.values(), "other")
+	}
+}
+
+func TestAppendedRowsStopOnlyTheDeletionOfTheirKeys(t *testing.T) {
+	t.Parallel()
+	encode := func(name, text string) []byte {
+		if !strings.HasSuffix(name, ".gz") {
+			return []byte(text)
+		}
+		var member bytes.Buffer
+		w := gzip.NewWriter(&member)
+		_, err := w.Write([]byte(text))
+		require.NoError(t, errors.Join(err, w.Close()))
+		return member.Bytes()
+	}
+	const table = "key,value\na,1\n"
+	original := tempFile(t, "original.csv", "key,value\nother,kept\n")
+	p := newServer(t)
+	p.kv("add", "B")
+	for _, c := range []struct {
+		name, text, added string
+		stops             bool
+	}{
+		{"a.csv", table, "\n", false},
+		{"a.csv", table, "new,2\na,3\n", false},
+		{"a.csv", table, "new,2\nother,3\n", true},
+		{"a.csv", table, `other,"cut`, true},
+		{"a.csv.gz", table, "new,2\n", false},
+		{"a.csv.gz", table, "other,2\n", true},
+		{"a.yaml", "a: 1\n", "# done\n", false},
+		{"a.yaml", "a: 1\n", "other: 2\nb: \"cut", true},
+	} {
+		for _, flags := range [][]string{nil, {"--original", original}} {
+			p.kv("load", "B", original, "--delete")
+			content := encode(c.name, c.text)
+			path := tempFile(t, c.name, string(content))
+			grown := append(content, encode(c.name, c.added)...)
+			r := p.rewritingAt(firstWrite, path, grown).try(append([]string{"load", "B", path, "--delete"}, flags...)...)
+			if c.stops {
+				require.Contains(t, r.err, errUnfinishedFile.Error(), c)
+				require.Contains(t, p.values(), "other,kept", c)
+				continue
+			}
+			require.Contains(t, r.err, outdatedNote, c)
+			require.Equal(t, "a,1", p.values(), c)
+		}
 	}
 }
 

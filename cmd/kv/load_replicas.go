@@ -90,7 +90,7 @@ func (e *editLoader) handleIfRoom(errs []error) error {
 	}
 	hasRemovals := split < len(e.pending)
 	if err == nil && hasRemovals {
-		err = e.checkBeforeDeleting()
+		err = e.checkAppendedEdits()
 	}
 	if err == nil && hasRemovals {
 		err = e.originalInput.checkUnchanged() // they were read from it before the edits were written

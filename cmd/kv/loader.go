@@ -34,6 +34,8 @@ type loader struct {
 	lastPairs []int // the index of the last pair of each key, in ascending order
 	isFilling bool  // see fillsEmptyBucket
 
+	isGrowthChecked bool // see checkGrowth
+
 	// These modify a pass.
 	isTrial    bool                  // of an adviser
 	rewrites   func(key string) bool // if not nil, it selects the keys to write, changed or not
@@ -47,9 +49,8 @@ type loader struct {
 
 // A loadOutcome is what the passes over the bucket have done.
 type loadOutcome struct {
-	result         loadDocument
-	differences    *ui.Table // the first differences, in a dry run
-	deletedByLines int       // the part of result.Deleted that lines of an edited file ask for
+	result      loadDocument
+	differences *ui.Table // the first differences, in a dry run
 
 	// Effects that the user may not expect.
 	lostTTL, lostHeaders, overwritten keyList
@@ -110,7 +111,7 @@ func (l *loader) prepare() (applyFunc, error) {
 		_, err = io.Copy(io.Discard, l.input.read())
 	}
 	if err == nil && l.Last == 0 {
-		err = l.input.checkFinished(l.deleteOthers)
+		err = l.input.checkFinished()
 	}
 	if err != nil {
 		return nil, inFile(l.name, fmt.Errorf("%w\nNothing was written.%s", err, l.advice(err)))

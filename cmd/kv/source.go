@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"compress/flate"
 	"compress/gzip"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -135,16 +136,36 @@ func (a *app) sourceOf(label string, file *stableFile) source {
 	return source{read: read, file: file, inPlace: true}
 }
 
-// checkFinished returns an error if a file has grown, and either the last line that was read is
-// incomplete, or the command needs all lines.
-func (s source) checkFinished(needsAll bool) error {
-	if s.file == nil || !s.file.hasGrown() {
-		return nil
-	}
-	if needsAll || !s.isCompressed && s.file.cutsLine() {
-		return errors.New("the file is still being written: repeat the command when it is complete")
+var errUnfinishedFile = errors.New("the file is still being written: repeat the command when it is complete")
+
+// checkFinished returns an error if a file has grown, and the last line that was read is incomplete.
+func (s source) checkFinished() error {
+	if s.file != nil && !s.isCompressed && s.file.hasGrown() && s.file.cutsLine() {
+		return errUnfinishedFile
 	}
 	return nil
+}
+
+// withAppended returns the file as it is now, or nil unless it continues after the end that was read.
+func (s source) withAppended(ctx context.Context) func() io.Reader {
+	if s.file == nil {
+		return nil
+	}
+	size := s.file.currentSize()
+	if size <= s.file.size {
+		return nil
+	}
+	return func() io.Reader {
+		raw := ui.Interruptible(ctx, io.NewSectionReader(s.file.file, s.file.start, size))
+		if !s.isCompressed {
+			return raw
+		}
+		content, err := gzip.NewReader(raw)
+		if err != nil { // it has been rewritten without compression
+			return io.NewSectionReader(s.file.file, s.file.start, size)
+		}
+		return content
+	}
 }
 
 // copyOrVerify returns a source that reads a copy of the file, after the first pass. Without room

@@ -143,12 +143,18 @@ func (f *stableFile) isModifiedSince(before fs.FileInfo) bool {
 	return err == nil && (now.Size() != before.Size() || !now.ModTime().Equal(before.ModTime()))
 }
 
+// currentSize returns how many bytes the file now has from the start of the content, or 0 if that is unknown.
+func (f *stableFile) currentSize() int64 {
+	now, err := f.file.Stat()
+	if err != nil {
+		return 0
+	}
+	return now.Size() - f.start
+}
+
 // hasGrown reports whether the file is larger than when it was opened, so that its writer may not
 // have finished.
-func (f *stableFile) hasGrown() bool {
-	now, err := f.file.Stat()
-	return err == nil && now.Size() > f.opened.Size()
-}
+func (f *stableFile) hasGrown() bool { return f.start+f.currentSize() > f.opened.Size() }
 
 // cutsLine reports whether the file now continues the last line of the content.
 func (f *stableFile) cutsLine() bool {

@@ -94,12 +94,12 @@ func TestFileThatGrowsDuringItsCheck(t *testing.T) {
 	for added, isWhole := range map[string]bool{"b,2\n": true, "b,2\r": true, "b,": false} {
 		f, path := openStable(t, []byte("a,1\n"))
 		s := source{file: f}
-		require.NoError(t, s.checkFinished(true))
+		require.NoError(t, s.checkFinished())
 		require.NoError(t, rewriteFile(path, []byte("a,1\n"+added)))
 		_, err := io.Copy(io.Discard, f.reader())
 		require.NoError(t, err)
-		require.Equal(t, isWhole, s.checkFinished(false) == nil, "%q", added)
-		require.ErrorContains(t, s.checkFinished(true), "still being written")
+		require.Equal(t, isWhole, s.checkFinished() == nil, "%q", added)
+		require.Nil(t, s.withAppended(t.Context()), "the check has read the new rows")
 	}
 }
 
