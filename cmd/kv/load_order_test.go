@@ -15,13 +15,16 @@ import (
 // recordKinds are groups of records that can occur in one file. # stands for a distinct number.
 var recordKinds = [][]string{
 	{`{"key":"k#","value":"v#"}`, `{"value":"v#","key":"k#"}`, `{"key":"k#"}`, `{"key":"k#","on":true}`, `{"key":"k#","value":1,"note":"n"}`},
-	{`{"id":#,"name":"n#"}`, `{"name":"n#","id":#}`, `{"age":30,"id":#}`, `{"id":#}`, `{"on":true,"id":#}`, `{"name":"a #","id":#}`},
-	{`{"id":#,"name":"n#"}`, `{"id":#,"key":"k#"}`},
+	{`{"id":#,"name":"n#"}`, `{"id":#,"age":30}`, `{"id":#}`, `{"key":"k#","id":#}`, `{"id":#,"key":"k#","value":1}`},
+	unorderedKinds,
 	{`{"key":"k#","value":"plain #"}`, `{"key":"k#","value":"plain #","flags":1}`, `{"key":"k#","flags":0,"value":"cmVkIQ=="}`},
 	{`{"key":"k#","value":"v#"}`, `{"key":"k#","revision":#,"operation":"PUT","created":"2026-01-02T15:04:05Z","base64":"AAE="}`},
 	{`{"key":"k#","value":"v#"}`, `{"bucket":"A","key":"k#","revision":#,"value":"v"}`},
 	{`{"key":"k#","value":"blue"}`, `{"key":"k#","value":"YQ=="}`, `{"key":"k#","flags":0,"value":"cmVkIQ=="}`},
 }
+
+// unorderedKinds need --key: see TestKeyIsTheFirstFieldOfTheFirstObject.
+var unorderedKinds = []string{`{"name":"n#","id":#}`, `{"age":30,"id":#}`, `{"id":#,"key":"k#"}`, `{"name":"n#"}`}
 
 // recordFormats join records.
 var recordFormats = map[string]func(records []string) string{
@@ -36,6 +39,10 @@ var (
 	// unsuitableKey matches the errors of which one field can have several. The first is reported.
 	unsuitableKey = regexp.MustCompile(`repeats, and so|has neither text|A key consists of`)
 )
+
+// mixedOrigins is the refusal that the first record can avoid, by suggesting the format that the values
+// bear out. Such files must keep loading, and all orders that load must give the same bucket.
+const mixedOrigins = "only some records look like an export"
 
 // loadOutcomeOf returns the bucket that a file gives, or the kind of its error.
 func loadOutcomeOf(p *place, name, text string, flags ...string) (outcome string, isLoaded bool) {
@@ -55,7 +62,7 @@ func TestOrderOfRecordsDoesNotMatter(t *testing.T) {
 	p := newDirectory(t)
 	p.kv("add", "B")
 	loaded := map[bool]int{}
-	for seed := range uint64(60) {
+	for seed := range uint64(200) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		kinds := recordKinds[random.IntN(len(recordKinds))]
 		usual := kinds[random.IntN(len(kinds))]
@@ -70,6 +77,9 @@ func TestOrderOfRecordsDoesNotMatter(t *testing.T) {
 		if slices.Contains(recordKinds[0], usual) && slices.Contains(recordKinds[0], odd) {
 			flags = [][]string{nil, nil, {"--key", "key"}, {"--value", "value"}}[random.IntN(4)]
 		}
+		if slices.Contains(unorderedKinds, usual) {
+			flags = []string{"--key", "id"}
+		}
 		first := recordFormats[name](records)
 		want, isLoaded := loadOutcomeOf(p, name, first, flags...)
 		loaded[isLoaded]++
@@ -77,6 +87,12 @@ func TestOrderOfRecordsDoesNotMatter(t *testing.T) {
 			random.Shuffle(len(records), func(i, j int) { records[i], records[j] = records[j], records[i] })
 			text := recordFormats[name](records)
 			got, _ := loadOutcomeOf(p, name, text, flags...)
+			if strings.HasPrefix(want, mixedOrigins) {
+				want = got
+			}
+			if strings.HasPrefix(got, mixedOrigins) {
+				continue
+			}
 			require.Equal(t, want, got, "%s %q\n%s\n%s", name, flags, first, text)
 		}
 	}
@@ -88,7 +104,6 @@ func TestRecordsThatDisagreeAreRejectedWithFlags(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ records, want []string }{
 		{[]string{`{"key":"a"}`, `{"key":"b","value":"red"}`}, []string{`a= b=red`, `a={"key":"a"} b={"key":"b","value":"red"}`}},
-		{[]string{`{"id":1,"n":"a"}`, `{"n":"b","id":2}`}, []string{`1={"id":1,"n":"a"} 2={"id":2,"n":"b"}`, `a={"id":1,"n":"a"} b={"id":2,"n":"b"}`}},
 	} {
 		for name, join := range recordFormats {
 			for _, records := range [][]string{c.records, {c.records[1], c.records[0]}} {
@@ -107,48 +122,64 @@ func TestRecordsThatDisagreeAreRejectedWithFlags(t *testing.T) {
 	}
 }
 
-func TestOptionalFirstFieldIsNotTheKey(t *testing.T) {
-	t.Parallel()
-	p := newDirectory(t)
-	p.kv("add", "B")
-	p.kv("load", "B", tempFile(t, "a.jsonl", `{"age":30,"id":1}`+"\n"+`{"age":31,"id":2}`+"\n"+`{"id":3}`+"\n"))
-	require.Equal(t, "1\n2\n3\n", p.kv("ls", "B").out)
-
-	lacksID := `{"name":"c"}` + "\n"
-	for i := range 4 {
-		lacksID += fmt.Sprintf(`{"id":%d,"name":"n%[1]d"}`+"\n", i)
+// numbered returns records in which # counts from 2.
+func numbered(kind string, n int) (records []string) {
+	for i := range n {
+		records = append(records, strings.ReplaceAll(kind, "#", fmt.Sprint(i+2)))
 	}
-	require.Contains(t, p.try("load", "B", tempFile(t, "a.jsonl", lacksID)).err, `line 1: the key is missing: "id"`)
+	return records
 }
 
-func TestRecordWithoutItsKeyDoesNotReplaceAllKeys(t *testing.T) {
+// Scripts rely on this rule, although it depends on the order.
+func TestKeyIsTheFirstFieldOfTheFirstObject(t *testing.T) {
 	t.Parallel()
-	const a, b, lacksID = `{"id":1,"name":"a"}`, `{"id":2,"name":"b"}`, `{"name":"c"}`
-	const same = `{"id":"admin","name":"admin"}`
+	const first, usual, swapped = `{"id":1,"name":"a"}`, `{"id":#,"name":"n#"}`, `{"name":"n#","id":#}`
+	for name, join := range recordFormats {
+		for _, c := range []struct {
+			others []string
+			flags  []string
+			note   string
+		}{
+			{numbered(swapped, 1), nil, `1 of 2 objects begin with another field, such as "name" in line 2`},
+			{numbered(swapped, 1), []string{"--value", "id"}, "1 of 2 objects"},
+			{numbered(swapped, 9), nil, "9 of 10 objects"},
+			{numbered(swapped, 20), []string{"--value", "name"}, "20 of 21 objects"},
+			{append(numbered(swapped, 20), `{"id":99}`), nil, "20 of 22 objects"},
+			{append(numbered(usual, 20), `{"name":"z","id":99}`), nil, "1 of 22 objects"},
+			{numbered(`{"age":30,"id":#}`, 20), nil, "20 of 21 objects"},
+			{numbered(`{"name":"no key #","id":#}`, 20), nil, "20 of 21 objects"},
+			{numbered(`{"id":#,"key":"C"}`, 2), nil, `the keys are those of field "id"`},
+		} {
+			p := newDirectory(t)
+			p.kv("add", "B")
+			file := tempFile(t, name, join(append([]string{first}, c.others...)))
+			require.Contains(t, p.kv(append([]string{"load", "B", file}, c.flags...)...).err, c.note)
+			require.Regexp(t, fmt.Sprintf(`^(\d+\n){%d}$`, 1+len(c.others)), p.kv("ls", "B").out)
+		}
+	}
+}
+
+func TestOneOddRecordDoesNotReplaceAllKeys(t *testing.T) {
+	t.Parallel()
+	usual := numbered(`{"id":#,"name":"n#"}`, 10)
 	for name, join := range recordFormats {
 		p := newDirectory(t)
 		p.kv("add", "B")
-		original := tempFile(t, name, join([]string{a, b, same}))
+		original := tempFile(t, name, join(usual))
 		p.kv("load", "B", original)
-		for _, records := range [][]string{
-			{a, b, lacksID}, {a, lacksID, `{"age":2,"name":"d"}`}, {a, lacksID, `{"name":"d"}`}, {a, same, lacksID},
-			{`{"age":1,"id":2,"name":"b"}`, lacksID, a},
+		before := p.values()
+		for want, records := range map[string][]string{
+			"--key id":                         append([]string{`{"name":"a","id":1}`}, usual...),
+			`all others with "id"`:             append([]string{`{"name":"a"}`}, usual...),
+			`line 2: the key is missing: "id"`: {usual[0], `{"name":"a"}`},
 		} {
 			for _, flag := range []string{"--dry-run", "--dry-run=false", "--original=" + original} {
 				r := p.try("load", "B", tempFile(t, name, join(records)), "--delete", flag)
 				require.Equal(t, 1, r.status)
-				require.Contains(t, r.err, "--key id")
-				require.Equal(t, "1\n2\nadmin\n", p.kv("ls", "B").out)
+				require.Contains(t, r.err, want)
+				require.Equal(t, before, p.values())
 			}
 		}
-		valueFirst := join([]string{`{"v":0,"id":1,"name":"a"}`, `{"id":2,"name":"b","v":0}`, `{"name":"c","v":0}`})
-		require.Contains(t, p.try("load", "B", tempFile(t, name, valueFirst), "--delete", "--value", "v").err, "--key id")
-		keyIsValue := join([]string{a, `{"name":"b","id":2}`})
-		require.Contains(t, p.try("load", "B", tempFile(t, name, keyIsValue), "--delete", "--value", "id").err, "--key id")
-
-		optionalAge := []string{`{"id":7}`, `{"age":2,"id":8}`, `{"age":1,"id":9}`} // the ages are keys by chance
-		p.kv("load", "B", tempFile(t, name, join(optionalAge)), "--delete")
-		require.Equal(t, "7\n8\n9\n", p.kv("ls", "B").out)
 	}
 }
 
@@ -157,7 +188,9 @@ func TestOneRecordMakesNoFileAnExport(t *testing.T) {
 	for text, want := range map[string]string{
 		`{"key":"a","value":"blue"} {"key":"b","value":"c2VjcmV0IQ==","flags":1}`:                            "",
 		`{"key":"b","operation":"REMOVE","revision":2} {"key":"a","value":1,"operation":"PUT","revision":1}`: "a=1",
-		`{"key":"a/","value":"","flags":0} {"key":"b","value":"Yg=="}`:                                       "",
+		`{"key":"a/","value":"","flags":0} {"key":"b","value":"Yg=="}`:                                       "b=b",
+		`{"key":"a","value":"true"} {"key":"b","value":"test","flags":1}`:                                    "a=true b=test",
+		`{"key":"a","value":"test","flags":1} {"key":"b","value":"true"}`:                                    "",
 		`{"key":"b","value":null,"operation":"edit","revision":2} {"key":"a","value":1}`:                     "",
 		`{"key":"a","value":1,"operation":"SET","revision":1} {"key":"b","operation":"DELETE","revision":2}`: "a=1",
 		`{"key":"a","value":"red"} {"key":"b","value":"test","lockIndex":0}`:                                 "a=red b=test",

@@ -31,7 +31,7 @@ type loader struct {
 	limits        backend.Limits
 
 	checkResult
-	lastPairs []int // the index of the last pair of each key, in ascending order
+	lastPairs []int // the index of the last pair of each key, in ascending order; nil if that is every pair
 	isFilling bool  // see fillsEmptyBucket
 
 	isGrowthChecked bool // see checkGrowth
@@ -84,9 +84,6 @@ func (l *loader) run() error {
 		how = reading
 	}
 	err = a.withBucket(how, func(_ backend.Backend, b backend.Bucket) error {
-		if err := l.checkKeyField(b); err != nil {
-			return err
-		}
 		if cache := asEvicting(b); cache != nil {
 			return l.applyAndCount(cache, apply)
 		}
@@ -117,7 +114,9 @@ func (l *loader) prepare() (applyFunc, error) {
 		return nil, inFile(l.name, fmt.Errorf("%w\nNothing was written.%s", err, l.advice(err)))
 	}
 	if !l.Revisions {
-		l.lastPairs = inFileOrder(l.last)
+		if l.pairs > l.keys {
+			l.lastPairs = inFileOrder(l.last)
+		}
 		return l.apply, nil
 	}
 	edits, err := l.newEditLoader()

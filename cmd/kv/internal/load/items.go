@@ -7,7 +7,7 @@ import (
 )
 
 // This file reads the records of JSON, YAML and TOML. The first object selects the fields of the key
-// and the value, and the others must agree with it, so that their order does not matter.
+// and the value, and the others must agree with it.
 
 // The names of the fields that need no option.
 const (
@@ -74,25 +74,18 @@ func (f *File) chooseFields(it item) error {
 	if f.records > 0 && f.Value != "" {
 		return lineErrorf(it.line, "field %s is missing in the items before this one, which are not objects", quote(f.Value))
 	}
-	guess := it.first
-	if f.electedKey != nil {
-		guess = *f.electedKey
-	}
 	ordered := slices.Sorted(slices.Values(f.firstFields))
 	others := slices.DeleteFunc(it.names(), func(name string) bool {
 		_, isKnown := slices.BinarySearch(ordered, name)
 		return isKnown
 	})
 	names := slices.Concat(f.firstFields, others)
-	if len(it.fields) > 0 && !slices.Contains(names, guess) {
-		names = append(names, guess)
-	}
 	if f.allowsEmptyValues() && nameIndex(names, keyField) >= 0 && nameIndex(names, valueField) < 0 {
 		names = append(names, valueField)
 	}
 	f.firstObject = it.withoutValues()
 	f.firstIsOrdinary = len(it.fields) > 0 && it.origin() == ""
-	if err := f.chooseColumns(it.line, names, slices.Index(names, guess)); err != nil {
+	if err := f.chooseColumns(it.line, names, slices.Index(names, it.first)); err != nil {
 		return err
 	}
 	if f.hasMixedValues {
@@ -125,12 +118,7 @@ func (f *File) isLikeFirst(it item) bool {
 func (f *File) checkAgreement(it item) error {
 	switch {
 	case f.guessedKey != "":
-		if name := it.find(keyField); name != "" {
-			return f.mixedKeysError(name, f.firstObject, it)
-		}
-		if it.first != f.names[f.key[0]] {
-			return f.doubtKey(nil)
-		}
+		return f.checkGuess(it)
 	case !f.Number:
 		if err := f.checkKeyFields(it); err != nil {
 			return err
@@ -201,7 +189,7 @@ func (f *File) mixedValuesError(name string, without, with item) error {
 func (f *File) emitRecord(it item) error {
 	key, err := f.nextKey(it.line, func(i int) string { return keyText(it.fields[f.names[i]]) })
 	if err != nil {
-		return f.doubtKey(err)
+		return err
 	}
 	if f.value == wholeRecord {
 		return f.emitValue(it.line, key, textOf(it.whole), isJSON(it.whole))
@@ -249,6 +237,7 @@ func (f *File) finishItems() error {
 		f.notef("only some objects have the field %q, so each value is the whole object", valueField)
 	case f.guessedKey != "":
 		f.notef("the keys are those of %s, and each value is an object; --key and --value name other fields", f.guessedKey)
+		return f.finishGuess()
 	}
 	return nil
 }

@@ -90,6 +90,12 @@ func (it item) isEncodedAs(origin Format) bool {
 	return it.isDecodableAs(origin) && strings.HasSuffix(text, "=") || looksEncoded(text)
 }
 
+// isPlainFor reports whether an item has something other than base64 where an export has that.
+func (it item) isPlainFor(origin Format) bool {
+	field := it.encodedField(origin)
+	return field != nil && field != "" && !it.isEncodedAs(origin)
+}
+
 // reconsiderFormat ends a pass if a record contradicts the format that the first one suggests. Lines
 // can be added to an export by hand, also before its first one.
 func (d *jsonReader) reconsiderFormat(it item) error {

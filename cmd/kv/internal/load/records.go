@@ -153,7 +153,7 @@ func (f *File) CheckDuplicate(p Pair, earlier int) error {
 		return nil
 	}
 	e := lineErrorf(p.Line, "%s repeats, and so is not taken for the key: %s is in line %d too", f.guessedKey, shorten(p.Text), earlier)
-	return f.doubtKey(f.suggestKeys(e))
+	return f.suggestKeys(e)
 }
 
 // suggestKeys adds other possible keys to an error: each column, the first column combined with
