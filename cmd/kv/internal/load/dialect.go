@@ -5,7 +5,6 @@ import (
 	"bytes"
 	"errors"
 	"io"
-	"regexp"
 	"slices"
 	"strings"
 )
@@ -22,15 +21,15 @@ func (d dialect) rarelyQuoted() bool { return strings.ContainsRune("\t|│", d.s
 
 var (
 	// separatorHint matches the first line with which Excel names the separator.
-	separatorHint = regexp.MustCompile(`(?i)^"?sep=(.)"?\n`)
+	separatorHint = newPattern(`(?i)^"?sep=(.)"?\n`)
 	// border matches a cell of the horizontal lines that Markdown and terminal programs draw.
-	border = regexp.MustCompile(`^\s*(?:[-+:=]*--[-+:=]*|[─━═┌┬┐├┼┤└┴┘╭╮╰╯╞╪╡]+)\s*$`)
+	border = newPattern(`^\s*(?:[-+:=]*--[-+:=]*|[─━═┌┬┐├┼┤└┴┘╭╮╰╯╞╪╡]+)\s*$`)
 )
 
 // detectDialect returns the dialect that gives the most rows the same number of cells.
 func (f *File) detectDialect(sample []byte) (dialect, error) {
 	separators := ",;\t|│"
-	if hint := separatorHint.FindSubmatch(sample); hint != nil {
+	if hint := separatorHint().FindSubmatch(sample); hint != nil {
 		separators = string(hint[1])
 	}
 	if f.Separator != 0 {
@@ -163,8 +162,8 @@ func (r *rowReader) read() (row, error) {
 		if err != nil {
 			return next, err
 		}
-		isBorder := (r.separator == '|' || r.separator == '│') && allCells(next.cells, border.MatchString)
-		isHint := next.line == 1 && separatorHint.MatchString(next.cells[0]+"\n")
+		isBorder := (r.separator == '|' || r.separator == '│') && allCells(next.cells, border().MatchString)
+		isHint := next.line == 1 && separatorHint().MatchString(next.cells[0]+"\n")
 		r.sawBorder = r.sawBorder || isBorder
 		if countFilled(next.cells) > 0 && !isBorder && !isHint {
 			next.afterBlank = afterBlank

@@ -2,7 +2,6 @@ package load
 
 import (
 	"path/filepath"
-	"regexp"
 	"strings"
 )
 
@@ -13,39 +12,39 @@ type iniDialect struct {
 	// consume further lines.
 	value func(p *iniParser, text string) (string, error)
 
-	fileName *regexp.Regexp // matches the paths of its files
-	sections *regexp.Regexp // matches each section header of its files
-	evidence *regexp.Regexp // matches a line that other programs' files are unlikely to have
+	fileName pattern // matches the paths of its files
+	sections pattern // matches each section header of its files
+	evidence pattern // matches a line that other programs' files are unlikely to have
 }
 
 var iniDialects = []iniDialect{
 	{
 		name: "git", value: (*iniParser).gitValue,
-		fileName: regexp.MustCompile(`(?i)(?:gitconfig|\.gitmodules|\.lfsconfig)(?:[.-][^/]*)?$|(?:^|[/.])git/config$`),
-		sections: regexp.MustCompile(`(?i)^(?:advice|alias|apply|blame|branch|color|column|commit|core|credential|delta|diff|difftool|` +
+		fileName: newPattern(`(?i)(?:gitconfig|\.gitmodules|\.lfsconfig)(?:[.-][^/]*)?$|(?:^|[/.])git/config$`),
+		sections: newPattern(`(?i)^(?:advice|alias|apply|blame|branch|color|column|commit|core|credential|delta|diff|difftool|` +
 			`extensions|fetch|filter|format|gc|github|gpg|grep|gui|help|https?|include|includeIf|init|interactive|lfs|log|maintenance|merge|` +
 			`mergetool|pack|pager|pretty|protocol|pull|push|rebase|receive|remote|rerere|safe|sendemail|stash|status|submodule|tag|url|user)(?: |$)`),
-		evidence: regexp.MustCompile(`(?mi)^\[(?:branch|credential|diff|difftool|filter|includeIf|merge|mergetool|remote|submodule|url) ".*"\]|` +
+		evidence: newPattern(`(?mi)^\[(?:branch|credential|diff|difftool|filter|includeIf|merge|mergetool|remote|submodule|url) ".*"\]|` +
 			`^\[(?:alias|core|init|pull|push|rebase|rerere)\]\n\t|^\t(?:email|signingkey|gpgsign|helper|sslVerify|conflictstyle|ui) = `),
 	},
 	{
 		name: "systemd", value: (*iniParser).systemdValue,
-		fileName: regexp.MustCompile(`\.(?:service|socket|timer|mount|automount|swap|path|slice|target|network|netdev|link)(?:\.d/[^/]*\.conf)?$`),
-		sections: regexp.MustCompile(`^(?:Unit|Install|Service|Socket|Timer|Mount|Automount|Swap|Path|Slice|X-.*)$`),
-		evidence: regexp.MustCompile(`(?m)^[ \t]*(?:Exec(?:Start|Stop|Reload)\w*|WantedBy|After|Wants|Requires|Restart|Environment\w*|Listen\w+|OnCalendar)=`),
+		fileName: newPattern(`\.(?:service|socket|timer|mount|automount|swap|path|slice|target|network|netdev|link)(?:\.d/[^/]*\.conf)?$`),
+		sections: newPattern(`^(?:Unit|Install|Service|Socket|Timer|Mount|Automount|Swap|Path|Slice|X-.*)$`),
+		evidence: newPattern(`(?m)^[ \t]*(?:Exec(?:Start|Stop|Reload)\w*|WantedBy|After|Wants|Requires|Restart|Environment\w*|Listen\w+|OnCalendar)=`),
 	},
 	{
 		name: "PHP", value: (*iniParser).phpValue,
-		fileName: regexp.MustCompile(`(?i)(?:^|/)(?:php(?:[.-][^/]*)?\.ini[^/]*|\.user\.ini|php-fpm\.conf)$`),
-		sections: regexp.MustCompile(``),
-		evidence: regexp.MustCompile(`(?m)^\[PHP\]`),
+		fileName: newPattern(`(?i)(?:^|/)(?:php(?:[.-][^/]*)?\.ini[^/]*|\.user\.ini|php-fpm\.conf)$`),
+		sections: newPattern(``),
+		evidence: newPattern(`(?m)^\[PHP\]`),
 	},
 }
 
 // dialectOfName returns the dialect that the name of a file implies, or nil.
 func dialectOfName(name string) *iniDialect {
 	for i, d := range iniDialects {
-		if d.fileName.MatchString(filepath.ToSlash(name)) {
+		if d.fileName().MatchString(filepath.ToSlash(name)) {
 			return &iniDialects[i]
 		}
 	}
@@ -55,7 +54,7 @@ func dialectOfName(name string) *iniDialect {
 // dialectOfContent returns the dialect that the sections and entries of a file imply, or nil.
 func dialectOfContent(content string) *iniDialect {
 	for i, d := range iniDialects {
-		if d.ownsSections(content) && d.evidence.MatchString(content) {
+		if d.ownsSections(content) && d.evidence().MatchString(content) {
 			return &iniDialects[i]
 		}
 	}
@@ -66,7 +65,7 @@ func dialectOfContent(content string) *iniDialect {
 func (d *iniDialect) ownsSections(content string) (owns bool) {
 	for line := range strings.Lines(content) {
 		name, ok := sectionName(strings.TrimSpace(line))
-		if ok && !d.sections.MatchString(name) {
+		if ok && !d.sections().MatchString(name) {
 			return false
 		}
 		owns = owns || ok

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"regexp"
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
@@ -144,7 +143,7 @@ func collectEagerly(content []byte) (restore func()) {
 
 // tomlOpaque matches the parts of TOML whose punctuation starts no node: strings, comments and
 // decimal fractions.
-var tomlOpaque = regexp.MustCompile(`"""(?s:\\.|.)*?"{3,5}|'''(?s:.)*?'{3,5}|"(?:[^"\\\n]|\\.)*"|'[^'\n]*'|#.*|[0-9]+\.[0-9]+`)
+var tomlOpaque = newPattern(`"""(?s:\\.|.)*?"{3,5}|'''(?s:.)*?'{3,5}|"(?:[^"\\\n]|\\.)*"|'[^'\n]*'|#.*|[0-9]+\.[0-9]+`)
 
 // checkTOMLNodes rejects a file that exceeds a budget. It estimates the nodes from the punctuation,
 // because the library parses an array of any size in one call.
@@ -155,7 +154,7 @@ func checkTOMLNodes(content []byte, available budget) error {
 		}
 		return cost
 	}
-	if estimate(content) > available && estimate(tomlOpaque.ReplaceAll(content, nil)) > available {
+	if estimate(content) > available && estimate(tomlOpaque().ReplaceAll(content, nil)) > available {
 		return errOutOfMemory
 	}
 	return nil

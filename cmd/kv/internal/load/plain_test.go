@@ -136,8 +136,8 @@ func TestFormulaShortcutsAgreeWithThePatterns(t *testing.T) {
 		for range random.IntN(5) {
 			cell += pick(random, "'", "=", "+", "-", "@", "\t", ";", `"`, "(", "|", "a")
 		}
-		require.Equal(t, formula.MatchString(cell), isFormula(cell), "%q", cell)
-		require.Equal(t, splitFormula.MatchString(cell), hasSplitFormula(cell), "%q", cell)
+		require.Equal(t, formula().MatchString(cell), isFormula(cell), "%q", cell)
+		require.Equal(t, splitFormula().MatchString(cell), hasSplitFormula(cell), "%q", cell)
 	}
 }
 

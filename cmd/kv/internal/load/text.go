@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"regexp"
 	"slices"
 	"unicode/utf8"
 
@@ -23,8 +22,8 @@ const byteOrderMark = '\ufeff'
 
 // These patterns match the start of UTF-16 without a byte order mark.
 var (
-	littleEndian = regexp.MustCompile(`^[^\x00]\x00[^\x00]\x00`)
-	bigEndian    = regexp.MustCompile(`^\x00[^\x00]\x00[^\x00]`)
+	littleEndian = newPattern(`^[^\x00]\x00[^\x00]\x00`)
+	bigEndian    = newPattern(`^\x00[^\x00]\x00[^\x00]`)
 )
 
 // encodingByName returns an encoding, or nil if the name is unknown.
@@ -50,16 +49,16 @@ func (f *File) detectEncoding() error {
 		if named != unicode.UTF8 {
 			f.decoder = named
 		}
-	case bytes.HasPrefix(head, []byte("\xff\xfe")), littleEndian.Match(head):
+	case bytes.HasPrefix(head, []byte("\xff\xfe")), littleEndian().Match(head):
 		f.decoder = unicode.UTF16(unicode.LittleEndian, unicode.UseBOM)
-	case bytes.HasPrefix(head, []byte("\xfe\xff")), bigEndian.Match(head):
+	case bytes.HasPrefix(head, []byte("\xfe\xff")), bigEndian().Match(head):
 		f.decoder = unicode.UTF16(unicode.BigEndian, unicode.UseBOM)
 	}
 	return nil
 }
 
 // notWindows1252 matches bytes, decoded as Latin-1, that are unlikely in Windows-1252.
-var notWindows1252 = regexp.MustCompile(`[\x{80}-\x{ff}]{3}` + // three accented letters in a row
+var notWindows1252 = newPattern(`[\x{80}-\x{ff}]{3}` + // three accented letters in a row
 	`|[\x{81}\x{8d}\x{8f}\x{90}\x{9d}]` + // unassigned
 	`|[\x{c2}-\x{df}][\x{80}-\x{bf}]` + // UTF-8, in a file with mixed encodings
 	`|[a-z](?:[\x{8a}\x{8e}\x{9f}]|[\x{82}\x{84}\x{87}-\x{89}\x{93}\x{94}][a-z])`) // a letter of DOS or Mac OS
@@ -81,7 +80,7 @@ func (f *File) handleInvalidText() error {
 			return err
 		case bytes.IndexByte(text, 0) >= 0:
 			return errBinary
-		case notWindows1252.Match(text):
+		case notWindows1252().Match(text):
 			return unknownEncodingError(number, text)
 		case err == io.EOF:
 			f.decoder = charmap.Windows1252
@@ -95,7 +94,7 @@ func (f *File) handleInvalidText() error {
 // unknownEncodingError shows a line that notWindows1252 matches in several common encodings.
 func unknownEncodingError(number int, line []byte) error {
 	const context = 8 // characters on each side
-	at := utf8.RuneCount(line[:notWindows1252.FindIndex(line)[0]])
+	at := utf8.RuneCount(line[:notWindows1252().FindIndex(line)[0]])
 	raw, _ := charmap.ISO8859_1.NewEncoder().Bytes(bytes.TrimSuffix(line, []byte("\n")))
 	raw = raw[min(max(at-context, 0), len(raw)):min(at+context, len(raw))]
 	e := lineErrorf(number, "the text is neither UTF-8 nor Windows-1252: save the file as UTF-8, or name its encoding with --encoding")

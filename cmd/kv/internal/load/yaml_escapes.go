@@ -21,10 +21,10 @@ func newPairMask() pairMask {
 }
 
 func (m pairMask) apply(content []byte) []byte {
-	if !surrogatePair.Match(content) {
+	if !surrogatePair().Match(content) {
 		return content
 	}
-	return surrogatePair.ReplaceAllFunc(content, func(match []byte) []byte {
+	return surrogatePair().ReplaceAllFunc(content, func(match []byte) []byte {
 		if string(match) == `\\` {
 			return match
 		}

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"fmt"
 	"io"
-	"regexp"
 	"strings"
 	"unicode/utf8"
 
@@ -58,10 +57,10 @@ func upgradeNode(old *lenient.Node) *yaml.Node {
 
 var (
 	// versionDirective matches the directive of any YAML 1.x, and captures the minor version.
-	versionDirective = regexp.MustCompile(`^%YAML[ \t]+1\.([0-9]+)`)
+	versionDirective = newPattern(`^%YAML[ \t]+1\.([0-9]+)`)
 	// knownDirective matches the directives that YAML defines. A parser must ignore the others.
-	knownDirective = regexp.MustCompile(`^%(?:YAML|TAG)\s`)
-	documentEnd    = regexp.MustCompile(`^\.\.\.(?:\s|$)`)
+	knownDirective = newPattern(`^%(?:YAML|TAG)\s`)
+	documentEnd    = newPattern(`^\.\.\.(?:\s|$)`)
 )
 
 // adaptDirectives rewrites the directives that the library rejects, in place: the version becomes
@@ -73,12 +72,12 @@ func adaptDirectives(content []byte) {
 		switch {
 		case len(text) == 0 || text[0] == '#':
 		case line[0] != '%':
-			beforeDocument = documentEnd.Match(line)
+			beforeDocument = documentEnd().Match(line)
 		case !beforeDocument:
-		case versionDirective.Match(line):
-			minor := versionDirective.FindSubmatch(line)[1]
+		case versionDirective().Match(line):
+			minor := versionDirective().FindSubmatch(line)[1]
 			copy(minor, "1"+strings.Repeat(" ", len(minor)))
-		case !knownDirective.Match(line):
+		case !knownDirective().Match(line):
 			line[0] = '#'
 		}
 	}
@@ -86,13 +85,13 @@ func adaptDirectives(content []byte) {
 
 var (
 	// templateAction matches a line with an action of a Go or Jinja template.
-	templateAction = regexp.MustCompile(`(?m)(?:^|[^$])\{[{%]`)
+	templateAction = newPattern(`(?m)(?:^|[^$])\{[{%]`)
 	// unusualAnchor matches an anchor or alias whose name is not ASCII, or ends with a colon.
-	unusualAnchor = regexp.MustCompile(`(?:^|[\s\[{,])(?:[&*]\S*[^\x00-\x7f]|&\S*:(?:\s|$))`)
+	unusualAnchor = newPattern(`(?:^|[\s\[{,])(?:[&*]\S*[^\x00-\x7f]|&\S*:(?:\s|$))`)
 	// unprintable matches the characters that YAML allows only as escapes.
-	unprintable = regexp.MustCompile(`[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x{84}\x{86}-\x{9f}\x{fffe}\x{ffff}]`)
+	unprintable = newPattern(`[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x{84}\x{86}-\x{9f}\x{fffe}\x{ffff}]`)
 	// beforeValue matches the part of a line that precedes a value.
-	beforeValue = regexp.MustCompile(`(?:^|[:-][ \t]|[\[{,])[ \t]*$`)
+	beforeValue = newPattern(`(?:^|[:-][ \t]|[\[{,])[ \t]*$`)
 )
 
 // oldLineBreaks are line breaks in YAML 1.1 and in the library, but not in YAML 1.2 or in editors.
@@ -101,7 +100,7 @@ const oldLineBreaks = "\u0085\u2028\u2029"
 // yamlError converts a syntax error of the library.
 func yamlError(e *yaml.LoadError, content []byte) *LineError {
 	line := max(e.Mark.Line, 1)
-	if at := unprintable.FindIndex(content); at != nil && e.Stage == yaml.ReaderStage { // which counts no lines
+	if at := unprintable().FindIndex(content); at != nil && e.Stage == yaml.ReaderStage { // which counts no lines
 		line = lineAt(content, at[0])
 	}
 	before, text := cutAtLine(content, line)
@@ -129,9 +128,9 @@ func yamlError(e *yaml.LoadError, content []byte) *LineError {
 		reason += "; YAML is indented with spaces, and the file has tabs"
 	case strings.Contains(e.Message, "Unicode character escape"):
 		reason += `; a surrogate needs its other half, as in \ud83d\ude00`
-	case unusualAnchor.Match(text):
+	case unusualAnchor().Match(text):
 		reason += "; the name of an anchor must be ASCII, and cannot end with a colon"
-	case templateAction.Match(content):
+	case templateAction().Match(content):
 		reason += "; if the file is a template, render it first"
 	}
 	return &LineError{Line: line, Reason: reason}
@@ -162,7 +161,7 @@ func openQuoteLine(before, text []byte) int {
 			continue
 		}
 		start := before[bytes.LastIndexByte(before[:at], '\n')+1 : at]
-		if bytes.IndexByte(start, mark) < 0 && beforeValue.Match(start) {
+		if bytes.IndexByte(start, mark) < 0 && beforeValue().Match(start) {
 			return lineAt(before, at)
 		}
 	}
