@@ -15,7 +15,8 @@ import (
 // recordKinds are groups of records that can occur in one file. # stands for a distinct number.
 var recordKinds = [][]string{
 	{`{"key":"k#","value":"v#"}`, `{"value":"v#","key":"k#"}`, `{"key":"k#"}`, `{"key":"k#","on":true}`, `{"key":"k#","value":1,"note":"n"}`},
-	{`{"id":#,"name":"n#"}`, `{"id":#,"age":30}`, `{"id":#}`, `{"key":"k#","id":#}`, `{"id":#,"key":"k#","value":1}`},
+	{`{"id":#,"name":"n#"}`, `{"id":#,"age":30}`, `{"id":#}`, `{"key":"k#","value":1}`},
+	{`{"key":"k#","value":"v#"}`, `{"value":"v#"}`, `{"value":"v#","key":"k#"}`},
 	unorderedKinds,
 	{`{"key":"k#","value":"plain #"}`, `{"key":"k#","value":"plain #","flags":1}`, `{"key":"k#","flags":0,"value":"cmVkIQ=="}`},
 	{`{"key":"k#","value":"v#"}`, `{"key":"k#","revision":#,"operation":"PUT","created":"2026-01-02T15:04:05Z","base64":"AAE="}`},
@@ -140,15 +141,13 @@ func TestKeyIsTheFirstFieldOfTheFirstObject(t *testing.T) {
 			flags  []string
 			note   string
 		}{
-			{numbered(swapped, 1), nil, `1 of 2 objects begin with another field, such as "name" in line 2`},
+			{numbered(swapped, 1), nil, `another field may be the key in 1 of 2 objects, such as "name" in line 2`},
 			{numbered(swapped, 1), []string{"--value", "id"}, "1 of 2 objects"},
-			{numbered(swapped, 9), nil, "9 of 10 objects"},
-			{numbered(swapped, 20), []string{"--value", "name"}, "20 of 21 objects"},
-			{append(numbered(swapped, 20), `{"id":99}`), nil, "20 of 22 objects"},
+			{numbered(swapped, 20), nil, "20 of 21 objects"},
 			{append(numbered(usual, 20), `{"name":"z","id":99}`), nil, "1 of 22 objects"},
-			{numbered(`{"age":30,"id":#}`, 20), nil, "20 of 21 objects"},
-			{numbered(`{"name":"no key #","id":#}`, 20), nil, "20 of 21 objects"},
-			{numbered(`{"id":#,"key":"C"}`, 2), nil, `the keys are those of field "id"`},
+			{numbered(`{"after":#,"id":#}`, 20), nil, "20 of 21 objects"},
+			{numbered(`{"key":"#.pem","id":#}`, 2), nil, `such as "key"`},
+			{numbered(`{"id":#,"key":"k","value":1}`, 2), nil, `such as "key"`},
 		} {
 			p := newDirectory(t)
 			p.kv("add", "B")
@@ -159,27 +158,36 @@ func TestKeyIsTheFirstFieldOfTheFirstObject(t *testing.T) {
 	}
 }
 
-func TestOneOddRecordDoesNotReplaceAllKeys(t *testing.T) {
+func TestRecordWithoutItsKeyDoesNotReplaceAllKeys(t *testing.T) {
 	t.Parallel()
-	usual := numbered(`{"id":#,"name":"n#"}`, 10)
+	const pair = `{"key":"a","value":1,"note":"n"}`
 	for name, join := range recordFormats {
 		p := newDirectory(t)
 		p.kv("add", "B")
-		original := tempFile(t, name, join(usual))
-		p.kv("load", "B", original)
-		before := p.values()
-		for want, records := range map[string][]string{
-			"--key id":                         append([]string{`{"name":"a","id":1}`}, usual...),
-			`all others with "id"`:             append([]string{`{"name":"a"}`}, usual...),
-			`line 2: the key is missing: "id"`: {usual[0], `{"name":"a"}`},
+		p.kv("put", "B", "a", "kept")
+		for _, records := range [][]string{
+			{`{"id":1,"name":"a"}`, `{"name":"b"}`}, {`{"value":2}`, pair}, {`{"note":"m","value":2}`, pair}, {pair, `{"value":2}`},
 		} {
-			for _, flag := range []string{"--dry-run", "--dry-run=false", "--original=" + original} {
-				r := p.try("load", "B", tempFile(t, name, join(records)), "--delete", flag)
-				require.Equal(t, 1, r.status)
-				require.Contains(t, r.err, want)
-				require.Equal(t, before, p.values())
-			}
+			require.Contains(t, p.try("load", "B", tempFile(t, name, join(records)), "--delete").err, "the key is missing")
+			require.Equal(t, "a,kept", p.values())
 		}
+	}
+}
+
+func TestOnlySomeRecordsHaveTheFieldsOfAnExport(t *testing.T) {
+	t.Parallel()
+	const token = `{"key":"t","value":"c2VjcmV0IQ==","flags":1}`
+	const deletion = `{"created":"y","key":"t","operation":"DELETE","revision":2}`
+	for _, c := range []struct{ before, last, want, note string }{
+		{`{"key":"a","value":"red"} {"key":"b","value":"blue"}`, token, "c2VjcmV0IQ==", "none was decoded"},
+		{`{"key":"a","value":"red"} {"key":"b","value":"read only","flags":1}`, token, "c2VjcmV0IQ==", "none was decoded"},
+		{`{"key":"a","value":"YQ==","flags":0}`, `{"key":"t","value":"3q2+7wAB"}`, "\xde\xad\xbe\xef\x00\x01", "all were decoded"},
+		{`{"key":"a","operation":"GET","created":"x"}`, deletion, deletion, "Loaded 2 keys"},
+	} {
+		p := newDirectory(t)
+		p.kv("add", "B")
+		require.Contains(t, p.kv("load", "B", tempFile(t, "a.jsonl", c.before+c.last)).err, c.note)
+		require.Equal(t, c.want, p.kv("get", "B", "t", "--raw").out)
 	}
 }
 

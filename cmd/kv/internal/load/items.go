@@ -236,8 +236,7 @@ func (f *File) finishItems() error {
 	case f.hasMixedValues:
 		f.notef("only some objects have the field %q, so each value is the whole object", valueField)
 	case f.guessedKey != "":
-		f.notef("the keys are those of %s, and each value is an object; --key and --value name other fields", f.guessedKey)
-		return f.finishGuess()
+		f.noteGuess()
 	}
 	return nil
 }

@@ -90,9 +90,15 @@ func (it item) isEncodedAs(origin Format) bool {
 	return it.isDecodableAs(origin) && strings.HasSuffix(text, "=") || looksEncoded(text)
 }
 
+// mixedCase matches most base64 of binary data, and few words.
+var mixedCase = newPattern(`[a-z].*[A-Z]`)
+
 // isPlainFor reports whether an item has something other than base64 where an export has that.
 func (it item) isPlainFor(origin Format) bool {
 	field := it.encodedField(origin)
+	if text, _ := field.(string); mixedCase().MatchString(text) {
+		return !it.isDecodableAs(origin)
+	}
 	return field != nil && field != "" && !it.isEncodedAs(origin)
 }
 
@@ -106,9 +112,13 @@ func (d *jsonReader) reconsiderFormat(it item) error {
 		d.noteOperation(it)
 		return nil
 	}
+	if operation, _ := it.fields["operation"].(string); operation != "" && !isOwnOperation(operation) {
+		d.hasForeignOperation = true
+	}
 	origin := it.encodingOrigin()
 	switch isExport := d.isExport(); {
-	case !isExport && it.isFromKV():
+	case !isExport && !d.hasForeignOperation && it.isFromKV():
+		d.mixedNote = ""
 		d.Format = KV
 		d.isConfirmed = true
 		return errRestart
@@ -116,6 +126,8 @@ func (d *jsonReader) reconsiderFormat(it item) error {
 		return nil
 	case !d.isSurveyed:
 		return errFormatInDoubt
+	case d.mixedNote != "" && !(isExport && it.isPlainFor(d.Format)):
+		return nil
 	case isExport:
 		return d.mixedOriginsError(it.line, d.Format)
 	case it.isEncodedAs(origin): // after the end of the survey
@@ -128,12 +140,15 @@ func (d *jsonReader) reconsiderFormat(it item) error {
 // names of kv by chance. Any further sign of kv confirms the format.
 func (d *jsonReader) noteOperation(it item) {
 	operation, _ := it.fields[it.find("operation")].(string)
-	isOwn := slices.Contains([]string{"PUT", "DEL", "DELETE", "PURGE"}, strings.ToUpper(operation))
-	d.isConfirmed = isOwn || it.isFromKV() || it.find("bucket", "created") != ""
+	d.isConfirmed = isOwnOperation(operation) || it.isFromKV() || it.find("bucket", "created") != ""
 	hasValue := it.fields[it.find(valueField)] != nil || it.fields[it.find("base64")] != nil
 	if operation != "" && !hasValue {
 		d.export.doubtfulDeletion = it.line
 	}
+}
+
+func isOwnOperation(name string) bool {
+	return slices.Contains([]string{"PUT", "DEL", "DELETE", "PURGE"}, strings.ToUpper(name))
 }
 
 // canChangeFormat reports whether records can still change the format.

@@ -9,7 +9,7 @@ import (
 // and other commands none. BenchmarkPatterns measures what that saves at each start.
 type pattern func() *regexp.Regexp
 
-// expressions has those of all patterns, so that a test can compile them.
+// expressions lists the source of every pattern, so that a test can compile them.
 var expressions []string
 
 // newPattern initializes a package-level variable.

@@ -1,6 +1,9 @@
 package load
 
-import "errors"
+import (
+	"errors"
+	"fmt"
+)
 
 // The first record suggests whether a file is an export of Consul or etcd. If later ones contradict
 // it, or it leads to an error, a survey of the records decides instead.
@@ -52,6 +55,7 @@ type census struct {
 	origin        Format          // of the first record with such fields
 	line          int             // of that record
 	isEncoded     bool            // one of these records looks like base64 too
+	isRefuted     bool            // one of them is not base64
 	undecodable   map[Format]bool // a record lacks the base64 of an export
 	hasPlainOther map[Format]bool // one of the others has a word that is base64 at most by chance
 }
@@ -76,25 +80,35 @@ func (c *census) add(it item) {
 		c.line = it.line
 	}
 	c.isEncoded = c.isEncoded || it.isEncodedAs(origin)
+	c.isRefuted = c.isRefuted || !it.isDecodableAs(origin)
+}
+
+// mayBeExport reports whether the other records may have been added to an export, with base64.
+func (c *census) mayBeExport() bool { return !c.hasPlainOther[c.origin] }
+
+// mayBeOrdinary reports whether the fields of an export may be optional ones of ordinary records.
+func (c *census) mayBeOrdinary() bool {
+	isMostlyPlain := c.origin == Consul && c.hasPlainOther[Consul] && c.others > c.exported // "flags" is a common name
+	return c.isRefuted || !c.isEncoded || isMostlyPlain
 }
 
 // confirmExport decides whether a file is an export of Consul or etcd, as some of its records
-// suggest. If only some do, it keeps the format of the first one if the values bear that out.
+// suggest. If only some do, it keeps the format of the first one unless the values contradict it.
 func (f *File) confirmExport() error {
 	c, err := f.survey(f.records + surveySize)
 	if err != nil {
 		return err
 	}
-	hasPlainOther := c.hasPlainOther[c.origin]
 	switch {
 	case c.origin == "":
 	case c.others == 0:
 		f.Format = c.origin
 	case c.undecodable[c.origin] && !c.isEncoded:
 		f.Format = f.ordinaryFormat()
-	case f.isExport() && !hasPlainOther, // records were added to an export, with base64
-		!f.isExport() && hasPlainOther && (!c.isEncoded || c.others > c.exported): // the fields are optional ones
-		f.isConfirmed = true
+	case f.isExport() && c.mayBeExport():
+		f.mixedNote = fmt.Sprintf("only some records have the fields of %s, but all were decoded from base64", c.origin)
+	case !f.isExport() && c.mayBeOrdinary():
+		f.mixedNote = fmt.Sprintf("line %d has the fields of %s, but other records do not, so none was decoded from base64", c.line, c.origin)
 	default:
 		return f.mixedOriginsError(c.line, c.origin)
 	}
