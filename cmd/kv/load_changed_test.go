@@ -214,8 +214,22 @@ func TestAppendedRowsStopOnlyTheDeletionOfTheirKeys(t *testing.T) {
 				continue
 			}
 			require.Contains(t, r.err, outdatedNote, c)
+			require.Contains(t, r.err, "the file has grown during the load", c)
 			require.Equal(t, "a,1", p.values(), c)
 		}
+	}
+}
+
+func TestLargerFileWithOtherRowsDeletesNothing(t *testing.T) {
+	t.Parallel()
+	const text, firstListing = "key,value\na,1", "CONSUMER.CREATE"
+	for changed, want := range map[string]error{text + "2\n": errUnfinishedFile, "value,key\n1,a\n2,other\n": errFileChanged} {
+		p := newServer(t)
+		p.kv("add", "B", "--evict", "--max-bucket-size", "1MiB") // which deletes first
+		p.kv("put", "B", "other", "kept")
+		path := tempFile(t, "rows.csv", text)
+		require.Contains(t, p.rewritingAt(firstListing, path, []byte(changed)).try("load", "B", path, "--delete").err, want.Error())
+		require.Equal(t, "other,kept", p.values())
 	}
 }
 

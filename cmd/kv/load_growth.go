@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"errors"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
@@ -21,36 +22,37 @@ func (l *loader) checkLastLine() error {
 
 // checkAppendedKeys fails if the bucket has a key that only appended rows have.
 func (l *loader) checkAppendedKeys(b backend.Bucket) error {
-	lookups := &batch{write: func(rows []backend.Write) error {
-		errs := make([]error, len(rows))
-		inParallel(len(rows), func(i int) { errs[i] = l.checkAbsent(b, rows[i].Key) })
-		return cmp.Or(errs...)
-	}}
+	appended := map[uint64]bool{}
 	err := l.checkGrowth(func(key string) error {
-		if _, isChecked := l.last[hashKey(key)]; isChecked {
-			return nil
+		hash := hashKey(key)
+		if _, isChecked := l.last[hash]; !isChecked {
+			appended[hash] = true
 		}
-		return lookups.add(backend.Write{Key: key})
+		return nil
 	})
-	if err != nil {
+	if err != nil || len(appended) == 0 {
 		return err
 	}
-	return lookups.flush()
+	for e, err := range withPrefix(b.Entries(l.app.ctx, ">", kv.MetaOnly()), l.Prefix) {
+		if err != nil {
+			return err
+		}
+		if appended[hashKey(e.Key)] {
+			return appendedKeyError(e.Key)
+		}
+	}
+	return nil
 }
 
-func (l *loader) checkAbsent(b backend.Bucket, key string) error {
-	_, err := b.Get(l.app.ctx, key)
-	if isAny(err, kv.ErrKeyNotFound, kv.ErrInvalidKey) { // a missing foreign key is invalid
-		return nil
-	}
-	return cmp.Or(err, errUnfinishedFile)
+func appendedKeyError(key string) error {
+	return hint(errUnfinishedFile, "It now has key %s, which --delete would have deleted.", quoted(key))
 }
 
 // checkAppendedEdits fails if an appended row has a key that counts as removed from the original.
 func (e *editLoader) checkAppendedEdits() error {
 	return e.checkGrowth(func(key string) error {
 		if e.isRemoved(key) {
-			return errUnfinishedFile
+			return appendedKeyError(key)
 		}
 		return nil
 	})
@@ -58,13 +60,17 @@ func (e *editLoader) checkAppendedEdits() error {
 
 // checkGrowth reads a file that has grown, and calls check with the key of each value: an appended
 // entry of a document can come before checked ones. Of an export it skips the checked lines, whose keys
-// a later line may delete. It runs only once, so that a load that has begun to delete finishes.
+// a later line may delete. It runs only before the first attempt to delete, so that a load does not
+// stop between deletions.
 func (l *loader) checkGrowth(check func(key string) error) error {
 	if l.dryRun || l.isGrowthChecked || l.file.HasRowAfterLast() {
 		return nil
 	}
 	l.isGrowthChecked = true
-	grown := l.input.withAppended(l.app.ctx)
+	grown, err := l.input.withAppended(l.app.ctx)
+	if err != nil {
+		return inFile(l.name, errors.New(err.Error())) // not wrapped, or namingChange would blame the original
+	}
 	if grown == nil {
 		return nil
 	}
@@ -81,7 +87,7 @@ func (l *loader) checkGrowth(check func(key string) error) error {
 		return err
 	}
 	if readErr != nil { // the rest can have any key
-		return errUnfinishedFile
+		return hint(errUnfinishedFile, "Its new part cannot be read: %v", readErr)
 	}
 	return nil
 }

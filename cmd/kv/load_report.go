@@ -129,6 +129,9 @@ func (l *loader) notes() []string {
 	if l.input.isOutdated() {
 		notes = append(notes, outdatedNote)
 	}
+	if l.deleteOthers && l.input.hasGrown() && !l.file.HasRowAfterLast() {
+		notes = append(notes, "the file has grown during the load: if it was not complete, --delete has taken its later keys for missing")
+	}
 	return append(notes, l.lossNotes()...)
 }
 

@@ -140,33 +140,41 @@ var errUnfinishedFile = errors.New("the file is still being written: repeat the 
 
 // checkFinished returns an error if a file has grown, and the last line that was read is incomplete.
 func (s source) checkFinished() error {
-	if s.file != nil && !s.isCompressed && s.file.hasGrown() && s.file.cutsLine() {
+	if !s.isCompressed && s.hasGrown() && s.file.cutsLine() {
 		return errUnfinishedFile
 	}
 	return nil
 }
 
 // withAppended returns the file as it is now, or nil unless it continues after the end that was read.
-func (s source) withAppended(ctx context.Context) func() io.Reader {
+// It fails if the file is larger because it was rewritten, or because its last line was incomplete.
+func (s source) withAppended(ctx context.Context) (func() io.Reader, error) {
 	if s.file == nil {
-		return nil
+		return nil, nil
 	}
 	size := s.file.currentSize()
 	if size <= s.file.size {
-		return nil
+		return nil, nil
+	}
+	if err := s.file.verify(); err != nil {
+		return nil, err
+	}
+	if err := s.checkFinished(); err != nil {
+		return nil, err
 	}
 	return func() io.Reader {
 		raw := ui.Interruptible(ctx, io.NewSectionReader(s.file.file, s.file.start, size))
 		if !s.isCompressed {
 			return raw
 		}
-		content, err := gzip.NewReader(raw)
-		if err != nil { // it has been rewritten without compression
-			return io.NewSectionReader(s.file.file, s.file.start, size)
-		}
-		return content
-	}
+		content := new(gzip.Reader)
+		_ = content.Reset(raw) // the first read returns the error
+		return gzipReader{content}
+	}, nil
 }
+
+// hasGrown reports whether the file has grown since it was opened, even during the first pass.
+func (s source) hasGrown() bool { return s.file != nil && s.file.hasGrown() }
 
 // copyOrVerify returns a source that reads a copy of the file, after the first pass. Without room
 // for one, it only checks that the file has not changed so far.

@@ -99,7 +99,10 @@ func TestFileThatGrowsDuringItsCheck(t *testing.T) {
 		_, err := io.Copy(io.Discard, f.reader())
 		require.NoError(t, err)
 		require.Equal(t, isWhole, s.checkFinished() == nil, "%q", added)
-		require.Nil(t, s.withAppended(t.Context()), "the check has read the new rows")
+		require.True(t, s.hasGrown())
+		grown, err := s.withAppended(t.Context())
+		require.NoError(t, err)
+		require.Nil(t, grown, "the check has read the new rows")
 	}
 }
 
