@@ -9,8 +9,8 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/load"
 )
 
-// A load leaves out what is appended to its file after the check. This file finds the two cases in
-// which that is wrong: the last line was cut, or --delete would delete the key of an appended row.
+// A load leaves out what is appended to its file after the check. This file finds the cases in which
+// that is wrong, such as a last line that was cut, or an appended row whose key --delete would delete.
 
 // checkLastLine follows the writes, because a slow writer may only now have continued that line.
 func (l *loader) checkLastLine() error {

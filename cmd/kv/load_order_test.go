@@ -182,6 +182,8 @@ func TestOnlySomeRecordsHaveTheFieldsOfAnExport(t *testing.T) {
 		{`{"key":"a","value":"red"} {"key":"b","value":"blue"}`, token, "c2VjcmV0IQ==", "none was decoded"},
 		{`{"key":"a","value":"red"} {"key":"b","value":"read only","flags":1}`, token, "c2VjcmV0IQ==", "none was decoded"},
 		{`{"key":"a","value":"YQ==","flags":0}`, `{"key":"t","value":"3q2+7wAB"}`, "\xde\xad\xbe\xef\x00\x01", "all were decoded"},
+		{`{"key":"a","value":1}`, `{"key":"t","value":null,"operation":"DELETE","revision":2,"created":"y"}`, "null", "Loaded 2 keys"},
+		{`{"key":"a","revision":1,"operation":"remove"}`, `{"key":"t","value":1}`, "1", "line 1 was taken for a deletion"},
 		{`{"key":"a","operation":"GET","created":"x"}`, deletion, deletion, "Loaded 2 keys"},
 	} {
 		p := newDirectory(t)
@@ -197,9 +199,9 @@ func TestOneRecordMakesNoFileAnExport(t *testing.T) {
 		`{"key":"a","value":"blue"} {"key":"b","value":"c2VjcmV0IQ==","flags":1}`:                            "",
 		`{"key":"b","operation":"REMOVE","revision":2} {"key":"a","value":1,"operation":"PUT","revision":1}`: "a=1",
 		`{"key":"a/","value":"","flags":0} {"key":"b","value":"Yg=="}`:                                       "b=b",
+		`{"key":"a","value":"YQ==","flags":0} {"key":"b","value":"Europe/Paris"}`:                            "",
 		`{"key":"a","value":"true"} {"key":"b","value":"test","flags":1}`:                                    "a=true b=test",
 		`{"key":"a","value":"test","flags":1} {"key":"b","value":"true"}`:                                    "",
-		`{"key":"b","value":null,"operation":"edit","revision":2} {"key":"a","value":1}`:                     "",
 		`{"key":"a","value":1,"operation":"SET","revision":1} {"key":"b","operation":"DELETE","revision":2}`: "a=1",
 		`{"key":"a","value":"red"} {"key":"b","value":"test","lockIndex":0}`:                                 "a=red b=test",
 		`{"key":"a","value":1} {"key":"b","value":null,"operation":"edit","revision":2}`:                     "a=1 b=null",

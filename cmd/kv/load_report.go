@@ -129,8 +129,8 @@ func (l *loader) notes() []string {
 	if l.input.isOutdated() {
 		notes = append(notes, outdatedNote)
 	}
-	if l.deleteOthers && l.input.hasGrown() && !l.file.HasRowAfterLast() {
-		notes = append(notes, "the file has grown during the load: if it was not complete, --delete has taken its later keys for missing")
+	if l.deleteOthers && !l.dryRun && l.result.Deleted > 0 && l.input.hasGrown() && !l.file.HasRowAfterLast() {
+		notes = append(notes, "the file has grown during the load, so --delete may have deleted keys that were still to come")
 	}
 	return append(notes, l.lossNotes()...)
 }

@@ -16,7 +16,7 @@ type dissent struct {
 func (f *File) checkGuess(it item) error {
 	suggested := it.first
 	if name := it.find(keyField); name != "" {
-		if f.hasLostKeyField(it) {
+		if f.refutesGuess(it) {
 			return f.mixedKeysError(name, f.firstObject, it)
 		}
 		suggested = name
@@ -31,9 +31,9 @@ func (f *File) checkGuess(it item) error {
 	return nil
 }
 
-// hasLostKeyField reports whether a later object with the field "key" shows that the first one should
-// have it too. Otherwise that is an optional field.
-func (f *File) hasLostKeyField(later item) bool {
+// refutesGuess reports whether a later object with the field "key" shows that the guess is wrong.
+// Otherwise "key" is an optional field.
+func (f *File) refutesGuess(later item) bool {
 	guess := f.firstObject.first
 	if _, hasGuess := later.fields[guess]; !hasGuess || isNamed(guess, valueField) {
 		return true

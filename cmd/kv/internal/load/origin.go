@@ -90,13 +90,13 @@ func (it item) isEncodedAs(origin Format) bool {
 	return it.isDecodableAs(origin) && strings.HasSuffix(text, "=") || looksEncoded(text)
 }
 
-// mixedCase matches most base64 of binary data, and few words.
-var mixedCase = newPattern(`[a-z].*[A-Z]`)
+// looksRandom matches the base64 of most binary data, but not names such as Europe/Paris or readOnly.
+var looksRandom = newPattern(`[0-9+].*[a-z].*[A-Z]`)
 
 // isPlainFor reports whether an item has something other than base64 where an export has that.
 func (it item) isPlainFor(origin Format) bool {
 	field := it.encodedField(origin)
-	if text, _ := field.(string); mixedCase().MatchString(text) {
+	if text, _ := field.(string); looksRandom().MatchString(text) {
 		return !it.isDecodableAs(origin)
 	}
 	return field != nil && field != "" && !it.isEncodedAs(origin)
@@ -112,12 +112,9 @@ func (d *jsonReader) reconsiderFormat(it item) error {
 		d.noteOperation(it)
 		return nil
 	}
-	if operation, _ := it.fields["operation"].(string); operation != "" && !isOwnOperation(operation) {
-		d.hasForeignOperation = true
-	}
 	origin := it.encodingOrigin()
 	switch isExport := d.isExport(); {
-	case !isExport && !d.hasForeignOperation && it.isFromKV():
+	case !isExport && it.isFromKV() && !d.mayBeOrdinary(it):
 		d.mixedNote = ""
 		d.Format = KV
 		d.isConfirmed = true
@@ -140,15 +137,26 @@ func (d *jsonReader) reconsiderFormat(it item) error {
 // names of kv by chance. Any further sign of kv confirms the format.
 func (d *jsonReader) noteOperation(it item) {
 	operation, _ := it.fields[it.find("operation")].(string)
-	d.isConfirmed = isOwnOperation(operation) || it.isFromKV() || it.find("bucket", "created") != ""
+	isOwn := slices.Contains([]string{"PUT", "DEL", "DELETE", "PURGE"}, strings.ToUpper(operation))
+	d.isConfirmed = isOwn || it.isFromKV() || it.find("bucket", "created") != ""
 	hasValue := it.fields[it.find(valueField)] != nil || it.fields[it.find("base64")] != nil
 	if operation != "" && !hasValue {
 		d.export.doubtfulDeletion = it.line
 	}
 }
 
-func isOwnOperation(name string) bool {
-	return slices.Contains([]string{"PUT", "DEL", "DELETE", "PURGE"}, strings.ToUpper(name))
+// mayBeOrdinary reports whether an item has the fields that the first object has selected. It may then
+// resemble a line of kv by chance, as in an audit log.
+func (f *File) mayBeOrdinary(it item) bool {
+	if f.names == nil {
+		return false
+	}
+	_, hasKey := it.fields[f.names[f.key[0]]]
+	if f.value == wholeRecord {
+		return hasKey
+	}
+	_, hasValue := it.fields[f.names[f.value]]
+	return hasKey && hasValue
 }
 
 // canChangeFormat reports whether records can still change the format.
