@@ -183,7 +183,7 @@ func TestOnlySomeRecordsHaveTheFieldsOfAnExport(t *testing.T) {
 		{`{"key":"a","value":"red"} {"key":"b","value":"read only","flags":1}`, token, "c2VjcmV0IQ==", "none was decoded"},
 		{`{"key":"a","value":"YQ==","flags":0}`, `{"key":"t","value":"3q2+7wAB"}`, "\xde\xad\xbe\xef\x00\x01", "all were decoded"},
 		{`{"key":"a","value":1}`, `{"key":"t","value":null,"operation":"DELETE","revision":2,"created":"y"}`, "null", "Loaded 2 keys"},
-		{`{"key":"a","revision":1,"operation":"remove"}`, `{"key":"t","value":1}`, "1", "line 1 was taken for a deletion"},
+		{`{"key":"a","revision":1,"operation":"remove"}`, `{"key":"t","value":1}`, "1", "taken for deletions, such as line 1"},
 		{`{"key":"a","operation":"GET","created":"x"}`, deletion, deletion, "Loaded 2 keys"},
 	} {
 		p := newDirectory(t)
