@@ -108,6 +108,9 @@ func (s *space) measure(ctx context.Context, prefix string) error {
 // directory it also sets the size, because the status of a reader includes expired revisions.
 func (s *space) setHistories(listing iter.Seq2[backend.Footprint, error], prefix string, visit func(backend.Footprint)) error {
 	listed := histories{}
+	if prefix == allKeys {
+		listed = make(histories, s.keys) // BenchmarkDryRun
+	}
 	var sum int64
 	for f, err := range listing {
 		if err != nil {
