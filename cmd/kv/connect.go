@@ -104,7 +104,7 @@ func (a *app) givenConnectionFlags() [][]string {
 // rejectConnectionFlags fails if a command that uses a directory has flags for a server. Ignoring
 // them would apply the command to other buckets than the user means.
 func (a *app) rejectConnectionFlags() error {
-	if a.is("serve") { // it checks its own
+	if a.traits.isServer { // it checks its own
 		return nil
 	}
 	for _, flag := range a.givenConnectionFlags() {
@@ -117,8 +117,7 @@ func (a *app) rejectConnectionFlags() error {
 
 // serverAddress returns the value of --server or KV_SERVER, or "" if neither applies.
 func (a *app) serverAddress() string {
-	// KV_SERVER can be the address of "kv serve" itself.
-	if a.server != "" || a.directory != "" || a.connection.Context != "" || a.is("serve") {
+	if a.server != "" || a.directory != "" || a.connection.Context != "" || a.traits.isServer {
 		return a.server
 	}
 	return os.Getenv(envServer)
@@ -163,7 +162,7 @@ func (a *app) connectOptions() (backend.ConnectOptions, error) {
 	o := a.connection
 	o.URL = a.serverAddress()
 	o.DefaultURL = os.Getenv(envServer)
-	o.Follow = a.is("ui") || a.is("watch") || a.is("lock")
+	o.Follow = a.traits.staysConnected
 	if err := checkAddress(o.URL); err != nil {
 		return o, err
 	}

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -92,15 +91,14 @@ func readOnlyError(name string, kind dirKind) error {
 	return fmt.Errorf("%s is %v, and can only be read\nTo change its buckets: kv import %s --dir <new directory>", name, kind, quoted(name))
 }
 
-// readingCommands never write to --dir. The empty name is that of a completion.
-var readingCommands = []string{"", "backup", "diff", "export", "get", "history", "info", "ls", "ui", "verify", "watch"}
-
-func (a *app) onlyReads() bool { return slices.Contains(readingCommands, argument(a.words, 0, "")) }
+// onlyReads reports whether the run never writes to --dir. A completion starts no command.
+func (a *app) onlyReads() bool { return a.words == nil || a.traits.readOnly }
 
 // A copyReading says how a command reads a copy.
 type copyReading struct {
-	point     optional[moment.Moment] // of a repository
-	ignoreTTL bool
+	point           optional[moment.Moment] // of a repository
+	ignoreTTL       bool                    // --ignore-ttl
+	offersIgnoreTTL bool                    // the command has that flag
 
 	// wants selects the keys that the command reads, or is nil for all. Reads of the past need all,
 	// because they take a missing revision for a trimmed one.

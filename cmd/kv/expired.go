@@ -47,7 +47,7 @@ func (a *app) noteExpired(backup string, c expiry.Count) {
 	}
 	advice := ""
 	switch {
-	case a.is("get"), a.is("ls"), a.is("history"):
+	case a.copy.offersIgnoreTTL:
 		advice = ". To see expired values, add --ignore-ttl"
 	case kindOf(backup) != databaseKind:
 		words := []string{"ls", c.Bucket, "--ignore-ttl", "--dir", backup}

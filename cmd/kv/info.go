@@ -17,6 +17,7 @@ func (a *app) info(c *command) {
 	c.Aliases = []string{"view", "status"}
 	c.Short = "Show the configuration and the size of a bucket"
 	c.Example = "  kv info Bucket1"
+	c.readOnly = true
 	c.addFlags("json")
 	c.run = func([]string) error { return a.read(a.showInfo) }
 }

@@ -48,6 +48,7 @@ processes that outlast --grace are killed. The exit status is the command's.
 	c.Example = "  kv lock Bucket1 nightly -- ./backup.sh\n" +
 		"  kv lock Bucket1 nightly --try --ttl 10s -- ./backup.sh\n" +
 		"  kv lock Bucket1 nightly --acquire-timeout 5m -- ./backup.sh --full"
+	c.staysConnected = true
 	ttl := option(c, "ttl", "expire the lock this `duration` after its last renewal (default 30s)", parseTTL)
 	grace := option(c, "grace", "kill the command this `duration` after a terminating signal (default 10s)", parseDuration)
 	timeout := option(c, "acquire-timeout", "exit with status 4 if the lock is still held after this `duration`", parseDuration)

@@ -41,6 +41,7 @@ flags in the list of processes. Other kv commands read the same variables.
 A write is acknowledged once it is on disk. With --sync 100ms it is synced in
 the background, and a power cut can lose the last writes.`
 	c.Example = "  kv serve\n  nats kv ls --server 127.0.0.1:4222"
+	c.isServer = true
 	flags := c.Flags()
 	address := flags.String("listen", "127.0.0.1:4222", "the `address`, which must be a loopback address")
 	policy := kv.SyncAlways()
