@@ -3,6 +3,7 @@
 package main
 
 import (
+	"context"
 	"os"
 	"os/exec"
 	"syscall"
@@ -27,7 +28,7 @@ func init() {
 
 // nameOfCommand returns the name of the command that a command line would run.
 func nameOfCommand(args []string) string {
-	root := newRoot(&app{ui: ui.New(os.Stdin, os.Stdout, os.Stderr)})
+	root := newRoot(newApp(context.Background(), nil, ui.New(os.Stdin, os.Stdout, os.Stderr)))
 	cmd, _, _ := root.Find(commandFirst(root, args)) // the root, if there is no such command
 	return cmd.Name()
 }

@@ -22,8 +22,9 @@ import (
 // place, or the temporary copy of a server's files.
 type backupSource struct {
 	seam.Backup
-	name  string // as on the command line
-	title string // for messages
+	name   string // as on the command line
+	title  string // for messages
+	bucket string // the one that is read, or "" for all
 
 	point *repo.Point // or nil
 	file  *stableFile // of an archive that is read in place, or nil
@@ -33,28 +34,29 @@ type backupSource struct {
 	expiring map[string]bool
 }
 
-// findBackup opens a backup. at can select the point of a repository.
-func (a *app) findBackup(name string, at *optional[moment.Moment]) (source backupSource, err error) {
-	source = backupSource{name: name, title: name}
-	source.point, err = a.findPoint(name, at)
+// findBackup opens a backup for one bucket, or for all if that is "". Unless at is nil, it selects
+// the point of a repository.
+func (r *copyReader) findBackup(name, bucket string, at *moment.Moment) (source backupSource, err error) {
+	source = backupSource{name: name, title: name, bucket: bucket}
+	source.point, err = r.findPoint(name, at)
 	switch {
 	case err != nil:
 		return source, err
 	case source.point != nil:
 		source.Archive = source.point.SectionReader
 		source.title = "the backup of " + ui.ExactTime(source.point.Time)
-		return source, a.checkCurrent(source.point)
+		return source, checkCurrent(source.point, bucket)
 	case name == stdio:
 		source.title = "the backup"
 	case kindOf(name).isOfServer():
 		source.expiring = map[string]bool{}
-		source.Dir, err = a.unpackBuckets(name, seam.ImportOptions{OnRecord: source.trackExpiry})
+		source.Dir, err = r.unpackBuckets(name, bucket, seam.ImportOptions{OnRecord: source.trackExpiry})
 		return source, err
 	case isDirectory(name):
 		source.Dir = name
 		return source, nil
 	}
-	source.Archive, source.file, err = a.openArchive(name)
+	source.Archive, source.file, err = r.task.openArchive(name)
 	return source, err
 }
 
@@ -83,21 +85,21 @@ func (s backupSource) spareExpired(changes []kv.Change) (kept []kv.Change, renew
 	return kept, renewed
 }
 
-// readBackup opens an archive or a point as the database of the command, and calls f.
-func (a *app) readBackup(name string, f func(*kv.DB) error, opts ...kv.OpenOption) error {
-	source, err := a.findBackup(name, &a.copy.point)
+// readBackup opens an archive or a point as a database, and calls f. The bucket is as in findBackup.
+func (r *copyReader) readBackup(name, bucket string, f func(*kv.DB) error, opts ...kv.OpenOption) error {
+	source, err := r.findBackup(name, bucket, r.point)
 	if err != nil {
 		return err
 	}
 	if source.point != nil {
-		a.noteOnCopy("Reading %s", source.title)
+		r.noteOnCopy("Reading %s", source.title)
 	}
-	if source.point != nil && a.bucket == "" {
-		if err := a.copy.leaveOut(repo.PartialError(source.point.Stale)); err != nil {
+	if source.point != nil && bucket == "" {
+		if err := r.leaveOut(repo.PartialError(source.point.Stale)); err != nil {
 			return err
 		}
 	}
-	db, err := a.mount(source, opts...)
+	db, err := r.mount(source, opts...)
 	if err != nil {
 		return source.unlessModified(source.explain(err))
 	}
@@ -105,15 +107,14 @@ func (a *app) readBackup(name string, f func(*kv.DB) error, opts ...kv.OpenOptio
 	return source.unlessModified(f(db))
 }
 
-// mount verifies the bucket of the command in a backup, or all if it names none, and opens them for
-// reading.
-func (a *app) mount(source backupSource, opts ...kv.OpenOption) (*kv.DB, error) {
-	fsys, dir, err := seam.MountBucket(a.verifying(), source.Backup, a.bucket, a.laterProgress("verify"))
+// mount verifies the selected buckets of a backup, and opens them for reading.
+func (r *copyReader) mount(source backupSource, opts ...kv.OpenOption) (*kv.DB, error) {
+	fsys, dir, err := seam.MountBucket(r.verifying(), source.Backup, source.bucket, r.task.ui.LaterProgress("verify"))
 	if err != nil {
 		return nil, err
 	}
-	if !a.copy.ignoreTTL {
-		a.noteExpiredIn(source.name, fsys, dir)
+	if !r.ignoreTTL {
+		r.noteExpiredIn(source.name, source.bucket, fsys, dir)
 		return kv.OpenReadOnly(dir, append(opts, kv.FileSystem(fsys), kv.LoadOnDemand())...)
 	}
 	files, err := filestore.Open(dir, filestore.Options{FS: fsys, ReadOnly: true})
@@ -145,15 +146,15 @@ func (s backupSource) explain(err error) error {
 // openArchive opens an archive for random access, and returns its file if it is read in place. It
 // copies standard input, pipes and compressed input to a temporary file, but only as far as they are
 // read. Their size is then unknown.
-func (a *app) openArchive(name string) (*io.SectionReader, *stableFile, error) {
-	in, err := a.open("read", name)
+func (t *task) openArchive(name string) (*io.SectionReader, *stableFile, error) {
+	in, err := t.open("read", name)
 	if err != nil {
 		return nil, nil, err
 	}
 	if in.canBeReadInPlace(name) {
 		return io.NewSectionReader(in.file.file, 0, in.file.opened.Size()), in.file, nil
 	}
-	file, err := a.temporaryFile()
+	file, err := t.temporaryFile()
 	if err != nil {
 		return nil, nil, err
 	}
@@ -163,20 +164,8 @@ func (a *app) openArchive(name string) (*io.SectionReader, *stableFile, error) {
 // unlessModified returns err, unless an archive was modified while it was read in place. What has
 // been read may then differ from what was verified.
 func (s backupSource) unlessModified(err error) error {
-	if s.file != nil && s.file.isModifiedSince(s.file.opened) {
+	if s.file != nil && s.file.isModified() {
 		return inFile(s.name, errFileChanged)
 	}
 	return err
-}
-
-// laterProgress returns a function that updates a progress bar. The bar replaces the present one at
-// the first call.
-func (a *app) laterProgress(label string) func(done, total int64) {
-	var bar *ui.Progress
-	return func(done, total int64) {
-		if bar == nil {
-			bar = new(a.ui.Progress(label, total))
-		}
-		bar.Set(done, total)
-	}
 }

@@ -94,11 +94,12 @@ func readOnlyError(name string, kind dirKind) error {
 // onlyReads reports whether the run never writes to --dir. A completion starts no command.
 func (a *app) onlyReads() bool { return a.words == nil || a.traits.readOnly }
 
-// A copyReading says how a command reads a copy.
-type copyReading struct {
-	point           optional[moment.Moment] // of a repository
-	ignoreTTL       bool                    // --ignore-ttl
-	offersIgnoreTTL bool                    // the command has that flag
+// A copyReader reads copies for one command, and prints what the user must know about them. Set its
+// fields before a copy is opened.
+type copyReader struct {
+	point           *moment.Moment // of a repository; nil for the newest
+	ignoreTTL       bool           // --ignore-ttl
+	offersIgnoreTTL bool           // the command has that flag
 
 	// wants selects the keys that the command reads, or is nil for all. Reads of the past need all,
 	// because they take a missing revision for a trimmed one.
@@ -114,21 +115,40 @@ type copyReading struct {
 	// onUnreadable receives the error of a bucket that is left out. If it is nil, the command fails.
 	onUnreadable func(error)
 
+	// movesSettings means that the command copies the settings of a bucket, so lost ones are reported.
+	movesSettings bool
+
+	task     *task
+	target   target
 	verified expiry.Earliest // see verifying
 	notes    []string        // see noteOnCopy
 }
 
-// noteOnCopy prints what a reader must know about a copy, and keeps it for the page.
-func (a *app) noteOnCopy(format string, args ...any) {
-	note := fmt.Sprintf(format, args...)
-	a.copy.notes = append(a.copy.notes, note)
-	a.ui.Remarkf("%s", note)
+// A target is the directory or server of the command, as far as messages depend on it.
+type target interface {
+	// onServer reports whether it is a server.
+	onServer() bool
+	// command returns a command line that applies to it.
+	command(words ...string) string
 }
 
-func (r *copyReading) wantsKey(key string) bool { return r.wants == nil || r.wants(key) }
+// newCopyReader returns a reader of all keys, whose temporary files last until the end of t.
+func newCopyReader(t *task, to target) *copyReader { return &copyReader{task: t, target: to} }
+
+// allNotes returns what noteOnCopy has printed.
+func (r *copyReader) allNotes() []string { return r.notes }
+
+// noteOnCopy prints what a reader must know about a copy, and keeps it for the page.
+func (r *copyReader) noteOnCopy(format string, args ...any) {
+	note := fmt.Sprintf(format, args...)
+	r.notes = append(r.notes, note)
+	r.task.ui.Remarkf("%s", note)
+}
+
+func (r *copyReader) wantsKey(key string) bool { return r.wants == nil || r.wants(key) }
 
 // leaveOut passes the error of some buckets to onUnreadable. Without that, it returns the error.
-func (r *copyReading) leaveOut(err error) error {
+func (r *copyReader) leaveOut(err error) error {
 	if err == nil || r.onUnreadable == nil {
 		return err
 	}
@@ -152,14 +172,14 @@ func (a *app) selectKeys(pattern string) {
 
 // unpacksSelection reports whether only the selected keys of a copy are unpacked. The backup of a
 // server is unpacked whole, so it shows what its import would create.
-func (a *app) unpacksSelection(name string) bool {
-	return kindOf(name) == serverStoreKind && !a.copy.wantsForeign
+func (r *copyReader) unpacksSelection(name string) bool {
+	return kindOf(name) == serverStoreKind && !r.wantsForeign
 }
 
 // choosePoint consumes a time of --at if the directory is a repository, where it selects the point.
 func (a *app) choosePoint(at *optional[moment.Moment]) {
 	if at.given && !at.value.Time.IsZero() && a.dirKind() == repositoryKind {
-		a.copy.point = *at
+		a.copy.point = &at.value
 		at.given = false
 	}
 }

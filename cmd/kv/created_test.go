@@ -91,7 +91,7 @@ func TestTimesHaveNanosecondsOnlyWhereNeeded(t *testing.T) {
 
 func TestHistoryShowsTheRevisionBeforeAnError(t *testing.T) {
 	var out strings.Builder
-	a := &app{ui: &ui.Screen{Out: bufio.NewWriter(&out)}}
+	a := newApp(t.Context(), nil, &ui.Screen{Out: bufio.NewWriter(&out)})
 	failure := errors.New("the connection is lost")
 	err := a.showRevisions(func(yield func(kv.Entry, error) bool) {
 		if yield(kv.Entry{Key: "k", Revision: 1, Operation: kv.Delete, Created: time.Unix(1e9, 0)}, nil) {

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/backend"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 
@@ -38,4 +39,10 @@ func TestLockedForAMoment(t *testing.T) {
 	time.AfterFunc(100*time.Millisecond, func() { closed <- db.Close() })
 	done(t, dir, "", "add", "Bucket1", "--wait", "1m")
 	require.NoError(t, <-closed)
+}
+
+// writeTo opens a directory for writing and calls f.
+func writeTo(dir string, f func(*kv.DB) error, opts ...kv.OpenOption) error {
+	o := backend.Opening{Dir: dir, Options: append(opts, kv.LoadOnDemand())}
+	return o.WriteAlone(f)
 }

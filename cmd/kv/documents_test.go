@@ -154,7 +154,7 @@ func TestDocumentedCommandsHaveScripts(t *testing.T) {
 
 // The commands and flags that a page only names exist.
 func TestDocumentedNamesExist(t *testing.T) {
-	root := newRoot(&app{ui: ui.New(os.Stdin, os.Stdout, os.Stderr)})
+	root := newRoot(newApp(t.Context(), nil, ui.New(os.Stdin, os.Stdout, os.Stderr)))
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()
 	for page, text := range documents(t) {

@@ -24,38 +24,38 @@ func (a *app) checkIgnoreTTL() error {
 }
 
 // verifying returns the context for verifying a backup, which prepares noteExpiredIn.
-func (a *app) verifying() context.Context { return seam.OnVerified(a.ctx, a.copy.verified.Add) }
+func (r *copyReader) verifying() context.Context { return seam.OnVerified(r.task.ctx, r.verified.Add) }
 
-// noteExpiredIn counts the expired values in the verified files of a backup. If that fails, it is
-// silent: reading them reports the error.
-func (a *app) noteExpiredIn(backup string, fsys vfs.FS, dir string) {
+// noteExpiredIn counts the expired values of a bucket, or of all if that is "", in the verified files
+// of a backup. If that fails, it is silent: reading them reports the error.
+func (r *copyReader) noteExpiredIn(backup, bucket string, fsys vfs.FS, dir string) {
 	files, err := filestore.Open(dir, filestore.Options{FS: fsys, ReadOnly: true})
 	if err != nil {
 		return
 	}
 	defer files.Close() // it is only read
-	counts, _ := expiry.CountIn(a.ctx, files, a.bucket, a.copy.wantsKey, &a.copy.verified)
+	counts, _ := expiry.CountIn(r.task.ctx, files, bucket, r.wantsKey, &r.verified)
 	for _, c := range counts {
-		a.noteExpired(backup, c)
+		r.noteExpired(backup, c)
 	}
 }
 
 // noteExpired says that values of a backup are left out, and how to see them.
-func (a *app) noteExpired(backup string, c expiry.Count) {
+func (r *copyReader) noteExpired(backup string, c expiry.Count) {
 	if c.Values == 0 {
 		return
 	}
 	advice := ""
 	switch {
-	case a.copy.offersIgnoreTTL:
+	case r.offersIgnoreTTL:
 		advice = ". To see expired values, add --ignore-ttl"
 	case kindOf(backup) != databaseKind:
 		words := []string{"ls", c.Bucket, "--ignore-ttl", "--dir", backup}
-		if a.copy.point.given {
-			words = append(words, "--at", ui.ExactTime(a.copy.point.value.Time))
+		if r.point != nil {
+			words = append(words, "--at", ui.ExactTime(r.point.Time))
 		}
 		advice = ". To see expired values: kv " + quoted(words...)
 	}
 	verbs := english.PluralWord(c.Values, "has expired, and is", "have expired, and are")
-	a.noteOnCopy("Note: %s of bucket %s %s left out%s", count(c.Values, "value"), c.Bucket, verbs, advice)
+	r.noteOnCopy("Note: %s of bucket %s %s left out%s", count(c.Values, "value"), c.Bucket, verbs, advice)
 }

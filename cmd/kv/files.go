@@ -73,15 +73,15 @@ func writeBuffered(w io.Writer, write func(io.Writer) error) error {
 
 // temporaryFile creates a file that is removed when the command exits. Except on Windows it has no
 // name, so that not even SIGKILL leaves its contents behind.
-func (a *app) temporaryFile() (*os.File, error) {
+func (t *task) temporaryFile() (*os.File, error) {
 	file, err := os.CreateTemp("", "kv-*")
 	if err != nil {
 		return nil, err
 	}
 	if err := os.Remove(file.Name()); err != nil { // Windows cannot remove an open file
-		a.atEnd(func() error { return os.Remove(file.Name()) })
+		t.atEnd(func() error { return os.Remove(file.Name()) })
 	}
-	a.atEnd(file.Close)
+	t.atEnd(file.Close)
 	return file, nil
 }
 

@@ -44,7 +44,7 @@ func (a *app) showSavedWrites(pattern string, since moment.Moment) error {
 	case rows.shown == 0:
 		a.explainNoRevisions()
 	}
-	a.noteExpired(dir, expiry.Count{Bucket: a.bucket, Values: rows.expired})
+	a.copy.noteExpired(dir, expiry.Count{Bucket: a.bucket, Values: rows.expired})
 	if !coverage.First.IsZero() {
 		a.noteCoverage(coverage, pattern, rows)
 	}
@@ -53,7 +53,7 @@ func (a *app) showSavedWrites(pattern string, since moment.Moment) error {
 
 // savedRows prints the rows of showSavedWrites.
 type savedRows struct {
-	*app
+	app   *app
 	since moment.Moment
 	array *ui.JSONArray // nil without --json
 
@@ -72,7 +72,7 @@ type savedRevision struct {
 func (r *savedRows) add(w *repo.Write) error {
 	r.found = true
 	e := kv.Entry{
-		Bucket:    r.bucket,
+		Bucket:    r.app.bucket,
 		Key:       w.Key,
 		Revision:  w.Revision,
 		Operation: kv.Operation(w.Operation.Kind()),
@@ -82,7 +82,7 @@ func (r *savedRows) add(w *repo.Write) error {
 	if !isSince(e, r.since) {
 		return nil
 	}
-	if !r.copy.ignoreTTL && expiry.IsExpiredValue(&w.Record, w.TTL) {
+	if !r.app.copy.ignoreTTL && expiry.IsExpiredValue(&w.Record, w.TTL) {
 		r.expired++
 		return nil
 	}
@@ -101,17 +101,17 @@ func (r *savedRows) print(e kv.Entry, w *repo.Write) error {
 	const columns = "%8v  %-*v  %-*v  %-7v  %v\n"
 	saved, created := ui.ExactTime(w.Saved), ui.Time(e.Created)
 	if r.shown == 1 {
-		r.ui.Printf(columns, "Revision", len(saved), "Saved", len(created), "Created", "Op", "Key: Value")
+		r.app.ui.Printf(columns, "Revision", len(saved), "Saved", len(created), "Created", "Op", "Key: Value")
 	}
 	op := e.Operation.String()
 	if w.Superseded {
 		op += supersededMark
 	}
-	r.ui.Printf(columns, e.Revision, 0, saved, 0, created, op, writeText(e))
+	r.app.ui.Printf(columns, e.Revision, 0, saved, 0, created, op, writeText(e))
 	if r.shown%flushEvery > 0 {
 		return nil
 	}
-	return r.ui.Flush()
+	return r.app.ui.Flush()
 }
 
 // noteCoverage says how to use a listing, and which writes it lacks.

@@ -19,7 +19,9 @@ func (a *app) info(c *command) {
 	c.Example = "  kv info Bucket1"
 	c.readOnly = true
 	c.addFlags("json")
-	c.run = func([]string) error { return a.read(a.showInfo) }
+	c.run = func([]string) error {
+		return a.read(func(b backend.Bucket) error { return a.showInfo(b) })
+	}
 }
 
 func (a *app) showInfo(b backend.Bucket) error { return a.showInfoAt(b, a.where()) }

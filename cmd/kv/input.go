@@ -26,7 +26,7 @@ func (l inputLimit) String() string {
 // within lowers a limit to what fits into memory a number of times.
 func (l inputLimit) within(copies int64) inputLimit {
 	if fits := load.AvailableMemory() / copies; fits < l.bytes {
-		return inputLimit{fits, "for the available memory"}
+		return inputLimit{bytes: fits, source: "for the available memory"}
 	}
 	return l
 }
@@ -46,7 +46,7 @@ func (a *app) readValue(key string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	limit := inputLimit{limits.Value, "of a value in this bucket"}
+	limit := inputLimit{bytes: limits.Value, source: "of a value in this bucket"}
 	known := chunkSize + unreadBytes(a.ui.In)
 	if known <= limit.bytes {
 		limit = limit.within(copies)
@@ -90,7 +90,7 @@ func exportText(r io.Reader, maxValue int64) io.Reader {
 		otherFields = 2 << 20 // a key and headers, or a configuration
 		copies      = 10      // that reading, parsing and writing a line make
 	)
-	limit := inputLimit{escapedByte*maxValue + otherFields, fmt.Sprintf("for a value of at most %d bytes", maxValue)}
+	limit := inputLimit{bytes: escapedByte*maxValue + otherFields, source: fmt.Sprintf("for a value of at most %d bytes", maxValue)}
 	return &lineLimiter{input: withoutBOM(r), limit: limit.within(copies)}
 }
 

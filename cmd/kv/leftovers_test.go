@@ -14,12 +14,14 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
+	"github.com/revkv/kv/store/filestore/format"
 )
 
 func TestFileIsNamedWhenComplete(t *testing.T) {
 	dir := t.TempDir()
 	name := filepath.Join(dir, strings.Repeat("n", 120))
-	a := &app{ctx: t.Context(), directory: dir, ui: &ui.Screen{Out: bufio.NewWriter(io.Discard), Err: io.Discard}}
+	a := newApp(t.Context(), nil, &ui.Screen{Out: bufio.NewWriter(io.Discard), Err: io.Discard})
+	a.directory = dir
 	requireFiles := func(n int) {
 		entries, err := os.ReadDir(dir)
 		require.NoError(t, err)
@@ -105,7 +107,7 @@ func TestAdviceAfterAKilledRestore(t *testing.T) {
 	source, _ := openB(t, kv.Config{})
 	archive, dir := archiveOf(t, source), filepath.Join(t.TempDir(), "restored")
 	done(t, dir, "", "restore", archive)
-	require.NoError(t, os.Truncate(filepath.Join(dir, markerName), 0))
+	require.NoError(t, os.Truncate(filepath.Join(dir, format.MarkerName), 0))
 	for _, args := range [][]string{{"ls"}, {"verify"}, {"add", "C"}, {"restore", archive}, {"repair", filepath.Join(t.TempDir(), "repaired")}} {
 		r := runIn(t, dir, "", args...)
 		require.Contains(t, r.err, "run that command again", args)

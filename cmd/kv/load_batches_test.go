@@ -60,7 +60,7 @@ func TestLoadWritesBatchesInTheOrderOfTheFile(t *testing.T) {
 func TestStashReturnsValuesFromMemoryAndItsFile(t *testing.T) {
 	t.Parallel()
 	for _, hasFile := range []bool{true, false} {
-		a := new(app)
+		a := newApp(t.Context(), nil, nil)
 		s := a.newStash()
 		if !hasFile {
 			s.newFile = func() (*os.File, error) { return nil, os.ErrNotExist }
@@ -78,8 +78,6 @@ func TestStashReturnsValuesFromMemoryAndItsFile(t *testing.T) {
 		value, err := s.get("missing")
 		require.NoError(t, err)
 		require.Nil(t, value)
-		for i := range a.cleanups {
-			require.NoError(t, a.cleanups[len(a.cleanups)-1-i]())
-		}
+		require.NoError(t, a.end(nil))
 	}
 }

@@ -270,7 +270,7 @@ func TestKeepCountsAKeyThatIsCreatedAfterTheRehearsal(t *testing.T) {
 	t.Parallel()
 	b, err := backend.Directory(kv.New()).CreateBucket(t.Context(), kv.Config{Bucket: "B"})
 	require.NoError(t, err)
-	l := &loader{app: &app{ctx: t.Context()}, keep: true, capacity: capacity{stage: afterRehearsal}}
+	l := &loader{app: newApp(t.Context(), nil, nil), keep: true, capacity: capacity{stage: afterRehearsal}}
 	writes := []backend.Write{{Method: backend.Create, Key: "new"}, {Method: backend.Create, Key: "late"}}
 	require.NoError(t, l.writeChanges(lateWriter{b, "late"}, writes, nil))
 	require.Equal(t, loadDocument{Written: 1, Unchanged: 1}, l.result)

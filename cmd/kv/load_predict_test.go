@@ -167,7 +167,7 @@ func TestDryRunDoesNotTakeAFailedListingForRoom(t *testing.T) {
 	t.Parallel()
 	b, err := backend.Directory(kv.New()).CreateBucket(t.Context(), kv.Config{Bucket: "B", MaxBytes: 10})
 	require.NoError(t, err)
-	l := &loader{app: &app{ctx: t.Context()}}
+	l := &loader{app: newApp(t.Context(), nil, nil)}
 	require.NoError(t, l.predict(unlistable{b}, func(backend.Bucket) error {
 		l.recordRehearsed(sizedBatch{writes: []sizedWrite{{added: 50}}})
 		return nil

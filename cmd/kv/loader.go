@@ -67,11 +67,12 @@ func (l *loader) run() error {
 	if l.ttl > 0 && !l.limits.TTL {
 		return backend.ErrNoTTL
 	}
-	open := a.openSource
 	if l.Revisions {
-		open = a.openExport
+		l.input, err = a.openExport("load", l.name)
+	} else {
+		l.input, err = a.openSource("load", l.name)
 	}
-	if l.input, err = open("load", l.name); err != nil {
+	if err != nil {
 		return err
 	}
 	apply, err := l.prepare()

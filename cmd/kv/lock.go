@@ -57,7 +57,7 @@ processes that outlast --grace are killed. The exit status is the command's.
 	c.protectCommandFlags()
 	c.run = func(args []string) error {
 		if err := c.checkSeparator(); err != nil {
-			return usageError{err}
+			return usagef("%w", err)
 		}
 		if ttl.given && ttl.value < time.Second {
 			return usagef("--ttl must be at least 1s")
@@ -90,7 +90,7 @@ func (c *command) protectCommandFlags() {
 	c.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return cmp.Or(c.checkSeparator(), err) })
 	c.InitDefaultHelpFlag()
 	help := c.Flags().Lookup("help")
-	help.Value = checkedValue{help.Value, c.checkSeparator}
+	help.Value = checkedValue{help.Value, func() error { return c.checkSeparator() }}
 }
 
 // A checkedValue is a flag that can be set only if check succeeds.

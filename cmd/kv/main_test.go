@@ -111,7 +111,7 @@ func TestHelpFits(t *testing.T) {
 	for line := range strings.Lines(about) {
 		require.LessOrEqual(t, len(strings.TrimRight(line, "\n")), helpWidth, line)
 	}
-	for _, cmd := range newRoot(&app{ui: ui.New(os.Stdin, os.Stdout, os.Stderr)}).Commands() {
+	for _, cmd := range newRoot(newApp(t.Context(), nil, ui.New(os.Stdin, os.Stdout, os.Stderr))).Commands() {
 		for line := range strings.Lines(done(t, t.TempDir(), "", "help", cmd.Name())) {
 			require.LessOrEqual(t, len([]rune(strings.TrimRight(line, "\n"))), helpWidth, line)
 		}

@@ -60,7 +60,7 @@ func (a *app) moveToServer(dir string, replicas int) error {
 			return err
 		}
 		settings := backend.SettingsOf(moved.(*backend.Remote).StreamConfig())
-		a.noteDifferences("the move changes", streamSettings(source.Config()).Differences(settings))
+		noteDifferences(a.ui, "the move changes", streamSettings(source.Config()).Differences(settings))
 		return a.showInfo(moved)
 	})
 }
@@ -93,7 +93,7 @@ func (a *app) moveToDirectory(dir string) error {
 		if err != nil {
 			return err
 		}
-		a.noteDifferences("the move changes", settings.Decoded().Differences(streamSettings(moved.Config())))
+		noteDifferences(a.ui, "the move changes", settings.Decoded().Differences(streamSettings(moved.Config())))
 		return a.showInfoAt(backend.Local{Bucket: moved}, dir)
 	})
 }

@@ -15,8 +15,13 @@ import (
 // the number of keys, and not the size of the values (bench/sqlite).
 func (a *app) beginPass() {
 	a.tuning = []kv.OpenOption{onepass.Option[kv.OpenOption]()}
+	a.paceGC()
+}
+
+// paceGC limits the garbage until the end of the task, unless the user has configured the collector.
+func (t *task) paceGC() {
 	if os.Getenv("GOGC") == "" && os.Getenv("GOMEMLIMIT") == "" {
-		a.atEnd(startPacer().stop)
+		t.atEnd(startPacer().stop)
 	}
 }
 

@@ -145,7 +145,7 @@ func TestEverySettingHasRow(t *testing.T) {
 		_, hasRow := streamRows[name]
 		assert.True(t, hasRow || streamSettingsWithoutRow[name] != "", "add %s to streamRows", name)
 	}
-	edit, _, err := newRoot(&app{ui: ui.New(os.Stdin, os.Stdout, os.Stderr)}).Find([]string{"edit"})
+	edit, _, err := newRoot(newApp(t.Context(), nil, ui.New(os.Stdin, os.Stdout, os.Stderr))).Find([]string{"edit"})
 	require.NoError(t, err)
 	edit.LocalFlags().VisitAll(func(f *pflag.Flag) { assert.Contains(t, editFlags, f.Name) })
 }

@@ -5,6 +5,8 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+
+	"github.com/revkv/kv/store/filestore/format"
 )
 
 // shareLikeDatabase lets the group of the database read new files and directories, if that group
@@ -14,7 +16,7 @@ func (a *app) shareLikeDatabase(paths ...string) error {
 	if a.onServer() {
 		return nil
 	}
-	database, err := os.Stat(filepath.Join(a.where(), markerName)) // its mode records kv.GroupAccess
+	database, err := os.Stat(filepath.Join(a.where(), format.MarkerName)) // its mode records kv.GroupAccess
 	if err != nil || database.Mode()&groupRead == 0 {
 		return nil
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
 	repo "github.com/revkv/kv/internal/repository"
+	"github.com/revkv/kv/store/filestore/format"
 )
 
 // A verification is the output of "kv verify --json" for a repository.
@@ -182,7 +183,7 @@ func TestContinuousBackupOutlastsTrouble(t *testing.T) {
 	require.Eventually(t, func() bool { return verified(t, points).Newest.After(idleSince) }, patience, 50*time.Millisecond)
 
 	done(t, dir, "", "put", "B", "k", "before") // each command starts and stops a writer
-	marker := filepath.Join(dir, markerName)
+	marker := filepath.Join(dir, format.MarkerName)
 	require.Eventually(t, func() bool { return os.Rename(marker, marker+".away") == nil }, patience, time.Millisecond)
 	log.await(t, "the backup keeps trying", 1)
 	require.NoError(t, os.Rename(marker+".away", marker))

@@ -24,12 +24,12 @@ import (
 )
 
 // revertFrom restores the keys that match a pattern to their state in a backup.
-func (a *app) revertFrom(pattern, name string, at *optional[moment.Moment], dryRun bool) error {
+func (a *app) revertFrom(pattern, name string, at *moment.Moment, dryRun bool) error {
 	if err := checkPattern(pattern); err != nil {
 		return err
 	}
 	a.selectKeys(pattern)
-	source, err := a.findBackup(name, at)
+	source, err := a.copy.findBackup(name, a.bucket, at)
 	if err != nil {
 		return err
 	}
@@ -81,7 +81,7 @@ func (a *app) planRevertFrom(pattern string, source backupSource) (plan revertPl
 // planAgain repeats planRevertFrom for an archive that was modified meanwhile. Perhaps only its time
 // has changed, and then it gives the same plan.
 func (a *app) planAgain(pattern, name string, first revertPlan) (revertPlan, []string, error) {
-	source, err := a.findBackup(name, new(optional[moment.Moment]))
+	source, err := a.copy.findBackup(name, a.bucket, nil)
 	if err != nil {
 		return first, nil, err
 	}
@@ -173,7 +173,7 @@ func removeInstructions(changes []kv.Change, target backend.Bucket) {
 
 // withOldBucket calls f with the bucket of the command in a backup, after it has verified it.
 func (a *app) withOldBucket(source backupSource, f func(*kv.Bucket) error) error {
-	db, err := a.mount(source)
+	db, err := a.copy.mount(source)
 	if err != nil {
 		return source.explain(err)
 	}

@@ -174,7 +174,9 @@ func TestSecretsInAddresses(t *testing.T) {
 		require.Equal(t, statusFailed, r.status)
 		require.NotContains(t, r.err, "secret")
 		require.Contains(t, r.err, "cannot connect to "+want+": ")
-		require.Equal(t, "kv add B --server "+quoted(want), (&app{server: url}).command("add", "B"))
+		a := newApp(t.Context(), nil, nil)
+		a.server = url
+		require.Equal(t, "kv add B --server "+quoted(want), a.command("add", "B"))
 	}
 }
 

@@ -20,7 +20,7 @@ import (
 
 // streamsIn returns the directories for natskv.ImportBackup: dir itself, or those below it that
 // hold a bucket, or any bucket if the name is empty.
-func (a *app) streamsIn(dir, bucket string) ([]string, error) {
+func (r *copyReader) streamsIn(dir, bucket string) ([]string, error) {
 	if kindOf(dir) != serverStoreKind || natsstore.IsStream(dir) {
 		return []string{dir}, nil
 	}
@@ -33,35 +33,35 @@ func (a *app) streamsIn(dir, bucket string) ([]string, error) {
 	case listErr != nil && len(streams) == 0:
 		return nil, explainStoreAccess(listErr)
 	case listErr != nil && bucket != "":
-		a.ui.Remarkf("Warning: another account is unreadable, and may have a bucket of that name too: %v", listErr)
+		r.task.ui.Remarkf("Warning: another account is unreadable, and may have a bucket of that name too: %v", listErr)
 	case listErr != nil:
-		if err := a.copy.leaveOut(explainStoreAccess(listErr)); err != nil {
+		if err := r.leaveOut(explainStoreAccess(listErr)); err != nil {
 			return nil, err
 		}
 	}
 	return converted(streams, func(s natsstore.Stream) string { return s.Dir }), nil
 }
 
-// unpackBuckets copies the bucket of the command from the files of a server to a temporary
-// directory, or all buckets if it names none. It adds what the command has selected to opts.
-func (a *app) unpackBuckets(dir string, opts seam.ImportOptions) (temporary string, err error) {
-	streams, err := a.streamsIn(dir, a.bucket)
+// unpackBuckets copies a bucket from the files of a server to a temporary directory, or all if
+// that is "". It adds what the command has selected to opts.
+func (r *copyReader) unpackBuckets(dir, bucket string, opts seam.ImportOptions) (temporary string, err error) {
+	streams, err := r.streamsIn(dir, bucket)
 	if err != nil {
 		return "", err
 	}
-	if a.unpacksSelection(dir) {
-		opts.Wants = a.copy.wants
+	if r.unpacksSelection(dir) {
+		opts.Wants = r.wants
 	}
-	opts.IgnoreTTL = a.copy.ignoreTTL
+	opts.IgnoreTTL = r.ignoreTTL
 	caveats := map[string][]string{} // the buckets for each reason, which most of them share
 	defer func() {
 		for _, reason := range slices.Sorted(maps.Keys(caveats)) {
-			a.noteCaveat(reason, caveats[reason]...)
+			r.noteCaveat(reason, caveats[reason]...)
 		}
 	}()
 	isStore := kindOf(dir) == serverStoreKind
 	corrections := map[string]correction{}
-	temporary, err = a.withTemporaryDB(func(db *kv.DB) error {
+	temporary, err = r.withTemporaryDB(func(db *kv.DB) error {
 		var failures []error
 		for _, stream := range streams {
 			var reasons []string
@@ -70,9 +70,9 @@ func (a *app) unpackBuckets(dir string, opts seam.ImportOptions) (temporary stri
 			if isStore {
 				opts.TakeMarkerTTL = func(ttl time.Duration) { c.markerTTL = ttl }
 			}
-			b, err := a.importBackup(db, "", stream, opts)
-			if a.ctx.Err() != nil {
-				return a.ctx.Err()
+			b, err := r.importBackup(db, "", stream, opts)
+			if r.task.ctx.Err() != nil {
+				return r.task.ctx.Err()
 			}
 			if err != nil {
 				failures = append(failures, err)
@@ -90,7 +90,7 @@ func (a *app) unpackBuckets(dir string, opts seam.ImportOptions) (temporary stri
 		if len(failures) == len(streams) { // there is nothing to show
 			return errors.Join(failures...)
 		}
-		return a.copy.leaveOut(errors.Join(failures...))
+		return r.leaveOut(errors.Join(failures...))
 	})
 	if err != nil {
 		return "", err
@@ -99,7 +99,7 @@ func (a *app) unpackBuckets(dir string, opts seam.ImportOptions) (temporary stri
 }
 
 // noteCaveat says why buckets can differ from those that a server had.
-func (a *app) noteCaveat(reason string, buckets ...string) {
+func (r *copyReader) noteCaveat(reason string, buckets ...string) {
 	const maxShown = 10
 	names := "bucket " + buckets[0]
 	switch {
@@ -108,7 +108,7 @@ func (a *app) noteCaveat(reason string, buckets ...string) {
 	case len(buckets) > 1:
 		names = "the buckets " + strings.Join(buckets, ", ")
 	}
-	a.noteOnCopy("Note on %s: %s", names, reason)
+	r.noteOnCopy("Note on %s: %s", names, reason)
 }
 
 // A correction has what the temporary copy of a stream gets only after it is closed.

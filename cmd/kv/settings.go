@@ -12,6 +12,8 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
+	"github.com/revkv/kv/cmd/kv/internal/moment"
+	"github.com/revkv/kv/cmd/kv/internal/ui"
 )
 
 // serverFlags are the flags for the settings of a bucket's stream. A directory applies those that
@@ -143,7 +145,7 @@ func (f *serverFlags) noteEffects(b backend.Bucket) {
 		f.app.ui.Remarkf("Note: --evict has no effect until the bucket has a --max-bucket-size")
 	}
 	if remote, ok := b.(*backend.Remote); ok {
-		f.app.noteDifferences("the server also changes", remote.SideEffects())
+		noteDifferences(f.app.ui, "the server also changes", remote.SideEffects())
 		if backend.WithOptions(jetstream.StreamConfig{}, f.options).AllowAtomicPublish && !remote.StreamConfig().AllowAtomicPublish {
 			f.app.ui.Remarkf("Note: the server has ignored --transactions, which needs a newer version")
 		}
@@ -169,16 +171,16 @@ func (a *app) noteEvicted(b backend.Bucket) error {
 
 // noteDifferences reports settings that a command has changed without being asked to. The subject
 // says who changes them.
-func (a *app) noteDifferences(subject string, list []backend.Difference) {
+func noteDifferences(screen *ui.Screen, subject string, list []backend.Difference) {
 	for _, d := range list {
-		a.ui.Remarkf("Note: %s the setting %s from %s to %s", subject, d.Name, settingText(d.Name, d.From), settingText(d.Name, d.To))
+		screen.Remarkf("Note: %s the setting %s from %s to %s", subject, d.Name, settingText(d.Name, d.From), settingText(d.Name, d.To))
 	}
 }
 
 // settingText returns the JSON of a setting for a message.
 func settingText(name, value string) string {
 	isDuration := name == "max_age" || name == "duplicate_window" || strings.HasSuffix(name, "ttl")
-	if d, err := parseDuration(value + "ns"); isDuration && err == nil {
+	if d, err := moment.Duration(value + "ns"); isDuration && err == nil && d >= 0 {
 		return d.String()
 	}
 	return cmp.Or(value, "none")

@@ -125,7 +125,8 @@ func TestUndoBesideAWrite(t *testing.T) {
 		s.putAll(t, "1", "2")
 		ctx := &interleaving{Context: t.Context(), f: func() { s.putAll(t, "3") }}
 		ctx.left.Store(n + 1)
-		a := &app{ctx: ctx, bucket: "B", ui: &ui.Screen{Out: bufio.NewWriter(io.Discard), Err: io.Discard}}
+		a := newApp(ctx, nil, &ui.Screen{Out: bufio.NewWriter(io.Discard), Err: io.Discard})
+		a.bucket = "B"
 		err := backend.Opening{Dir: s.dir}.Write(t.Context(), func(p backend.Files) error {
 			b, err := p.Bucket(t.Context(), "B")
 			require.NoError(t, err)

@@ -32,8 +32,8 @@ func (f openedFile) canBeReadInPlace(name string) bool {
 }
 
 // open opens a file or standard input with a progress bar.
-func (a *app) open(label, name string) (openedFile, error) {
-	in, err := a.openRaw(name)
+func (t *task) open(label, name string) (openedFile, error) {
+	in, err := t.openRaw(name)
 	if err != nil {
 		return openedFile{}, err
 	}
@@ -43,7 +43,7 @@ func (a *app) open(label, name string) (openedFile, error) {
 		size = file.opened.Size() - file.start
 		in = file.reader()
 	}
-	buffered := bufio.NewReader(io.TeeReader(ui.Interruptible(a.ctx, in), a.ui.Progress(label, size)))
+	buffered := bufio.NewReader(io.TeeReader(ui.Interruptible(t.ctx, in), t.ui.Progress(label, size)))
 	magic, _ := buffered.Peek(len(gzipMagic)) // the next read returns the error
 	if string(magic) != gzipMagic {
 		return openedFile{Reader: buffered, file: file}, nil
@@ -55,18 +55,18 @@ func (a *app) open(label, name string) (openedFile, error) {
 	return openedFile{Reader: gzipReader{content}, file: file, isCompressed: true}, nil
 }
 
-func (a *app) openRaw(name string) (io.Reader, error) {
-	if name == stdio && a.ui.InTerminal { // the command would seem to hang
+func (t *task) openRaw(name string) (io.Reader, error) {
+	if name == stdio && t.ui.InTerminal { // the command would seem to hang
 		return nil, usagef("the file is missing: add its name, or < file")
 	}
 	if name == stdio {
-		return a.ui.In, nil
+		return t.ui.In, nil
 	}
 	file, err := os.Open(name)
 	if err != nil {
 		return nil, err
 	}
-	a.atEnd(file.Close)
+	t.atEnd(file.Close)
 	info, err := file.Stat()
 	if err != nil {
 		return nil, err
@@ -105,15 +105,15 @@ type source struct {
 }
 
 // openSource copies standard input, pipes and compressed input to a temporary file.
-func (a *app) openSource(label, name string) (source, error) {
-	in, err := a.open("read", name)
+func (t *task) openSource(label, name string) (source, error) {
+	in, err := t.open("read", name)
 	if err != nil {
 		return source{}, err
 	}
 	if in.canBeReadInPlace(name) {
-		return a.sourceOf(label, in.file), nil
+		return t.sourceOf(label, in.file), nil
 	}
-	file, err := a.temporaryFile()
+	file, err := t.temporaryFile()
 	if err != nil {
 		return source{}, err
 	}
@@ -123,16 +123,16 @@ func (a *app) openSource(label, name string) (source, error) {
 		if s.err == nil { // the input is interruptible, and has a progress bar
 			return r
 		}
-		return io.TeeReader(ui.Interruptible(a.ctx, r), a.ui.Progress(label, s.size))
+		return io.TeeReader(ui.Interruptible(t.ctx, r), t.ui.Progress(label, s.size))
 	}
 	return source{read: read, file: in.file, isCompressed: in.isCompressed}, nil
 }
 
 // sourceOf returns a source that reads a file in place.
-func (a *app) sourceOf(label string, file *stableFile) source {
+func (t *task) sourceOf(label string, file *stableFile) source {
 	const passes = 2
-	bar := a.ui.Progress(label, passes*file.opened.Size())
-	read := func() io.Reader { return io.TeeReader(ui.Interruptible(a.ctx, file.reader()), bar) }
+	bar := t.ui.Progress(label, passes*file.opened.Size())
+	read := func() io.Reader { return io.TeeReader(ui.Interruptible(t.ctx, file.reader()), bar) }
 	return source{read: read, file: file, inPlace: true}
 }
 
@@ -178,11 +178,11 @@ func (s source) hasGrown() bool { return s.file != nil && s.file.hasGrown() }
 
 // copyOrVerify returns a source that reads a copy of the file, after the first pass. Without room
 // for one, it only checks that the file has not changed so far.
-func (a *app) copyOrVerify(s source) (source, error) {
+func (t *task) copyOrVerify(s source) (source, error) {
 	if !s.inPlace || s.file.isInMemory() {
 		return s, nil
 	}
-	file, err := a.temporaryFile()
+	file, err := t.temporaryFile()
 	if err != nil {
 		return s, s.file.verify()
 	}
@@ -191,7 +191,7 @@ func (a *app) copyOrVerify(s source) (source, error) {
 		_ = file.Truncate(0) // the space is also freed at the exit
 		return s, s.file.verify()
 	}
-	read := func() io.Reader { return ui.Interruptible(a.ctx, io.NewSectionReader(file, 0, size)) }
+	read := func() io.Reader { return ui.Interruptible(t.ctx, io.NewSectionReader(file, 0, size)) }
 	return source{read: read, file: s.file}, nil
 }
 

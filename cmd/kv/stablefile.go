@@ -13,6 +13,9 @@ import (
 // stableChunk is how many bytes share a hash in a stableFile.
 const stableChunk = 256 << 10
 
+var chunkSeed = maphash.MakeSeed()
+
+// errFileChanged means that a file was rewritten while a command read it.
 var errFileChanged = errors.New("the file has changed while it was being read: repeat the command when it is complete")
 
 // A stableFile reads a regular file that another program may rewrite concurrently. All readers get
@@ -84,7 +87,7 @@ func (f *stableFile) readNext() error {
 		return err
 	}
 	if len(f.chunk) > 0 {
-		f.sums = append(f.sums, maphash.Bytes(keySeed, f.chunk))
+		f.sums = append(f.sums, maphash.Bytes(chunkSeed, f.chunk))
 		f.size += int64(len(f.chunk))
 		text := bytes.TrimSuffix(f.chunk, []byte{0}) // of UTF-16
 		f.endsLine = bytes.HasSuffix(text, []byte("\n")) || bytes.HasSuffix(text, []byte("\r"))
@@ -101,7 +104,7 @@ func (f *stableFile) readAgain(index int) error {
 	if err := f.readChunk(io.NewSectionReader(f.file, f.start+offset, f.size-offset), offset); err != nil {
 		return err
 	}
-	if maphash.Bytes(keySeed, f.chunk) != f.sums[index] {
+	if maphash.Bytes(chunkSeed, f.chunk) != f.sums[index] {
 		return errFileChanged
 	}
 	return nil
@@ -123,7 +126,7 @@ func (f *stableFile) readChunk(r io.Reader, offset int64) error {
 // verify returns an error unless the file still has the content, after its end has been read.
 // Appended data is no change.
 func (f *stableFile) verify() error {
-	if f.err != nil || !f.isModifiedSince(f.opened) {
+	if f.err != nil || !f.isModified() {
 		return f.err
 	}
 	if f.start+f.size < f.opened.Size() {
@@ -137,6 +140,9 @@ func (f *stableFile) verify() error {
 
 // isInMemory reports whether readers need the file no more, after its end has been read.
 func (f *stableFile) isInMemory() bool { return f.err == nil && int64(len(f.chunk)) == f.size }
+
+// isModified reports whether the size or the time of the file has changed since it was opened.
+func (f *stableFile) isModified() bool { return f.isModifiedSince(f.opened) }
 
 func (f *stableFile) isModifiedSince(before fs.FileInfo) bool {
 	now, err := f.file.Stat()

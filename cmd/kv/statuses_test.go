@@ -117,7 +117,7 @@ func TestReadingChangesNothing(t *testing.T) {
 
 // Every command has an example, and a script that tests it.
 func TestCommands(t *testing.T) {
-	root := newRoot(&app{ui: &ui.Screen{Out: bufio.NewWriter(&bytes.Buffer{})}})
+	root := newRoot(newApp(t.Context(), nil, &ui.Screen{Out: bufio.NewWriter(&bytes.Buffer{})}))
 	require.NotEmpty(t, root.Commands())
 	for _, cmd := range root.Commands() {
 		name := cmd.Name()
@@ -128,7 +128,7 @@ func TestCommands(t *testing.T) {
 
 // After an interruption it is known what was written.
 func TestInterrupted(t *testing.T) {
-	a := &app{}
+	a := newApp(t.Context(), nil, nil)
 	require.Equal(t, "interrupted", a.message(fmt.Errorf("load: %w", context.Canceled)))
 	require.Equal(t, "interrupted\nWritten before: 3 keys", a.message(fmt.Errorf("load: %w%s3 keys", context.Canceled, writtenBefore)))
 }

@@ -3,17 +3,16 @@ package main
 import (
 	"os"
 	"path/filepath"
+
+	"github.com/revkv/kv/store/filestore/format"
 )
 
 // isUnfinished reports whether a directory is what a killed restore or repair leaves. They write
 // the contents of the file REVKV last.
 func isUnfinished(dir string) bool {
-	marker, err := os.Stat(filepath.Join(dir, markerName))
+	marker, err := os.Stat(filepath.Join(dir, format.MarkerName))
 	return err == nil && marker.Size() == 0
 }
-
-// markerName is the file that makes a directory a database.
-const markerName = "REVKV"
 
 const unfinishedAdvice = "If a restore or repair was interrupted, the directory lacks buckets and revisions: " +
 	"run that command again, with an empty directory."

@@ -56,7 +56,7 @@ func (a *app) showRepository(name string, r *repo.Report) {
 	if len(r.Damage) == 0 && r.Doubt == nil {
 		a.ui.Printf("No damage\n")
 	}
-	a.noteRival(name, r.Newest, r.Rival)
+	a.copy.noteRival(name, r.Newest, r.Rival)
 	for _, span := range r.Spans {
 		if len(span.Held) > 0 {
 			a.ui.Remarkf("Note: the points up to %s never expire, because later ones do not continue them. "+

@@ -59,3 +59,15 @@ func (p Progress) Write(b []byte) (int, error) {
 	_ = p.bar.Add(len(b))
 	return len(b), nil
 }
+
+// LaterProgress returns a function that updates a progress bar. The bar replaces the present one at
+// the first call.
+func (s *Screen) LaterProgress(label string) func(done, total int64) {
+	var bar *Progress
+	return func(done, total int64) {
+		if bar == nil {
+			bar = new(s.Progress(label, total))
+		}
+		bar.Set(done, total)
+	}
+}
