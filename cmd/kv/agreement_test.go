@@ -1,52 +1,46 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"encoding/json"
 	"fmt"
-	"io"
-	"net/http"
-	"os/exec"
-	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/nats-io/nats.go/jetstream"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
-	"github.com/revkv/kv/cmd/kv/internal/ui"
+	"github.com/revkv/kv/cmd/kv/internal/clitest"
 	"github.com/revkv/kv/natskv"
 )
 
 // seed creates bucket B as a program does.
-func (p *place) seed() {
+func seed(p *clitest.Place) {
 	fill := func(db *kv.DB) error {
-		ctx := p.t.Context()
+		ctx := p.T.Context()
 		b, err := db.CreateBucket(ctx, kv.Config{Bucket: "B", History: 5, MaxValueSize: 300, DeleteMarkerTTL: 50 * time.Hour})
-		require.NoError(p.t, err)
+		require.NoError(p.T, err)
 		for _, batch := range [][]kv.Op{
-			{kv.PutOp("a", []byte("one"), byAnn), kv.PutOp("t", []byte("brief"), kv.KeyTTL(20*time.Hour+1))}, // revisions 1 and 2
-			{kv.PutOp("a", []byte("two"), byAnn), kv.PutOp("t", []byte("lasting"))},                          // 3 and 4
+			{kv.PutOp("a", []byte("one"), clitest.ByAnn), kv.PutOp("t", []byte("brief"), kv.KeyTTL(20*time.Hour+1))}, // revisions 1 and 2
+			{kv.PutOp("a", []byte("two"), clitest.ByAnn), kv.PutOp("t", []byte("lasting"))},                          // 3 and 4
 			{kv.PutOp("d", []byte("deleted"))},
 			{kv.DeleteOp("d")}, // 6
 		} {
 			_, err := b.Apply(ctx, batch...)
-			require.NoError(p.t, err)
+			require.NoError(p.T, err)
 		}
 		return nil
 	}
-	if p.conn == nil {
-		p.withDB(fill)
+	if p.Conn == nil {
+		p.WithDB(fill)
 		return
 	}
-	db := p.program()
-	require.NoError(p.t, fill(db))
-	require.NoError(p.t, db.Close())
+	db := programOn(p)
+	require.NoError(p.T, fill(db))
+	require.NoError(p.T, db.Close())
 }
 
 // agreementRows have steps for the bucket of seed, which place.step explains.
@@ -102,23 +96,23 @@ var agreementRows = []struct {
 // their bucket is in a directory or on a cluster.
 func TestToolsAgreeWithPrograms(t *testing.T) {
 	t.Parallel()
-	shared := newServer(t)
+	shared := clitest.NewServer(t)
 	for _, row := range agreementRows {
 		t.Run(fmt.Sprintf("%.50s", row.steps), func(t *testing.T) {
-			server := shared.in(t)
-			server.try("del", "B", "-f")
+			server := shared.In(t)
+			server.Try("del", "B", "-f")
 			var want string
-			for _, p := range []*place{newDirectory(t), server} {
-				p.seed()
-				running := p.program()
+			for _, p := range []*clitest.Place{clitest.NewDirectory(t), server} {
+				seed(p)
+				running := programOn(p)
 				stateOf(t, running, false) // opens the bucket
 				said := ""
 				for step := range strings.SplitSeq(row.steps, "; ") {
-					said += p.step(step)
+					said += p.Step(step)
 				}
 				assert.Equal(t, row.removesHistory && p == server, strings.Contains(said, "removes the history"), said)
 				assert.NotContains(t, said, "left out")
-				state := stateOf(t, p.program(), row.removesHistory)
+				state := stateOf(t, programOn(p), row.removesHistory)
 				if p != server {
 					want = state
 				}
@@ -126,29 +120,23 @@ func TestToolsAgreeWithPrograms(t *testing.T) {
 				require.Equal(t, want, state, "a new program")
 				require.EventuallyWithT(t, func(c *assert.CollectT) {
 					assert.Equal(c, want, stateOf(c, running, row.removesHistory))
-				}, patience, 10*time.Millisecond, "the running program")
+				}, clitest.Patience, 10*time.Millisecond, "the running program")
 			}
 		})
 	}
 }
 
-func (p *place) jetStream() jetstream.JetStream {
-	js, err := jetstream.New(p.conn, jetstream.WithDefaultTimeout(patience))
-	require.NoError(p.t, err)
-	return js
-}
-
-// program opens the place as a program that follows all writes.
-func (p *place) program() *kv.DB {
+// programOn opens the place as a program that follows all writes.
+func programOn(p *clitest.Place) *kv.DB {
 	var db *kv.DB
 	var err error
-	if p.conn == nil {
-		db, err = kv.OpenReadOnly(p.dir, kv.Live())
+	if p.Conn == nil {
+		db, err = kv.OpenReadOnly(p.Dir, kv.Live())
 	} else {
-		db, err = natskv.OpenCluster(p.t.Context(), p.jetStream())
+		db, err = natskv.OpenCluster(p.T.Context(), p.JetStream())
 	}
-	require.NoError(p.t, err)
-	p.t.Cleanup(func() { _ = db.Close() })
+	require.NoError(p.T, err)
+	p.T.Cleanup(func() { _ = db.Close() })
 	return db
 }
 
@@ -178,70 +166,4 @@ func stateOf(t require.TestingT, db *kv.DB, onlyNewest bool) string {
 		}
 	}
 	return string(state)
-}
-
-// step runs a command or a request of the page, with the input after " < ", and returns the
-// messages. After "!" it must fail. The step "expire" waits until the last write is gone.
-func (p *place) step(step string) string {
-	step, fails := strings.CutPrefix(step, "!")
-	line, input, _ := strings.Cut(step, " < ")
-	switch word, target, _ := strings.Cut(line, " "); word {
-	case "expire":
-		p.awaitExpiry()
-		return ""
-	case "lock": // it needs a process of its own
-		said, err := exec.Command("kv", slices.Insert(strings.Fields(line), 1, p.flags...)...).CombinedOutput()
-		require.NoError(p.t, err, "%s", said)
-		return ""
-	case http.MethodGet, http.MethodPost:
-		status, said := p.requestPage(word, target, input)
-		require.Equal(p.t, fails, status != http.StatusOK, "%s: %s", line, said)
-		return said
-	}
-	r := p.pipe(strings.NewReader(input), line)
-	require.Equal(p.t, fails, r.status != 0, "%s: %s", line, r.err)
-	return r.err
-}
-
-// awaitExpiry waits until the last write to bucket B, which is of key a, has been removed.
-func (p *place) awaitExpiry() {
-	ctx := p.t.Context()
-	require.EventuallyWithT(p.t, func(c *assert.CollectT) {
-		if p.conn == nil {
-			require.NotZero(c, p.try("get", "B", "a").status)
-			return
-		}
-		stream, err := p.jetStream().Stream(ctx, "KV_B")
-		require.NoError(c, err)
-		_, err = stream.GetMsg(ctx, stream.CachedInfo().State.LastSeq)
-		require.ErrorIs(c, err, jetstream.ErrMsgNotFound)
-	}, patience, 20*time.Millisecond)
-}
-
-// requestPage starts "kv ui" for one request about bucket B, and returns the first line of the
-// response that has JSON.
-func (p *place) requestPage(method, target, body string) (status int, line string) {
-	ctx, cancel := context.WithCancel(p.t.Context())
-	printed, out := io.Pipe()
-	go func() {
-		defer out.Close()
-		run(ctx, append([]string{"ui"}, p.flags...), &ui.Screen{Out: bufio.NewWriter(out), Err: io.Discard})
-	}()
-	defer func() {
-		cancel()
-		_, _ = io.Copy(io.Discard, printed) // until the command has returned
-	}()
-	address, err := bufio.NewReader(printed).ReadString('\n')
-	require.NoError(p.t, err)
-	request, err := http.NewRequestWithContext(ctx, method, strings.TrimSpace(address)+target+"&bucket=B", strings.NewReader(body))
-	require.NoError(p.t, err)
-	response, err := http.DefaultClient.Do(request)
-	require.NoError(p.t, err)
-	defer response.Body.Close()
-	lines := bufio.NewScanner(response.Body)
-	lines.Buffer(nil, 1<<20)
-	for !strings.Contains(line, "{") && lines.Scan() {
-		line = lines.Text()
-	}
-	return response.StatusCode, line
 }

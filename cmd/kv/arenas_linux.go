@@ -3,12 +3,9 @@
 package main
 
 import (
-	"context"
 	"os"
 	"os/exec"
 	"syscall"
-
-	"github.com/revkv/kv/cmd/kv/internal/ui"
 )
 
 // The C library reserves 64 MiB of addresses for each thread, although Go does not use them. Under
@@ -21,16 +18,9 @@ const (
 // This precedes main, because init runs on the main thread. A restart on another one would lose the
 // signal that the process gets when its parent dies.
 func init() {
-	if arenasCanExhaustAddresses() && nameOfCommand(os.Args[1:]) == "load" {
+	if arenasCanExhaustAddresses() && program.NameOfCommand(os.Args[1:]) == "load" {
 		restartWithOneArena()
 	}
-}
-
-// nameOfCommand returns the name of the command that a command line would run.
-func nameOfCommand(args []string) string {
-	root := newRoot(newApp(context.Background(), nil, ui.New(os.Stdin, os.Stdout, os.Stderr)))
-	cmd, _, _ := root.Find(commandFirst(root, args)) // the root, if there is no such command
-	return cmd.Name()
 }
 
 // arenasCanExhaustAddresses reports whether restartWithOneArena would help.

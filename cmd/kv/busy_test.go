@@ -21,6 +21,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/clitest"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
 	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/natskv"
@@ -41,28 +42,28 @@ var (
 // A busyBucket is on three servers. Its mirror keeps nothing for long, and so answers about half of the
 // direct gets with "not found".
 type busyBucket struct {
-	*place
+	*clitest.Place
 	js      jetstream.JetStream
 	history int
 }
 
-func newBusyBucket(t *testing.T, nodes []*clusterNode, history int) *busyBucket {
-	servers := nodes[0].server.ClientURL() + "," + nodes[1].server.ClientURL() + "," + nodes[2].server.ClientURL()
+func newBusyBucket(t *testing.T, nodes []*clitest.ClusterNode, history int) *busyBucket {
+	servers := nodes[0].Server.ClientURL() + "," + nodes[1].Server.ClientURL() + "," + nodes[2].Server.ClientURL()
 	conn, err := nats.Connect(servers, nats.Timeout(time.Minute))
 	require.NoError(t, err)
 	t.Cleanup(conn.Close)
-	b := &busyBucket{place: &place{t: t, flags: []string{"--server", servers, "--timeout", "1m"}, conn: conn}, history: history}
-	b.js = b.jetStream()
+	b := &busyBucket{Place: &clitest.Place{T: t, Flags: []string{"--server", servers, "--timeout", "1m"}, Conn: conn}, history: history}
+	b.js = b.JetStream()
 	for _, cfg := range []jetstream.KeyValueConfig{
 		{Bucket: "B", History: uint8(history), Replicas: 3},
 		{Bucket: "recent", TTL: 100 * time.Millisecond, Mirror: &jetstream.StreamSource{Name: "B"}},
 	} {
-		persist(t, func(ctx context.Context) error {
+		clitest.Persist(t, func(ctx context.Context) error {
 			_, err := b.js.CreateKeyValue(ctx, cfg)
 			return err
 		})
 	}
-	awaitLeader(t, b.js, nodes)
+	clitest.AwaitLeader(t, b.js, nodes)
 	b.writeCalmKeys("first")
 	b.overwrite()
 	return b
@@ -71,18 +72,18 @@ func newBusyBucket(t *testing.T, nodes []*clusterNode, history int) *busyBucket 
 // overwrite writes the hot keys until the test ends.
 func (b *busyBucket) overwrite() {
 	const perBurst, burstsPerAck = 6, 50
-	ctx := b.t.Context()
+	ctx := b.T.Context()
 	subject := func(i int) string { return fmt.Sprint("$KV.B.hot", i%hotKeys) }
 	for i := range hotKeys {
 		_, err := b.js.Publish(ctx, subject(i), []byte("x"))
-		require.NoError(b.t, err)
+		require.NoError(b.T, err)
 	}
 	var writer sync.WaitGroup
-	b.t.Cleanup(writer.Wait)
+	b.T.Cleanup(writer.Wait)
 	writer.Go(func() { // it ignores errors, because the next write replaces a lost one
 		for burst := 1; ctx.Err() == nil; burst++ {
 			for i := range perBurst {
-				_ = b.conn.Publish(subject(i), []byte("x"))
+				_ = b.Conn.Publish(subject(i), []byte("x"))
 			}
 			if burst%burstsPerAck == 0 { // slow servers get no backlog
 				_, _ = b.js.Publish(ctx, subject(0), []byte("x"))
@@ -97,7 +98,7 @@ func (b *busyBucket) writeCalmKeys(value string) (last uint64) {
 	var acks []jetstream.PubAckFuture
 	for i := range calmKeys {
 		ack, err := b.js.PublishAsync(fmt.Sprintf("$KV.B.calm%03d", i), []byte(value))
-		require.NoError(b.t, err)
+		require.NoError(b.T, err)
 		acks = append(acks, ack)
 	}
 	for _, ack := range acks {
@@ -105,7 +106,7 @@ func (b *busyBucket) writeCalmKeys(value string) (last uint64) {
 		case stored := <-ack.Ok():
 			last = max(last, stored.Sequence)
 		case err := <-ack.Err():
-			require.NoError(b.t, err)
+			require.NoError(b.T, err)
 		}
 	}
 	return last
@@ -122,10 +123,10 @@ func (b *busyBucket) calmValues() map[string]int {
 	counts := map[string]int{}
 	for i := range calmKeys {
 		request := fmt.Appendf(nil, `{"last_by_subj": "$KV.B.calm%03d"}`, i)
-		reply, err := b.conn.Request("$JS.API.STREAM.MSG.GET.KV_B", request, patience)
-		require.NoError(b.t, err)
+		reply, err := b.Conn.Request("$JS.API.STREAM.MSG.GET.KV_B", request, clitest.Patience)
+		require.NoError(b.T, err)
 		var response struct{ Message struct{ Hdrs, Data []byte } }
-		require.NoError(b.t, json.Unmarshal(reply.Data, &response))
+		require.NoError(b.T, json.Unmarshal(reply.Data, &response))
 		_, marker, _ := strings.Cut(string(response.Message.Hdrs), "KV-Operation: ")
 		marker, _, _ = strings.Cut(marker, "\r")
 		counts[marker+string(response.Message.Data)]++
@@ -135,8 +136,8 @@ func (b *busyBucket) calmValues() map[string]int {
 
 // calmMessages returns how many messages of calm keys the leader holds.
 func (b *busyBucket) calmMessages() (n int) {
-	info, err := b.stream().Info(b.t.Context(), jetstream.WithSubjectFilter("$KV.B.*"))
-	require.NoError(b.t, err)
+	info, err := b.Stream().Info(b.T.Context(), jetstream.WithSubjectFilter("$KV.B.*"))
+	require.NoError(b.T, err)
 	for subject, messages := range info.State.Subjects {
 		if calmKey.MatchString(subject) {
 			n += int(messages)
@@ -152,30 +153,30 @@ func (b *busyBucket) listings() map[string]func() string {
 		"ls B", "ls B *", "ls B --json", "history B", "history B *", "history B --since 1h",
 		"export B", "export B --format csv", "export B --format json", "export B --format jsonl", "export B --format env",
 	} {
-		listings[line] = func() string { return strings.ToLower(b.kv(strings.Fields(line)...).out) }
+		listings[line] = func() string { return strings.ToLower(b.KV(strings.Fields(line)...).Out) }
 	}
 	for _, flag := range []string{"--nats", "--to-dir"} {
 		listings["export B "+flag] = func() string {
-			dir := filepath.Join(b.t.TempDir(), "exported")
-			b.kv("export", "B", flag, dir)
-			return (&place{t: b.t, flags: []string{"--dir", dir}}).kv("ls", "B").out
+			dir := filepath.Join(b.T.TempDir(), "exported")
+			b.KV("export", "B", flag, dir)
+			return (&clitest.Place{T: b.T, Flags: []string{"--dir", dir}}).KV("ls", "B").Out
 		}
 	}
 	return listings
 }
 
 func (b *busyBucket) pageListing() string {
-	_, keys := b.requestPage("GET", "keys?open=&limit=5000", "")
+	_, keys := b.RequestPage("GET", "keys?open=&limit=5000", "")
 	return keys
 }
 
 // watched returns the output of a watch once it has all keys, or after a long time.
 func (b *busyBucket) watched() string {
-	ctx, cancel := context.WithTimeout(b.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(b.T.Context(), clitest.Patience)
 	defer cancel()
 	var seen strings.Builder
 	keys := map[string]bool{}
-	b.eachLine(ctx, []string{"watch", "B"}, func(line string) {
+	eachLine(ctx, b.Place, []string{"watch", "B"}, func(line string) {
 		seen.WriteString(line)
 		keys[calmKey.FindString(line)+hotKey.FindString(line)] = true
 		if len(keys) == calmKeys+hotKeys {
@@ -186,11 +187,11 @@ func (b *busyBucket) watched() string {
 }
 
 // eachLine runs a command until ctx is done, and calls f with each line of its output.
-func (p *place) eachLine(ctx context.Context, args []string, f func(line string)) {
+func eachLine(ctx context.Context, p *clitest.Place, args []string, f func(line string)) {
 	printed, out := io.Pipe()
 	go func() {
 		defer out.Close()
-		run(ctx, slices.Concat(args, p.flags), &ui.Screen{Out: bufio.NewWriter(out), Err: io.Discard})
+		clitest.Run(ctx, slices.Concat(args, p.Flags), &ui.Screen{Out: bufio.NewWriter(out), Err: io.Discard})
 	}()
 	for lines := bufio.NewScanner(printed); lines.Scan(); {
 		f(lines.Text())
@@ -198,15 +199,15 @@ func (p *place) eachLine(ctx context.Context, args []string, f func(line string)
 }
 
 func (b *busyBucket) copied() string {
-	ctx := b.t.Context()
+	ctx := b.T.Context()
 	source, err := b.js.KeyValue(ctx, "B")
-	require.NoError(b.t, err)
+	require.NoError(b.T, err)
 	target, err := natskv.New(kv.New()).CreateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: "copy"})
-	require.NoError(b.t, err)
+	require.NoError(b.T, err)
 	_, err = natskv.Copy(ctx, target, source)
-	require.NoError(b.t, err)
+	require.NoError(b.T, err)
 	keys, err := target.Keys(ctx)
-	require.NoError(b.t, err)
+	require.NoError(b.T, err)
 	return strings.Join(keys, " ")
 }
 
@@ -215,52 +216,52 @@ func (b *busyBucket) checkListings(rounds int) {
 	for _, name := range slices.Sorted(maps.Keys(listings)) {
 		for range rounds {
 			listed := listings[name]()
-			assert.Equal(b.t, calmKeys, countDistinct(calmKey, listed), "calm keys of %s", name)
-			assert.Equal(b.t, hotKeys, countDistinct(hotKey, listed), "overwritten keys of %s", name)
+			assert.Equal(b.T, calmKeys, countDistinct(calmKey, listed), "calm keys of %s", name)
+			assert.Equal(b.T, hotKeys, countDistinct(hotKey, listed), "overwritten keys of %s", name)
 		}
 	}
 	for range 5 * rounds {
 		var history []json.RawMessage
-		r := b.try("history", "B", "calm007", "--json")
-		assert.NoError(b.t, json.Unmarshal([]byte(r.out), &history), r.err)
-		assert.Len(b.t, history, min(b.history, 2), "the history of one key")
+		r := b.Try("history", "B", "calm007", "--json")
+		assert.NoError(b.T, json.Unmarshal([]byte(r.Out), &history), r.Err)
+		assert.Len(b.T, history, min(b.history, 2), "the history of one key")
 	}
 }
 
 func (b *busyBucket) checkRemovals() {
-	t := b.t
+	t := b.T
 	all := func(value string) map[string]int { return map[string]int{value: calmKeys} }
 
 	b.writeCalmKeys("value")
-	b.kv("del", "B", "*", "--prefix", "calm", "-f")
+	b.KV("del", "B", "*", "--prefix", "calm", "-f")
 	assert.Equal(t, all("DEL"), b.calmValues(), "del")
-	b.kv("compact", "B", "-f")
+	b.KV("compact", "B", "-f")
 	assert.Equal(t, calmKeys, b.calmMessages(), "compact leaves the young markers")
 
 	var rows strings.Builder
 	for i := range calmKeys {
 		fmt.Fprintf(&rows, "calm%03d,loaded\n", i)
 	}
-	b.kv("load", "B", tempFile(t, "all.csv", "key,value\n"+rows.String()), "--keep")
+	b.KV("load", "B", clitest.TempFile(t, "all.csv", "key,value\n"+rows.String()), "--keep")
 	assert.Equal(t, all("loaded"), b.calmValues(), "load of deleted keys")
 
 	b.writeCalmKeys("value")
-	b.kv("load", "B", tempFile(t, "one.csv", "key,value\nother,1\n"), "--delete")
+	b.KV("load", "B", clitest.TempFile(t, "one.csv", "key,value\nother,1\n"), "--delete")
 	assert.Equal(t, all("DEL"), b.calmValues(), "load --delete")
 
 	b.writeCalmKeys("value")
-	b.kv("purge", "B", "*", "-f")
+	b.KV("purge", "B", "*", "-f")
 	assert.Equal(t, all("PURGE"), b.calmValues(), "purge")
 
 	good := b.writeCalmKeys("good")
-	directory := &place{t: t, flags: []string{"--dir", filepath.Join(t.TempDir(), "backup")}}
-	directory.kv("import", tempFile(t, "B.jsonl", b.kv("export", "B").out))
+	directory := &clitest.Place{T: t, Flags: []string{"--dir", filepath.Join(t.TempDir(), "backup")}}
+	directory.KV("import", clitest.TempFile(t, "B.jsonl", b.KV("export", "B").Out))
 	b.writeCalmKeys("bad")
-	b.kv("revert", "B", "--prefix", "calm", "--from", directory.flags[1], "-f")
+	b.KV("revert", "B", "--prefix", "calm", "--from", directory.Flags[1], "-f")
 	assert.Equal(t, all("good"), b.calmValues(), "revert --from")
 	if b.history > 1 {
 		b.writeCalmKeys("bad")
-		b.kv("revert", "B", "--prefix", "calm", "--at", fmt.Sprint(good), "--partial", "-f")
+		b.KV("revert", "B", "--prefix", "calm", "--at", fmt.Sprint(good), "--partial", "-f")
 		assert.Equal(t, all("good"), b.calmValues(), "revert --at")
 	}
 }
@@ -270,7 +271,7 @@ func TestCommandsAreCompleteOnABusyCluster(t *testing.T) {
 	testsize.SkipIfShort(t, "elections take seconds")
 	for _, history := range []int{1, 5} {
 		t.Run(fmt.Sprint("history ", history), func(t *testing.T) {
-			b := newBusyBucket(t, startCluster(t), history)
+			b := newBusyBucket(t, clitest.StartCluster(t), history)
 			b.writeCalmKeys("second")
 			b.checkListings(testsize.Pick(2, 15))
 			b.checkRemovals()

@@ -9,14 +9,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/cmd/kv/internal/backend"
+	"github.com/revkv/kv/cmd/kv/internal/clitest"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 
 // If only closing fails, the message says that the command itself succeeded.
 func TestClosingFails(t *testing.T) {
 	disk := crashfs.New()
-	err := writeTo("db", func(db *kv.DB) error {
+	err := clitest.WriteTo("db", func(db *kv.DB) error {
 		b, err := db.CreateBucket(t.Context(), kv.Config{Bucket: "B"})
 		if err != nil {
 			return err
@@ -37,12 +37,6 @@ func TestLockedForAMoment(t *testing.T) {
 	require.NoError(t, err)
 	closed := make(chan error, 1)
 	time.AfterFunc(100*time.Millisecond, func() { closed <- db.Close() })
-	done(t, dir, "", "add", "Bucket1", "--wait", "1m")
+	clitest.Done(t, dir, "", "add", "Bucket1", "--wait", "1m")
 	require.NoError(t, <-closed)
-}
-
-// writeTo opens a directory for writing and calls f.
-func writeTo(dir string, f func(*kv.DB) error, opts ...kv.OpenOption) error {
-	o := backend.Opening{Dir: dir, Options: append(opts, kv.LoadOnDemand())}
-	return o.WriteAlone(f)
 }

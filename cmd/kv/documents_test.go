@@ -18,7 +18,10 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/revkv/kv/cmd/kv/internal/ui"
+	"github.com/revkv/kv/cmd/kv/internal/backend"
+	"github.com/revkv/kv/cmd/kv/internal/cli"
+	"github.com/revkv/kv/cmd/kv/internal/clitest"
+	"github.com/revkv/kv/cmd/kv/internal/paths"
 )
 
 // These tests run the kv commands of all documents. TestSessions runs the console blocks. Every
@@ -56,7 +59,7 @@ var (
 // documents returns the text of each Markdown file, by its path in the repository.
 func documents(t *testing.T) map[string]string {
 	t.Helper()
-	if !exists(filepath.Join(repository, "docs")) {
+	if !paths.Exists(filepath.Join(repository, "docs")) {
 		t.Skip("the module is not in its repository")
 	}
 	pages := map[string]string{}
@@ -67,7 +70,7 @@ func documents(t *testing.T) map[string]string {
 		case slices.Contains([]string{".git", "testdata", "node_modules"}, d.Name()) && d.IsDir():
 			return fs.SkipDir
 		case strings.HasSuffix(name, ".md"):
-			pages[name] = readText(t, filepath.Join(repository, name))
+			pages[name] = clitest.ReadText(t, filepath.Join(repository, name))
 		}
 		return nil
 	})
@@ -132,9 +135,9 @@ func TestDocumentedCommandsHaveScripts(t *testing.T) {
 	for page, text := range documents(t) {
 		script := scriptOf(page)
 		var scripted []string
-		if exists(script) {
+		if paths.Exists(script) {
 			scripts = append(scripts, script)
-			actions, _, _ := strings.Cut(readText(t, script), "\n-- ") // its files follow
+			actions, _, _ := strings.Cut(clitest.ReadText(t, script), "\n-- ") // its files follow
 			for _, line := range scriptLine.FindAllStringSubmatch(actions, -1) {
 				scripted = append(scripted, line[2])
 			}
@@ -154,7 +157,7 @@ func TestDocumentedCommandsHaveScripts(t *testing.T) {
 
 // The commands and flags that a page only names exist.
 func TestDocumentedNamesExist(t *testing.T) {
-	root := newRoot(newApp(t.Context(), nil, ui.New(os.Stdin, os.Stdout, os.Stderr)))
+	root := program.Tree()
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()
 	for page, text := range documents(t) {
@@ -177,7 +180,7 @@ func TestDocumentedCommands(t *testing.T) {
 		t.Skip("the commands need bash on Unix")
 	}
 	for page := range documents(t) {
-		if script := scriptOf(page); exists(script) {
+		if script := scriptOf(page); paths.Exists(script) {
 			t.Run(filepath.Base(script), func(t *testing.T) { runDocumentScript(t, script) })
 		}
 	}
@@ -186,13 +189,13 @@ func TestDocumentedCommands(t *testing.T) {
 // runDocumentScript runs a script with a NATS server of its own, which is also the server of the
 // nats context "production".
 func runDocumentScript(t *testing.T, script string) {
-	translated := scriptLine.ReplaceAllStringFunc(readText(t, script), func(line string) string {
+	translated := scriptLine.ReplaceAllStringFunc(clitest.ReadText(t, script), func(line string) string {
 		parts := scriptLine.FindStringSubmatch(line)
 		return fmt.Sprintf("%sexec bash -c '%s'%s", parts[1], strings.ReplaceAll(kvFunction+parts[2], "'", "''"), parts[3])
 	})
-	address := startNATS(t, "").Addr().String()
+	address := clitest.StartNATS(t, "").Addr().String()
 	testscript.Run(t, testscript.Params{
-		Files: []string{tempFile(t, filepath.Base(script), translated)},
+		Files: []string{clitest.TempFile(t, filepath.Base(script), translated)},
 		Setup: func(env *testscript.Env) error {
 			env.Setenv("XDG_CONFIG_HOME", filepath.Join(env.WorkDir, "config"))
 			env.Setenv("KV_DIR", filepath.Join(env.WorkDir, "buckets"))
@@ -204,7 +207,7 @@ func runDocumentScript(t *testing.T, script string) {
 			"await":  awaitFile,
 			"served": useServedAddress,
 			"deadserver": func(ts *testscript.TestScript, _ bool, lines []string) { // its arguments are commands for the server
-				ts.Check(os.CopyFS(ts.MkAbs(filepath.Dir(testStore)), os.DirFS(stoppedStore(t, "", lines...))))
+				ts.Check(os.CopyFS(ts.MkAbs(filepath.Dir(testStore)), os.DirFS(clitest.StoppedStore(t, "", lines...))))
 			},
 		},
 	})
@@ -225,8 +228,8 @@ func writeProductionContext(config, address string) error {
 // useServedAddress is the command "served" of scripts. It waits for the kv serve of KV_DIR, and
 // makes it the server of the following commands.
 func useServedAddress(ts *testscript.TestScript, _ bool, _ []string) {
-	for began := time.Now(); time.Since(began) < patience; time.Sleep(5 * time.Millisecond) {
-		text, _ := os.ReadFile(filepath.Join(ts.Getenv("KV_DIR"), servedFile)) // empty if it is missing
+	for began := time.Now(); time.Since(began) < clitest.Patience; time.Sleep(5 * time.Millisecond) {
+		text, _ := os.ReadFile(filepath.Join(ts.Getenv("KV_DIR"), backend.ServedFile)) // empty if it is missing
 		if fields := strings.Fields(string(text)); len(fields) >= 2 {
 			ts.Setenv(envTestServer, fields[1])
 			ts.Check(writeProductionContext(ts.Getenv("XDG_CONFIG_HOME"), fields[1]))
@@ -239,9 +242,9 @@ func useServedAddress(ts *testscript.TestScript, _ bool, _ []string) {
 // documentedMain is kv with the addresses of the test.
 func documentedMain() {
 	server := os.Getenv(envTestServer)
-	if os.Getenv(envServer) != "" {
-		check(os.Setenv(envServer, server))
-		os.Args = slices.Insert(os.Args, 1, "--timeout="+patience.String())
+	if os.Getenv(cli.EnvServer) != "" {
+		clitest.Check(os.Setenv(cli.EnvServer, server))
+		os.Args = slices.Insert(os.Args, 1, "--timeout="+clitest.Patience.String())
 	}
 	os.Args = append(os.Args[:1], withTestAddresses(os.Args[1:], server)...)
 	main()
@@ -267,7 +270,7 @@ func withTestAddresses(args []string, server string) []string {
 			}
 		}
 		if flag == "--server" || flag == "-s" || flag == "--context" {
-			own = append(own, "--timeout="+patience.String())
+			own = append(own, "--timeout="+clitest.Patience.String())
 		}
 		own = append(own, word)
 	}

@@ -4,10 +4,8 @@ import (
 	"bufio"
 	"bytes"
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
-	"io/fs"
 	"net"
 	"os"
 	"os/exec"
@@ -19,6 +17,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/clitest"
 	"github.com/revkv/kv/store"
 )
 
@@ -29,17 +28,17 @@ import (
 //	tell address end                         end the owner
 func ownerMain() {
 	db, err := kv.Open(os.Getenv("KV_DIR"))
-	check(err)
+	clitest.Check(err)
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	check(err)
+	clitest.Check(err)
 	file := os.Args[1]
-	check(os.WriteFile(file+".tmp", []byte(listener.Addr().String()), 0o666))
-	check(os.Rename(file+".tmp", file))
+	clitest.Check(os.WriteFile(file+".tmp", []byte(listener.Addr().String()), 0o666))
+	clitest.Check(os.Rename(file+".tmp", file))
 	for ended := false; !ended; {
 		conn, err := listener.Accept()
-		check(err)
+		clitest.Check(err)
 		line, err := bufio.NewReader(conn).ReadString('\n')
-		check(err)
+		clitest.Check(err)
 		words := strings.Fields(line)
 		ended = words[0] == "end"
 		answer := "done"
@@ -47,10 +46,10 @@ func ownerMain() {
 			answer = err.Error()
 		}
 		if ended {
-			check(db.Close())
+			clitest.Check(db.Close())
 		}
 		fmt.Fprintln(conn, answer)
-		check(conn.Close())
+		clitest.Check(conn.Close())
 	}
 }
 
@@ -90,20 +89,20 @@ func obey(db *kv.DB, words []string) error {
 
 // tellMain sends a command to an owner, and waits until that is done.
 func tellMain() {
-	check(await(os.Args[1]))
-	check(tell(os.Args[1], os.Args[2:]))
+	clitest.Check(await(os.Args[1]))
+	clitest.Check(tell(os.Args[1], os.Args[2:]))
 }
 
 // pesterMain repeats a command until a file exists: "pester address file put Bucket1 Key1 Value1".
 func pesterMain() {
-	check(await(os.Args[1]))
-	for began := time.Now(); time.Since(began) < patience; time.Sleep(10 * time.Millisecond) {
+	clitest.Check(await(os.Args[1]))
+	for began := time.Now(); time.Since(began) < clitest.Patience; time.Sleep(10 * time.Millisecond) {
 		if _, err := os.Stat(os.Args[2]); err == nil {
 			return
 		}
-		check(tell(os.Args[1], os.Args[3:]))
+		clitest.Check(tell(os.Args[1], os.Args[3:]))
 	}
-	check(fmt.Errorf("file %s does not exist", os.Args[2]))
+	clitest.Check(fmt.Errorf("file %s does not exist", os.Args[2]))
 }
 
 func tell(file string, words []string) error {
@@ -123,12 +122,9 @@ func tell(file string, words []string) error {
 	return errors.Join(err, conn.Close())
 }
 
-// patience is how long one process waits for another.
-const patience = time.Minute
-
 // await waits for a file that another process creates.
 func await(file string) error {
-	for began := time.Now(); time.Since(began) < patience; time.Sleep(5 * time.Millisecond) {
+	for began := time.Now(); time.Since(began) < clitest.Patience; time.Sleep(5 * time.Millisecond) {
 		if _, err := os.Stat(file); err == nil {
 			return nil
 		}
@@ -148,54 +144,23 @@ func awaitFile(ts *testscript.TestScript, neg bool, args []string) {
 // creates a file for each line: seen.1, seen.2, seen.3. Its exit status is that of the program.
 func untilMain() {
 	lines, err := strconv.Atoi(os.Args[1])
-	check(err)
+	clitest.Check(err)
 	file := os.Args[2]
 	cmd := exec.Command(os.Args[3], os.Args[4:]...)
 	cmd.Stderr = os.Stderr
 	out, err := cmd.StdoutPipe()
-	check(err)
-	check(cmd.Start())
+	clitest.Check(err)
+	clitest.Check(cmd.Start())
 	scanner := bufio.NewScanner(out)
 	for i := 1; scanner.Scan(); i++ {
 		fmt.Println(scanner.Text())
-		check(os.WriteFile(fmt.Sprintf("%s.%d", file, i), nil, 0o666))
+		clitest.Check(os.WriteFile(fmt.Sprintf("%s.%d", file, i), nil, 0o666))
 		if i == lines {
-			check(cmd.Process.Signal(os.Interrupt))
+			clitest.Check(cmd.Process.Signal(os.Interrupt))
 		}
 	}
 	_ = cmd.Wait()
 	os.Exit(cmd.ProcessState.ExitCode())
-}
-
-func check(err error) {
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		os.Exit(1)
-	}
-}
-
-// directoryText describes everything in a directory that reading must not change.
-func directoryText(dir string) (string, error) {
-	var b strings.Builder
-	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
-		if err != nil {
-			return err
-		}
-		info, err := d.Info()
-		if err != nil {
-			return err
-		}
-		var data []byte
-		if d.Type().IsRegular() {
-			if data, err = os.ReadFile(path); err != nil {
-				return err
-			}
-		}
-		name, err := filepath.Rel(dir, path)
-		fmt.Fprintf(&b, "%s %v %d %v %x\n", name, info.Mode(), len(data), info.ModTime(), sha256.Sum256(data))
-		return err
-	})
-	return b.String(), err
 }
 
 // flipByte is the command "flip pattern text" of scripts. It damages the first byte of a text in a file

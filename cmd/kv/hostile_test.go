@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv/cmd/kv/internal/clitest"
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore"
 )
@@ -34,9 +35,9 @@ func TestHostileDirectory(t *testing.T) {
 		{"export", "Bucket1"}, {"verify"}, {"verify", "--json"}, {"get", "Bucket1", "key" + escape},
 		{"history", "Bucket1", "key" + escape}, {"__complete", "get", "Bucket1", ""}, {escape}, {"edit", "Bucket1", "--history", "2"},
 	} {
-		r := runIn(t, dir, "", args...)
-		require.NotEmpty(t, r.out+r.err, "%q", args)
-		at := strings.IndexFunc(r.out+r.err, func(c rune) bool { return unicode.IsControl(c) && c != '\n' && c != '\t' })
-		require.Negative(t, at, "%q: %q", args, r.out+r.err)
+		r := clitest.RunIn(t, dir, "", args...)
+		require.NotEmpty(t, r.Out+r.Err, "%q", args)
+		at := strings.IndexFunc(r.Out+r.Err, func(c rune) bool { return unicode.IsControl(c) && c != '\n' && c != '\t' })
+		require.Negative(t, at, "%q: %q", args, r.Out+r.Err)
 	}
 }

@@ -2,8 +2,8 @@ package main
 
 import (
 	"errors"
-	"flag"
 	"fmt"
+	"maps"
 	"os"
 	"os/exec"
 	"runtime"
@@ -13,19 +13,17 @@ import (
 
 	"github.com/rogpeppe/go-internal/diff"
 	"github.com/rogpeppe/go-internal/testscript"
-	"github.com/stretchr/testify/require"
 
-	"github.com/revkv/kv/cmd/kv/internal/ui"
+	"github.com/revkv/kv/cmd/kv/internal/clitest"
 )
 
 // TestMain makes this program and some helpers available to scripts.
 func TestMain(m *testing.M) {
-	_ = flag.Set("test.parallel", "16") // the tests mostly wait for renewals and timeouts
-	testscript.Main(m, programs)
+	maps.Copy(clitest.Helpers, helpers)
+	clitest.Main(m, program)
 }
 
-var programs = map[string]func(){
-	"kv":     main,
+var helpers = map[string]func(){
 	"owner":  ownerMain,
 	"tell":   tellMain,
 	"pester": pesterMain,
@@ -74,7 +72,7 @@ func same(ts *testscript.TestScript, neg bool, args []string) {
 		ts.Fatalf("usage: same file want")
 	}
 	mask := func(name string) string {
-		text := times.ReplaceAllStringFunc(withNarrowTimes(ts.ReadFile(name)), func(at string) string {
+		text := clitest.Times.ReplaceAllStringFunc(clitest.WithNarrowTimes(ts.ReadFile(name)), func(at string) string {
 			return strings.Repeat("t", min(len(at), len("2006-01-02 15:04:05")))
 		})
 		return strings.ReplaceAll(strings.ReplaceAll(text, ts.Getenv("WORK"), "$WORK"), `\`, "/")
@@ -90,7 +88,7 @@ func snapshot(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 1 {
 		ts.Fatalf("usage: snapshot file")
 	}
-	text, err := directoryText(ts.Getenv("KV_DIR"))
+	text, err := clitest.DirectoryText(ts.Getenv("KV_DIR"))
 	ts.Check(err)
 	ts.Check(os.WriteFile(ts.MkAbs(args[0]), []byte(text), 0o666))
 }
@@ -103,18 +101,5 @@ func exitStatus(ts *testscript.TestScript, neg bool, args []string) {
 	err := ts.Exec(args[1], args[2:]...)
 	if failed, ok := errors.AsType[*exec.ExitError](err); !ok || strconv.Itoa(failed.ExitCode()) != args[0] {
 		ts.Fatalf("%q: %v, want exit status %s", args[1:], err, args[0])
-	}
-}
-
-// Every help text fits a usual terminal.
-func TestHelpFits(t *testing.T) {
-	for line := range strings.Lines(about) {
-		require.LessOrEqual(t, len(strings.TrimRight(line, "\n")), helpWidth, line)
-	}
-	for _, cmd := range newRoot(newApp(t.Context(), nil, ui.New(os.Stdin, os.Stdout, os.Stderr))).Commands() {
-		for line := range strings.Lines(done(t, t.TempDir(), "", "help", cmd.Name())) {
-			require.LessOrEqual(t, len([]rune(strings.TrimRight(line, "\n"))), helpWidth, line)
-		}
-		require.NotEmpty(t, cmd.GroupID)
 	}
 }

@@ -9,20 +9,18 @@ import (
 	"reflect"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/nats-io/jsm.go"
-	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/cmd/kv/internal/ui"
-	"github.com/revkv/kv/internal/onserver"
+	"github.com/revkv/kv/cmd/kv/internal/bucketinfo"
+	"github.com/revkv/kv/cmd/kv/internal/clitest"
+	"github.com/revkv/kv/cmd/kv/internal/copies"
 	"github.com/revkv/kv/natskv"
 )
 
@@ -145,92 +143,9 @@ func TestEverySettingHasRow(t *testing.T) {
 		_, hasRow := streamRows[name]
 		assert.True(t, hasRow || streamSettingsWithoutRow[name] != "", "add %s to streamRows", name)
 	}
-	edit, _, err := newRoot(newApp(t.Context(), nil, ui.New(os.Stdin, os.Stdout, os.Stderr))).Find([]string{"edit"})
+	edit, _, err := program.Tree().Find([]string{"edit"})
 	require.NoError(t, err)
 	edit.LocalFlags().VisitAll(func(f *pflag.Flag) { assert.Contains(t, editFlags, f.Name) })
-}
-
-// A place is a directory or a real server.
-type place struct {
-	t     *testing.T
-	flags []string
-	dir   string     // "" for a server
-	conn  *nats.Conn // nil for a directory
-}
-
-func newDirectory(t *testing.T) *place {
-	dir := filepath.Join(t.TempDir(), "buckets")
-	return &place{t: t, flags: []string{"--dir", dir}, dir: dir}
-}
-
-func newServer(t *testing.T) *place {
-	url := startNATS(t, "").ClientURL()
-	conn, err := nats.Connect(url, nats.Timeout(time.Minute))
-	require.NoError(t, err)
-	t.Cleanup(conn.Close)
-	return &place{t: t, flags: []string{"--server", url, "--timeout", "1m"}, conn: conn}
-}
-
-// try runs a command in the place.
-func (p *place) try(args ...string) result {
-	return runWith(p.t, slices.Concat(args, p.flags), "")
-}
-
-// kv runs a command that must succeed.
-func (p *place) kv(args ...string) result {
-	p.t.Helper()
-	r := p.try(args...)
-	require.Zero(p.t, r.status, "%q: %s", args, r.err)
-	return r
-}
-
-// request calls the JetStream API, and returns the configuration of the stream in its response.
-func (p *place) request(api, bucket string, body any) map[string]any {
-	p.t.Helper()
-	encoded, err := json.Marshal(body)
-	require.NoError(p.t, err)
-	msg, err := p.conn.Request("$JS.API.STREAM."+api+".KV_"+bucket, encoded, time.Minute)
-	require.NoError(p.t, err)
-	response := decodeObject(p.t, string(msg.Data))
-	require.Nil(p.t, response["error"])
-	return response["config"].(map[string]any)
-}
-
-func decodeObject(t *testing.T, text string) (object map[string]any) {
-	t.Helper()
-	d := json.NewDecoder(strings.NewReader(text))
-	d.UseNumber()
-	require.NoError(t, d.Decode(&object), text)
-	return object
-}
-
-func asObject(t *testing.T, value any) map[string]any {
-	encoded, err := json.Marshal(value)
-	require.NoError(t, err)
-	return decodeObject(t, string(encoded))
-}
-
-// withDB opens the directory for a function.
-func (p *place) withDB(f func(*kv.DB) error) {
-	p.t.Helper()
-	require.NoError(p.t, writeTo(p.dir, f, kv.SyncNever()))
-}
-
-// settings returns the configuration of the stream of a bucket, as the server reports it or as the
-// directory records it. For a directory it adds the fields of kv.Config.
-func (p *place) settings(bucket string) map[string]any {
-	var settings map[string]any
-	if p.conn != nil {
-		settings = p.request("INFO", bucket, struct{}{})
-	} else {
-		var info bucketInfo
-		require.NoError(p.t, json.Unmarshal([]byte(p.kv("info", bucket, "--json").out), &info))
-		settings = asObject(p.t, info.Config)
-		maps.Copy(settings, asObject(p.t, natskv.StreamOfConfig(info.Config)))
-	}
-	metadata, _ := settings["metadata"].(map[string]any)
-	maps.DeleteFunc(metadata, func(name string, _ any) bool { return onserver.IsReservedKey(name) })
-	return settings
 }
 
 // changedSettings returns the names of the settings that differ.
@@ -245,90 +160,29 @@ func changedSettings(before, after map[string]any) (names []string) {
 	return names
 }
 
-// backUp writes a backup of a bucket for a server: with the library of the nats tool, or with kv.
-func (p *place) backUp(bucket string) (dir, said string) {
-	dir = filepath.Join(p.t.TempDir(), "backup")
-	if p.conn == nil || p.settings(bucket)["storage"] == "memory" { // a server backs up only files
-		return dir, p.kv("export", bucket, "--nats", dir).err
-	}
-	stream, err := p.manager().LoadStream("KV_" + bucket)
-	require.NoError(p.t, err)
-	_, err = stream.SnapshotToDirectory(p.t.Context(), dir)
-	require.NoError(p.t, err)
-	return dir, ""
-}
-
-// restore is the inverse of backUp.
-func (p *place) restore(bucket, dir string) (said string) {
-	backup, err := readBackupDescription(dir)
-	require.NoError(p.t, err)
-	if p.conn == nil || backup.Config["storage"] == "memory" {
-		return p.kv("import", dir).err
-	}
-	_, _, err = p.manager().RestoreSnapshotFromDirectory(p.t.Context(), "KV_"+bucket, dir)
-	require.NoError(p.t, err)
-	return ""
-}
-
-func (p *place) manager() *jsm.Manager {
-	m, err := jsm.New(p.conn, jsm.WithTimeout(time.Minute))
-	require.NoError(p.t, err)
-	return m
-}
-
-// routes copy a bucket from one place to another, and return the messages of the commands.
-var routes = map[string]func(from, to *place, bucket string) string{
-	"export and import": func(from, to *place, bucket string) string {
-		file := filepath.Join(from.t.TempDir(), "export.jsonl")
-		said := from.kv("export", bucket, file).err
-		return said + to.kv("import", file).err
-	},
-	"backup and restore": func(from, to *place, bucket string) string {
-		dir, said := from.backUp(bucket)
-		return said + to.restore(bucket, dir)
-	},
-	"export --nats and import": func(from, to *place, bucket string) string {
-		dir := filepath.Join(from.t.TempDir(), "backup")
-		said := from.kv("export", bucket, "--nats", dir).err
-		return said + to.kv("import", dir).err
-	},
-}
-
-// bucketCount gives each bucket of a test another name.
-var bucketCount atomic.Int64
-
-func newBucketName() string { return fmt.Sprint("B", bucketCount.Add(1)) }
-
-// in returns the place for a subtest.
-func (p *place) in(t *testing.T) *place {
-	copied := *p
-	copied.t = t
-	return &copied
-}
-
 // checkEdits checks that each flag of "kv edit" changes only its own settings, or reports others.
-func checkEdits(t *testing.T, p *place, bucket string) {
+func checkEdits(t *testing.T, p *clitest.Place, bucket string) {
 	needsServer := []string{"cluster", "tags", "republish-destination", "republish-source", "republish-headers"}
-	before := p.settings(bucket)
+	before := p.Settings(bucket)
 	for _, flag := range slices.Sorted(maps.Keys(editFlags)) {
-		r := p.try("edit", bucket, "--"+flag+"="+editFlags[flag].argument)
-		after := p.settings(bucket)
+		r := p.Try("edit", bucket, "--"+flag+"="+editFlags[flag].argument)
+		after := p.Settings(bucket)
 		changed := changedSettings(before, after)
 		before = after
-		if conflict, ok := editConflicts[flag]; ok && p.conn != nil && after[conflict.setting] == true {
-			require.Contains(t, r.err, conflict.message)
+		if conflict, ok := editConflicts[flag]; ok && p.Conn != nil && after[conflict.setting] == true {
+			require.Contains(t, r.Err, conflict.message)
 			require.Empty(t, changed, flag)
 			continue
 		}
-		if p.conn == nil && slices.Contains(needsServer, flag) {
-			require.Contains(t, r.err, "need a", flag)
+		if p.Conn == nil && slices.Contains(needsServer, flag) {
+			require.Contains(t, r.Err, "need a", flag)
 			require.Empty(t, changed, flag)
 			continue
 		}
-		require.Zero(t, r.status, "--%s: %s", flag, r.err)
+		require.Zero(t, r.Status, "--%s: %s", flag, r.Err)
 		for _, name := range changed {
 			if !slices.Contains(strings.Fields(editFlags[flag].changes), name) {
-				assert.Contains(t, r.err, "the setting "+name+" from", "--%s", flag)
+				assert.Contains(t, r.Err, "the setting "+name+" from", "--%s", flag)
 			}
 		}
 	}
@@ -339,34 +193,34 @@ func checkEdits(t *testing.T, p *place, bucket string) {
 
 func TestConfigIsPreservedOrReported(t *testing.T) {
 	t.Parallel()
-	server := newServer(t)
+	server := clitest.NewServer(t)
 	for name, row := range configRows {
 		t.Run(name, func(t *testing.T) {
 			field, _ := reflect.TypeFor[kv.Config]().FieldByName(name)
-			cfg := kv.Config{Bucket: newBucketName()}
+			cfg := kv.Config{Bucket: clitest.NewBucketName()}
 			reflect.ValueOf(&cfg).Elem().FieldByName(name).Set(reflect.ValueOf(row.value))
-			origin, server := newDirectory(t), server.in(t)
-			origin.withDB(func(db *kv.DB) error {
+			origin, server := clitest.NewDirectory(t), server.In(t)
+			origin.WithDB(func(db *kv.DB) error {
 				_, err := db.CreateBucket(t.Context(), cfg)
 				return err
 			})
-			origin.kv("put", cfg.Bucket, "color", "red")
-			want := origin.settings(cfg.Bucket)
+			origin.KV("put", cfg.Bucket, "color", "red")
+			want := origin.Settings(cfg.Bucket)
 
-			copied := newDirectory(t)
-			routes["export and import"](origin, copied, cfg.Bucket)
-			require.Equal(t, want, copied.settings(cfg.Bucket), "between directories")
+			copied := clitest.NewDirectory(t)
+			clitest.Routes["export and import"](origin, copied, cfg.Bucket)
+			require.Equal(t, want, copied.Settings(cfg.Bucket), "between directories")
 
-			for route, move := range routes {
+			for route, move := range clitest.Routes {
 				if row.localOnly && route == "export and import" {
-					r := server.try("import", tempFile(t, "export.jsonl", origin.kv("export", cfg.Bucket).out))
-					require.Contains(t, r.err, "unsupported operation")
+					r := server.Try("import", clitest.TempFile(t, "export.jsonl", origin.KV("export", cfg.Bucket).Out))
+					require.Contains(t, r.Err, "unsupported operation")
 					continue
 				}
-				back := newDirectory(t)
+				back := clitest.NewDirectory(t)
 				said := move(origin, server, cfg.Bucket) + move(server, back, cfg.Bucket)
-				server.kv("del", cfg.Bucket, "-f")
-				changed := changedSettings(want, back.settings(cfg.Bucket))
+				server.KV("del", cfg.Bucket, "-f")
+				changed := changedSettings(want, back.Settings(cfg.Bucket))
 				if row.localOnly {
 					require.Equal(t, []string{jsonName(field)}, changed, route)
 					require.Contains(t, said, "the setting "+jsonName(field)+" from", route)
@@ -382,27 +236,27 @@ func TestConfigIsPreservedOrReported(t *testing.T) {
 
 func TestStreamIsPreservedOrReported(t *testing.T) {
 	t.Parallel()
-	first, second := newServer(t), newServer(t)
+	first, second := clitest.NewServer(t), clitest.NewServer(t)
 	for name, row := range streamRows {
 		t.Run(name, func(t *testing.T) {
-			bucket := newBucketName()
-			origin, server := first.in(t), second.in(t)
-			stream := asObject(t, natskv.StreamOfConfig(kv.Config{Bucket: bucket, History: 1, MaxBytes: -1}))
+			bucket := clitest.NewBucketName()
+			origin, server := first.In(t), second.In(t)
+			stream := clitest.AsObject(t, natskv.StreamOfConfig(kv.Config{Bucket: bucket, History: 1, MaxBytes: -1}))
 			fields := strings.Trim(fmt.Sprintf("%q: %s,%s", name, row.value, row.needs), ",")
-			maps.Copy(stream, decodeObject(t, "{"+strings.ReplaceAll(fields, "BUCKET", bucket)+"}"))
-			origin.request("CREATE", bucket, stream)
-			origin.kv("put", bucket, "color", "red")
-			want := origin.settings(bucket)
+			maps.Copy(stream, clitest.DecodeObject(t, "{"+strings.ReplaceAll(fields, "BUCKET", bucket)+"}"))
+			origin.Request("CREATE", bucket, stream)
+			origin.KV("put", bucket, "color", "red")
+			want := origin.Settings(bucket)
 
-			var dir *place
-			for route, move := range routes {
-				dir = newDirectory(t)
+			var dir *clitest.Place
+			for route, move := range clitest.Routes {
+				dir = clitest.NewDirectory(t)
 				said := move(origin, dir, bucket)
 				updateBucket(dir, bucket)
 				said += move(dir, server, bucket)
-				changed := changedSettings(want, server.settings(bucket))
-				require.Equal(t, "red", server.kv("get", bucket, "color", "--raw").out, route)
-				server.kv("del", bucket, "-f")
+				changed := changedSettings(want, server.Settings(bucket))
+				require.Equal(t, "red", server.KV("get", bucket, "color", "--raw").Out, route)
+				server.KV("del", bucket, "-f")
 				if row.serverOnly {
 					require.Equal(t, []string{name}, changed, route)
 					require.Contains(t, said, "the setting "+name+" from", route)
@@ -415,96 +269,210 @@ func TestStreamIsPreservedOrReported(t *testing.T) {
 			if !row.serverOnly && !row.hasField {
 				checkEdits(t, dir, bucket)
 			}
-			origin.kv("del", bucket, "-f")
+			origin.KV("del", bucket, "-f")
 		})
 	}
 }
 
 // updateBucket changes a setting and changes it back, as a Go program does.
-func updateBucket(p *place, bucket string) {
-	p.withDB(func(db *kv.DB) error {
-		b, err := db.Bucket(p.t.Context(), bucket)
+func updateBucket(p *clitest.Place, bucket string) {
+	p.WithDB(func(db *kv.DB) error {
+		b, err := db.Bucket(p.T.Context(), bucket)
 		for _, step := range []int{1, -1} {
 			if err != nil {
 				return err
 			}
 			cfg := b.Config()
 			cfg.History = uint8(int(cfg.History) + step)
-			b, err = db.UpdateBucket(p.t.Context(), cfg)
+			b, err = db.UpdateBucket(p.T.Context(), cfg)
 		}
 		return err
 	})
 }
 
 func TestReplicasArePreservedOrReported(t *testing.T) {
-	origin := newDirectory(t)
-	origin.kv("add", "B")
-	backup, _ := origin.backUp("B")
+	origin := clitest.NewDirectory(t)
+	origin.KV("add", "B")
+	backup, _ := origin.BackUp("B")
 	description := filepath.Join(backup, "backup.json")
 	text, err := os.ReadFile(description)
 	require.NoError(t, err)
 	edited := strings.NewReplacer(`"num_replicas": 1`, `"num_replicas": 3, "setting_of_newer_server": 5`).Replace(string(text))
 	require.NoError(t, os.WriteFile(description, []byte(edited), 0o600))
 
-	work := newDirectory(t)
-	said := work.restore("B", backup)
+	work := clitest.NewDirectory(t)
+	said := work.Restore("B", backup)
 	require.Contains(t, said, "the setting setting_of_newer_server from 5 to none")
 	require.Contains(t, said, "the backup has 3 replicas")
-	work.kv("add", "B") // the configuration is the same
-	again, _ := work.backUp("B")
-	written, err := readBackupDescription(again)
+	work.KV("add", "B") // the configuration is the same
+	again, _ := work.BackUp("B")
+	written, err := copies.ReadDescription(again)
 	require.NoError(t, err)
-	require.Equal(t, 1, written.replicas(), "a single server can restore it")
+	require.Equal(t, 1, written.Replicas(), "a single server can restore it")
 
-	said = newServer(t).kv("import", backup).err
+	said = clitest.NewServer(t).KV("import", backup).Err
 	require.Contains(t, said, "the import changes the setting num_replicas from 3 to 1")
 }
 
 func TestMirrorIsPreservedOrReported(t *testing.T) {
-	server := newServer(t)
-	server.kv("add", "Origin")
-	server.kv("add", "B", "--mirror", "Origin")
-	before := server.settings("B")
+	server := clitest.NewServer(t)
+	server.KV("add", "Origin")
+	server.KV("add", "B", "--mirror", "Origin")
+	before := server.Settings("B")
 	require.NotNil(t, before["mirror"])
-	server.kv("edit", "B", "--description", "edited")
-	require.Equal(t, []string{"description"}, changedSettings(before, server.settings("B")))
-	for route, move := range routes {
-		require.Contains(t, move(server, newDirectory(t), "B"), "the setting mirror from", route)
+	server.KV("edit", "B", "--description", "edited")
+	require.Equal(t, []string{"description"}, changedSettings(before, server.Settings("B")))
+	for route, move := range clitest.Routes {
+		require.Contains(t, move(server, clitest.NewDirectory(t), "B"), "the setting mirror from", route)
 	}
 }
 
 // A TTL can require a shorter duplicate window, and a backup can require higher limits.
 func TestForcedChangesAreReported(t *testing.T) {
-	server := newServer(t)
-	server.kv("add", "B")
-	require.Contains(t, server.kv("edit", "B", "--ttl", "30s").err, "the setting duplicate_window from 2m0s to 30s")
-	server.kv("edit", "B", "--ttl", "1h")
-	server.kv("add", "B", "--ttl", "1h") // it has the configuration that programs request
+	server := clitest.NewServer(t)
+	server.KV("add", "B")
+	require.Contains(t, server.KV("edit", "B", "--ttl", "30s").Err, "the setting duplicate_window from 2m0s to 30s")
+	server.KV("edit", "B", "--ttl", "1h")
+	server.KV("add", "B", "--ttl", "1h") // it has the configuration that programs request
 
-	dir := newDirectory(t)
-	dir.kv("add", "C", "--max-bucket-size", "10")
-	dir.kv("put", "C", "a", "1", "--ttl", "1h")
-	_, said := dir.backUp("C")
+	dir := clitest.NewDirectory(t)
+	dir.KV("add", "C", "--max-bucket-size", "10")
+	dir.KV("put", "C", "a", "1", "--ttl", "1h")
+	_, said := dir.BackUp("C")
 	require.Contains(t, said, "the setting max_bytes from 10 to")
 	require.Contains(t, said, "the setting allow_msg_ttl from none to true")
 }
 
 // A copy under another name must not publish to the subscribers of the original.
 func TestCopyDoesNotRepublish(t *testing.T) {
-	server := newServer(t)
-	server.kv("add", "B", "--republish-destination", "changes.>", "--storage", "memory")
-	server.kv("put", "B", "color", "red")
-	file := tempFile(t, "export.jsonl", server.kv("export", "B").out)
-	server.kv("del", "B", "-f")
-	changes, err := server.conn.SubscribeSync("changes.>")
+	server := clitest.NewServer(t)
+	server.KV("add", "B", "--republish-destination", "changes.>", "--storage", "memory")
+	server.KV("put", "B", "color", "red")
+	file := clitest.TempFile(t, "export.jsonl", server.KV("export", "B").Out)
+	server.KV("del", "B", "-f")
+	changes, err := server.Conn.SubscribeSync("changes.>")
 	require.NoError(t, err)
-	require.NoError(t, server.conn.Flush())
+	require.NoError(t, server.Conn.Flush())
 
-	require.Contains(t, server.kv("import", file, "--as", "Copy").err, "the setting republish from")
-	require.Equal(t, "memory", server.settings("Copy")["storage"])
-	server.kv("import", file)
-	server.kv("put", "B", "color", "blue")
+	require.Contains(t, server.KV("import", file, "--as", "Copy").Err, "the setting republish from")
+	require.Equal(t, "memory", server.Settings("Copy")["storage"])
+	server.KV("import", file)
+	server.KV("put", "B", "color", "blue")
 	first, err := changes.NextMsg(time.Minute)
 	require.NoError(t, err)
 	require.Equal(t, "blue", string(first.Data))
+}
+
+// A server counts more bytes than a directory, so a full bucket does not fit there.
+func TestImportReportsEviction(t *testing.T) {
+	dir := clitest.NewDirectory(t)
+	dir.KV("add", "B", "--max-bucket-size", "100", "--evict")
+	for _, key := range []string{"a", "b", "c", "d"} {
+		dir.KV("put", "B", key, "value")
+	}
+	said := clitest.Routes["export and import"](dir, clitest.NewServer(t), "B")
+	require.Contains(t, said, "the bucket has evicted 2 revisions")
+}
+
+func TestMovePreservesOrReportsStream(t *testing.T) {
+	t.Parallel()
+	first, second := clitest.NewServer(t), clitest.NewServer(t)
+	for name, row := range streamRows {
+		t.Run(name, func(t *testing.T) {
+			bucket := clitest.NewBucketName()
+			origin, dir, server := first.In(t), clitest.NewDirectory(t), second.In(t)
+			stream := clitest.AsObject(t, natskv.StreamOfConfig(kv.Config{Bucket: bucket, History: 1, MaxBytes: -1}))
+			fields := strings.Trim(fmt.Sprintf("%q: %s,%s", name, row.value, row.needs), ",")
+			maps.Copy(stream, clitest.DecodeObject(t, "{"+strings.ReplaceAll(fields, "BUCKET", bucket)+"}"))
+			origin.Request("CREATE", bucket, stream)
+			origin.KV("put", bucket, "color", "red")
+			want := origin.Settings(bucket)
+			r := origin.Try("export", bucket, "--to-dir", dir.Dir)
+			if name == "mirror" {
+				require.Contains(t, r.Err, "it is a mirror")
+				return
+			}
+			require.Zero(t, r.Status, r.Err)
+
+			said := r.Err + server.KV("import", bucket, "--from-dir", dir.Dir).Err
+			require.Equal(t, "red", server.KV("get", bucket, "color", "--raw").Out)
+			for _, changed := range changedSettings(want, server.Settings(bucket)) {
+				assert.Contains(t, said, "the setting "+changed+" from")
+				forOpenCluster := []string{"allow_atomic", "allow_msg_ttl", "allow_direct", "max_msg_size", "metadata"}
+				assert.True(t, row.serverOnly || slices.Contains(forOpenCluster, changed), changed)
+			}
+		})
+	}
+}
+
+// Earlier releases recorded compression and the discard policy without applying them.
+func TestRecordedSettingsNeedTheirFlag(t *testing.T) {
+	const otherSetting = `{"no_direct":true}`
+	recorded := map[string]string{"natskv.compression": "s2", "natskv.stream": `{"no_direct":true,"discard_old":true}`}
+	for flags, want := range map[string]kv.Config{
+		"--history 2 --replicas 1": {Metadata: recorded},
+		"--compress":               {Compression: true, Metadata: map[string]string{"natskv.stream": recorded["natskv.stream"]}},
+		"--evict":                  {Evict: true, Metadata: map[string]string{"natskv.compression": "s2", "natskv.stream": otherSetting}},
+		"--no-compress --no-evict": {Metadata: map[string]string{"natskv.stream": otherSetting}},
+	} {
+		t.Run(flags, func(t *testing.T) {
+			dir := clitest.NewDirectory(t)
+			dir.WithDB(func(db *kv.DB) error {
+				_, err := db.CreateBucket(t.Context(), kv.Config{Bucket: "B", Metadata: recorded})
+				return err
+			})
+			_, said := dir.BackUp("B")
+			require.NotContains(t, said, "the setting")
+
+			dir.KV(strings.Fields("edit B " + flags)...)
+			got := configOf(dir, "B")
+			require.Equal(t, want, kv.Config{Evict: got.Evict, Compression: got.Compression, Metadata: got.Metadata})
+		})
+	}
+}
+
+func TestEvictAndCompressOnServer(t *testing.T) {
+	url, stop := clitest.Serve(t, clitest.NewDirectory(t).Dir)
+	defer stop()
+	places := map[string]*clitest.Place{
+		"nats-server": clitest.NewServer(t),
+		"kv serve":    {Flags: []string{"--server", url, "--timeout", "1m"}},
+	}
+	for name, p := range places {
+		t.Run(name, func(t *testing.T) {
+			p := p.In(t)
+			add := strings.Fields("add B --history 2 --ttl 1h --max-bucket-size 1000 --metadata a=b --evict --compress")
+			require.Contains(t, p.KV(add...).Out, "When Full: evicts")
+			p.KV(add...)
+			require.Contains(t, p.Try("add", "B", "--evict").Err, "different configuration")
+			require.Contains(t, p.Try("add", "a.b", "--evict").Err, "invalid bucket name")
+			require.Contains(t, p.Try("add", "C", "--evict", "--history", "65").Err, "the maximum is 64")
+			require.Contains(t, p.Try("add", "C", "--evict", "--mirror", "B").Err, "only after it is created")
+
+			value := strings.Repeat("v", 400)
+			for _, key := range []string{"a", "b", "c"} {
+				p.KV("put", "B", key, value)
+			}
+			require.Contains(t, p.Try("get", "B", "a").Err, "key not found")
+
+			p.KV("edit", "B", "--description", "edited")
+			cfg := configOf(p, "B")
+			require.True(t, cfg.Evict && cfg.Compression)
+			p.KV("edit", "B", "--no-evict", "--no-compress")
+			cfg = configOf(p, "B")
+			require.False(t, cfg.Evict || cfg.Compression)
+			require.Contains(t, p.Try("put", "B", "d", value).Err, "With --evict")
+
+			require.Contains(t, p.Try("edit", "B", "--evict", "--max-bucket-size", "500").Err, "use --force")
+			p.KV("edit", "B", "--evict")
+			require.Contains(t, p.KV("edit", "B", "--max-bucket-size", "500").Out, "Values Stored: 1")
+		})
+	}
+}
+
+// configOf returns the configuration of a bucket as "kv info" reports it.
+func configOf(p *clitest.Place, bucket string) kv.Config {
+	var info bucketinfo.Info
+	require.NoError(p.T, json.Unmarshal([]byte(p.KV("info", bucket, "--json").Out), &info))
+	return info.Config
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv/cmd/kv/internal/clitest"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
 )
 
@@ -69,16 +70,8 @@ func record(t *testing.T, session string) string {
 		require.NotRegexp(t, connects, command)
 		both.WriteString(line)
 		screen := &ui.Screen{In: io.TeeReader(strings.NewReader("y\n"), &both), InTerminal: true, Out: bufio.NewWriter(&both), Err: &both}
-		run(t.Context(), words(command), screen)
+		clitest.Run(t.Context(), clitest.Words(command), screen)
 		both.WriteString("\n")
 	}
 	return strings.TrimSpace(strings.ReplaceAll(both.String(), dir, readmeDirectory)) + "\n"
-}
-
-// words splits a command line at spaces outside of quotes.
-func words(line string) (list []string) {
-	for _, word := range regexp.MustCompile(`"[^"]*"|'[^']*'|\S+`).FindAllString(line, -1) {
-		list = append(list, strings.Trim(word, `"'`))
-	}
-	return list
 }

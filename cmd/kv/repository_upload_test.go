@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv/cmd/kv/internal/clitest"
 )
 
 // An uploader runs the rclone commands of the manual, with an encrypted remote in a local directory.
@@ -54,10 +56,10 @@ func (u *uploader) newestIn(remote string) string {
 	downloaded, restored := filepath.Join(u.work, "downloaded"), u.TempDir()
 	require.NoError(u, os.RemoveAll(downloaded))
 	u.mustRun(strings.Replace(u.download, "encrypted:shop", remote, 1))
-	if r := runIn(u.T, restored, "", "restore", downloaded); r.status != 0 {
-		return r.err
+	if r := clitest.RunIn(u.T, restored, "", "restore", downloaded); r.Status != 0 {
+		return r.Err
 	}
-	return done(u.T, restored, "", "get", "shop", "tea", "--raw")
+	return clitest.Done(u.T, restored, "", "get", "shop", "tea", "--raw")
 }
 
 func TestDocumentedUpload(t *testing.T) {
@@ -65,10 +67,10 @@ func TestDocumentedUpload(t *testing.T) {
 	u := newUploader(t)
 	dir, points := t.TempDir(), filepath.Join(u.work, "backups")
 	save := func(price, keep string) {
-		done(t, dir, "", "put", "shop", "tea", price)
-		done(t, dir, "", "backup", points, "--keep", keep)
+		clitest.Done(t, dir, "", "put", "shop", "tea", price)
+		clitest.Done(t, dir, "", "backup", points, "--keep", keep)
 	}
-	done(t, dir, "", "add", "shop")
+	clitest.Done(t, dir, "", "add", "shop")
 	for _, price := range []string{"old1", "old2", "old3", "old4", "old5"} {
 		save(price, "1ms")
 	}
@@ -79,7 +81,7 @@ func TestDocumentedUpload(t *testing.T) {
 	const limit, large = "100K", 200 << 10
 	require.NoError(t, os.RemoveAll(points))
 	save("new1", "24h")
-	done(t, dir, strings.Repeat("x", large), "put", "shop", "large")
+	clitest.Done(t, dir, strings.Repeat("x", large), "put", "shop", "large")
 	save("new2", "24h")
 	interrupted := u.command(u.upload + " --max-transfer " + limit + " --transfers 1 --check-first --order-by name --retries 1")
 	require.Error(t, interrupted.Run())
@@ -87,6 +89,6 @@ func TestDocumentedUpload(t *testing.T) {
 
 	u.mustRun(u.upload)
 	require.Equal(t, "new2", u.newestIn("encrypted:shop"))
-	require.Len(t, verified(t, filepath.Join(u.work, "downloaded")).Spans, 1)
+	require.Len(t, clitest.Verified(t, filepath.Join(u.work, "downloaded")).Spans, 1)
 	require.Equal(t, "old5", u.newestIn("encrypted:shop-removed"))
 }

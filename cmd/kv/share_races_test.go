@@ -3,11 +3,9 @@ package main
 import (
 	"bufio"
 	"bytes"
-	"context"
 	"io"
 	"path/filepath"
 	"strings"
-	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -15,34 +13,19 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
+	"github.com/revkv/kv/cmd/kv/internal/cli"
+	"github.com/revkv/kv/cmd/kv/internal/clitest"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
 )
 
-// putAll writes values to the key "a", one after the other.
-func (s *service) putAll(t *testing.T, values ...string) {
-	for _, value := range values {
-		_, err := s.bucket.PutString(t.Context(), "a", value)
-		assert.NoError(t, err)
-	}
-}
-
 // recreate replaces the bucket with one of the same name.
-func (s *service) recreate(t *testing.T, values ...string) {
-	cfg := s.bucket.Config()
-	assert.NoError(t, s.db.DeleteBucket(t.Context(), cfg.Bucket))
+func recreate(t *testing.T, s *clitest.Service, values ...string) {
+	cfg := s.Bucket.Config()
+	assert.NoError(t, s.DB.DeleteBucket(t.Context(), cfg.Bucket))
 	var err error
-	s.bucket, err = s.db.CreateBucket(t.Context(), cfg)
+	s.Bucket, err = s.DB.CreateBucket(t.Context(), cfg)
 	assert.NoError(t, err)
-	s.putAll(t, values...)
-}
-
-func (s *service) values(t *testing.T) (values []string) {
-	history, err := s.bucket.History(t.Context(), "a")
-	require.NoError(t, err)
-	for _, e := range history {
-		values = append(values, string(e.Value))
-	}
-	return values
+	s.PutAll(t, values...)
 }
 
 // yesAfter confirms a question after it has called the function.
@@ -58,37 +41,37 @@ func TestConfirmedPlanSparesSuccessor(t *testing.T) {
 	t.Parallel()
 	for _, line := range []string{"revert B --at 1", "revert B --from BACKUP", "revert B a 1", "del B >", "purge B a"} {
 		t.Run(line, func(t *testing.T) {
-			s := startService(t, kv.SyncNever())
-			s.putAll(t, "good")
+			s := clitest.StartService(t, kv.SyncNever())
+			s.PutAll(t, "good")
 			backup := filepath.Join(t.TempDir(), "backup.tar")
-			done(t, s.dir, "", "backup", backup)
-			s.putAll(t, "bad")
+			clitest.Done(t, s.Dir, "", "backup", backup)
+			s.PutAll(t, "bad")
 
-			args := []string{"--dir", s.dir}
+			args := []string{"--dir", s.Dir}
 			for word := range strings.FieldsSeq(line) {
 				args = append(args, strings.ReplaceAll(word, "BACKUP", backup))
 			}
 			var said bytes.Buffer
-			answer := yesAfter(func() { s.recreate(t, "first", "second") })
+			answer := yesAfter(func() { recreate(t, s, "first", "second") })
 			screen := &ui.Screen{In: answer, InTerminal: true, Out: bufio.NewWriter(io.Discard), Err: &said}
-			assert.Equal(t, statusNotFound, run(t.Context(), args, screen))
+			assert.Equal(t, cli.StatusNotFound, clitest.Run(t.Context(), args, screen))
 			assert.Contains(t, said.String(), "created again")
-			assert.Equal(t, []string{"first", "second"}, s.values(t))
+			assert.Equal(t, []string{"first", "second"}, s.Values(t))
 		})
 	}
 }
 
 func TestSharedHandleSparesSuccessor(t *testing.T) {
 	t.Parallel()
-	s := startService(t, kv.SyncNever())
-	s.putAll(t, "good", "bad")
+	s := clitest.StartService(t, kv.SyncNever())
+	s.PutAll(t, "good", "bad")
 	ctx := t.Context()
-	err := backend.Opening{Dir: s.dir}.Write(ctx, func(p backend.Files) error {
+	err := backend.Opening{Dir: s.Dir}.Write(ctx, func(p backend.Files) error {
 		b, err := p.Bucket(ctx, "B")
 		require.NoError(t, err)
-		changes, err := s.bucket.ChangesSince(ctx, ">", 1)
+		changes, err := s.Bucket.ChangesSince(ctx, ">", 1)
 		require.NoError(t, err)
-		s.recreate(t, "first", "second")
+		recreate(t, s, "first", "second")
 
 		_, err = b.RevertChanges(ctx, changes)
 		assert.ErrorIs(t, err, kv.ErrBucketDeleted)
@@ -100,44 +83,5 @@ func TestSharedHandleSparesSuccessor(t *testing.T) {
 		return nil
 	})
 	require.NoError(t, err)
-	require.Equal(t, []string{"first", "second"}, s.values(t))
-}
-
-// An interleaving is a context that calls a function when it is checked for the nth time.
-type interleaving struct {
-	context.Context
-	left atomic.Int64
-	f    func()
-}
-
-func (c *interleaving) Err() error {
-	if c.left.Add(-1) == 0 {
-		c.f()
-	}
-	return c.Context.Err()
-}
-
-// Wherever the service's write falls, an undo takes back one change or none.
-func TestUndoBesideAWrite(t *testing.T) {
-	t.Parallel()
-	for n := range int64(6) {
-		s := startService(t, kv.SyncNever())
-		s.putAll(t, "1", "2")
-		ctx := &interleaving{Context: t.Context(), f: func() { s.putAll(t, "3") }}
-		ctx.left.Store(n + 1)
-		a := newApp(ctx, nil, &ui.Screen{Out: bufio.NewWriter(io.Discard), Err: io.Discard})
-		a.bucket = "B"
-		err := backend.Opening{Dir: s.dir}.Write(t.Context(), func(p backend.Files) error {
-			b, err := p.Bucket(t.Context(), "B")
-			require.NoError(t, err)
-			return a.undoKey(p, b, "a")
-		})
-		got := strings.Join(s.values(t), " ")
-		if err != nil {
-			require.ErrorIs(t, err, kv.ErrRevisionMismatch)
-			require.Equal(t, "1 2 3", got)
-			continue
-		}
-		require.Contains(t, []string{"1 2 3 2", "1 2 1 3", "1 2 1"}, got)
-	}
+	require.Equal(t, []string{"first", "second"}, s.Values(t))
 }

@@ -13,6 +13,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
@@ -20,8 +21,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/backend"
+	"github.com/revkv/kv/cmd/kv/internal/cli"
+	"github.com/revkv/kv/cmd/kv/internal/clitest"
+	"github.com/revkv/kv/cmd/kv/internal/paths"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
 	"github.com/revkv/kv/natskv"
+	"github.com/revkv/kv/store/filestore/format"
 	"github.com/revkv/kv/store/filestore/vfs"
 )
 
@@ -54,7 +60,7 @@ func TestSharedScript(t *testing.T) {
 	var held sync.Map
 	params.Cmds["hold"] = func(ts *testscript.TestScript, _ bool, _ []string) {
 		dir := ts.Getenv("KV_DIR")
-		if !exists(filepath.Join(dir, "REVKV")) {
+		if !paths.Exists(filepath.Join(dir, "REVKV")) {
 			return
 		}
 		if _, isHeld := held.LoadOrStore(dir, nil); isHeld {
@@ -69,36 +75,14 @@ func TestSharedScript(t *testing.T) {
 	testscript.Run(t, params)
 }
 
-// A service holds and shares a directory with the bucket B.
-type service struct {
-	dir    string
-	db     *kv.DB
-	bucket *kv.Bucket
-	shared io.Closer
-}
-
-func startService(t *testing.T, opts ...kv.OpenOption) *service {
-	t.Helper()
-	s := &service{dir: filepath.Join(t.TempDir(), "buckets")}
-	var err error
-	s.db, err = kv.Open(s.dir, opts...)
-	require.NoError(t, err)
-	t.Cleanup(func() { _ = s.db.Close() })
-	s.bucket, err = s.db.CreateBucket(t.Context(), kv.Config{Bucket: "B", History: 5})
-	require.NoError(t, err)
-	s.shared, err = natskv.Share(s.db)
-	require.NoError(t, err)
-	return s
-}
-
-// start runs a command in the background.
-func (s *service) start(ctx context.Context, in io.Reader, args ...string) <-chan result {
-	ended := make(chan result, 1)
+// startBeside runs a command in the background.
+func startBeside(ctx context.Context, s *clitest.Service, in io.Reader, args ...string) <-chan clitest.Result {
+	ended := make(chan clitest.Result, 1)
 	go func() {
 		var out, err bytes.Buffer
 		screen := &ui.Screen{In: in, Out: bufio.NewWriter(&out), Err: &err}
-		status := run(ctx, append([]string{"--dir", s.dir}, args...), screen)
-		ended <- result{status, out.String(), err.String()}
+		status := clitest.Run(ctx, append([]string{"--dir", s.Dir}, args...), screen)
+		ended <- clitest.Result{Status: status, Out: out.String(), Err: err.String()}
 	}()
 	return ended
 }
@@ -107,24 +91,24 @@ func (s *service) start(ctx context.Context, in io.Reader, args ...string) <-cha
 func TestSharedRollbackIsOneCommit(t *testing.T) {
 	t.Parallel()
 	const keys = 1500
-	s := startService(t, kv.SyncNever())
+	s := clitest.StartService(t, kv.SyncNever())
 	large := bytes.Repeat([]byte("x"), 3<<20)
 	for _, value := range []string{"good", "bad"} {
 		ops := []kv.Op{kv.PutOp("large", append(large[:len(large):len(large)], value...))}
 		for i := range keys - 1 {
 			ops = append(ops, kv.PutOp(fmt.Sprint("key.", i), []byte(value)))
 		}
-		_, err := s.bucket.Apply(t.Context(), ops...)
+		_, err := s.Bucket.Apply(t.Context(), ops...)
 		require.NoError(t, err)
 	}
-	w, err := s.bucket.Watch(t.Context(), "large", kv.UpdatesOnly())
+	w, err := s.Bucket.Watch(t.Context(), "large", kv.UpdatesOnly())
 	require.NoError(t, err)
 	defer w.Stop()
-	before := s.db.Metrics().Buckets["B"].Commits
+	before := s.DB.Metrics().Buckets["B"].Commits
 
-	done(t, s.dir, "", "revert", "B", "--at", fmt.Sprint(keys), "--force", "--wait", "1h")
-	require.Equal(t, before+1, s.db.Metrics().Buckets["B"].Commits)
-	changes, err := s.bucket.ChangesSince(t.Context(), ">", keys)
+	clitest.Done(t, s.Dir, "", "revert", "B", "--at", fmt.Sprint(keys), "--force", "--wait", "1h")
+	require.Equal(t, before+1, s.DB.Metrics().Buckets["B"].Commits)
+	changes, err := s.Bucket.ChangesSince(t.Context(), ">", keys)
 	require.NoError(t, err)
 	require.Empty(t, changes)
 	for e, err := range w.Events(t.Context()) {
@@ -138,28 +122,28 @@ func TestSharedRollbackIsOneCommit(t *testing.T) {
 
 func TestSharedRefusesByName(t *testing.T) {
 	t.Parallel()
-	s := startService(t)
+	s := clitest.StartService(t)
 	for _, args := range [][]string{{"promote", "B"}, {"repair", t.TempDir()}, {"serve", "--listen", "127.0.0.1:0"}} {
-		r := runIn(t, s.dir, "", append(args, "--wait", "0")...)
-		require.Equal(t, statusFailed, r.status)
-		require.Contains(t, r.err, `"kv `+args[0]+`" needs the directory alone`)
+		r := clitest.RunIn(t, s.Dir, "", append(args, "--wait", "0")...)
+		require.Equal(t, cli.StatusFailed, r.Status)
+		require.Contains(t, r.Err, `"kv `+args[0]+`" needs the directory alone`)
 	}
 }
 
 func TestLockedNamesShare(t *testing.T) {
 	t.Parallel()
-	s := startService(t)
-	require.NoError(t, s.shared.Close())
-	r := runIn(t, s.dir, "", "put", "B", "a", "1", "--wait", "0")
-	require.Equal(t, statusFailed, r.status)
-	require.Contains(t, r.err, "natskv.Share")
+	s := clitest.StartService(t)
+	require.NoError(t, s.Shared.Close())
+	r := clitest.RunIn(t, s.Dir, "", "put", "B", "a", "1", "--wait", "0")
+	require.Equal(t, cli.StatusFailed, r.Status)
+	require.Contains(t, r.Err, "natskv.Share")
 
 	// A command that waits for the lock notices that sharing begins.
-	waiting := s.start(t.Context(), strings.NewReader(""), "put", "B", "a", "1", "--wait", "1h")
-	_, err := natskv.Share(s.db)
+	waiting := startBeside(t.Context(), s, strings.NewReader(""), "put", "B", "a", "1", "--wait", "1h")
+	_, err := natskv.Share(s.DB)
 	require.NoError(t, err)
 	r = <-waiting
-	require.Zero(t, r.status, r.err)
+	require.Zero(t, r.Status, r.Err)
 }
 
 // stallingDisk is a file system whose next write can be made to wait.
@@ -202,90 +186,121 @@ func (f stallingFile) WriteAt(p []byte, at int64) (int, error) {
 func TestServiceStopsDuringAWrite(t *testing.T) {
 	t.Parallel()
 	disk := newStallingDisk()
-	s := startService(t, kv.FileSystem(disk))
+	s := clitest.StartService(t, kv.FileSystem(disk))
 	disk.armed.Store(true)
-	put := s.start(t.Context(), strings.NewReader(""), "put", "B", "a", "stall")
+	put := startBeside(t.Context(), s, strings.NewReader(""), "put", "B", "a", "stall")
 	<-disk.stalled
 	closed := make(chan error, 1)
-	go func() { closed <- s.shared.Close() }()
-	require.Eventually(t, func() bool { return !exists(filepath.Join(s.dir, ".share.sock")) }, patience, time.Millisecond)
+	go func() { closed <- s.Shared.Close() }()
+	require.Eventually(t, func() bool { return !paths.Exists(filepath.Join(s.Dir, ".share.sock")) }, clitest.Patience, time.Millisecond)
 	close(disk.resume)
 	r := <-put
-	require.Zero(t, r.status, r.err)
-	require.Equal(t, "revision 1\n", r.err)
+	require.Zero(t, r.Status, r.Err)
+	require.Equal(t, "revision 1\n", r.Err)
 	require.NoError(t, <-closed)
 }
 
 func TestImportIsInterrupted(t *testing.T) {
 	t.Parallel()
-	for want, interrupt := range map[string]func(*service, context.CancelFunc){
-		"Error: not written: the program that shares the directory has stopped\n": func(s *service, _ context.CancelFunc) {
-			require.NoError(t, s.shared.Close())
+	for want, interrupt := range map[string]func(*clitest.Service, context.CancelFunc){
+		"Error: not written: the program that shares the directory has stopped\n": func(s *clitest.Service, _ context.CancelFunc) {
+			require.NoError(t, s.Shared.Close())
 		},
-		"Error: interrupted\n": func(_ *service, cancel context.CancelFunc) { cancel() },
+		"Error: interrupted\n": func(_ *clitest.Service, cancel context.CancelFunc) { cancel() },
 	} {
-		s := startService(t)
-		first, last, _ := strings.Cut(done(t, s.dir, "", "export", "B"), "\n")
+		s := clitest.StartService(t)
+		first, last, _ := strings.Cut(clitest.Done(t, s.Dir, "", "export", "B"), "\n")
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		in, export := io.Pipe()
 		defer in.Close()
-		ended := s.start(ctx, in, "import", "--as", "Copy")
+		ended := startBeside(ctx, s, in, "import", "--as", "Copy")
 		fmt.Fprintln(export, first)
 		require.Eventually(t, func() bool {
-			begun, _ := filepath.Glob(filepath.Join(s.dir, "[0-9]*-*"))
+			begun, _ := filepath.Glob(filepath.Join(s.Dir, "[0-9]*-*"))
 			return len(begun) == 2
-		}, patience, time.Millisecond)
+		}, clitest.Patience, time.Millisecond)
 		interrupt(s, cancel)
 		go func() {
 			fmt.Fprint(export, last)
 			export.Close()
 		}()
 		r := <-ended
-		require.Equal(t, statusFailed, r.status)
-		require.Equal(t, want, r.err)
+		require.Equal(t, cli.StatusFailed, r.Status)
+		require.Equal(t, want, r.Err)
 		require.Eventually(t, func() bool { // the name is free again
-			_, err := s.db.CreateBucket(t.Context(), kv.Config{Bucket: "Copy"})
+			_, err := s.DB.CreateBucket(t.Context(), kv.Config{Bucket: "Copy"})
 			return err == nil
-		}, patience, time.Millisecond)
+		}, clitest.Patience, time.Millisecond)
 	}
 }
 
 // Concurrent commands change different settings, as if they had taken the lock in turn.
 func TestSharedEditsInParallel(t *testing.T) {
 	t.Parallel()
-	s := startService(t)
-	var edits []<-chan result
+	s := clitest.StartService(t)
+	var edits []<-chan clitest.Result
 	for _, flag := range []string{"--history=9", "--description=words", "--max-value-size=100", "--ttl=1h"} {
-		edits = append(edits, s.start(t.Context(), strings.NewReader(""), "edit", "B", "--force", flag))
+		edits = append(edits, startBeside(t.Context(), s, strings.NewReader(""), "edit", "B", "--force", flag))
 	}
 	for _, edit := range edits {
 		r := <-edit
-		require.Zero(t, r.status, r.err)
+		require.Zero(t, r.Status, r.Err)
 	}
 	want := kv.Config{Bucket: "B", History: 9, Description: "words", MaxValueSize: 100, MaxBytes: -1, TTL: time.Hour}
-	require.Equal(t, want, s.bucket.Config())
+	require.Equal(t, want, s.Bucket.Config())
 }
 
 // The service creates keys between the reads and the writes of the command.
 func TestSharedLoadKeepsNewKeys(t *testing.T) {
 	t.Parallel()
 	const keys = 300
-	s := startService(t, kv.SyncNever())
+	s := clitest.StartService(t, kv.SyncNever())
 	var file strings.Builder
 	for i := range keys {
 		fmt.Fprintf(&file, "key%d=file\n", i)
 	}
-	load := s.start(t.Context(), strings.NewReader(file.String()), "load", "B", "--format", "env", "--keep")
+	load := startBeside(t.Context(), s, strings.NewReader(file.String()), "load", "B", "--format", "env", "--keep")
 	for i := range keys {
-		if _, err := s.bucket.Create(t.Context(), fmt.Sprint("key", i), []byte("service")); err != nil {
+		if _, err := s.Bucket.Create(t.Context(), fmt.Sprint("key", i), []byte("service")); err != nil {
 			require.ErrorIs(t, err, kv.ErrKeyExists)
 		}
 		time.Sleep(100 * time.Microsecond)
 	}
 	r := <-load
-	require.Zero(t, r.status, r.err)
-	status, err := s.bucket.Status(t.Context())
+	require.Zero(t, r.Status, r.Err)
+	status, err := s.Bucket.Status(t.Context())
 	require.NoError(t, err)
 	require.EqualValues(t, keys, status.Newest)
+}
+
+// Programs in containers have the same process ID. Here they pass the lock on without a gap.
+func TestEachHolderGetsTheWholeWait(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	require.NoError(t, clitest.WriteTo(dir, func(*kv.DB) error { return nil }))
+	marker := filepath.Join(dir, format.MarkerName)
+	lock, err := vfs.OS{}.Lock(marker)
+	require.NoError(t, err)
+	defer lock.Close()
+	if l, ok := lock.(vfs.MandatoryLock); ok && l.Mandatory() {
+		return // a holder cannot be imitated
+	}
+	synctest.Test(t, func(t *testing.T) {
+		const wait, holders, turn = 10 * time.Second, 4, 7 * time.Second
+		began := time.Now()
+		ended := make(chan error, 1)
+		for i := range holders {
+			token := strings.Repeat(string(rune('A'+i)), format.TokenLen)
+			require.NoError(t, os.WriteFile(marker, format.OpenMarker(1, token), 0o600))
+			if i == 0 {
+				go func() {
+					ended <- backend.Opening{Dir: dir, Wait: wait}.Write(t.Context(), func(backend.Files) error { return nil })
+				}()
+			}
+			time.Sleep(turn)
+		}
+		require.ErrorIs(t, <-ended, kv.ErrLocked)
+		require.GreaterOrEqual(t, time.Since(began), (holders-1)*turn+wait)
+	})
 }

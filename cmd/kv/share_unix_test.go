@@ -19,30 +19,32 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/cli"
+	"github.com/revkv/kv/cmd/kv/internal/clitest"
 	"github.com/revkv/kv/natskv"
 )
 
 // The programs of the tests in this file, which run in processes of their own.
 func init() {
-	programs["knock"] = knockMain
-	programs["stalling"] = stallingMain
+	clitest.Helpers["knock"] = knockMain
+	clitest.Helpers["stalling"] = stallingMain
 }
 
 // knockMain connects to the socket in KV_DIR without the checks of the command.
 func knockMain() {
-	check(os.Chdir(os.Getenv("KV_DIR")))
+	clitest.Check(os.Chdir(os.Getenv("KV_DIR")))
 	conn, err := net.Dial("unix", ".share.sock")
-	check(err)
-	check(conn.Close())
+	clitest.Check(err)
+	clitest.Check(conn.Close())
 }
 
 // stallingMain shares KV_DIR, and prints a line when it is ready and when a write has stalled.
 func stallingMain() {
 	disk := newStallingDisk()
 	db, err := kv.Open(os.Getenv("KV_DIR"), kv.FileSystem(disk))
-	check(err)
+	clitest.Check(err)
 	_, err = natskv.Share(db)
-	check(err)
+	clitest.Check(err)
 	disk.armed.Store(true)
 	fmt.Println("ready")
 	go func() {
@@ -74,41 +76,25 @@ func startUntilLine(t *testing.T, cmd *exec.Cmd) *bufio.Reader {
 
 func TestServiceIsKilledDuringAWrite(t *testing.T) {
 	t.Parallel()
-	s := &service{dir: filepath.Join(t.TempDir(), "buckets")}
-	done(t, s.dir, "", "add", "B")
+	s := &clitest.Service{Dir: filepath.Join(t.TempDir(), "buckets")}
+	clitest.Done(t, s.Dir, "", "add", "B")
 	holder := exec.Command("stalling")
-	holder.Env = append(os.Environ(), "KV_DIR="+s.dir)
+	holder.Env = append(os.Environ(), "KV_DIR="+s.Dir)
 	lines := startUntilLine(t, holder)
-	put := s.start(t.Context(), strings.NewReader(""), "put", "B", "a", "stall")
+	put := startBeside(t.Context(), s, strings.NewReader(""), "put", "B", "a", "stall")
 	_, err := lines.ReadString('\n')
 	require.NoError(t, err)
 	require.NoError(t, holder.Process.Kill())
 	r := <-put
-	require.Equal(t, statusFailed, r.status)
-	require.Regexp(t, "^Error: outcome unknown: .* may or may not have been made\nCheck the bucket", r.err)
+	require.Equal(t, cli.StatusFailed, r.Status)
+	require.Regexp(t, "^Error: outcome unknown: .* may or may not have been made\nCheck the bucket", r.Err)
 
 	// The stale socket is in nobody's way.
-	require.FileExists(t, filepath.Join(s.dir, ".share.sock"))
-	done(t, s.dir, "", "put", "B", "a", "1", "--wait", "1m")
-	done(t, s.dir, "", "verify")
-	serve(t, s.dir)
-	done(t, s.dir, "", "put", "B", "a", "2")
-}
-
-// programForAll copies this program to a new directory that other users can reach.
-func programForAll(t *testing.T) string {
-	base, err := os.MkdirTemp("", "kv")
-	require.NoError(t, err)
-	t.Cleanup(func() { _ = os.RemoveAll(base) })
-	require.NoError(t, os.Chmod(base, 0o755))
-	self, err := os.ReadFile(os.Args[0]) // other users cannot reach the original
-	require.NoError(t, err)
-	program := filepath.Join(base, "kv")
-	syscall.ForkLock.RLock() // a child that has inherited the open file would keep it from running
-	err = os.WriteFile(program, self, 0o755)
-	syscall.ForkLock.RUnlock()
-	require.NoError(t, err)
-	return program
+	require.FileExists(t, filepath.Join(s.Dir, ".share.sock"))
+	clitest.Done(t, s.Dir, "", "put", "B", "a", "1", "--wait", "1m")
+	clitest.Done(t, s.Dir, "", "verify")
+	clitest.Serve(t, s.Dir)
+	clitest.Done(t, s.Dir, "", "put", "B", "a", "2")
 }
 
 // Only users who may write the directory get in, whatever the umask and the token of the server.
@@ -124,7 +110,7 @@ func TestSharedWithUsers(t *testing.T) {
 		"member":   {Uid: 3456, Gid: 3456, Groups: []uint32{group}},
 		"stranger": {Uid: 4567, Gid: 4567},
 	}
-	program := programForAll(t)
+	program := clitest.ProgramForAll(t)
 	base := filepath.Dir(program)
 	require.NoError(t, os.Link(program, filepath.Join(base, "knock")))
 
@@ -148,7 +134,7 @@ func TestSharedWithUsers(t *testing.T) {
 			if err := as("stranger", "ls").Run(); errors.Is(err, fs.ErrPermission) {
 				t.Skip("other users cannot reach", base)
 			}
-			done(t, dir, "", "add", "B")
+			clitest.Done(t, dir, "", "add", "B")
 			out, err := as("root", fmt.Sprintf(`chown -R %d:%d "$KV_DIR" && chmod -R %s "$KV_DIR"`, owner.Uid, group, c.mode)).CombinedOutput()
 			require.NoError(t, err, "%s", out)
 			startUntilLine(t, as(c.server, "umask 0 && exec kv serve --listen 127.0.0.1:0 --auth secret"))
@@ -164,7 +150,7 @@ func TestSharedWithUsers(t *testing.T) {
 					require.Contains(t, string(out), "permission denied")
 				}
 			}
-			require.ElementsMatch(t, strings.Fields(c.admitted), strings.Fields(done(t, dir, "", "ls", "B")))
+			require.ElementsMatch(t, strings.Fields(c.admitted), strings.Fields(clitest.Done(t, dir, "", "ls", "B")))
 		})
 	}
 }

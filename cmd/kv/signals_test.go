@@ -6,7 +6,6 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
-	"path/filepath"
 	"syscall"
 	"testing"
 	"time"
@@ -14,18 +13,22 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/cli"
+	"github.com/revkv/kv/cmd/kv/internal/clitest"
+	"github.com/revkv/kv/cmd/kv/internal/paths"
+	"github.com/revkv/kv/cmd/kv/internal/task"
 )
 
 func TestSignalsLeaveNoTemporaryFile(t *testing.T) {
 	t.Parallel()
 	if signal.Ignored(syscall.SIGHUP) { // under nohup
-		survive(syscall.SIGHUP) // children then start with the default action
+		task.Survive(syscall.SIGHUP) // children then start with the default action
 	}
-	dir, b := openB(t, kv.Config{})
+	dir, b := clitest.OpenB(t, kv.Config{})
 	_, err := b.Put(t.Context(), "k", make([]byte, 1<<20))
 	require.NoError(t, err)
-	archive := []byte(done(t, dir, "", "backup", "-"))
-	for sig, status := range map[syscall.Signal]int{syscall.SIGHUP: statusFailed, syscall.SIGKILL: -1} {
+	archive := []byte(clitest.Done(t, dir, "", "backup", "-"))
+	for sig, status := range map[syscall.Signal]int{syscall.SIGHUP: cli.StatusFailed, syscall.SIGKILL: -1} {
 		temporary := t.TempDir()
 		cmd := exec.Command("kv", "verify", "-")
 		cmd.Env = append(os.Environ(), "TMPDIR="+temporary)
@@ -37,16 +40,16 @@ func TestSignalsLeaveNoTemporaryFile(t *testing.T) {
 		require.NoError(t, cmd.Process.Signal(sig))
 		require.Error(t, cmd.Wait())
 		require.Equal(t, status, cmd.ProcessState.ExitCode(), "SIGHUP lets the command clean up")
-		require.True(t, isEmptyDirectory(temporary), sig)
+		require.True(t, paths.IsEmptyDirectory(temporary), sig)
 	}
 }
 
 func TestRepeatedHangupEndsABlockedCommand(t *testing.T) {
 	t.Parallel()
 	if signal.Ignored(syscall.SIGHUP) { // under nohup
-		survive(syscall.SIGHUP) // children then start with the default action
+		task.Survive(syscall.SIGHUP) // children then start with the default action
 	}
-	dir, b := openB(t, kv.Config{})
+	dir, b := clitest.OpenB(t, kv.Config{})
 	_, err := b.Put(t.Context(), "k", make([]byte, 1<<20)) // more than a pipe holds
 	require.NoError(t, err)
 	unread, out, err := os.Pipe()
@@ -60,18 +63,5 @@ func TestRepeatedHangupEndsABlockedCommand(t *testing.T) {
 	require.NoError(t, err)
 
 	go func() { _ = cmd.Wait() }() // a signal fails once that has returned
-	require.Eventually(t, func() bool { return cmd.Process.Signal(syscall.SIGHUP) != nil }, patience, 100*time.Millisecond)
-}
-
-// The parent of a symbolic link can be on another file system, or the only writable directory.
-func TestPartialFileIsInTheDirectoryOfItsName(t *testing.T) {
-	t.Parallel()
-	parent, link := t.TempDir(), filepath.Join(t.TempDir(), "link")
-	require.NoError(t, os.Mkdir(filepath.Join(parent, "sub"), 0o700))
-	require.NoError(t, os.Symlink(filepath.Join(parent, "sub"), link))
-	file, err := createFile(link + "/../backup.tar")
-	require.NoError(t, err)
-	require.FileExists(t, filepath.Join(parent, filepath.Base(file.Name())))
-	require.NoError(t, file.commit())
-	require.FileExists(t, filepath.Join(parent, "backup.tar"))
+	require.Eventually(t, func() bool { return cmd.Process.Signal(syscall.SIGHUP) != nil }, clitest.Patience, 100*time.Millisecond)
 }

@@ -25,3 +25,11 @@ func formatTime(t time.Time, layout string) string {
 
 // formattedTime matches the results of Time and ExactTime.
 var formattedTime = regexp.MustCompile(`^\d{4}-\d\d-\d\d \d\d:\d\d:\d\d(\.\d{9})?([+-]\d\d:\d\d)?$`)
+
+// TimeOr is Time, with a text for the zero time.
+func TimeOr(missing string, t time.Time) string {
+	if t.IsZero() {
+		return missing
+	}
+	return Time(t)
+}

@@ -1,0 +1,18 @@
+package cli
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestCheckAddress(t *testing.T) {
+	for url, want := range map[string]string{
+		"http://127.0.0.1:8080/token/": "the address of a web page",
+		"nats://user:secret@host:":     "nats://user:<password>@host: has no port",
+	} {
+		require.ErrorContains(t, checkAddress(url), want)
+	}
+	require.NoError(t, checkAddress("127.0.0.1:4222"))
+	require.NoError(t, checkAddress("tls://a.example.com,tls://b.example.com"))
+}

@@ -1,0 +1,18 @@
+// Package cli has what every command needs: the streams, the global flags, the database,
+// confirmation and exit statuses. It does not depend on which command runs: a command declares its
+// [Traits].
+//
+// A [Definition] sets up a [Command], whose Run usually calls [Env.Read] or [Env.Write].
+//
+//	env.go           the state of a run, and confirmation
+//	command.go       how a command is defined
+//	flags.go         global and shared flags, and parsers of values
+//	patterns.go      patterns and --prefix
+//	status.go        exit statuses
+//	open.go          opening a bucket, in a directory or on a server
+//	directory.go     locating and opening the directory
+//	connect.go       the flags and errors of a connection to a server
+//	notfound.go      suggestions for a missing key or bucket
+//	server_notes.go  writes that a server has treated differently
+//	commandline.go   command lines for messages, without secrets
+package cli

@@ -1,0 +1,24 @@
+// Package backups has the commands that save, restore and check a whole database. Package copies
+// reads backups for all commands.
+//
+//	backup.go   backup; backup_points.go writes to a repository
+//	restore.go  restore
+//	verify.go   verify; verify_repository.go checks a repository
+//	repair.go   repair
+//	report.go   the output of verify and repair
+package backups
+
+import (
+	_ "embed"
+
+	"github.com/revkv/kv/cmd/kv/internal/cli"
+)
+
+// Subject is what this package adds to the program.
+var Subject = cli.Subject{
+	Commands: []cli.Definition{backup, restore, verify, repair},
+	Topics:   map[string]string{"copies": copiesHelp},
+}
+
+//go:embed help/copies.txt
+var copiesHelp string

@@ -1,0 +1,94 @@
+package backups
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"strings"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/cli"
+	"github.com/revkv/kv/cmd/kv/internal/copies"
+	"github.com/revkv/kv/cmd/kv/internal/explain"
+	"github.com/revkv/kv/cmd/kv/internal/input"
+	"github.com/revkv/kv/cmd/kv/internal/ui"
+	repo "github.com/revkv/kv/internal/repository"
+	"github.com/revkv/kv/store/filestore/vfs"
+)
+
+func restore(env *cli.Env, c *cli.Command) {
+	c.Use = "restore <file>"
+	c.Short = "Unpack a backup into a new directory"
+	c.Long = `Unpack a file of "kv backup" into the directory, and check everything. The
+directory must be empty or not exist. The file - is standard input. A file that
+was compressed with gzip is uncompressed.
+
+Of a repository of "kv backup --keep", restore the newest point, or with --at
+the last one up to a time, and print its time. A minute or second stands for
+its end. A corrupt or missing point is an error. Only where you may have deleted
+chains of a replaced database is the last point before them taken, with a
+warning. If a bucket was unreadable when the point was saved, the rest is
+restored, and the exit status is 1.`
+	c.Example = "  kv restore monday.tar --dir /var/lib/app/restored\n" +
+		"  kv restore /backups/app --at '2026-12-22 14:02' --dir restored"
+	at := cli.Option(c, "at", "restore the last point of a repository up to this `time`: 14:02, 10m", cli.ParseMoment)
+	c.Run = func(args []string) error {
+		dir, err := env.DatabaseDir(cli.Creating)
+		if err != nil {
+			return err
+		}
+		point, err := env.Copies.FindPoint(args[0], at.OrNil())
+		if err != nil {
+			return err
+		}
+		if point != nil {
+			return restorePoint(env, args[0], point, dir)
+		}
+		return restoreArchive(env, args[0], dir)
+	}
+}
+
+func restoreArchive(env *cli.Env, name, dir string) error {
+	in, err := input.Open(env.Task, "restore", name)
+	if err != nil {
+		return err
+	}
+	err = kv.Restore(env.Copies.Verifying(), in, dir)
+	if errors.Is(err, kv.ErrCorrupt) {
+		// Do not wrap err: its advice to run "kv repair" does not apply to a backup.
+		reason := strings.TrimPrefix(err.Error(), "kv: restore: corrupt: ")
+		return fmt.Errorf("%s is corrupt, or was not written by \"kv backup\": %s\n"+
+			"\"kv import\" reads exports, and backups of a NATS server.", name, reason)
+	}
+	if err != nil {
+		return explainNotEmpty(dir, err)
+	}
+	env.UI.Remarkf("Restored and checked %s", dir)
+	env.Copies.NoteExpiredIn(name, "", vfs.OS{}, dir)
+	return nil
+}
+
+// explainNotEmpty replaces the error of a restore if its directory has files.
+func explainNotEmpty(dir string, err error) error {
+	switch {
+	case !errors.Is(err, fs.ErrExist):
+		return err
+	case explain.IsInterruptedRestore(dir):
+		return fmt.Errorf("%s is not empty\n%s", dir, explain.InterruptedRestore)
+	}
+	return fmt.Errorf("%s is not empty, use --dir to name a new directory", dir)
+}
+
+func restorePoint(env *cli.Env, name string, point *repo.Point, dir string) error {
+	err := kv.Restore(env.Copies.Verifying(), io.TeeReader(point, env.UI.Progress("restore", point.Size())), dir)
+	if errors.Is(err, kv.ErrCorrupt) {
+		return copies.RepositoryError(name, err)
+	}
+	if err != nil {
+		return explainNotEmpty(dir, err)
+	}
+	env.UI.Remarkf("Restored and checked %s, with the state of %s", dir, ui.ExactTime(point.Time))
+	env.Copies.NoteExpiredIn(name, "", vfs.OS{}, dir)
+	return repo.PartialError(point.Stale)
+}

@@ -1,0 +1,126 @@
+package keys
+
+import (
+	"cmp"
+	"errors"
+	"strings"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/backend"
+	"github.com/revkv/kv/cmd/kv/internal/cli"
+	"github.com/revkv/kv/cmd/kv/internal/failure"
+	"github.com/revkv/kv/cmd/kv/internal/ui"
+)
+
+func del(env *cli.Env, c *cli.Command) {
+	c.Use = "del <bucket> [<key>]"
+	c.Aliases = []string{"rm", "delete"}
+	c.Short = "Delete a key or a bucket"
+	c.Long = `Delete a key, all keys that match a pattern, or a bucket with everything in it.
+
+A deleted key gets a delete marker and keeps its history. With --revision, it is
+deleted only if that is its newest revision.`
+	c.Example = "  kv del Bucket1 Key1\n  kv del Bucket1 'session.>'\n  kv del Bucket1 --prefix user-\n  kv del Bucket1 --force"
+	revision := cli.Option(c, "revision", "delete the key only if this is its newest `revision`", cli.ParseRevision)
+	c.AddFlags("prefix", "force")
+	c.Run = func(args []string) error {
+		key := cli.Argument(args, 1, ">")
+		switch {
+		case revision.Given && (revision.Value == 0 || cli.IsPattern(key) || env.Prefix != ""):
+			return failure.Usagef("--revision is the newest revision of one key")
+		case len(args) == 2 || env.Prefix != "":
+			return mark(env, "Delete", backend.Write{Method: backend.Delete, Key: key, Revision: revision.Value})
+		case !env.Force: // --force also deletes a bucket that cannot be opened
+			if err := env.Read(func(backend.Bucket) error { return env.Confirm("Delete bucket %s?", env.Bucket) }); err != nil {
+				return err
+			}
+		}
+		return env.WithBackend(cli.Writing, func(p backend.Backend) error { return env.MissingBucket(p, p.DeleteBucket(env.Ctx, env.Bucket)) })
+	}
+}
+
+func purge(env *cli.Env, c *cli.Command) {
+	c.Use = "purge <bucket> [<key>]"
+	c.Short = "Delete a key with its history"
+	c.Long = `Delete a key with its history, or all keys that match a pattern. A purge marker
+remains.`
+	c.Example = "  kv purge Bucket1 Key1 --ttl 1h --force\n  kv purge Bucket1 'session.>'\n  kv purge Bucket1 --prefix user-"
+	ttl := cli.Option(c, "ttl", "expire the purge marker after this `duration`", cli.ParseDuration)
+	c.AddFlags("prefix", "force")
+	c.Run = func(args []string) error {
+		key := cli.Argument(args, 1, ">")
+		switch {
+		case len(args) == 1 && env.Prefix == "":
+			return failure.Usagef("<key> is missing")
+		case ttl.Given && (cli.IsPattern(key) || env.Prefix != ""):
+			return failure.Usagef("--ttl is for one key, and not for a pattern")
+		}
+		return mark(env, "Purge", backend.Write{Method: backend.Purge, Key: key, TTL: ttl.Value, HasTTL: ttl.Given})
+	}
+}
+
+// mark deletes or purges the key of w, or all keys that match it as a pattern, after confirmation.
+func mark(env *cli.Env, verb string, w backend.Write) error {
+	pattern := w.Key
+	if err := cli.CheckPattern(pattern); err != nil {
+		return err
+	}
+	singleKey := !cli.IsPattern(pattern) && env.Prefix == ""
+	var writes []backend.Write
+	ask := func(b backend.Bucket) (err error) {
+		if singleKey {
+			if _, err := b.Get(env.Ctx, pattern); errors.Is(err, kv.ErrInvalidKey) {
+				return err
+			}
+		}
+		writes, err = markerWrites(env, b, w)
+		switch {
+		case err != nil:
+			return err
+		case len(writes) == 0 && singleKey:
+			return failure.Unchangedf("key %s did not exist in bucket %s", ui.Quoted(pattern), env.Bucket)
+		case len(writes) == 0:
+			return failure.Unchangedf("no key matches %s in bucket %s", ui.Quoted(cmp.Or(env.Prefix, pattern)), env.Bucket)
+		case singleKey:
+			return env.Confirm("%s key %s > %s?", verb, env.Bucket, pattern)
+		}
+		return env.Confirm("%s %s in bucket %s?", verb, ui.Count(len(writes), "key"), env.Bucket)
+	}
+	write := func(b backend.Bucket) error {
+		done, err := b.WriteAll(env.Ctx, writes)
+		if errors.Is(err, kv.ErrRevisionMismatch) {
+			return failure.Hint(err, "It has changed, and was not deleted. To see it: %s", env.CommandLine("history", env.Bucket, pattern))
+		}
+		if !singleKey && !errors.Is(err, backend.ErrHolderLost) {
+			env.UI.Remarkf("%sd %s", strings.ToLower(verb), ui.Count(done, "key"))
+		}
+		return err
+	}
+	return askAndWrite(env, ask, write)
+}
+
+// markerWrites returns a copy of w for each matching key that has something to remove. A write that
+// expects a revision is always included, so that it reports its conflict.
+func markerWrites(env *cli.Env, b backend.Bucket, w backend.Write) ([]backend.Write, error) {
+	var writes []backend.Write
+	included := map[string]bool{} // a server can list a key again
+	for e, err := range cli.WithPrefix(b.Watch(env.Ctx, backend.Watch{Pattern: w.Key, Prefix: env.Prefix, MetaOnly: true}), env.Prefix) {
+		if err != nil {
+			return nil, err
+		}
+		hasHistory := e.Operation == kv.Delete && w.Method == backend.Purge
+		if included[e.Key] || e.Operation != kv.Put && !hasHistory && w.Revision == 0 {
+			continue
+		}
+		write := w
+		write.Key = e.Key
+		writes = append(writes, write)
+		if !cli.HasWildcardToken(w.Key) { // no other key can follow
+			break
+		}
+		if env.OnServer() {
+			included[e.Key] = true
+		}
+	}
+	return writes, nil
+}

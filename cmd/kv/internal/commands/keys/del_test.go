@@ -1,0 +1,31 @@
+package keys
+
+import (
+	"bytes"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+
+	"github.com/revkv/kv/cmd/kv/internal/clitest"
+)
+
+func TestPurgeWithTinyLimitOfValues(t *testing.T) {
+	t.Parallel()
+	p := clitest.NewServer(t)
+	p.Step("add B --history 5 --ttl 1h --max-value-size 60")
+	p.Step("put B k value")
+	p.Step("purge B k -f")
+}
+
+func TestDeleteCountsARewrittenKeyOnce(t *testing.T) {
+	t.Parallel()
+	p := clitest.NewServer(t)
+	p.Step("add B --history 5")
+	p.PublishAll(3, nil)
+	busy := p.Tapped(func(data []byte) {
+		if bytes.Contains(data, []byte("STREAM.INFO")) || bytes.Contains(data, []byte("CONSUMER.CREATE")) {
+			p.PublishAll(1, nil)
+		}
+	}, nil)
+	assert.Contains(t, busy.Step("del B * -f"), "deleted 3 keys")
+}

@@ -1,0 +1,84 @@
+package keys
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/rogpeppe/go-internal/diff"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/backend"
+	"github.com/revkv/kv/cmd/kv/internal/cli"
+	"github.com/revkv/kv/cmd/kv/internal/ui"
+	"github.com/revkv/kv/kvjson"
+)
+
+func diffRevisions(env *cli.Env, c *cli.Command) {
+	c.Use = "diff <bucket> <key> <revision> [<revision>]"
+	c.Short = "Compare two revisions of a key"
+	c.Long = `Compare two revisions of a key line by line, or one revision with the newest.
+
+There is no output if they are equal. Of binary values only the lengths are
+shown.`
+	c.Example = "  kv diff Bucket1 Key1 3 5"
+	c.ReadOnly = true
+	c.AddFlags("json")
+	c.Run = func(args []string) error {
+		env.SelectKeys(args[1])
+		return env.Read(func(b backend.Bucket) error { return showDiff(env, b, args[1], c.Revisions) })
+	}
+}
+
+// showDiff compares two revisions of a key, or one revision with the newest.
+func showDiff(env *cli.Env, b backend.Bucket, key string, revisions []uint64) error {
+	from, err := b.GetRevision(env.Ctx, key, revisions[0])
+	if err != nil {
+		return err
+	}
+	var to kv.Entry
+	if len(revisions) > 1 {
+		to, err = b.GetRevision(env.Ctx, key, revisions[1])
+	} else {
+		to, err = b.Get(env.Ctx, key)
+	}
+	if err != nil {
+		return err
+	}
+	if env.JSON {
+		return env.UI.JSON(diffDocument{
+			Same: bytes.Equal(from.Value, to.Value),
+			From: kvjson.New(from),
+			To:   kvjson.New(to),
+			Diff: textDiff(from, to),
+		})
+	}
+	env.UI.Printf("%s", textDiff(from, to))
+	return nil
+}
+
+// A diffDocument is the output of diff --json.
+type diffDocument struct {
+	Same bool         `json:"same"`
+	From kvjson.Entry `json:"from"`
+	To   kvjson.Entry `json:"to"`
+	Diff string       `json:"diff,omitempty"`
+}
+
+// textDiff returns a unified diff of two values, or "" if they are equal.
+func textDiff(from, to kv.Entry) string {
+	name := func(e kv.Entry) string { return fmt.Sprintf("%s revision %d", e.Key, e.Revision) }
+	before, after := from.Value, to.Value
+	switch newline := []byte("\n"); {
+	case bytes.Equal(before, after):
+		return ""
+	case !ui.IsText(before) || !ui.IsText(after):
+		return fmt.Sprintf("%s: %d bytes and %s: %d bytes differ\n", name(from), len(before), name(to), len(after))
+	case !bytes.HasSuffix(before, newline) && !bytes.HasSuffix(after, newline):
+		// Most values lack a final newline. Avoid the note that diff would add.
+		before, after = slices.Concat(before, newline), slices.Concat(after, newline)
+	}
+	_, out, _ := strings.Cut(string(diff.Diff(name(from), before, name(to), after)), "\n") // without "diff a b"
+	return out
+}

@@ -1,0 +1,165 @@
+package keys
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/cli"
+	"github.com/revkv/kv/cmd/kv/internal/copies"
+	"github.com/revkv/kv/cmd/kv/internal/expiry"
+	"github.com/revkv/kv/cmd/kv/internal/failure"
+	"github.com/revkv/kv/cmd/kv/internal/moment"
+	"github.com/revkv/kv/cmd/kv/internal/task"
+	"github.com/revkv/kv/cmd/kv/internal/ui"
+	repo "github.com/revkv/kv/internal/repository"
+	"github.com/revkv/kv/internal/subject"
+	"github.com/revkv/kv/kvjson"
+)
+
+// showSavedWrites is history for a repository. It prints the writes as it finds them.
+func showSavedWrites(env *cli.Env, pattern string, since moment.Moment) error {
+	dir, err := env.LocalDir()
+	if err != nil {
+		return err
+	}
+	if _, reason := subject.ParseForeign(pattern); reason != "" {
+		return failure.Usagef("%s is neither a key nor a pattern: %s", ui.Quoted(pattern), reason)
+	}
+	defer task.CollectEagerly()()
+	rows := &savedRows{env: env, since: since}
+	if env.JSON {
+		rows.array = env.UI.NewJSONArray()
+	}
+	query := repo.Query{Bucket: env.Bucket, Wants: env.Copies.WantsKey, Progress: env.UI.FileProgress("read").Set}
+	coverage, err := repo.ListWrites(env.Ctx, dir, query, rows.add)
+	if err != nil {
+		return copies.ExplainAccess(dir, err)
+	}
+	err = checkCoverage(env, dir, coverage)
+	switch {
+	case err != nil: // an incomplete listing must not be valid JSON
+	case !rows.found && !cli.HasWildcardToken(pattern):
+		err = &kv.KeyError{Op: "history", Bucket: env.Bucket, Key: pattern, Err: kv.ErrKeyNotFound}
+	case env.JSON:
+		rows.array.Close()
+	case rows.shown == 0:
+		explainNoRevisions(env)
+	}
+	env.Copies.NoteExpired(dir, expiry.Count{Bucket: env.Bucket, Values: rows.expired})
+	if !coverage.First.IsZero() {
+		noteCoverage(env, coverage, pattern, rows)
+	}
+	return err
+}
+
+// savedRows prints the rows of showSavedWrites.
+type savedRows struct {
+	env   *cli.Env
+	since moment.Moment
+	array *ui.JSONArray // nil without --json
+
+	found          bool // a write, even if it is not shown
+	hasSuperseded  bool
+	shown, expired int
+}
+
+// A savedRevision is a row in JSON.
+type savedRevision struct {
+	listedRevision
+	Saved      time.Time `json:"saved"`
+	Superseded bool      `json:"superseded,omitempty"`
+}
+
+func (r *savedRows) add(w *repo.Write) error {
+	r.found = true
+	e := kv.Entry{
+		Bucket:    r.env.Bucket,
+		Key:       w.Key,
+		Revision:  w.Revision,
+		Operation: kv.Operation(w.Operation.Kind()),
+		Created:   time.Unix(0, w.Created),
+		Expires:   expiry.Deadline(&w.Record, w.TTL),
+	}
+	if !isSince(e, r.since) {
+		return nil
+	}
+	if !r.env.Copies.IgnoreTTL && expiry.IsExpiredValue(&w.Record, w.TTL) {
+		r.expired++
+		return nil
+	}
+	e.Headers, e.Value = w.Split()
+	r.hasSuperseded = r.hasSuperseded || w.Superseded
+	r.shown++
+	if r.array != nil {
+		return r.array.Add(savedRevision{listedRevision{Entry: kvjson.New(e)}, w.Saved, w.Superseded})
+	}
+	return r.print(e, w)
+}
+
+const supersededMark = "*"
+
+func (r *savedRows) print(e kv.Entry, w *repo.Write) error {
+	const columns = "%8v  %-*v  %-*v  %-7v  %v\n"
+	saved, created := ui.ExactTime(w.Saved), ui.Time(e.Created)
+	if r.shown == 1 {
+		r.env.UI.Printf(columns, "Revision", len(saved), "Saved", len(created), "Created", "Op", "Key: Value")
+	}
+	op := e.Operation.String()
+	if w.Superseded {
+		op += supersededMark
+	}
+	r.env.UI.Printf(columns, e.Revision, 0, saved, 0, created, op, writeText(e))
+	if r.shown%flushEvery > 0 {
+		return nil
+	}
+	return r.env.UI.Flush()
+}
+
+// noteCoverage says how to use a listing, and which writes it lacks.
+func noteCoverage(env *cli.Env, c *repo.Coverage, pattern string, rows *savedRows) {
+	if rows.shown > 0 && !env.JSON {
+		env.UI.Remarkf("A time in Saved selects the first point with that write, as in: kv revert %s --at <time>",
+			ui.Quoted(env.Bucket, pattern, "--from", env.Where()))
+	}
+	if rows.hasSuperseded && !env.JSON {
+		env.UI.Remarkf("%s The key had changed again by then, so no point restores this value.", supersededMark)
+	}
+	env.UI.Remarkf("Note: these are the writes that the points from %s to %s hold, including purged values. "+
+		"Later writes are missing, and so are earlier ones that were already compacted.", ui.Time(c.First), ui.Time(c.Last))
+	if c.Unsaved > 0 {
+		env.UI.Remarkf("Note: the points lack %s of this bucket (all keys counted). A revision is lost if it is superseded and compacted before the next point.",
+			ui.Count(int(c.Unsaved), "revision"))
+	}
+	events := map[repo.BreakKind]string{
+		repo.Vanished:  "lacks the bucket",
+		repo.Recreated: "has a new bucket of that name, whose revisions start again",
+		repo.Rewound:   "has the bucket restored to another state, which is listed again, so revisions repeat",
+	}
+	for _, b := range c.Breaks {
+		env.UI.Remarkf("Note: the point of %s %s", ui.ExactTime(b.Time), events[b.Kind])
+	}
+	for _, gap := range c.Missing {
+		env.UI.Remarkf("Warning: the repository lacks %s", copies.GapText(gap))
+	}
+}
+
+// checkCoverage returns an error if a listing is incomplete, or has not found its bucket.
+func checkCoverage(env *cli.Env, dir string, c *repo.Coverage) error {
+	switch {
+	case len(c.Damage) > 0: // not wrapped, because the usual advice concerns a database
+		return fmt.Errorf("the writes of some points are missing: %v\n\"kv verify %s\" lists the intact points.", errors.Join(c.Damage...), ui.Quoted(dir))
+	case c.Stale != nil:
+		return fmt.Errorf("the latest writes are missing, because the last point has no current state of bucket %s: %s", env.Bucket, c.Stale.Reason)
+	case !c.First.IsZero():
+		return nil
+	}
+	const maxShown = 10
+	err := fmt.Errorf("%w in %s", &kv.BucketError{Op: "history", Bucket: env.Bucket, Err: kv.ErrBucketNotFound}, dir)
+	if len(c.Buckets) == 0 || len(c.Buckets) > maxShown {
+		return err
+	}
+	return failure.Hint(err, "It has %s.", strings.Join(c.Buckets, ", "))
+}

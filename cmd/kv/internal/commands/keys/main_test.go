@@ -1,0 +1,10 @@
+package keys_test
+
+import (
+	"testing"
+
+	"github.com/revkv/kv/cmd/kv/internal/clitest"
+	"github.com/revkv/kv/cmd/kv/internal/clitest/allcommands"
+)
+
+func TestMain(m *testing.M) { clitest.Main(m, allcommands.Program) }

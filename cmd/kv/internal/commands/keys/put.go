@@ -1,0 +1,149 @@
+package keys
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/backend"
+	"github.com/revkv/kv/cmd/kv/internal/cli"
+	"github.com/revkv/kv/cmd/kv/internal/failure"
+	"github.com/revkv/kv/cmd/kv/internal/ui"
+)
+
+const valueHelp = `
+
+Without a value argument, the value is read from standard input, such as a file
+or a pipe. An empty value is ''.`
+
+func put(env *cli.Env, c *cli.Command) {
+	c.Use = "put <bucket> <key> [<value>]"
+	c.Short = "Put a value into a key"
+	c.Long = "Put a value into a key, and show the new revision." + valueHelp
+	c.Example = "  kv put Bucket1 Key1 Value1\n  kv put Bucket1 photo < photo.jpg"
+	addWrite(c, backend.Put)
+}
+
+func create(env *cli.Env, c *cli.Command) {
+	c.Use = "create <bucket> <key> [<value>]"
+	c.Short = "Put a value only if the key does not exist"
+	c.Long = "Put a value into a key that is new, deleted, purged or expired." + valueHelp + " On a terminal it is also the default."
+	c.Example = "  kv create Bucket1 leader node-1 --ttl 30s"
+	addWrite(c, backend.Create)
+	c.Precheck = func(args []string) error {
+		if len(args) == 1 {
+			return fmt.Errorf("<key> is missing; to create a bucket: %s", env.CommandLine("add", args[0]))
+		}
+		return nil
+	}
+}
+
+func update(env *cli.Env, c *cli.Command) {
+	c.Use = "update <bucket> <key> [<value>] [<revision>]"
+	c.Short = "Put a value only if the key is at a given revision"
+	c.Long = `Compare and set: put a value only if the given revision is the newest of the
+key. Revision 0, the default, means that the key must have no revisions.` + valueHelp
+	c.Example = "  kv update Bucket1 Key1 Value2 1\n  kv update Bucket1 photo --revision 7 < photo.jpg"
+	w := addWrite(c, backend.Update)
+	c.Flags().Func("revision", "the newest `revision`, if the value is read from standard input", cli.Parsed(&w.Revision, cli.ParseRevision))
+	c.Run = func(args []string) error {
+		if len(args) == 4 {
+			if c.Flag("revision").Changed {
+				return failure.Usagef("the revision is given both as an argument and with --revision")
+			}
+			w.Revision = c.Revisions[0]
+		}
+		return putValue(env, args, *w)
+	}
+}
+
+// addWrite makes c a command that writes a value. It returns the write that the flags configure.
+func addWrite(c *cli.Command, method backend.Method) *backend.Write {
+	w := &backend.Write{Method: method}
+	c.Flags().Func("ttl", "expire the key after this `duration`, such as 90s or 7d", cli.Parsed(&w.TTL, cli.ParseTTL))
+	c.AddFlags("json")
+	c.Run = func(args []string) error { return putValue(c.Env, args, *w) }
+	return w
+}
+
+// putValue performs a write, given the arguments bucket, key and optionally value. It prints the
+// new revision, and the value unless that came from standard input.
+func putValue(env *cli.Env, args []string, w backend.Write) (err error) {
+	w.Key = args[1]
+	w.HasTTL = w.TTL > 0
+	// Check the key before waiting for input.
+	if invalid, ok := errors.AsType[*kv.KeyError](kv.CheckKey(w.Key)); ok {
+		if !keyExists(env, w.Key) {
+			invalid.Op = "write"
+			invalid.Bucket = env.Bucket
+			return invalid
+		}
+		w.AnyKey = true // a client with other rules for keys has created it
+	}
+	isArgument := len(args) > 2
+	switch {
+	case isArgument:
+		w.Value = []byte(args[2])
+	case !env.UI.InTerminal: // read it before the directory is locked
+		if w.Value, err = readValue(env, w.Key); err != nil {
+			return err
+		}
+	case w.Method != backend.Create: // an empty value from create overwrites nothing
+		return failure.Usagef("the value of %s is missing: add it, or '' for an empty value, or read a file with < file", ui.Quoted(w.Key))
+	}
+	return env.Write(func(b backend.Bucket) error {
+		revision, err := b.Write(env.Ctx, w)
+		switch {
+		case err != nil:
+			return writeAdvice(env, w, isArgument, err)
+		case env.JSON:
+			return env.UI.JSON(map[string]any{"bucket": env.Bucket, "key": w.Key, "revision": revision})
+		case isArgument:
+			env.UI.Printf("%s\n", ui.Value(w.Value))
+		}
+		env.UI.Remarkf("revision %d", revision)
+		if !isArgument && len(w.Value) == 0 && w.Method != backend.Create { // the producer may have failed
+			env.UI.Remarkf("Note: standard input was empty, and so is the value")
+		}
+		return nil
+	})
+}
+
+// keyExists reports whether the bucket of the command keeps a revision of key.
+func keyExists(env *cli.Env, key string) bool {
+	err := env.Read(func(b backend.Bucket) error {
+		_, err := b.History(env.Ctx, key)
+		return err
+	})
+	return err == nil
+}
+
+// writeAdvice adds a command line that would succeed to the error of a conflict.
+func writeAdvice(env *cli.Env, w backend.Write, isArgument bool, err error) error {
+	e, ok := errors.AsType[*kv.RevisionError](err)
+	if !ok {
+		return err
+	}
+	const longest = 40
+	newest := fmt.Sprint(e.Newest)
+	value := []string{string(w.Value)}
+	switch {
+	case !isArgument:
+		value = []string{cli.FromFile}
+	case len(w.Value) > longest || !ui.IsText(w.Value):
+		value = []string{"<value>"}
+	case strings.HasPrefix(value[0], "-"):
+		value = []string{"--", value[0]}
+	}
+	line := func(command string, more ...string) string {
+		return env.CommandLine(append([]string{command, env.Bucket, w.Key}, more...)...)
+	}
+	switch {
+	case errors.Is(err, kv.ErrKeyExists):
+		return failure.Hint(err, "To replace the value: %s", line("put", value...))
+	case isArgument:
+		return failure.Hint(err, "The newest revision is %s. To replace it: %s", newest, line("update", append(value, newest)...))
+	}
+	return failure.Hint(err, "The newest revision is %s. To replace it: %s", newest, line("update", "--revision", newest, cli.FromFile))
+}

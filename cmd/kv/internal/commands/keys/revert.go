@@ -1,0 +1,335 @@
+package keys
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/backend"
+	"github.com/revkv/kv/cmd/kv/internal/cli"
+	"github.com/revkv/kv/cmd/kv/internal/explain"
+	"github.com/revkv/kv/cmd/kv/internal/failure"
+	"github.com/revkv/kv/cmd/kv/internal/moment"
+	"github.com/revkv/kv/cmd/kv/internal/ui"
+	"github.com/revkv/kv/internal/rule"
+	"github.com/revkv/kv/internal/share"
+	"github.com/revkv/kv/kvjson"
+)
+
+func revert(env *cli.Env, c *cli.Command) {
+	c.Use = "revert <bucket> [<key>] [<revision>]"
+	c.Short = "Restore an older value, or an earlier state of a bucket"
+	c.Long = `Put the value of an older revision of a key again, and show the key's history.
+As in NATS, this is a plain put: the value does not get its TTL back.
+
+With --at, restore all keys to their state at a time or at a revision of the
+bucket. A key, a pattern or --prefix selects some of them. A value that had a
+TTL keeps its original deadline, and is not restored once that has passed. The
+command shows the changes and asks for confirmation. It writes new revisions,
+so it can be reverted in the same way, unless the history of the bucket is 1.
+
+If the history of a key does not reach back that far, the command fails. With
+--partial it skips such keys, and succeeds even if no other key is left.
+
+With --from, take the state from a backup instead, whatever history the bucket
+keeps. The backup is an archive, a database directory, the backup or the store
+of a NATS server, or a repository, in which --at selects the last point up to a
+time: see "kv help copies". A key whose value in the backup has expired is left
+alone, and named if it has a value now.
+
+"kv help times" describes the times of --at.`
+	c.Example = "  kv revert Bucket1 Key1 3\n  kv revert Bucket1 --at yesterday\n" +
+		"  kv revert Bucket1 'orders.>' --at '2026-12-22 14:18' --dry-run\n" +
+		"  kv revert Bucket1 'orders.>' --from monday.tar\n" +
+		"  kv revert Bucket1 'orders.>' --from /backups/app --at 10m"
+	at := cli.Option(c, "at", "restore the state at this `moment`: yesterday, 10m, or a revision", cli.ParseMoment)
+	from := cli.Option(c, "from", "restore the state in this `backup`", cli.NotEmpty)
+	dryRun := c.Flags().Bool("dry-run", false, "show the changes, and write nothing")
+	partial := c.Flags().Bool("partial", false, "skip keys whose history does not reach back that far")
+	c.AddFlags("prefix", "force", "json")
+	c.Precheck = func(args []string) error { return rejectTimeAsRevision(env, args) }
+	c.Run = func(args []string) error {
+		switch {
+		case from.Given && len(args) == 3:
+			return failure.Usagef("--from and a revision of the key cannot be used together")
+		case from.Given && *partial:
+			return failure.Usagef("--from needs no history, so --partial does not apply")
+		case from.Given:
+			return revertFrom(env, cli.Argument(args, 1, ">"), from.Value, at.OrNil(), *dryRun)
+		case at.Given && len(args) == 3:
+			return failure.Usagef("--at and a revision of the key cannot be used together")
+		case at.Given:
+			return revertAll(env, cli.Argument(args, 1, ">"), at.Value, *partial, *dryRun)
+		case len(args) < 3:
+			return failure.Usagef("<%s> is missing; to restore an earlier state of the bucket: --at yesterday", c.ArgumentName(len(args)))
+		case *partial || *dryRun || env.Prefix != "":
+			return failure.Usagef("--dry-run, --partial and --prefix need --at")
+		case cli.HasWildcardToken(args[1]):
+			return fmt.Errorf("a pattern needs --at; to restore the matching keys to revision %s of the bucket: %s",
+				args[2], env.CommandLine("revert", env.Bucket, args[1], "--at", args[2]))
+		}
+		return revertKey(env, args[1], c.Revisions[0])
+	}
+}
+
+// rejectTimeAsRevision says how revert takes a time, if one stands in place of the revision.
+func rejectTimeAsRevision(env *cli.Env, args []string) error {
+	if len(args) < 3 {
+		return nil
+	}
+	_, notRevision := cli.ParseRevision(args[2])
+	if notRevision == nil {
+		return nil
+	}
+	if _, err := cli.ParseMoment(args[2]); err != nil {
+		return notRevision
+	}
+	return failure.Hint(notRevision, "For a time: %s", env.CommandLine("revert", args[0], args[1], "--at", args[2]))
+}
+
+// revertKey puts the value of an older revision again.
+func revertKey(env *cli.Env, key string, revision uint64) error {
+	return askAndWrite(env, func(b backend.Bucket) error {
+		e, err := b.GetRevision(env.Ctx, key, revision)
+		if err != nil || env.Force {
+			return err
+		}
+		env.UI.Remarkf("Revision: %d\n\n%s\n", e.Revision, ui.Cell(e.Value))
+		return env.Confirm("Really revert to revision %d?", revision)
+	}, func(b backend.Bucket) error {
+		e, err := b.GetRevision(env.Ctx, key, revision) // it may have been purged during the prompt
+		if err != nil {
+			return err
+		}
+		_, err = b.Write(env.Ctx, backend.Write{Method: backend.Put, Key: key, Value: e.Value, Headers: e.Headers, AnyKey: true, KeyExists: true})
+		if err != nil {
+			return err
+		}
+		return showHistory(env, b, key)
+	})
+}
+
+// A revertPlan lists the changes that restore an earlier state.
+type revertPlan struct {
+	bucket  share.Identity // see identify
+	changes []kv.Change
+	target  uint64    // the revision to restore, unless the state is that of a backup
+	status  kv.Status // of the bucket before the changes
+
+	leftOut        bool // --partial has skipped keys whose state at the target is unknown
+	mayHaveExpired bool // there are no changes, but values may have expired since the target
+}
+
+// identify is backend.Identify for the result of Engine, which on a server is a copy.
+func identify(env *cli.Env, b *kv.Bucket) share.Identity {
+	if env.OnServer() {
+		return share.Identity{}
+	}
+	return share.Identify(b)
+}
+
+// revertAll restores the keys that match a pattern to their state at a moment.
+func revertAll(env *cli.Env, pattern string, at moment.Moment, partial, dryRun bool) error {
+	if err := cli.CheckPattern(pattern); err != nil {
+		return err
+	}
+	plan, err := planRevert(env, pattern, at, partial)
+	if err != nil {
+		return err
+	}
+	if err := showChanges(env, plan.changes, fmt.Sprint("revision ", plan.target)); err != nil {
+		return err
+	}
+	if len(plan.changes) == 0 {
+		return explainNoChanges(env, plan)
+	}
+	if dryRun {
+		return nil
+	}
+	if err := confirmRevert(env, plan); err != nil {
+		return err
+	}
+	return applyRevert(env, plan)
+}
+
+// explainNoChanges stops a rollback that has nothing to write.
+func explainNoChanges(env *cli.Env, plan revertPlan) error {
+	if plan.leftOut {
+		return failure.Unchangedf("No key can be restored to revision %d", plan.target)
+	}
+	if plan.mayHaveExpired {
+		env.UI.Remarkf("Values that have expired are not compared, and cannot be restored.")
+	}
+	return failure.Unchangedf("Nothing is different since revision %d", plan.target)
+}
+
+func confirmRevert(env *cli.Env, plan revertPlan) error {
+	return env.Confirm("Change %s in bucket %s?", ui.Count(len(plan.changes), "key"), env.Bucket)
+}
+
+// applyRevert writes the changes of a plan, and says how to undo them.
+func applyRevert(env *cli.Env, plan revertPlan) error {
+	keys := ui.Count(len(plan.changes), "key")
+	err := writePlanned(env, plan.bucket, func(b backend.Bucket) error { return revertChanges(env, b, plan.changes) })
+	if err != nil {
+		return err
+	}
+	if !rule.KeepsHistory(int(plan.status.Config.History)) { // the replaced revisions are trimmed, so there is no undo
+		env.UI.Remarkf("Changed %s", keys)
+		return nil
+	}
+	undo := slices.Concat(env.Words, []string{"--at", fmt.Sprint(plan.status.Newest)})
+	if env.Prefix != "" {
+		undo = append(undo, "--prefix", env.Prefix)
+	}
+	env.UI.Remarkf("Changed %s. To undo that: %s", keys, env.CommandLine(undo...))
+	return nil
+}
+
+// planRevert lists the changes since a moment. It fails if the state at that moment is unknown.
+func planRevert(env *cli.Env, pattern string, at moment.Moment, partial bool) (plan revertPlan, err error) {
+	err = env.ReadAt(at, func(p cli.PastState) (err error) {
+		plan.bucket = identify(env, p.Bucket)
+		plan.target = p.Revision
+		if plan.status, err = p.Status(env.Ctx); err != nil {
+			return err
+		}
+		plan.changes, err = p.ChangesSince(env.Ctx, pattern, p.Revision, kv.Prefix(env.Prefix))
+		if len(plan.changes) == 0 && p.Revision < plan.status.Newest {
+			plan.mayHaveExpired = backend.MayHaveExpired(env.Ctx, p.Bucket)
+		}
+		return err
+	})
+	trimmed := errors.Is(err, kv.ErrHistoryTrimmed)
+	if err != nil && !trimmed {
+		return plan, err
+	}
+	if !at.Time.IsZero() && (plan.target == 0 || at.Time.Before(plan.status.OldestCreated)) {
+		if err := checkExisted(env, at.Time, plan.status); err != nil {
+			return plan, err
+		}
+	}
+	switch {
+	case trimmed && partial:
+		plan.leftOut = true
+		env.UI.Remarkf("left out: %s", explain.Error(env, err))
+	case trimmed:
+		others := "To restore all other keys: --partial"
+		if len(plan.changes) == 0 {
+			others = "No other key differs, so --partial would restore nothing."
+		}
+		err = failure.Hint(suggestDelete(env, err), "Nothing was changed. %s", others)
+		return plan, suggestHistory(env, err, plan.status.Config, 20)
+	}
+	return plan, nil
+}
+
+// checkExisted returns an error unless the bucket with a status is known to have existed at a time.
+func checkExisted(env *cli.Env, t time.Time, status kv.Status) error {
+	created := status.Created
+	if env.OnServer() || created.IsZero() { // the copy of a bucket on a server has a creation time of its own
+		err := env.Read(func(b backend.Bucket) error {
+			status, err := b.Status(env.Ctx)
+			created = status.Created
+			return err
+		})
+		if err != nil {
+			return err
+		}
+	}
+	const consequence = "Reverting to that time would delete every key, so nothing was changed."
+	switch {
+	case created.IsZero():
+		return fmt.Errorf("bucket %s has no revision as old as %s, and may not have existed\n%s", env.Bucket, ui.Time(t), consequence)
+	case t.Before(created):
+		asked := ui.Time(t)
+		if isSameSecond(t, created) {
+			asked = ui.ExactTime(t)
+		}
+		return fmt.Errorf("bucket %s did not exist at %s: it was created at %s\n%s", env.Bucket, asked, ui.ExactTime(created), consequence)
+	}
+	return nil
+}
+
+// suggestDelete adds to the error of a rollback how to remove a new key, which a server may be unable
+// to tell from an overwritten one.
+func suggestDelete(env *cli.Env, err error) error {
+	trimmed, ok := errors.AsType[*kv.TrimmedError](err)
+	if !ok || len(trimmed.Keys) == 0 || !env.OnServer() {
+		return err
+	}
+	key := "<key>"
+	if len(trimmed.Keys) == 1 {
+		key = trimmed.Keys[0]
+	}
+	return failure.Hint(err, "A server does not always record that a key was new. If it was: %s", env.CommandLine("del", env.Bucket, key))
+}
+
+// suggestHistory adds to an error how to keep more revisions, unless the bucket keeps that many.
+func suggestHistory(env *cli.Env, err error, cfg kv.Config, history uint8) error {
+	if cfg.History >= history {
+		return err
+	}
+	return failure.Hint(err, "To keep older values from now on: %s", env.CommandLine("edit", env.Bucket, "--history", fmt.Sprint(history)))
+}
+
+// revertChanges reverts changes, unless a key has changed again.
+func revertChanges(env *cli.Env, b backend.Bucket, changes []kv.Change) error {
+	done, err := b.RevertChanges(env.Ctx, changes)
+	if errors.Is(err, kv.ErrRevisionMismatch) {
+		err = failure.Hint(err, "%s", busyKeyAdvice(env, err, changes))
+	}
+	if err != nil && done > 0 {
+		err = fmt.Errorf("%w%s%s", err, failure.WrittenBefore, ui.Count(done, "key"))
+	}
+	return err
+}
+
+// busyKeyAdvice names the key whose write has defeated a rollback. It does not advise a repetition,
+// which a busy key would defeat again, and in which undo would revert that write instead.
+func busyKeyAdvice(env *cli.Env, err error, changes []kv.Change) string {
+	key := "<key>"
+	if e, ok := errors.AsType[*kv.RevisionError](err); ok {
+		key = e.Key
+	}
+	advice := fmt.Sprintf("Key %s was written while the command ran. Stop the program that writes it", ui.Quoted(key))
+	if len(changes) > 1 {
+		advice += ", or leave the key out with a narrower pattern or --prefix"
+	}
+	return advice + ".\nTo see its writes: " + env.CommandLine("history", env.Bucket, key)
+}
+
+// A changeDocument is a change in the output of --json.
+type changeDocument struct {
+	Now     kvjson.Entry  `json:"now"`
+	Becomes *kvjson.Entry `json:"becomes"` // null if the key is deleted
+}
+
+func changeOf(c kv.Change) changeDocument {
+	if c.Before.Operation != kv.Put {
+		return changeDocument{Now: kvjson.New(c.Now)}
+	}
+	return changeDocument{Now: kvjson.New(c.Now), Becomes: new(kvjson.New(c.Before))}
+}
+
+// showChanges previews the changes that restore a state, such as "revision 5".
+func showChanges(env *cli.Env, changes []kv.Change, target string) error {
+	const maxShown = 100
+	if env.JSON {
+		return env.UI.JSON(ui.Converted(changes, changeOf))
+	}
+	state := func(e kv.Entry) string {
+		if e.Operation != kv.Put {
+			return "(deleted)"
+		}
+		return ui.Cell(e.Value)
+	}
+	table := env.UI.NewTable("Back to "+target, "Key", "Now", "Becomes")
+	for _, c := range changes[:min(len(changes), maxShown)] {
+		table.Add(c.Now.Key, state(c.Now), state(c.Before))
+	}
+	table.ShowOf(len(changes))
+	return nil
+}

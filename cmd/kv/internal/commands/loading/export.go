@@ -1,0 +1,171 @@
+package loading
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/dustin/go-humanize/english"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/backend"
+	"github.com/revkv/kv/cmd/kv/internal/cli"
+	"github.com/revkv/kv/cmd/kv/internal/copies"
+	"github.com/revkv/kv/cmd/kv/internal/failure"
+	"github.com/revkv/kv/cmd/kv/internal/load"
+	"github.com/revkv/kv/cmd/kv/internal/output"
+	"github.com/revkv/kv/cmd/kv/internal/paths"
+	"github.com/revkv/kv/cmd/kv/internal/settings"
+	"github.com/revkv/kv/cmd/kv/internal/ui"
+	"github.com/revkv/kv/natskv"
+)
+
+func export(env *cli.Env, c *cli.Command) {
+	c.Use = "export <bucket> [<file>]"
+	c.Short = "Export a bucket as JSON Lines, or its keys as CSV, JSON or .env"
+	c.Long = `Write a bucket with its configuration and its history as JSON Lines, to a new
+file or to standard output. With --nats, write a new directory, from which "nats
+backup restore stream" restores the bucket on a NATS server. A note names each
+setting that the result does not preserve. New files are as private as the
+directory of the buckets.
+
+With --to-dir, move the bucket from the server to that directory, with its
+revisions, times and deadlines. The server is not changed. The move needs
+temporary files of the bucket's size. "kv import --from-dir" is the way back.
+
+With --format, write only the keys and their values: as a table (csv), as
+variables (env), or as JSON with a field (json) or a line (jsonl) for each key.
+"kv load" reads them back unchanged. A spreadsheet can open the table, and a
+shell can source the variables, without executing a value.`
+	c.Example = "  kv export Bucket1 bucket1.jsonl\n  kv export Bucket1 | jq -r 'select(.operation==\"PUT\") | .key'\n" +
+		"  kv export Bucket1 --nats backup\n  kv export Bucket1 --server nats://127.0.0.1:4222 --to-dir data"
+	c.ReadOnly = true
+	forServer := c.Flags().Bool("nats", false, "write a directory that \"nats backup restore stream\" reads")
+	format := cli.Option(c, "format", "write only keys and values, in this `format`: csv, json, jsonl or env", oneOf(load.CSV, load.JSON, load.JSONL, load.Env))
+	toDir := cli.Option(c, "to-dir", "move the bucket from the server to this `directory`, with its revisions", cli.NotEmpty)
+	c.MarkFlagsMutuallyExclusive("nats", "format")
+	c.MarkFlagsMutuallyExclusive("nats", "to-dir")
+	c.MarkFlagsMutuallyExclusive("format", "to-dir")
+	c.Run = func(args []string) error {
+		name := cli.Argument(args, 1, paths.Stdio)
+		env.Copies.MovesSettings = format.Value == ""
+		env.BeginPass()
+		switch {
+		case toDir.Given && len(args) > 1:
+			return failure.Usagef("--to-dir writes no file, so %s is one argument too many", ui.Quoted(name))
+		case toDir.Given:
+			return moveToDirectory(env, toDir.Value)
+		case *forServer:
+			return exportForServer(env, name)
+		}
+		return env.WithBucket(cli.Reading, func(p backend.Backend, b backend.Bucket) error {
+			write := func(w io.Writer) error { return exportAs(env, p, b, format.Value, w) }
+			switch {
+			case !output.IsStdout(name):
+				return output.WriteFile(env, "export", name, 0, write)
+			case format.Value == load.CSV || format.Value == load.Env:
+				return write(env.UI.Out)
+			}
+			return write(env.UI.JSONWriter())
+		})
+	}
+}
+
+// oneOf returns a flag parser that accepts the given formats.
+func oneOf(formats ...load.Format) func(string) (load.Format, error) {
+	return func(text string) (load.Format, error) {
+		if format := load.Format(strings.ToLower(text)); format == "" || slices.Contains(formats, format) {
+			return format, nil
+		}
+		return "", fmt.Errorf("expected %s", formatNames(formats))
+	}
+}
+
+// formatNames lists formats for a message.
+func formatNames(formats []load.Format) string {
+	return english.WordSeries(ui.Converted(formats, func(f load.Format) string { return string(f) }), "or")
+}
+
+// exportAs writes the keys and their values in a format, or the whole bucket if the format is "".
+func exportAs(env *cli.Env, p backend.Backend, b backend.Bucket, format load.Format, w io.Writer) error {
+	if format == "" {
+		whole, err := wholeBucket(env, p, b)
+		if err != nil {
+			return err
+		}
+		return whole.Export(env.Ctx, w)
+	}
+	incomplete, err := load.Write(w, format, b.Entries(env.Ctx, ">"))
+	if err == nil && incomplete > 0 {
+		env.UI.Remarkf("Note: the headers and TTLs of %s are left out", ui.Count(incomplete, "key"))
+		env.UI.Remarkf("To preserve them when you load an edited copy, keep this export for \"kv load --original\".")
+	}
+	return err
+}
+
+// wholeBucket returns a bucket with its history. It reports the settings that the copy of a bucket
+// on a server lacks.
+func wholeBucket(env *cli.Env, p backend.Backend, b backend.Bucket) (*kv.Bucket, error) {
+	whole, err := p.Engine(env.Ctx, env.Bucket)
+	remote, isRemote := b.(*backend.Remote)
+	if err != nil || !isRemote {
+		return whole, err
+	}
+	onServer, err := remote.Settings(env.Ctx)
+	if err != nil {
+		return nil, err
+	}
+	settings.NoteDifferences(env.UI, "the export changes", onServer.Differences(settings.Of(whole.Config())))
+	return whole, nil
+}
+
+// exportForServer writes a bucket in the backup format of a NATS server.
+func exportForServer(env *cli.Env, dir string) error {
+	if dir == paths.Stdio {
+		return failure.Usagef("--nats writes a directory: name a new one")
+	}
+	return env.WithBucket(cli.Reading, func(p backend.Backend, b backend.Bucket) error {
+		whole, err := wholeBucket(env, p, b)
+		if err != nil {
+			return err
+		}
+		if err := writeServerBackup(env, whole, dir); err != nil {
+			return err
+		}
+		return describeServerBackup(env, whole.Config(), dir)
+	})
+}
+
+func writeServerBackup(env *cli.Env, b *kv.Bucket, dir string) error {
+	created := []string{filepath.Join(dir, "backup.json"), filepath.Join(dir, "stream.arc.s2")}
+	if !paths.Exists(dir) {
+		created = append(created, dir)
+	}
+	err := natskv.WriteBackup(env.Ctx, b, dir)
+	if errors.Is(err, fs.ErrExist) {
+		return fmt.Errorf("%s already contains a backup, which is not replaced: name a new directory", dir)
+	}
+	if err != nil {
+		return err
+	}
+	return output.ShareLikeDatabase(env, created...)
+}
+
+// describeServerBackup says how a new backup differs from its bucket, and how to restore it.
+func describeServerBackup(env *cli.Env, cfg kv.Config, dir string) error {
+	lost, err := backend.LostOnServer(cfg)
+	if err != nil {
+		return err
+	}
+	backup, err := copies.ReadDescription(dir)
+	if err != nil {
+		return err
+	}
+	settings.NoteDifferences(env.UI, "the backup changes", append(lost, settings.Of(cfg).Differences(backup.Config)...))
+	env.UI.Remarkf("Wrote %s. To restore it on a server: nats backup restore stream %s", dir, ui.Quoted(dir))
+	return nil
+}

@@ -1,0 +1,384 @@
+package loading
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/backend"
+	"github.com/revkv/kv/cmd/kv/internal/bucketinfo"
+	"github.com/revkv/kv/cmd/kv/internal/cli"
+	"github.com/revkv/kv/cmd/kv/internal/copies"
+	"github.com/revkv/kv/cmd/kv/internal/failure"
+	"github.com/revkv/kv/cmd/kv/internal/input"
+	"github.com/revkv/kv/cmd/kv/internal/paths"
+	"github.com/revkv/kv/cmd/kv/internal/settings"
+	"github.com/revkv/kv/cmd/kv/internal/ui"
+	"github.com/revkv/kv/internal/jsonl"
+	"github.com/revkv/kv/natskv"
+	"github.com/revkv/kv/store"
+)
+
+func importBucket(env *cli.Env, c *cli.Command) {
+	c.Use = "import [<file>]"
+	c.Short = "Create a bucket from an export, or apply an export to one"
+	c.Long = `Create a bucket from the output of "kv export", in a file or on standard input.
+The bucket gets the same settings, headers and deadlines; a note names each
+setting that cannot be preserved. In a directory it also gets the same revisions
+and times, while a server assigns new ones. Nothing is created if the input is
+incomplete. The input may be compressed with gzip, or be a directory from
+"nats backup stream".
+
+It can also be the store of a NATS server that has stopped or crashed: one
+stream, or an account or a store_dir with all its buckets. "kv help copies" says
+what such files cannot prove.
+
+With --from-dir, the argument is a bucket in that directory. Move it to the
+server with its revisions, times and deadlines, ready for natskv.OpenCluster.
+The directory is not changed. "kv export --to-dir" is the way back.
+
+With --into, write all lines to an existing bucket as new revisions, even over
+newer values. To write only what you have edited, use "kv load --edited".
+
+An export can be edited. Remove and change lines, but keep the first and the
+last one. A line that you add at the end needs only a key and a value. With
+--into, any selection of lines works, even without the first and the last one.`
+	c.Example = "  kv import bucket1.jsonl --as Bucket2\n  kv import backup/KV_Bucket1\n  kv import /var/lib/nats/jetstream\n" +
+		"  kv import Bucket1 --from-dir data --server nats://127.0.0.1:4222\n" +
+		"  grep '\"key\":\"orders\\.' bucket1.jsonl | kv import --into Bucket2\n" +
+		"  echo '{\"key\":\"color\",\"value\":\"red\"}' | kv import --into Bucket2"
+	as := cli.Option(c, "as", "give the bucket another `name`", cli.NotEmpty)
+	c.Flags().Func("into", "write the lines to this `bucket`, as new revisions", cli.Parsed(&env.Bucket, cli.NotEmpty))
+	fromDir := cli.Option(c, "from-dir", "move a bucket from this `directory` to the server, with its revisions", cli.NotEmpty)
+	replicas := cli.Option(c, "replicas", "with --from-dir: store the bucket on this `number` of servers (default 3 in a cluster)", settings.ParseReplicas)
+	transactions := c.Flags().Bool("transactions", false, settings.TransactionsUsage)
+	c.MarkFlagsMutuallyExclusive("transactions", "into")
+	c.MarkFlagsMutuallyExclusive("as", "into")
+	c.MarkFlagsMutuallyExclusive("as", "from-dir")
+	c.MarkFlagsMutuallyExclusive("into", "from-dir")
+	c.AddFlags("json")
+	c.Run = func(args []string) error {
+		name := cli.Argument(args, 0, paths.Stdio)
+		env.Copies.MovesSettings = env.Bucket == ""
+		env.BeginPass()
+		switch {
+		case replicas.Given && !fromDir.Given:
+			return failure.Usagef("--replicas needs --from-dir")
+		case fromDir.Given && len(args) == 0:
+			return failure.Usagef("the bucket to move is missing")
+		case fromDir.Given:
+			env.Bucket = name
+			return moveToServer(env, fromDir.Value, replicas.Value)
+		case env.Bucket != "":
+			into := func(name string) error { return importInto(env, name) }
+			return importAdvice(importEach(env, name, "--into", into))
+		}
+		needsOne := ""
+		if as.Given {
+			needsOne = "--as"
+		}
+		return importAdvice(importEach(env, name, needsOne, func(name string) error {
+			if env.OnServer() {
+				return importToServer(env, as.Value, name, *transactions)
+			}
+			return importToDirectory(env, as.Value, name)
+		}))
+	}
+}
+
+// importEach calls f with a file, or with each bucket in the store of a server. It continues after an
+// error. needsOne is the flag that allows only one bucket, or "".
+func importEach(env *cli.Env, name, needsOne string, f func(name string) error) (failed error) {
+	if copies.KindOf(name) != copies.ServerStore {
+		return f(name)
+	}
+	env.Copies.OnUnreadable = func(err error) { failed = errors.Join(failed, err) }
+	streams, err := env.Copies.StreamsIn(name, "")
+	switch {
+	case err != nil:
+		return err
+	case len(streams) == 0:
+		return fmt.Errorf("%s is %v without buckets. %s", name, copies.ServerStore, copies.AbsentFromStore)
+	case len(streams) > 1 && needsOne != "":
+		return failure.Usagef("%s needs one bucket, and %s has %d: name a stream, such as %s", needsOne, name, len(streams), ui.Quoted(streams[0]))
+	}
+	for _, stream := range streams {
+		err := f(stream)
+		if env.Ctx.Err() != nil {
+			return errors.Join(failed, err, env.Ctx.Err())
+		}
+		failed = errors.Join(failed, err)
+	}
+	return failed
+}
+
+// importToDirectory creates a bucket with the revisions of an export or a backup.
+func importToDirectory(env *cli.Env, as, name string) (err error) {
+	var in io.Reader
+	backup, isBackup := serverBackup(name)
+	if !isBackup { // before WithFiles, so that a missing file creates no directory
+		if in, err = input.Open(env.Task, "import", name); err != nil {
+			return err
+		}
+	}
+	return env.WithFiles(cli.Creating, func(p backend.Files) error {
+		var b backend.Bucket
+		if isBackup {
+			b, err = importBackupTo(env, p, as, backup)
+		} else {
+			b, err = p.Import(env.Ctx, as, exportText(in, kv.MaxValueLength))
+		}
+		if err != nil {
+			return err
+		}
+		return bucketinfo.Show(env, b)
+	})
+}
+
+// openExport opens an export for several passes. It converts the backup of a server to an export
+// first.
+func openExport(env *cli.Env, label, name string) (input.Source, error) {
+	backup, isBackup := serverBackup(name)
+	if !isBackup {
+		return input.OpenSource(env.Task, label, name)
+	}
+	file, err := env.Copies.ExportBackup("", backup)
+	if err != nil {
+		return input.Source{}, err
+	}
+	if _, err := file.Seek(0, io.SeekStart); err != nil {
+		return input.Source{}, err
+	}
+	return input.SourceOf(env.Task, label, input.AsStable(file)), nil
+}
+
+// importInto writes the lines of an export to a bucket as new revisions.
+func importInto(env *cli.Env, name string) error {
+	limits, err := env.Limits()
+	if err != nil {
+		return err
+	}
+	in, err := openExport(env, "import", name)
+	if err != nil {
+		return err
+	}
+	if err := checkWrites(in, limits); err != nil {
+		return input.InFile(name, err)
+	}
+	return env.Write(func(b backend.Bucket) error {
+		if err := replayAndCount(env, b, in); err != nil {
+			return err
+		}
+		return bucketinfo.Show(env, b)
+	})
+}
+
+// importToServer creates a bucket on a server. Its revisions start at 1, because
+// a client cannot choose them.
+func importToServer(env *cli.Env, as, name string, transactions bool) error {
+	in, err := openExport(env, "import", name)
+	if err != nil {
+		return err
+	}
+	copied, err := kv.New().Import(env.Ctx, exportText(in.Reader(), kv.MaxValueLength)) // the same checks as for a directory
+	if err != nil {
+		return err
+	}
+	cfg := copied.Config()
+	if transactions {
+		if cfg, err = backend.WithTransactions(cfg); err != nil {
+			return err
+		}
+	}
+	replicas, err := replicasOf(name)
+	if err != nil {
+		return err
+	}
+	exported := backend.SettingsOf(backend.WithOptions(natskv.StreamOfConfig(cfg), replicas))
+	if as != "" && as != cfg.Bucket {
+		cfg = backend.Renamed(cfg, as)
+	}
+	server, err := env.Dial()
+	if err != nil {
+		return err
+	}
+	env.AtEnd(server.Close)
+	if err := checkImport(env, server, cfg, in); err != nil {
+		return err
+	}
+	err = server.Import(env.Ctx, cfg, replicas, func(b *backend.Remote) error {
+		defer env.NoteChangedWrites(b)
+		return replay(env, b, in)
+	})
+	if err != nil {
+		return err
+	}
+	b, err := server.Bucket(env.Ctx, cfg.Bucket)
+	if err != nil {
+		return err
+	}
+	imported := b.(*backend.Remote).StreamConfig()
+	settings.NoteDifferences(env.UI, "the import changes", exported.Differences(backend.SettingsOf(imported)))
+	if !imported.AllowAtomicPublish && !transactions {
+		env.UI.Remarkf("Note: the bucket rejects the transactions of natskv.OpenCluster. To allow them: %s", env.CommandLine("edit", cfg.Bucket, "--transactions"))
+	}
+	env.UI.Remarkf("Note: the server has assigned new revisions and times; \"kv export --nats\" and --from-dir preserve them")
+	if err := noteEvicted(env, b); err != nil {
+		return err
+	}
+	return bucketinfo.Show(env, b)
+}
+
+// checkImport returns an error unless a server can create a bucket with the lines of an export.
+func checkImport(env *cli.Env, server *backend.Server, cfg kv.Config, in input.Source) error {
+	_, err := server.Bucket(env.Ctx, cfg.Bucket)
+	if err == nil {
+		return &kv.BucketError{Op: "import", Bucket: cfg.Bucket, Err: kv.ErrBucketExists}
+	}
+	if !errors.Is(err, kv.ErrBucketNotFound) {
+		return err
+	}
+	err = checkWrites(in, server.Limits(cfg))
+	if !errors.Is(err, backend.ErrNoTTL) {
+		return err
+	}
+	add := slices.Concat([]string{"add", cfg.Bucket, "--marker-ttl", cli.SuggestedMarkerTTL}, configFlags(cfg))
+	// The error is not wrapped, because its usual advice needs an existing bucket.
+	return fmt.Errorf("%v\nTo allow TTLs on a server, create the bucket first: %s\nThen use --into %s. "+
+		"That does not import the settings of the stream, but \"kv export --nats\" preserves them.\n"+
+		"For natskv.OpenCluster, add --transactions instead.", err, env.CommandLine(add...), cfg.Bucket)
+}
+
+// replay writes the lines of an export to a bucket.
+func replay(env *cli.Env, b backend.Bucket, in input.Source) error {
+	written := 0
+	out := batch{write: func(writes []backend.Write) error {
+		n, err := b.WriteAll(env.Ctx, writes)
+		written += n
+		return err
+	}}
+	err := eachWrite(withoutBOM(in.Reader()), out.add)
+	if err == nil {
+		err = out.flush()
+	}
+	if err != nil {
+		return fmt.Errorf("%w%s%s", err, failure.WrittenBefore, ui.Count(written, "revision"))
+	}
+	env.UI.Remarkf("Wrote %s", ui.Count(written, "revision"))
+	if in.IsOutdated() {
+		env.UI.Remarkf("Note: %s", input.OutdatedNote)
+	}
+	if ttl := b.Config().TTL; ttl > 0 && written > 0 {
+		env.UI.Remarkf("Note: the TTL of the bucket, %v, starts again for these revisions", ttl)
+	}
+	return nil
+}
+
+// checkWrites returns an error if a line of an export is invalid, or exceeds the limits of a bucket.
+func checkWrites(in input.Source, limits backend.Limits) error {
+	return eachWrite(exportText(in.Reader(), limits.Value), limits.Check)
+}
+
+// eachWrite calls f with the write that replays each line of an export. It skips expired lines,
+// but deletes their key if an earlier line has written it: expiry never revives an older value.
+func eachWrite(text io.Reader, f func(backend.Write) error) error {
+	methods := map[store.Operation]backend.Method{store.Put: backend.Put, store.Delete: backend.Delete, store.Purge: backend.Purge}
+	lines := jsonl.NewChangeReader(text, kv.MaxValueLength)
+	hasValue := map[uint64]bool{} // by the hash of the key
+	for {
+		r, err := lines.Next()
+		if err == io.EOF {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		w := backend.Write{Method: methods[r.Operation.Kind()], Key: r.Key, AnyKey: r.Operation&store.ForeignKey != 0}
+		w.Headers, w.Value = r.Split()
+		if r.Deadline != 0 {
+			w.Deadline = time.Unix(0, r.Deadline)
+			w.TTL, w.HasTTL = time.Until(w.Deadline), true
+		}
+		if w.HasTTL && w.TTL <= 0 {
+			if !hasValue[hashKey(w.Key)] {
+				continue
+			}
+			w = backend.Write{Method: backend.Delete, Key: w.Key, AnyKey: w.AnyKey}
+		}
+		_, w.KeyExists = hasValue[hashKey(w.Key)]
+		w.MayExist = true
+		hasValue[hashKey(w.Key)] = w.Method == backend.Put
+		if err := f(w); err != nil {
+			return err
+		}
+	}
+}
+
+// importAdvice adds advice to the error of an import.
+func importAdvice(err error) error {
+	const useLoad = "\"kv load\" reads tables, other JSON and configuration files."
+	e, invalid := errors.AsType[*kv.ImportError](err)
+	change, inLine := errors.AsType[*jsonl.LineError](err) // with --into
+	switch {
+	case errors.Is(err, kv.ErrBucketExists):
+		return failure.Hint(err, "--as gives the new bucket another name, and --into writes to an existing bucket.")
+	case (invalid || inLine) && strings.Contains(err.Error(), "unexpected end of JSON"):
+		return failure.Hint(err, "Each JSON object is one line: jq needs -c.")
+	case inLine && change.Line == 1:
+		return failure.Hint(err, useLoad)
+	case invalid && e.Line == 1:
+		return failure.Hint(err, "Lines without the first one can be written to an existing bucket, with --into.\n"+useLoad)
+	}
+	return err
+}
+
+// configFlags returns the flags of "kv add" that reproduce a configuration, except for marker TTLs
+// and the rarer settings of streams.
+func configFlags(cfg kv.Config) (flags []string) {
+	add := func(isSet bool, flag string, value any) {
+		if isSet {
+			flags = append(flags, flag, fmt.Sprint(value))
+		}
+	}
+	add(cfg.History > 1, "--history", cfg.History)
+	add(cfg.TTL > 0, "--ttl", cfg.TTL)
+	add(cfg.MaxValueSize > 0, "--max-value-size", cfg.MaxValueSize)
+	add(cfg.MaxBytes > 0, "--max-bucket-size", cfg.MaxBytes)
+	add(cfg.Description != "", "--description", cfg.Description)
+	stream := natskv.StreamOfConfig(cfg)
+	add(stream.Storage == jetstream.MemoryStorage, "--storage", "memory")
+	add(stream.Replicas > 1, "--replicas", stream.Replicas)
+	if stream.Compression != jetstream.NoCompression {
+		flags = append(flags, "--compress")
+	}
+	if cfg.Evict {
+		flags = append(flags, "--evict")
+	}
+	for _, name := range slices.Sorted(maps.Keys(backend.UserMetadata(cfg.Metadata))) {
+		pair := name + "=" + cfg.Metadata[name]
+		if strings.Count(pair, "=") > 1 { // the flag then parses its value as CSV
+			pair = `"` + strings.ReplaceAll(pair, `"`, `""`) + `"`
+		}
+		add(true, "--metadata", pair)
+	}
+	return flags
+}
+
+// noteEvicted reports the revisions that a bucket on a server has evicted since it was created.
+func noteEvicted(env *cli.Env, b backend.Bucket) error {
+	st, err := b.Status(env.Ctx)
+	if err != nil {
+		return err
+	}
+	if evicted := int(st.Newest) - st.Values; st.Config.Evict && st.Config.MaxBytes > 0 && evicted > 0 {
+		env.UI.Remarkf("Note: a server counts more bytes for a revision, so the bucket has evicted %s", ui.Count(evicted, "revision"))
+	}
+	return nil
+}

@@ -1,0 +1,463 @@
+package loading
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/backend"
+	"github.com/revkv/kv/cmd/kv/internal/failure"
+	"github.com/revkv/kv/cmd/kv/internal/input"
+	"github.com/revkv/kv/cmd/kv/internal/load"
+	"github.com/revkv/kv/cmd/kv/internal/ui"
+	"github.com/revkv/kv/internal/header"
+	"github.com/revkv/kv/internal/onserver"
+)
+
+// An editLoader writes only the keys that were edited in an export, each on condition that it has
+// not changed in the bucket since the export.
+//
+// It needs the state of each key at the time of the export. That comes from the unedited export if
+// there is one. Otherwise it comes from the bucket, by the revisions that the edited file names.
+type editLoader struct {
+	*loader
+	bucket backend.Bucket
+	config kv.Config
+
+	original *exportIndex // nil without --original
+	pending  []edit
+	size     int // of the pending values
+
+	// If lastEdits is not 0, pending begins with that many edits, the last of the file, and the rest
+	// are removals.
+	lastEdits int
+
+	mayBeRewritten bool   // see hasFragileEdit
+	restored       *stash // replaces edited values: see findRewrittenNumbers
+}
+
+// An edit is the last line of a key, and what becomes of it.
+type edit struct {
+	load.Pair
+	current  kv.Entry // the newest revision in the bucket; zero if there is none
+	stored   int64    // see backend.Stored
+	before   string   // its value as a dry run shows it
+	write    *backend.Write
+	conflict string // why the edit is not written
+}
+
+// A keyConflict is a key that load has not written, because it has changed since the export.
+type keyConflict struct {
+	Key    string `json:"key"`
+	Reason string `json:"reason"`
+}
+
+// A conflictsError makes the exit status that of a conflict.
+type conflictsError struct{ error }
+
+func (conflictsError) Is(target error) bool { return target == kv.ErrRevisionMismatch }
+
+// newEditLoader reads the original file, after the loader has checked the edited one.
+func (l *loader) newEditLoader() (*editLoader, error) {
+	e := &editLoader{loader: l, restored: newStash(l.env)}
+	if err := e.edited.checkComplete(); err != nil {
+		return nil, input.InFile(l.name, err)
+	}
+	if l.originalName == "" {
+		if len(e.edited.listed) == 0 && len(e.edited.last) > 0 {
+			return nil, errors.New("the file has no revisions, which --edited needs: name the unedited export with --original")
+		}
+		return e, nil
+	}
+	var err error
+	if l.originalInput, err = openExport(l.env, "load", l.originalName); err != nil {
+		return nil, err
+	}
+	if err := e.indexOriginal(); err != nil {
+		return nil, input.InFile(l.originalName, err)
+	}
+	return e, e.findRewrittenNumbers()
+}
+
+func (e *editLoader) indexOriginal() error {
+	read := func() io.Reader { return e.originalInput.Reader() } // copyInputs can replace it
+	file, err := load.Open(read, e.originalName, e.Options)
+	if err != nil {
+		return err
+	}
+	reset := func() { e.original = newExportIndex(file, false) }
+	err = file.Each(reset, func(p load.Pair) error {
+		e.original.add(p)
+		e.mayBeRewritten = e.mayBeRewritten || e.hasFragileEdit(p)
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	if err := e.originalInput.CheckFinished(); err != nil {
+		return err
+	}
+	return e.original.checkComplete()
+}
+
+// apply writes the edits, or collects them in a dry run.
+func (e *editLoader) apply(b backend.Bucket) error {
+	e.bucket = b
+	e.config = b.Config()
+	e.startDifferences(b)
+	e.last = nil // the bucket needs the memory
+	err := e.edited.eachLast(func(p load.Pair) error {
+		if e.skips(p.Key) {
+			return nil
+		}
+		restored, err := e.restored.get(p.Key)
+		if err != nil {
+			return err
+		}
+		if restored != nil {
+			p.Value = restored
+		}
+		if e.original != nil && !e.isEdit(p) {
+			e.countUnchanged(p)
+			return nil
+		}
+		return e.add(p)
+	})
+	if err != nil {
+		return input.NamingChange(e.name, err)
+	}
+	if err := e.endEdits(); err != nil {
+		return err
+	}
+	if err := e.addRemoved(); err != nil {
+		return input.NamingChange(e.originalName, err)
+	}
+	return input.NamingChange(e.originalName, e.flush())
+}
+
+// endEdits writes the last edits, and checks that the file was complete. If they must leave room for
+// the removals, it leaves both to handleIfRoom.
+func (e *editLoader) endEdits() error {
+	if e.checksRoom() && len(e.pending) > 0 {
+		e.lastEdits = len(e.pending)
+		return nil
+	}
+	if err := e.flush(); err != nil {
+		return err
+	}
+	return e.checkLastLine()
+}
+
+// addRemoved handles the keys that only the original has.
+func (e *editLoader) addRemoved() error {
+	if e.original == nil || e.edited.hasKeysOf(e.original) {
+		return nil
+	}
+	return e.original.eachLast(e.addIfRemoved)
+}
+
+// isEdit reports whether a line differs from the original. It is no edit if a key has expired in
+// the copy of the bucket that the line was exported from.
+func (e *editLoader) isEdit(p load.Pair) bool {
+	if p.Value == nil && e.original.hasExpired(p.Key, e.config.TTL) {
+		return false
+	}
+	return e.original.differs(p)
+}
+
+func (e *editLoader) countUnchanged(p load.Pair) {
+	if p.Value != nil {
+		e.recordUnchanged(p.Key)
+	}
+}
+
+// isRemoved reports whether a key has a value in the original, and no line in the edited file.
+func (e *editLoader) isRemoved(key string) bool {
+	_, kept := e.edited.last[hashKey(key)]
+	return !kept && e.isEdit(load.Pair{Key: key})
+}
+
+// addIfRemoved deletes a key of the original if the edited file lacks it.
+func (e *editLoader) addIfRemoved(p load.Pair) error {
+	if !e.isRemoved(p.Key) || e.skips(p.Key) {
+		return nil
+	}
+	if !e.deleteOthers {
+		e.notDeleted++
+		return nil
+	}
+	if e.lastEdits == 0 { // otherwise handleIfRoom checks, after those edits
+		if err := e.checkAppendedEdits(); err != nil {
+			return err
+		}
+	}
+	return e.add(load.Pair{Key: p.Key})
+}
+
+func (e *editLoader) add(p load.Pair) error {
+	p.Value = bytes.Clone(p.Value)
+	e.pending = append(e.pending, edit{Pair: p})
+	e.size += len(p.Value)
+	if len(e.pending) < maxBatchWrites && e.size < maxBatchBytes {
+		return nil
+	}
+	return e.flush()
+}
+
+// flush handles the pending edits concurrently, so that they share round trips and fsyncs.
+func (e *editLoader) flush() error {
+	errs := make([]error, len(e.pending))
+	var batchErr error
+	if e.checksRoom() && len(errs) > 0 {
+		batchErr = e.handleIfRoom(errs)
+	} else {
+		inParallel(len(errs), func(i int) { errs[i] = e.handle(&e.pending[i]) })
+	}
+	for i := range e.pending {
+		if errs[i] == nil {
+			e.record(&e.pending[i])
+		}
+	}
+	if e.dryRun && e.space != nil {
+		e.recordRehearsed(e.pendingSizes())
+	}
+	clear(e.pending)
+	e.pending = e.pending[:0]
+	e.size = 0
+	return cmp.Or(cmp.Or(errs...), batchErr)
+}
+
+func (e *editLoader) pendingSizes() (sized sizedBatch) {
+	for _, ed := range e.pending {
+		if ed.write != nil {
+			sized.writes = append(sized.writes, e.space.sized(*ed.write, backend.Stored{Entry: ed.current, Bytes: ed.stored}))
+		}
+	}
+	return sized
+}
+
+// handle decides on an edit, and performs its write.
+func (e *editLoader) handle(ed *edit) error {
+	if err := e.examine(ed); err != nil || e.dryRun {
+		return err
+	}
+	return e.perform(ed)
+}
+
+// examine reads the key of an edit, and decides on it.
+func (e *editLoader) examine(ed *edit) error {
+	newest, err := backend.GetStored(e.env.Ctx, e.bucket, ed.Key)
+	ed.current = newest.Entry
+	ed.stored = newest.Bytes
+	if err != nil && !failure.IsAny(err, kv.ErrKeyNotFound, kv.ErrInvalidKey) { // a missing foreign key is invalid
+		return err
+	}
+	err = e.decide(ed)
+	if e.dryRun && ed.write != nil && e.showsDifference() {
+		ed.before = ui.Cell(ed.current.Value)
+	}
+	ed.current.Value = nil // it can be far larger than the pending values
+	return err
+}
+
+// perform performs the write of an edit, if it has one.
+func (e *editLoader) perform(ed *edit) error {
+	if ed.write == nil {
+		return nil
+	}
+	_, err := e.bucket.Write(e.env.Ctx, *ed.write)
+	if errors.Is(err, kv.ErrRevisionMismatch) {
+		ed.write = nil
+		ed.conflict = "it was changed during the load"
+		return nil
+	}
+	return err
+}
+
+// decide sets the write or the conflict of an edit, or neither if there is nothing to do.
+func (e *editLoader) decide(ed *edit) error {
+	switch {
+	case matches(ed.Pair, ed.current, e.config):
+		return nil
+	case e.isAsExported(ed):
+		ed.write = e.writeFor(ed)
+		return nil
+	case e.original != nil:
+		ed.conflict = changeText(ed.current)
+		return nil
+	}
+	unedited, err := e.isUnedited(ed.Pair)
+	if err == nil && !unedited {
+		ed.conflict = changeText(ed.current)
+	}
+	return err
+}
+
+// isAsExported reports whether a key has not changed in the bucket since the export.
+func (e *editLoader) isAsExported(ed *edit) bool {
+	if e.original != nil {
+		return e.original.describes(ed.Key, ed.current)
+	}
+	if ed.current.Revision == 0 {
+		return e.edited.last[hashKey(ed.Key)].lastRevision == 0 // the key was added to the file
+	}
+	return e.edited.lists(ed.current)
+}
+
+// isUnedited reports whether a line is known to be as it was exported, without the original.
+func (e *editLoader) isUnedited(p load.Pair) (bool, error) {
+	r := p.Revision
+	if r == nil || r.Number == 0 {
+		return false, nil
+	}
+	history, err := e.bucket.History(e.env.Ctx, p.Key)
+	if err != nil && !failure.IsAny(err, kv.ErrKeyNotFound, kv.ErrInvalidKey) {
+		return false, err
+	}
+	if at := slices.IndexFunc(history, func(old kv.Entry) bool { return old.Revision == r.Number }); at >= 0 {
+		return e.edited.lists(history[at]) && matches(p, history[at], e.config), nil
+	}
+	expires := expiryOf(r, r.Created.Time, e.config)
+	return !expires.IsZero() && time.Now().After(expires), nil // an expired line has nothing to write
+}
+
+// writeFor returns the conditional write of an edit. A line with only a value keeps the headers and
+// the deadline of the key.
+func (e *editLoader) writeFor(ed *edit) *backend.Write {
+	next := kv.Entry{Operation: kv.Put, Value: ed.Value}
+	switch {
+	case ed.Revision != nil:
+		next.Headers = ed.Revision.Headers
+		next.Created = ed.Revision.Created.Time
+		next.Expires = deadlineOf(ed.Revision)
+	case ed.current.Operation == kv.Put:
+		next.Headers = ed.current.Headers
+		next.Created = ed.current.Created
+		next.Expires = ed.current.Expires
+	}
+	w := backend.Write{
+		Method: backend.Update, Key: ed.Key, Value: ed.Value, Headers: next.Headers,
+		Revision: ed.current.Revision, AnyKey: kv.CheckKey(ed.Key) != nil,
+	}
+	if !next.Expires.IsZero() && next.Expires.Sub(next.Created) != e.config.TTL { // not the TTL of the bucket
+		w.HasTTL = true
+		w.TTL = next.Expires.Sub(e.bucket.Now())
+		w.Deadline = next.Expires
+	}
+	if ed.Value != nil && (!w.HasTTL || w.TTL > 0) {
+		w.TTL = max(w.TTL, e.limits.ShortestTTL())
+		return &w
+	}
+	if ed.current.Operation != kv.Put {
+		return nil
+	}
+	w = backend.Write{Method: backend.Delete, Key: w.Key, Revision: w.Revision, AnyKey: w.AnyKey}
+	if ed.Revision != nil && ed.Value == nil {
+		w.Headers = ed.Revision.Headers
+	}
+	return &w
+}
+
+// record adds a handled edit to the result.
+func (e *editLoader) record(ed *edit) {
+	r := &e.result
+	switch {
+	case ed.conflict != "":
+		r.Conflicts = append(r.Conflicts, keyConflict{ed.Key, ed.conflict})
+	case ed.write == nil:
+		e.countUnchanged(ed.Pair)
+	case e.dryRun:
+		e.addDifference(changeKind(*ed.write, ed.current), *ed.write, func() string { return ed.before })
+	case ed.write.Method == backend.Delete:
+		r.Deleted++
+		e.recordFinished(ed.Key)
+	default:
+		r.Written++
+		e.recordFinished(ed.Key)
+	}
+}
+
+// conflictError names the keys that were not written, or returns nil.
+func (l *loader) conflictError() error {
+	conflicts := l.result.Conflicts
+	if len(conflicts) == 0 {
+		return nil
+	}
+	var text strings.Builder
+	fmt.Fprintf(&text, "%s changed in the bucket since the export, and not written:", ui.Count(len(conflicts), "key"))
+	for _, c := range conflicts[:min(len(conflicts), maxDifferencesShown)] {
+		fmt.Fprintf(&text, "\n  %s: %s", ui.Quoted(c.Key), c.Reason)
+	}
+	if more := len(conflicts) - maxDifferencesShown; more > 0 {
+		fmt.Fprintf(&text, "\n  and %d more, which --json lists", more)
+	}
+	text.WriteString("\nExport the bucket again, and repeat the edits of these keys.")
+	if l.originalName == "" {
+		text.WriteString("\nThe list can include keys that you have not edited: --original with the unedited export omits them.")
+	}
+	return conflictsError{errors.New(text.String())}
+}
+
+// changeText describes the newest revision of a key that has changed since the export.
+func changeText(current kv.Entry) string {
+	switch {
+	case current.Revision == 0:
+		return "it has expired or was removed"
+	case current.Operation != kv.Put:
+		return fmt.Sprintf("it was deleted in revision %d", current.Revision)
+	}
+	return fmt.Sprintf("it now has revision %d", current.Revision)
+}
+
+// Two deadlines that differ by no more than these count as equal.
+const (
+	// roundedDeadline allows for the whole seconds of a server.
+	roundedDeadline = time.Second
+	// rewrittenDeadline allows for the duration of a write, whose TTL counts from its commit.
+	rewrittenDeadline = time.Minute
+)
+
+// matches reports whether an entry has the content of a line.
+func matches(p load.Pair, e kv.Entry, cfg kv.Config) bool {
+	if p.Value == nil || e.Operation != kv.Put {
+		return p.Value == nil && e.Operation != kv.Put
+	}
+	if !bytes.Equal(p.Value, e.Value) {
+		return false
+	}
+	if p.Revision == nil {
+		return true
+	}
+	tolerance := rewrittenDeadline // an earlier load may have written the line
+	if p.Revision.Number == e.Revision {
+		tolerance = roundedDeadline
+	}
+	return headerText(p.Revision.Headers) == headerText(e.Headers) &&
+		expiryOf(p.Revision, e.Created, cfg).Sub(e.Expires).Abs() <= tolerance
+}
+
+// headerText encodes headers for a comparison. It omits those of the NATS protocol, which depend on
+// how an entry was read.
+func headerText(headers map[string][]string) string {
+	headers = maps.Clone(headers)
+	maps.DeleteFunc(headers, func(name string, _ []string) bool { return onserver.IsReserved(name) })
+	return header.Encode(headers)
+}
+
+func deadlineOf(r *load.Revision) time.Time { return cmp.Or(r.Deadline.Time, r.Expires.Time) }
+
+// expiryOf returns when a line that was written at a time expires in a bucket, or zero.
+func expiryOf(r *load.Revision, created time.Time, cfg kv.Config) time.Time {
+	own := deadlineOf(r)
+	if cfg.TTL == 0 || created.IsZero() || !own.IsZero() && own.Before(created.Add(cfg.TTL)) {
+		return own
+	}
+	return created.Add(cfg.TTL)
+}

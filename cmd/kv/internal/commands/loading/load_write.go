@@ -1,0 +1,355 @@
+package loading
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"iter"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/backend"
+	"github.com/revkv/kv/cmd/kv/internal/cli"
+	"github.com/revkv/kv/cmd/kv/internal/failure"
+	"github.com/revkv/kv/cmd/kv/internal/input"
+	"github.com/revkv/kv/cmd/kv/internal/load"
+	"github.com/revkv/kv/cmd/kv/internal/ui"
+)
+
+// This file has the second pass of a loader, which writes the pairs that differ from the bucket.
+
+// writeOf returns the write that stores a pair.
+func (l *loader) writeOf(p load.Pair) backend.Write {
+	w := backend.Write{Method: backend.Put, Key: p.Key, Value: p.Value, TTL: l.ttl, HasTTL: l.ttl > 0}
+	w.AnyKey = kv.CheckKey(p.Key) != nil // checkKey has accepted it
+	if l.keep {
+		w.Method = backend.Create
+	}
+	return w
+}
+
+// apply is the second pass. It writes the differences, or collects them in a dry run.
+func (l *loader) apply(b backend.Bucket) error {
+	l.startDifferences(b)
+	isFilling, err := l.fillsEmptyBucket(b)
+	if err != nil {
+		return err
+	}
+	l.isFilling = isFilling
+	if !l.deleteOthers {
+		l.last = nil // the bucket needs the memory
+	}
+	first, second := l.writePairs, l.deleteMissing
+	if _, evicts := b.(*evictingBucket); evicts && l.deleteOthers { // or the markers would evict loaded keys
+		if err := l.copyInputs(); err != nil {
+			return err
+		}
+		first, second = second, first
+	}
+	if err := first(b); err != nil {
+		return err
+	}
+	return second(b)
+}
+
+// fillsEmptyBucket reports whether a bucket is empty, has no other writer, and evicts nothing. Such
+// a load need not look for old values. Asking loads all keys, which a load of a few avoids.
+func (l *loader) fillsEmptyBucket(b backend.Bucket) (bool, error) {
+	_, isLocked := b.(backend.Local) // unlike a shared directory
+	if !isLocked || l.dryRun || l.keys <= maxBatchWrites {
+		return false, nil
+	}
+	status, err := b.Status(l.env.Ctx)
+	return status.Values == 0, err
+}
+
+// inFileOrder returns the indexes of pairs in ascending order.
+func inFileOrder(last map[uint64]position) []int {
+	indexes := make([]int, 0, len(last))
+	for _, at := range last {
+		indexes = append(indexes, at.index)
+	}
+	slices.Sort(indexes)
+	return indexes
+}
+
+// skips reports whether the current pass leaves a key to another one.
+func (l *loader) skips(key string) bool {
+	return l.handled != nil && l.handled[hashKey(key)] || l.inThisPass != nil && !l.inThisPass(hashKey(key))
+}
+
+// A background runs one function at a time concurrently with its caller.
+type background struct{ result chan error }
+
+// start starts f. The caller has waited for the previous function.
+func (b *background) start(f func() error) {
+	result := make(chan error, 1)
+	b.result = result
+	go func() { result <- f() }()
+}
+
+// wait returns the error of the function that was started last, unless it has done so before.
+func (b *background) wait() error {
+	if b.result == nil {
+		return nil
+	}
+	err := <-b.result
+	b.result = nil
+	return err
+}
+
+// writePairs writes the last pair of each key.
+func (l *loader) writePairs(b backend.Bucket) error {
+	revisions := map[string]uint64{} // of the pairs in the batch, if the file has any
+	var writer background            // so that the next batch is parsed meanwhile
+	var ownWrites []backend.Write
+	out := &batch{write: func(writes []backend.Write) error {
+		defer clear(revisions)
+		if l.rewrites != nil { // it reads what the writes record
+			return l.writeChanges(b, writes, revisions)
+		}
+		if err := writer.wait(); err != nil {
+			return err
+		}
+		clear(ownWrites)
+		ownWrites = append(ownWrites[:0], writes...)
+		ownRevisions := maps.Clone(revisions)
+		writer.start(func() error { return l.writeChanges(b, ownWrites, ownRevisions) })
+		return nil
+	}}
+	var index int
+	var rest []int
+	begin := func() {
+		index = 0
+		rest = l.lastPairs
+	}
+	err := l.file.Each(begin, func(p load.Pair) error {
+		index++
+		if l.lastPairs != nil {
+			if len(rest) == 0 || rest[0] != index { // a later pair supersedes this one
+				return nil
+			}
+			rest = rest[1:]
+		}
+		if l.skips(p.Key) || l.rewrites != nil && !l.rewrites(p.Key) {
+			return nil
+		}
+		if err := out.add(l.writeOf(p)); err != nil {
+			return err
+		}
+		if p.Revision != nil {
+			revisions[p.Key] = p.Revision.Number
+		}
+		return nil
+	})
+	if err == nil {
+		err = out.flush()
+	}
+	if writeErr := writer.wait(); writeErr != nil { // of an earlier part of the file
+		return writeErr
+	}
+	if err != nil {
+		return input.NamingChange(l.name, err)
+	}
+	return l.checkLastLine()
+}
+
+// deleteMissing deletes the keys that are not in the file, with --delete.
+func (l *loader) deleteMissing(b backend.Bucket) error {
+	if !l.deleteOthers || l.isFilling {
+		return nil
+	}
+	out := &batch{write: func(writes []backend.Write) error {
+		if len(writes) == 0 {
+			return nil
+		}
+		if err := l.checkAppendedKeys(b); err != nil {
+			return err
+		}
+		return l.writeChanges(b, writes, nil)
+	}}
+	missingKeys := l.missingKeys
+	if l.stage == prediction {
+		missingKeys = l.missingKeysAndSizes
+	}
+	for key, err := range missingKeys(b) {
+		if err != nil {
+			return err
+		}
+		if err := out.add(backend.Write{Method: backend.Delete, Key: key}); err != nil {
+			return err
+		}
+	}
+	return out.flush()
+}
+
+// missingKeys yields the keys that --delete deletes in the current pass.
+func (l *loader) missingKeys(b backend.Bucket) iter.Seq2[string, error] {
+	return func(yield func(string, error) bool) {
+		for e, err := range cli.WithPrefix(b.Entries(l.env.Ctx, ">", kv.MetaOnly()), l.Prefix) {
+			_, listed := l.last[hashKey(e.Key)]
+			if err == nil && (listed || l.skips(e.Key)) {
+				continue
+			}
+			if !yield(e.Key, err) {
+				return
+			}
+		}
+	}
+}
+
+// copyInputs precedes deletions that come before writes. If a file changed in between, they could
+// leave the bucket empty.
+func (l *loader) copyInputs() (err error) {
+	if l.input, err = input.CopyOrVerify(l.env.Task, l.input); err != nil {
+		return input.NamingChange(l.name, err)
+	}
+	l.originalInput, err = input.CopyOrVerify(l.env.Task, l.originalInput)
+	return input.NamingChange(l.originalName, err)
+}
+
+// areDeletions reports whether a batch deletes. No batch mixes deletions and other writes.
+func areDeletions(writes []backend.Write) bool {
+	return len(writes) > 0 && writes[0].Method == backend.Delete
+}
+
+// oldEntries returns a function that returns the entry which one of the writes replaces. In a
+// directory it reads the entry only then, so that a batch does not hold all old values.
+func (l *loader) oldEntries(b backend.Bucket, writes []backend.Write) func(i int) (backend.Stored, error) {
+	if l.isFilling || (areDeletions(writes) && !l.dryRun) { // only a dry run shows a deleted value
+		return func(int) (backend.Stored, error) { return backend.Stored{}, kv.ErrKeyNotFound }
+	}
+	if !l.env.OnServer() {
+		return func(i int) (backend.Stored, error) { return l.oldEntry(b, writes[i].Key) }
+	}
+	entries, errs := make([]backend.Stored, len(writes)), make([]error, len(writes))
+	var reads sync.WaitGroup // concurrent, so that they share the round trip
+	for i, w := range writes {
+		reads.Go(func() {
+			growStack()
+			entries[i], errs[i] = l.oldEntry(b, w.Key)
+		})
+	}
+	reads.Wait()
+	return func(i int) (backend.Stored, error) { return entries[i], errs[i] }
+}
+
+// oldEntry reads a key. A deleted one is not found, except by a rewrite. It can return the key's
+// marker together with kv.ErrKeyNotFound.
+func (l *loader) oldEntry(b backend.Bucket, key string) (old backend.Stored, err error) {
+	switch {
+	case l.rewrites != nil:
+		old.Entry, err = b.GetOrMarker(l.env.Ctx, key)
+	case l.space != nil && l.space.isReplicated:
+		old, err = backend.GetStored(l.env.Ctx, b, key)
+		if err == nil && old.Operation != kv.Put {
+			return old, kv.ErrKeyNotFound
+		}
+	default:
+		old.Entry, err = b.Get(l.env.Ctx, key)
+	}
+	return old, err
+}
+
+// writeChanges performs the writes that change a value or a deadline. The revisions are those that
+// the file has for the keys. It overwrites the slice.
+func (l *loader) writeChanges(b backend.Bucket, writes []backend.Write, revisions map[string]uint64) error {
+	if l.stage == afterRehearsal {
+		return l.writeRehearsed(b, writes)
+	}
+	var room *roomCheck
+	if l.checksRoom() && len(writes) > 0 && !areDeletions(writes) { // the entries that deletions replace are not read
+		room = l.startRoomCheck()
+	}
+	found, err := l.findChanges(b, writes, revisions)
+	if room != nil {
+		err = cmp.Or(err, room.finish(found.sized))
+	}
+	if err != nil {
+		return err
+	}
+	if l.dryRun {
+		l.recordRehearsed(found.sized)
+	}
+	return l.writeAll(b, found.writes, found.losses)
+}
+
+// A changeSet is what remains of a batch after its comparison with the bucket.
+type changeSet struct {
+	writes []backend.Write // none in a dry run
+	losses []loss          // of these writes
+	sized  sizedBatch      // empty without loader.space
+}
+
+// findChanges compares writes with the bucket. It records the unchanged keys, and in a dry run also
+// the differences.
+func (l *loader) findChanges(b backend.Bucket, writes []backend.Write, revisions map[string]uint64) (changeSet, error) {
+	entryOf := l.oldEntries(b, writes)
+	cfg := b.Config()
+	renews := l.ttl > 0 || cfg.TTL > 0 || l.rewrites != nil
+	// In a plain bucket without limit markers, unchanged keys keep their TTLs.
+	keepsTTLs := backend.IsPlain(b) && cfg.LimitMarkerTTL == 0
+	cache, _ := b.(*evictingBucket)
+	sized := sizedBatch{isAtomic: !l.env.OnServer()}
+	changes := writes[:0]
+	losses := make([]loss, 0, len(writes)) // of the changes
+	for i, w := range writes {
+		stored, err := entryOf(i)
+		old := stored.Entry
+		sameValue := bytes.Equal(old.Value, w.Value)
+		var lost loss
+		switch {
+		case l.rewrites != nil && cache.isRemoved(w.Key, old),
+			l.keep && w.Method != backend.Delete && cache.hadValue(w.Key): // even if it is evicted by now
+			l.recordUnchanged(w.Key)
+			continue
+		case failure.IsAny(err, kv.ErrKeyNotFound, kv.ErrInvalidKey): // a missing foreign key is invalid
+		case err != nil:
+			return changeSet{}, err
+		case w.Method == backend.Delete:
+		case l.keep, sameValue && !renews && (old.Expires.IsZero() || keepsTTLs):
+			l.recordUnchanged(w.Key)
+			continue
+		default:
+			lost = l.lossOf(cfg, old, revisions[w.Key], sameValue)
+		}
+		if l.space != nil {
+			sized.writes = append(sized.writes, l.space.sized(w, stored))
+		}
+		if l.stage == rehearsal && lost != (loss{}) {
+			l.rehearsedLosses[hashKey(w.Key)] = lost
+		}
+		if l.dryRun {
+			l.addDifference(changeKind(w, old), w, func() string { return ui.Cell(old.Value) })
+			l.recordLoss(w.Key, lost)
+			continue
+		}
+		w.KeyExists = err == nil
+		changes = append(changes, w)
+		losses = append(losses, lost)
+	}
+	return changeSet{changes, losses, sized}, nil
+}
+
+// writeAll performs the changes of a batch, and records those that succeed.
+func (l *loader) writeAll(b backend.Bucket, changes []backend.Write, losses []loss) error {
+	done, err := b.WriteAll(l.env.Ctx, changes)
+	if areDeletions(changes) {
+		l.result.Deleted += done
+	} else {
+		l.result.Written += done
+	}
+	if err == nil && l.keep && !areDeletions(changes) {
+		l.result.Unchanged += len(changes) - done // another writer has created these keys meanwhile
+	}
+	partial, isPartial := errors.AsType[*backend.PartialError](err)
+	for i, w := range changes {
+		if err == nil || isPartial && partial.Written[w.Key] {
+			l.recordFinished(w.Key)
+			l.recordLoss(w.Key, losses[i])
+		}
+	}
+	return err
+}

@@ -1,0 +1,131 @@
+package loading
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/revkv/kv/cmd/kv/internal/backend"
+	"github.com/revkv/kv/cmd/kv/internal/cli"
+	"github.com/revkv/kv/cmd/kv/internal/failure"
+	"github.com/revkv/kv/cmd/kv/internal/input"
+	"github.com/revkv/kv/cmd/kv/internal/load"
+	"github.com/revkv/kv/cmd/kv/internal/ui"
+)
+
+// A loader reads a file twice: first it checks every pair, and then it writes those that differ
+// from the bucket.
+type loader struct {
+	load.Options
+	ttl          time.Duration
+	ttlGiven     bool
+	keep         bool
+	deleteOthers bool
+	dryRun       bool
+	originalName string // --original; see editLoader
+
+	env           *cli.Env
+	parseFlags    func([]string) error // applies additional flags to Options
+	name          string
+	input         input.Source
+	originalInput input.Source // with --original
+	file          *load.File
+	limits        backend.Limits
+
+	checkResult
+	lastPairs []int // the index of the last pair of each key, in ascending order; nil if that is every pair
+	isFilling bool  // see fillsEmptyBucket
+
+	isGrowthChecked bool // see checkGrowth
+
+	// These modify a pass.
+	isTrial    bool                  // of an adviser
+	rewrites   func(key string) bool // if not nil, it selects the keys to write, changed or not
+	handled    map[uint64]bool       // the hashes of the keys that an earlier pass has handled
+	inThisPass func(key uint64) bool // if not nil, all other hashes are left to another pass
+
+	capacity
+	loadOutcome
+	keptNumbers keyList // see findRewrittenNumbers
+}
+
+// A loadOutcome is what the passes over the bucket have done.
+type loadOutcome struct {
+	result      loadDocument
+	differences *ui.Table // the first differences, in a dry run
+
+	// Effects that the user may not expect.
+	lostTTL, lostHeaders, overwritten keyList
+	notDeleted                        int // keys that only the original has
+}
+
+// run loads the file into the bucket.
+func (l *loader) run() error {
+	env := l.env
+	var err error
+	if l.limits, err = env.Limits(); err != nil {
+		return err
+	}
+	if l.ttl > 0 && !l.limits.TTL {
+		return backend.ErrNoTTL
+	}
+	if l.Revisions {
+		l.input, err = openExport(env, "load", l.name)
+	} else {
+		l.input, err = input.OpenSource(env.Task, "load", l.name)
+	}
+	if err != nil {
+		return err
+	}
+	apply, err := l.prepare()
+	if err != nil {
+		return err
+	}
+	env.BeginPass() // not earlier, because parsers have their own budget of memory
+	how := cli.Writing
+	if l.dryRun {
+		how = cli.Reading
+	}
+	err = env.WithBucket(how, func(_ backend.Backend, b backend.Bucket) error {
+		if cache := asEvicting(b); cache != nil {
+			return l.applyAndCount(cache, apply)
+		}
+		return l.applyWithinLimit(b, apply)
+	})
+	if err != nil {
+		return fmt.Errorf("%w%s%s", err, failure.WrittenBefore, l.progress())
+	}
+	if err := l.show(); err != nil {
+		return err
+	}
+	return cmp.Or(l.overflow, l.conflictError())
+}
+
+// An applyFunc is the pass that writes to a bucket, or collects the differences in a dry run.
+type applyFunc func(backend.Bucket) error
+
+// prepare checks the files.
+func (l *loader) prepare() (applyFunc, error) {
+	err := l.check(l.checkPair)
+	if err == nil && l.Last > 0 { // the check has stopped early, but the writer of a pipe expects it to be read
+		_, err = io.Copy(io.Discard, l.input.Reader())
+	}
+	if err == nil && l.Last == 0 {
+		err = l.input.CheckFinished()
+	}
+	if err != nil {
+		return nil, input.InFile(l.name, fmt.Errorf("%w\nNothing was written.%s", err, l.advice(err)))
+	}
+	if !l.Revisions {
+		if l.pairs > l.keys {
+			l.lastPairs = inFileOrder(l.last)
+		}
+		return l.apply, nil
+	}
+	edits, err := l.newEditLoader()
+	if err != nil {
+		return nil, failure.Hint(err, "Nothing was written.")
+	}
+	return edits.apply, nil
+}

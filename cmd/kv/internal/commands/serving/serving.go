@@ -1,0 +1,13 @@
+// Package serving has the commands that offer the buckets to other programs.
+//
+//	serve.go   serve
+//	ui.go      ui, whose page is package page; detach_unix.go and detach_other.go detach the browser
+//	listen.go  the loopback address of both
+package serving
+
+import "github.com/revkv/kv/cmd/kv/internal/cli"
+
+// Subject is what this package adds to the program.
+var Subject = cli.Subject{
+	Commands: []cli.Definition{serve, showPage},
+}

@@ -1,0 +1,115 @@
+package serving
+
+import (
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"runtime"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/backend"
+	"github.com/revkv/kv/cmd/kv/internal/cli"
+	"github.com/revkv/kv/cmd/kv/internal/copies"
+	"github.com/revkv/kv/cmd/kv/internal/page"
+	"github.com/revkv/kv/cmd/kv/internal/paths"
+)
+
+func showPage(env *cli.Env, c *cli.Command) {
+	c.Use = "ui"
+	c.Short = "Show the buckets in a browser"
+	c.Long = `Serve a page that shows the buckets until the command is interrupted: keys,
+values, recent changes, and earlier states of a bucket. The page can also create
+buckets and change their settings, edit, restore and delete values, set the TTL
+of a key, and undo a change with one click. It reverts a folder, the matches of
+a search or a whole bucket, after a preview in which keys can be left out.
+
+Other programs can use the directory concurrently, and the page follows their
+changes. While one has it open for writing, the page can write only if that is
+"kv serve", or a Go program that calls natskv.Share.
+
+The search covers keys and, in buckets of up to 16 MiB, values. The editor takes
+up to 8 MiB of text, and is slow above 500 kB: use "Save as file" and "Replace
+with a file" for such values. In a bucket of a directory with --history 1, the
+page remembers the values that it has seen, until they expire or it exits.
+
+With a backup or the store of a NATS server as --dir, the page only reads: see
+"kv help copies".
+
+Only this computer can open the page, and only with the address that the command
+prints. Anyone who has that address can read and change all buckets.`
+	c.Example = "  kv ui --open\n  kv ui --listen 127.0.0.1:8080\n  kv ui --server 127.0.0.1:4222"
+	c.ReadOnly = true
+	c.StaysConnected = true
+	address := c.Flags().String("listen", "127.0.0.1:0", "the `address`, which must be a loopback address; port 0 is any free one")
+	open := c.Flags().Bool("open", false, "open the page in the default browser")
+	c.Run = func([]string) error {
+		l, err := listen(*address)
+		if err != nil {
+			return err
+		}
+		defer l.Close()
+		if err := initDirectory(env); err != nil {
+			return err
+		}
+		env.Copies.OnUnreadable = func(err error) { env.Copies.Notef("Warning: %v", err) }
+		return env.WithBackend(cli.Reading, func(p backend.Backend) error { return servePage(env, p, l, *open) })
+	}
+}
+
+// initDirectory makes an empty directory a database, so that the page can create the first bucket.
+// It also creates the default directory. A missing directory that the user has named may be
+// mistyped, and stays an error.
+func initDirectory(env *cli.Env) error {
+	if env.OnServer() {
+		return nil
+	}
+	dir, err := env.Dir()
+	if err != nil {
+		return err
+	}
+	isDefault := env.DirFlag == "" && os.Getenv("KV_DIR") == ""
+	if paths.IsEmptyDirectory(dir) || isDefault && !paths.Exists(dir) {
+		return env.WithDB(cli.Creating, func(*kv.DB) error { return nil })
+	}
+	return nil
+}
+
+func servePage(env *cli.Env, p backend.Backend, l net.Listener, open bool) error {
+	source := &page.Source{Backend: p, Name: env.Where(), IsDirectory: !env.OnServer()}
+	if kind := env.DirKind(); kind != copies.Database {
+		source.ReadOnly = fmt.Errorf("it is %v", kind)
+		source.Notes = env.Copies.Notes()
+	}
+	s := page.NewServer(source, l)
+	s.Add = env.CommandLine("add", "Bucket1", "--history", "5")
+	if open {
+		if err := openBrowser(s.OneTimeURL()); err != nil {
+			env.UI.Remarkf("Cannot open a browser: %v", err)
+		}
+	}
+	env.UI.Remarkf("Open this address in a browser:")
+	env.UI.Printf("%s\n", s.URL())
+	if err := env.UI.Flush(); err != nil {
+		return err
+	}
+	return s.Serve(env.Ctx, l)
+}
+
+// openBrowser opens an address in the default browser, which may outlive this program.
+func openBrowser(url string) error {
+	command := []string{"xdg-open"}
+	switch runtime.GOOS {
+	case "windows":
+		command = []string{"rundll32", "url.dll,FileProtocolHandler"}
+	case "darwin":
+		command = []string{"open"}
+	}
+	cmd := exec.Command(command[0], append(command[1:], url)...)
+	detach(cmd)
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	go cmd.Wait() // reaps the process
+	return nil
+}

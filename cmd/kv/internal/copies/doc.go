@@ -1,0 +1,10 @@
+// Package copies reads backups and the files of a NATS server as databases. Commands that only read
+// take any such copy as --dir.
+//
+//	kind.go          tells the kinds of copies apart
+//	reader.go        what a command selects of a copy
+//	backup.go        opens the backups of revkv; repository.go selects a point
+//	serverstore.go   unpacks the files of a server; serverbackup.go imports one stream of them
+//	description.go   the settings of such a stream
+//	expired.go       notes about expired values
+package copies

@@ -1,0 +1,83 @@
+package copies
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/revkv/kv/cmd/kv/internal/natsstore"
+	"github.com/revkv/kv/cmd/kv/internal/paths"
+	"github.com/revkv/kv/cmd/kv/internal/ui"
+	repo "github.com/revkv/kv/internal/repository"
+	"github.com/revkv/kv/store/filestore/format"
+)
+
+// A Kind is what a name such as that of --dir stands for.
+type Kind int
+
+const (
+	Database Kind = iota // or nothing that the command knows
+	Archive
+	Repository
+	ServerBackup
+	ServerStore
+)
+
+// KindOf inspects a file or directory.
+func KindOf(name string) Kind {
+	switch {
+	case isServerBackup(name):
+		return ServerBackup
+	case paths.Exists(filepath.Join(name, format.MarkerName)):
+		return Database
+	}
+	info, err := os.Stat(name)
+	switch {
+	case err != nil:
+		return Database
+	case !info.IsDir():
+		return Archive
+	case repo.Is(name):
+		return Repository
+	case natsstore.Is(name):
+		return ServerStore
+	}
+	return Database
+}
+
+// IsOwnBackup reports whether "kv backup" writes this kind.
+func (k Kind) IsOwnBackup() bool { return k == Archive || k == Repository }
+
+func (k Kind) isOfServer() bool { return k == ServerBackup || k == ServerStore }
+
+// IsRefusedAtOnce reports whether a command that needs a live database fails before it reads the
+// copy. The backup of a server is refused only at a write, so that a dry run or a single point
+// works there.
+func (k Kind) IsRefusedAtOnce() bool { return k != Database && k != ServerBackup }
+
+func (k Kind) String() string {
+	return [...]string{
+		Database:     "a database",
+		Archive:      "a backup archive",
+		Repository:   "a backup repository",
+		ServerBackup: "the backup of a server",
+		ServerStore:  "the store of a server",
+	}[k]
+}
+
+// ReadOnlyError says how to get a database from a copy.
+func ReadOnlyError(name string, kind Kind) error {
+	switch kind {
+	case Archive:
+		return fmt.Errorf("%s is a file, and not a directory\nIf it is a backup, it can only be read. To change its buckets: "+
+			"kv restore %s --dir <new directory>", name, ui.Quoted(name))
+	case Repository:
+		return fmt.Errorf("%s is %v, and can only be read\nTo change its buckets: kv restore %s --dir <new directory>", name, kind, ui.Quoted(name))
+	case ServerBackup:
+		return fmt.Errorf("%s is %v, and can only be read\nTo change its bucket: kv import %s --dir <new directory>", name, kind, ui.Quoted(name))
+	}
+	return fmt.Errorf("%s is %v, and can only be read\nTo change its buckets: kv import %s --dir <new directory>", name, kind, ui.Quoted(name))
+}
+
+// isServerBackup reports whether dir contains a backup from "nats backup stream".
+func isServerBackup(dir string) bool { return paths.Exists(filepath.Join(dir, "backup.json")) }

@@ -1,0 +1,152 @@
+package copies
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/failure"
+	"github.com/revkv/kv/cmd/kv/internal/moment"
+	"github.com/revkv/kv/cmd/kv/internal/paths"
+	"github.com/revkv/kv/cmd/kv/internal/ui"
+	repo "github.com/revkv/kv/internal/repository"
+)
+
+// This file reads the points of repositories, which "kv backup --keep" writes.
+
+// IsRepository reports whether the name of a backup is that of a repository. If it is missing or
+// unreadable, that is an error.
+func IsRepository(name string) (bool, error) {
+	if name == paths.Stdio {
+		return false, nil
+	}
+	info, err := os.Stat(name)
+	if err != nil || !info.IsDir() {
+		return false, ExplainAccess(name, err)
+	}
+	if _, err := os.ReadDir(name); err != nil {
+		return false, ExplainAccess(name, err)
+	}
+	return repo.Is(name), nil
+}
+
+// FindPoint opens the point of a repository that --at selects, or the newest if at is nil. It
+// returns nil for another backup.
+func (r *Reader) FindPoint(name string, at *moment.Moment) (*repo.Point, error) {
+	var until time.Time
+	if at != nil {
+		until = at.Time
+	}
+	if at != nil && until.IsZero() {
+		return nil, failure.Usagef("--at selects a point of a repository by a time such as 14:02 or 10m, and not by a revision")
+	}
+	found, err := IsRepository(name)
+	switch {
+	case err != nil:
+		return nil, err
+	case !found && at != nil:
+		return nil, failure.Usagef("--at needs a repository of \"kv backup --keep\", and %s is none", ui.Quoted(name))
+	case !found:
+		return nil, nil
+	}
+	point, err := repo.Open(r.task.Ctx, name, until, r.task.UI.FileProgress("read").Set)
+	if err != nil {
+		return nil, RepositoryError(name, err)
+	}
+	r.task.AtEnd(point.Close)
+	r.Point = at // for the advice of NoteExpired
+	r.noteChoice(name, point, until)
+	return point, nil
+}
+
+// noteChoice says if a point may not be the one that the user means. at can be zero.
+func (r *Reader) noteChoice(name string, point *repo.Point, at time.Time) {
+	const usualGap = 5 * time.Minute // an idle database gets a point each minute
+	r.NoteRival(name, point.Time, point.Rival)
+	for _, err := range point.Unlisted {
+		r.task.UI.Remarkf("Warning: an earlier chain is unreadable, so its points were not considered: %v", err)
+	}
+	if point.Gap != nil {
+		r.task.UI.Remarkf("Warning: the right point may be missing. %s lacks %s", name, GapText(*point.Gap))
+	}
+	if at.IsZero() {
+		return
+	}
+	if time.Until(at) > time.Minute { // the present minute stands for its end
+		r.task.UI.Remarkf("Note: %s is in the future. A time without a date means today, and \"yesterday 23:50\" the day before.", ui.Time(at))
+	}
+	if gap := min(at.Sub(point.Time), time.Since(point.Time)); gap > usualGap {
+		r.task.UI.Remarkf("Warning: the last point up to that time is %v older: it has the state of %s", gap.Round(time.Second), ui.ExactTime(point.Time))
+	}
+}
+
+// NoteRival names a point that could pass for the newest one: see repo.Report.Rival.
+func (r *Reader) NoteRival(name string, newest, rival time.Time) {
+	switch {
+	case rival.IsZero():
+	case rival.After(newest):
+		r.task.UI.Remarkf("Note: the clock was set back, so a point that was saved before the newest one has the later time %s", ui.ExactTime(rival))
+	default:
+		r.task.UI.Remarkf("Note: %s mixes the points of several repositories. The latest ends at %s, and another at %s",
+			name, ui.ExactTime(newest), ui.ExactTime(rival))
+	}
+}
+
+// RepositoryError adds advice. It replaces the usual advice on corruption, which concerns a
+// database.
+func RepositoryError(name string, err error) error {
+	if _, inDoubt := errors.AsType[*repo.OrderError](err); inDoubt {
+		return failure.Hint(err, "Choose a point with --at. \"kv verify %s\" lists them.", ui.Quoted(name))
+	}
+	if !errors.Is(err, kv.ErrCorrupt) {
+		return ExplainAccess(name, err)
+	}
+	return fmt.Errorf("the point cannot be read: %v\n\"kv verify %s\" lists the intact points, which --at selects.", err, ui.Quoted(name))
+}
+
+// ExplainAccess adds to an error how to access the backup of another user.
+func ExplainAccess(name string, err error) error {
+	if !errors.Is(err, fs.ErrPermission) {
+		return err
+	}
+	info, statErr := os.Stat(name)
+	for errors.Is(statErr, fs.ErrPermission) && name != filepath.Dir(name) { // a parent is private
+		name = filepath.Dir(name)
+		info, statErr = os.Stat(name)
+	}
+	if statErr != nil {
+		return err
+	}
+	owner, isOther := paths.OtherOwner(info)
+	if !isOther {
+		return err
+	}
+	return failure.Hint(err, "A backup is private to its owner, even if a group shares the database.\n"+
+		"Run the command as that user, and pass --dir instead of KV_DIR: sudo -u %s kv ...", ui.Quoted(owner))
+}
+
+// checkCurrent returns an error if a point lacks the state that a bucket had then.
+func checkCurrent(point *repo.Point, bucket string) error {
+	for _, stale := range point.Stale {
+		if stale.Bucket != bucket {
+			continue
+		}
+		err := fmt.Errorf("bucket %s was unreadable at %s, so nothing was changed: %s", bucket, ui.ExactTime(point.Time), stale.Reason)
+		if stale.Time.IsZero() {
+			return failure.Hint(err, "An earlier point may have it, which --at selects.")
+		}
+		err = failure.Hint(err, "The point holds its last good state, which \"kv restore\" unpacks into a directory for --from.")
+		return failure.Hint(err, "If the point of that state is still kept: --at %s", stale.Time.Local().Format(repo.TimeLayout))
+	}
+	return nil
+}
+
+// GapText describes the points that a repository lacks.
+func GapText(gap repo.Gap) string {
+	points := ui.Count(int(gap.Last-gap.First+1), "point")
+	return fmt.Sprintf("%s between %s and %s", points, ui.ExactTime(gap.After), ui.ExactTime(gap.Before))
+}

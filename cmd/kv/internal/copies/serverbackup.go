@@ -1,0 +1,149 @@
+package copies
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"syscall"
+	"time"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/backend"
+	"github.com/revkv/kv/cmd/kv/internal/expiry"
+	"github.com/revkv/kv/cmd/kv/internal/failure"
+	"github.com/revkv/kv/cmd/kv/internal/natsstore"
+	"github.com/revkv/kv/cmd/kv/internal/paths"
+	"github.com/revkv/kv/cmd/kv/internal/settings"
+	"github.com/revkv/kv/cmd/kv/internal/task"
+	"github.com/revkv/kv/cmd/kv/internal/ui"
+	"github.com/revkv/kv/internal/onepass"
+	"github.com/revkv/kv/internal/seam"
+	"github.com/revkv/kv/natskv"
+	"github.com/revkv/kv/store"
+)
+
+// This file imports one stream of a NATS server: its backup, or its directory in the store.
+
+// ImportBackup creates a bucket from a backup. It reports the progress and the expired values, and
+// the caveats unless opts takes them.
+func (r *Reader) ImportBackup(db *kv.DB, as, dir string, opts seam.ImportOptions) (*kv.Bucket, error) {
+	var caveats []string
+	if opts.OnCaveat == nil {
+		opts.OnCaveat = func(reason string) { caveats = append(caveats, reason) }
+	}
+	expired := 0
+	onRecord := opts.OnRecord
+	opts.OnRecord = func(record *store.Record, ttl time.Duration) {
+		if expiry.IsExpiredValue(record, ttl) && r.WantsKey(record.Key) {
+			expired++
+		}
+		if onRecord != nil {
+			onRecord(record, ttl)
+		}
+	}
+	var markerTTL time.Duration
+	if take := opts.TakeMarkerTTL; take != nil {
+		opts.TakeMarkerTTL = func(ttl time.Duration) {
+			markerTTL = ttl
+			take(ttl)
+		}
+	}
+	opts.Progress = r.task.UI.LaterProgress("read " + filepath.Base(dir))
+	b, err := natskv.ImportBackup(seam.WithImportOptions(r.task.Ctx, opts), db, as, dir)
+	if err != nil {
+		return nil, r.explainImport(dir, err)
+	}
+	for _, reason := range caveats {
+		r.noteCaveat(reason, b.Name())
+	}
+	r.NoteExpired(dir, expiry.Count{Bucket: b.Name(), Values: expired})
+	if !r.MovesSettings {
+		return b, nil
+	}
+	cfg := b.Config()
+	cfg.LimitMarkerTTL = max(cfg.LimitMarkerTTL, markerTTL)
+	return b, r.noteLostSettings(cfg, dir)
+}
+
+// explainImport returns the error for a stream that cannot be imported. It does not wrap errors whose
+// usual advice would concern the directory of the command.
+func (r *Reader) explainImport(dir string, err error) error {
+	inside, _ := filepath.Glob(filepath.Join(dir, "*", "backup.json"))
+	isDamaged := failure.IsAny(err, kv.ErrCorrupt, fs.ErrNotExist)
+	switch {
+	case len(inside) > 0: // the backup of an account
+		return failure.Hint(err, "It has backups of other streams, for example: %s", r.target.CommandLine("import", filepath.Dir(inside[0])))
+	case KindOf(dir) == Repository:
+		return fmt.Errorf("%s is %v, which \"kv restore\" unpacks", dir, Repository)
+	case errors.Is(err, fs.ErrPermission) && paths.IsUnlistable(dir):
+		return explainStoreAccess(&fs.PathError{Op: "open", Path: dir, Err: fs.ErrPermission})
+	case KindOf(dir) != ServerStore && isDamaged:
+		return fmt.Errorf("the backup is corrupt or incomplete: %v", err)
+	case KindOf(dir) != ServerStore, errors.Is(err, kv.ErrBucketExists):
+		return err
+	case !natsstore.IsStream(dir):
+		return fmt.Errorf("%s is %v: name the directory of one stream in it", dir, ServerStore)
+	case isDamaged:
+		return fmt.Errorf("the server's stream %s is corrupt or incomplete: %v", filepath.Base(dir), err)
+	}
+	return fmt.Errorf("the server's stream %s cannot be read: %w", filepath.Base(dir), explainStoreAccess(err))
+}
+
+// explainStoreAccess adds to an error how to read the files of a server that has another user.
+func explainStoreAccess(err error) error {
+	if !errors.Is(err, fs.ErrPermission) {
+		return err
+	}
+	return failure.Hint(err, "If these are the files of a NATS server, run the command as its user.")
+}
+
+// noteLostSettings says what an imported bucket lacks of its stream.
+func (r *Reader) noteLostSettings(cfg kv.Config, dir string) error {
+	backup, err := ReadDescription(dir)
+	if err != nil {
+		return err
+	}
+	kept := settings.Of(cfg)
+	kept[replicasSetting] = backup.Config[replicasSetting] // an import to a server applies it
+	settings.NoteDifferences(r.task.UI, "reading the backup changes", backup.Config.Differences(kept))
+	if n := backup.Replicas(); n > 1 && !r.target.OnServer() {
+		r.task.UI.Remarkf("Note: the backup has %d replicas, and a local bucket has 1; to return it to a cluster, "+
+			"add --replicas %d to \"nats backup restore stream\"", n, n)
+	}
+	if n := backup.State.Consumers; n > 0 {
+		r.task.UI.Remarkf("Note: the %s of the backup cannot be imported", ui.Count(n, "consumer"))
+	}
+	return nil
+}
+
+// ExportBackup converts a backup to an export in a temporary file. An empty name keeps that of the
+// bucket.
+func (r *Reader) ExportBackup(as, dir string) (*os.File, error) {
+	export, err := r.task.TemporaryFile()
+	if err != nil {
+		return nil, err
+	}
+	_, err = r.withTemporaryDB(func(db *kv.DB) error {
+		b, err := r.ImportBackup(db, as, dir, seam.ImportOptions{})
+		if err != nil {
+			return err
+		}
+		return b.Export(r.task.Ctx, export)
+	})
+	return export, err
+}
+
+// withTemporaryDB calls f with a new database, and returns its directory, which lasts until the end
+// of the command.
+func (r *Reader) withTemporaryDB(f func(*kv.DB) error) (dir string, err error) {
+	dir, err = os.MkdirTemp("", "kv-backup-*")
+	if err != nil {
+		return "", err
+	}
+	r.task.AtEnd(func() error { return os.RemoveAll(dir) })
+	task.Survive(syscall.SIGPIPE) // or "kv ls | head" would leave the copy behind
+	opening := backend.Opening{Dir: dir, Options: []kv.OpenOption{kv.SyncNever(), onepass.Option[kv.OpenOption](), kv.LoadOnDemand()}}
+	return dir, opening.WriteAlone(f)
+}

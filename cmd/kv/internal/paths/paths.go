@@ -1,0 +1,47 @@
+// Package paths inspects the files and directories that a command line names.
+package paths
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+)
+
+// Expand returns the absolute name of a directory. Shells do not expand --dir=~/x.
+func Expand(dir string) (string, error) {
+	home, noHome := os.UserHomeDir()
+	if below, ok := strings.CutPrefix(dir, "~/"); ok && noHome == nil {
+		return filepath.Join(home, below), nil
+	}
+	return filepath.Abs(dir)
+}
+
+// IsDirectory reports whether name is a directory.
+func IsDirectory(name string) bool {
+	info, err := os.Stat(name)
+	return err == nil && info.IsDir()
+}
+
+// IsEmptyDirectory reports whether name is a directory without entries.
+func IsEmptyDirectory(name string) bool {
+	entries, err := os.ReadDir(name)
+	return err == nil && len(entries) == 0
+}
+
+// IsUnlistable reports whether name is a directory whose entries the user may not read, or is below
+// one.
+func IsUnlistable(name string) bool {
+	_, err := os.ReadDir(name)
+	return errors.Is(err, fs.ErrPermission) && (IsDirectory(name) || !Exists(name))
+}
+
+// Exists reports whether name is a file or a directory.
+func Exists(name string) bool {
+	_, err := os.Stat(name)
+	return err == nil
+}
+
+// Stdio is the file name that means standard input or output.
+const Stdio = "-"

@@ -1,0 +1,51 @@
+// Package settings has the flags and notes for the settings of a stream that several subjects
+// share.
+package settings
+
+import (
+	"cmp"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/backend"
+	"github.com/revkv/kv/cmd/kv/internal/moment"
+	"github.com/revkv/kv/cmd/kv/internal/ui"
+	"github.com/revkv/kv/natskv"
+)
+
+// TransactionsUsage is the help of --transactions.
+const TransactionsUsage = "on a server, allow the transactions and TTLs of natskv.OpenCluster"
+
+// ParseReplicas parses the value of --replicas.
+func ParseReplicas(text string) (int, error) {
+	const maxReplicas = 5
+	n, err := strconv.Atoi(text)
+	if err != nil || n < 1 || n > maxReplicas {
+		return 0, fmt.Errorf("it is a number from 1 to %d", maxReplicas)
+	}
+	return n, nil
+}
+
+// NoteDifferences reports settings that a command has changed without being asked to. The subject
+// says who changes them.
+func NoteDifferences(screen *ui.Screen, subject string, list []backend.Difference) {
+	for _, d := range list {
+		screen.Remarkf("Note: %s the setting %s from %s to %s", subject, d.Name, settingText(d.Name, d.From), settingText(d.Name, d.To))
+	}
+}
+
+// settingText returns the JSON of a setting for a message.
+func settingText(name, value string) string {
+	isDuration := name == "max_age" || name == "duplicate_window" || strings.HasSuffix(name, "ttl")
+	if d, err := moment.Duration(value + "ns"); isDuration && err == nil && d >= 0 {
+		return d.String()
+	}
+	return cmp.Or(value, "none")
+}
+
+// Of returns the settings that a local bucket has on a server.
+func Of(cfg kv.Config) backend.Settings {
+	return backend.SettingsOf(natskv.StreamOfConfig(cfg))
+}

@@ -1,0 +1,43 @@
+// Package task holds the resources of one run: its context, streams, temporary files and memory.
+package task
+
+import (
+	"context"
+	"errors"
+	"os"
+	"slices"
+
+	"github.com/revkv/kv/cmd/kv/internal/ui"
+)
+
+// A Task is the context, the streams and the resources of one run.
+type Task struct {
+	Ctx      context.Context
+	UI       *ui.Screen
+	cleanups []func() error
+}
+
+// End runs the cleanups in reverse order, and adds their errors to that of the command.
+func (t *Task) End(err error) error {
+	for _, cleanup := range slices.Backward(t.cleanups) {
+		err = errors.Join(err, cleanup())
+	}
+	return err
+}
+
+// AtEnd registers cleanup to run after the command.
+func (t *Task) AtEnd(cleanup func() error) { t.cleanups = append(t.cleanups, cleanup) }
+
+// TemporaryFile creates a file that is removed when the command exits. Except on Windows it has no
+// name, so that not even SIGKILL leaves its contents behind.
+func (t *Task) TemporaryFile() (*os.File, error) {
+	file, err := os.CreateTemp("", "kv-*")
+	if err != nil {
+		return nil, err
+	}
+	if err := os.Remove(file.Name()); err != nil { // Windows cannot remove an open file
+		t.AtEnd(func() error { return os.Remove(file.Name()) })
+	}
+	t.AtEnd(file.Close)
+	return file, nil
+}

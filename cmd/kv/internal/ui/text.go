@@ -1,0 +1,50 @@
+package ui
+
+import (
+	"regexp"
+	"runtime"
+	"strings"
+
+	humanize "github.com/dustin/go-humanize"
+	"github.com/dustin/go-humanize/english"
+)
+
+// plainWord matches words that need no quotes in a shell, and placeholders.
+var plainWord = regexp.MustCompile(`^(?:[\pL\pN_@%+=:,./-]+|<(?:bucket|value|size|backup|new-directory|token|password|secret)>|< file)$`)
+
+// Quoted joins arguments, with the quotes that a shell needs.
+func Quoted(args ...string) string {
+	words := make([]string, len(args))
+	for i, arg := range args {
+		switch {
+		case plainWord.MatchString(arg):
+			words[i] = arg
+		case runtime.GOOS == "windows":
+			words[i] = `"` + arg + `"`
+		default:
+			words[i] = "'" + strings.ReplaceAll(arg, "'", `'\''`) + "'"
+		}
+	}
+	return strings.Join(words, " ")
+}
+
+// Count returns a number with its noun.
+func Count(n int, noun string) string { return english.Plural(n, noun, noun+"s") }
+
+// Size formats a number of bytes. A negative one is no limit.
+func Size(bytes int64) string {
+	if bytes < 0 {
+		return "unlimited"
+	}
+	return humanize.IBytes(uint64(bytes))
+}
+
+// Converted applies convert to each element of a list. The result is never nil, which JSON would
+// encode as null.
+func Converted[From, To any](list []From, convert func(From) To) []To {
+	out := make([]To, len(list))
+	for i, element := range list {
+		out[i] = convert(element)
+	}
+	return out
+}
