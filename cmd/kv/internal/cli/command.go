@@ -22,7 +22,8 @@ type Command struct {
 
 // Traits say how a command uses the directory or the server.
 type Traits struct {
-	// ReadOnly means that the command never writes to --dir, which can therefore be a backup.
+	// ReadOnly means that the command can run without writing to --dir or locking it, which can
+	// therefore be a backup or the store of a server.
 	ReadOnly bool
 	// StaysConnected means that the command runs for long, and reconnects after an outage.
 	StaysConnected bool

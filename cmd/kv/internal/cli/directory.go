@@ -142,7 +142,7 @@ func (env *Env) DirKind() copies.Kind {
 	return copies.KindOf(env.Where())
 }
 
-// OnlyReads reports whether the run never writes to --dir. A completion starts no command.
+// OnlyReads reports whether the command is ReadOnly. So is a completion, which starts none.
 func (env *Env) OnlyReads() bool { return env.Words == nil || env.traits.ReadOnly }
 
 // ChoosePoint consumes a time of --at if the directory is a repository, where it selects the point.

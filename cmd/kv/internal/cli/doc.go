@@ -13,6 +13,6 @@
 //	directory.go     locating and opening the directory
 //	connect.go       the flags and errors of a connection to a server
 //	notfound.go      suggestions for a missing key or bucket
-//	server_notes.go  writes that a server has treated differently
+//	server_notes.go  notes if a server changes the TTL, headers or history of a write
 //	commandline.go   command lines for messages, without secrets
 package cli

@@ -12,7 +12,7 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/moment"
 )
 
-// AddFlags adds the named flags from the set that many commands share.
+// AddFlags adds some of the flags that many commands share: json, force, prefix and ignore-ttl.
 func (c *Command) AddFlags(names ...string) {
 	var shared pflag.FlagSet
 	shared.BoolVar(&c.Env.JSON, "json", false, "write JSON")

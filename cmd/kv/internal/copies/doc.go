@@ -2,8 +2,8 @@
 // take any such copy as --dir.
 //
 //	kind.go          tells the kinds of copies apart
-//	reader.go        what a command selects of a copy
-//	backup.go        opens the backups of revkv; repository.go selects a point
+//	reader.go        which keys a command reads, and the notes that it prints
+//	backup.go        opens the backups of revkv; repository.go finds the point for --at
 //	serverstore.go   unpacks the files of a server; serverbackup.go imports one stream of them
 //	description.go   the settings of such a stream
 //	expired.go       notes about expired values

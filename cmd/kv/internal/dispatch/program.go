@@ -1,5 +1,13 @@
 // Package dispatch runs a command line: it finds the command in a [Program], checks and completes
 // its arguments, and reports its error.
+//
+//	program.go        builds the tree of commands
+//	run.go            one run, from the arguments to the exit status
+//	leading_flags.go  flags that precede the command
+//	arguments.go      missing, surplus and invalid arguments
+//	usage.go          suggestions for an unknown command or flag
+//	complete.go       shell completion
+//	help.go           help topics
 package dispatch
 
 import (

@@ -1,4 +1,4 @@
-// Package task holds the resources of one run: its context, streams, temporary files and memory.
+// Package task has the context, streams, cleanups, signals and garbage collection of one run.
 package task
 
 import (

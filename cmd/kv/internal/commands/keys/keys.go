@@ -1,15 +1,15 @@
-// Package keys has the commands that read, write and restore keys.
+// Package keys has the commands that read, write and revert keys.
 //
 //	put.go      put, create and update; put_stdin.go reads a value
 //	get.go      get
-//	del.go      del and purge
+//	del.go      del, also of a whole bucket, and purge
 //	history.go  history; history_repository.go lists the writes in a backup repository
 //	diff.go     diff
 //	watch.go    watch
 //	revert.go   revert; revert_from.go has its --from
 //	undo.go     undo
-//	confirm.go  writes that follow a question
-//	created.go  the times in the output
+//	confirm.go  asks for confirmation, and then writes
+//	created.go  formats the time of a revision so that --at selects it
 package keys
 
 import (

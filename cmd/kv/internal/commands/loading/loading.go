@@ -1,5 +1,5 @@
-// Package loading has the commands that transfer the contents of one bucket: load, import and
-// export. Package load parses and writes the formats of their files.
+// Package loading has the commands that transfer the contents of buckets: load, import and export.
+// Package load parses and writes the formats of their files.
 //
 //	export.go  export
 //	import.go  import; import_text.go reads an export, and import_backup.go a server's backup

@@ -1,4 +1,4 @@
-// Package locking has the command lock. Package supervisor runs the locked command.
+// Package locking has the command lock. Package supervisor runs the program under the lock.
 //
 //	lock.go       the command and its flags
 //	separator.go  the check for a missing "--"

@@ -1,7 +1,8 @@
-// Package serving has the commands that offer the buckets to other programs.
+// Package serving has the commands that offer the buckets to other programs. Package page
+// implements the web interface.
 //
 //	serve.go   serve
-//	ui.go      ui, whose page is package page; detach_unix.go and detach_other.go detach the browser
+//	ui.go      ui; detach_unix.go and detach_other.go detach the browser
 //	listen.go  the loopback address of both
 package serving
 

@@ -39,7 +39,7 @@ With a backup or the store of a NATS server as --dir, the page only reads: see
 Only this computer can open the page, and only with the address that the command
 prints. Anyone who has that address can read and change all buckets.`
 	c.Example = "  kv ui --open\n  kv ui --listen 127.0.0.1:8080\n  kv ui --server 127.0.0.1:4222"
-	c.ReadOnly = true
+	c.ReadOnly = true // the page refuses writes to a backup
 	c.StaysConnected = true
 	address := c.Flags().String("listen", "127.0.0.1:0", "the `address`, which must be a loopback address; port 0 is any free one")
 	open := c.Flags().Bool("open", false, "open the page in the default browser")
