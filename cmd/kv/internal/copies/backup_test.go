@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv/cmd/kv/internal/input"
+	"github.com/revkv/kv/cmd/kv/internal/input/inputtest"
 )
 
 func TestModifiedArchiveIsReported(t *testing.T) {
@@ -19,6 +20,6 @@ func TestModifiedArchiveIsReported(t *testing.T) {
 	defer file.Close()
 	s := Backup{name: path, File: input.AsStable(file)}
 	require.NoError(t, s.UnlessModified(nil))
-	require.NoError(t, os.WriteFile(path, []byte("another archive"), 0o600))
+	require.NoError(t, inputtest.RewriteFile(path, []byte("another")))
 	require.ErrorIs(t, s.UnlessModified(nil), input.ErrFileChanged)
 }
