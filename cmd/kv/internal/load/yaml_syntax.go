@@ -16,29 +16,49 @@ import (
 // time in the number of keys. Version 3 tolerates mistakes such as a comment without a space before
 // it. Many programs use it, so such files exist, and it reads those that version 4 rejects.
 
-// A yamlParser returns the root of the next document, or io.EOF.
+// A yamlParser returns the root of the next document, or io.EOF. It charges all nodes to its budget
+// before any is converted, because the library's tree alone can nearly fill the memory.
 type yamlParser func() (*yaml.Node, error)
 
-func newStrictParser(r io.Reader) yamlParser {
+func newStrictParser(r io.Reader, available budget) yamlParser {
 	decoder := yaml.NewDecoder(r)
 	return func() (*yaml.Node, error) {
 		var document yaml.Node
 		if err := decoder.Decode(&document); err != nil {
 			return nil, err
 		}
-		return document.Content[0], nil
+		root := document.Content[0]
+		cost := costOfNodes(root, func(n *yaml.Node) []*yaml.Node { return n.Content })
+		if err := available.spend(cost); err != nil {
+			return nil, err
+		}
+		return root, nil
 	}
 }
 
-func newLenientParser(r io.Reader) yamlParser {
+func newLenientParser(r io.Reader, available budget) yamlParser {
 	decoder := lenient.NewDecoder(r)
 	return func() (*yaml.Node, error) {
 		var document lenient.Node
 		if err := decoder.Decode(&document); err != nil {
 			return nil, err
 		}
-		return upgradeNode(document.Content[0]), nil
+		root := document.Content[0]
+		cost := costOfNodes(root, func(n *lenient.Node) []*lenient.Node { return n.Content })
+		if err := available.spend(cost); err != nil {
+			return nil, err
+		}
+		return upgradeNode(root), nil
 	}
+}
+
+// costOfNodes returns the cost of the nodes of a tree. An alias is one node.
+func costOfNodes[Node any](root Node, children func(Node) []Node) budget {
+	cost := budget(nodeCost)
+	for _, child := range children(root) {
+		cost += costOfNodes(child, children)
+	}
+	return cost
 }
 
 // upgradeNode moves a tree of version 3 to one of version 4, which has the same kinds and styles.
