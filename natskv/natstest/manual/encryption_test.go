@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/aes"
 	"crypto/cipher"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"testing"
@@ -56,8 +57,9 @@ func newGCM(secrets map[byte][]byte, id byte) (cipher.AEAD, error) {
 	return cipher.NewGCMWithRandomNonce(block)
 }
 
-func reencrypt[T any](ctx context.Context, b *typed.Bucket[T]) error {
-	for e, err := range b.Entries(ctx, ">") {
+// With json.RawMessage, no value loses the fields that a struct lacks.
+func reencrypt(ctx context.Context, b *typed.Bucket[json.RawMessage], pattern string) error {
+	for e, err := range b.Entries(ctx, pattern) {
 		if err == nil {
 			_, err = b.Update(ctx, e.Key, e.Value, e.Revision, kv.KeepTTL(), kv.Headers(e.Headers))
 		}
@@ -75,7 +77,9 @@ func TestRotationOfASecret(t *testing.T) {
 		ctx := t.Context()
 		b := bucket(t, db, kv.Config{History: 5})
 		old := typed.With(b, encrypted[string](map[byte][]byte{1: firstSecret}, 1))
-		both := typed.With(b, encrypted[string](map[byte][]byte{1: firstSecret, 2: secondSecret}, 2))
+		secrets := map[byte][]byte{1: firstSecret, 2: secondSecret}
+		both := typed.With(b, encrypted[string](secrets, 2))
+		raw := typed.With(b, encrypted[json.RawMessage](secrets, 2))
 		rotated := typed.With(b, encrypted[string](map[byte][]byte{2: secondSecret}, 2))
 		write := func(tokens *typed.Bucket[string]) {
 			require.NoError(t, errOf(tokens.Put(ctx, "plain", "hidden")))
@@ -87,7 +91,7 @@ func TestRotationOfASecret(t *testing.T) {
 		require.ErrorIs(t, errOf(rotated.Get(ctx, "plain")), typed.ErrInvalidValue)
 
 		time.Sleep(time.Minute)
-		require.NoError(t, reencrypt(ctx, both))
+		require.NoError(t, reencrypt(ctx, raw, ">"))
 		after, err := rotated.Get(ctx, "with.headers")
 		require.NoError(t, err)
 		require.Equal(t, before.Value, after.Value)
@@ -98,9 +102,33 @@ func TestRotationOfASecret(t *testing.T) {
 
 		runAgain(t, db, func() error {
 			write(both)
-			return reencrypt(ctx, both)
+			return reencrypt(ctx, raw, ">")
 		})
 	})
+}
+
+func TestRotationPreservesValuesOfAnyType(t *testing.T) {
+	ctx := t.Context()
+	b := kvtest.NewBucket(t, kv.Config{})
+	secrets := map[byte][]byte{1: firstSecret, 2: secondSecret}
+	stored := map[string]string{
+		"secret.user": `{"Name":"Ann"}`,
+		"secret.card": `{"Number":12345678901234567890}`,
+		"secret.none": `null`,
+	}
+	old := typed.With(b, encrypted[json.RawMessage](secrets, 1))
+	for key, value := range stored {
+		require.NoError(t, errOf(old.Put(ctx, key, json.RawMessage(value))))
+	}
+	require.NoError(t, errOf(b.PutString(ctx, "public", "not encrypted")))
+
+	require.NoError(t, reencrypt(ctx, typed.With(b, encrypted[json.RawMessage](secrets, 2)), "secret.>"))
+	rotated := typed.With(b, encrypted[json.RawMessage](map[byte][]byte{2: secondSecret}, 2))
+	for key, value := range stored {
+		e, err := rotated.Get(ctx, key)
+		require.NoError(t, err)
+		require.Equal(t, value, string(e.Value))
+	}
 }
 
 func TestRotationWithFreshReadsMissesNoValue(t *testing.T) {
@@ -114,7 +142,7 @@ func TestRotationWithFreshReadsMissesNoValue(t *testing.T) {
 		secrets := map[byte][]byte{1: firstSecret, 2: secondSecret}
 		require.NoError(t, errOf(typed.With(other, encrypted[string](secrets, 1)).Put(ctx, "ann", "hidden")))
 
-		require.NoError(t, reencrypt(ctx, typed.With(b, encrypted[string](secrets, 2))))
+		require.NoError(t, reencrypt(ctx, typed.With(b, encrypted[json.RawMessage](secrets, 2)), ">"))
 		require.NoError(t, errOf(typed.With(b, encrypted[string](map[byte][]byte{2: secondSecret}, 2)).Get(ctx, "ann")))
 	})
 }
