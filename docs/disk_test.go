@@ -20,7 +20,7 @@ func fill(t *testing.T, disk *crashfs.FS, allBuckets ...*kv.Bucket) {
 		used += f.Size
 	}
 	disk.SetCapacity(used)
-	disk.SetCopyOnWrite(1, 0) // or preallocated space would
+	disk.SetCopyOnWrite(1, 0) // makes preallocated space unusable
 }
 
 func TestFilledDiskRejectsValuesAndAcceptsDeletes(t *testing.T) {
