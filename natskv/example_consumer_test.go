@@ -3,6 +3,7 @@ package natskv_test
 import (
 	"context"
 	"fmt"
+	"log"
 
 	"github.com/nats-io/nats.go/jetstream"
 
@@ -19,10 +20,14 @@ func ExampleConnect_queue() {
 	b, _ := js.CreateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: "jobs"})
 	_, _ = b.PutString(ctx, "mail.1", "ann")
 
-	jobs, _ := js.CreateOrUpdateConsumer(ctx, "KV_jobs", jetstream.ConsumerConfig{Durable: "workers", MaxDeliver: 5})
-	job, _ := jobs.Next() // in each worker
-	fmt.Println(job.Subject(), string(job.Data()))
-	fmt.Println(job.DoubleAck(ctx)) // without it, another worker gets the job after 30 seconds
+	jobs, err := js.CreateOrUpdateConsumer(ctx, "KV_jobs", jetstream.ConsumerConfig{Durable: "workers", MaxDeliver: 5})
+	if err != nil {
+		log.Fatal(err)
+	}
+	if job, err := jobs.Next(); err == nil { // an empty queue gives nats.ErrTimeout
+		fmt.Println(job.Subject(), string(job.Data()))
+		fmt.Println(job.DoubleAck(ctx)) // without it, another worker gets the job after 30 seconds
+	}
 	// Output:
 	// $KV.jobs.mail.1 ann
 	// <nil>

@@ -18,6 +18,7 @@ import (
 	"net/http"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 	"time"
 
@@ -69,10 +70,22 @@ func run(ctx context.Context, dir, backups string, l net.Listener) (err error) {
 	defer shared.Close()
 
 	mux := http.NewServeMux()
-	mux.Handle("/flags/", http.StripPrefix("/flags", &kvhttp.Handler{Bucket: flags}))
 	mux.Handle("GET /ready", ready(db))
 	mux.Handle("GET /metrics", metrics(db, backup))
-	return serve(ctx, l, mux)
+	return serve(ctx, l, withFlags(flags, mux))
+}
+
+// withFlags serves the bucket ahead of mux, which would redirect a write of the key a//b to a/b.
+func withFlags(flags *kv.Bucket, mux *http.ServeMux) http.HandlerFunc {
+	handler := http.StripPrefix("/flags", &kvhttp.Handler{Bucket: flags})
+	mux.Handle("/flags/", handler) // redirects /flags
+	return func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasPrefix(r.URL.Path, "/flags/") {
+			handler.ServeHTTP(w, r)
+			return
+		}
+		mux.ServeHTTP(w, r)
+	}
 }
 
 // ready tells a load balancer whether the database works.

@@ -165,3 +165,11 @@ func TestIncident(t *testing.T) {
 	require.Contains(t, out, "Changed 55 keys")
 	require.Equal(t, map[string]int{"on": 100}, s.values())
 }
+
+func TestKeysWithSlashesStayApart(t *testing.T) {
+	s := start(t)
+	s.request("PUT", "/flags/a/b", "one slash")
+	s.request("PUT", "/flags/a//b", "two slashes")
+	require.Equal(t, "one slash", s.request("GET", "/flags/a/b", ""))
+	require.Contains(t, s.request("GET", "/flags", ""), "two slashes")
+}

@@ -63,7 +63,7 @@ func reencrypt(ctx context.Context, b *typed.Bucket[json.RawMessage], pattern st
 		if err == nil {
 			_, err = b.Update(ctx, e.Key, e.Value, e.Revision, kv.KeepTTL(), kv.Headers(e.Headers))
 		}
-		if err != nil && !errors.Is(err, kv.ErrRevisionMismatch) { // a concurrent write has used the new secret
+		if err != nil && !errors.Is(err, kv.ErrRevisionMismatch) { // changed or gone meanwhile
 			return err
 		}
 	}
