@@ -2,9 +2,11 @@ package natskv_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv"
@@ -24,9 +26,11 @@ func ExampleConnect_queue() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	if job, err := jobs.Next(); err == nil { // an empty queue gives nats.ErrTimeout
+	if job, err := jobs.Next(); err == nil {
 		fmt.Println(job.Subject(), string(job.Data()))
 		fmt.Println(job.DoubleAck(ctx)) // without it, another worker gets the job after 30 seconds
+	} else if !errors.Is(err, nats.ErrTimeout) { // timeout: no job
+		log.Fatal(err)
 	}
 	// Output:
 	// $KV.jobs.mail.1 ann
