@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/spf13/pflag"
+
 	"github.com/revkv/kv/cmd/kv/internal/secret"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
 )
@@ -50,9 +52,48 @@ func Redacted(args []string) []string {
 	return safe
 }
 
-// CommandLine returns a command line to recommend in a message. It inserts the flags that select
-// the current directory or server, before any "--" or "< file".
+// CommandLine returns a command line to recommend in a message. The words are a command, its
+// arguments, and then its long flags. It adds the flags that select the current directory or server.
 func (env *Env) CommandLine(words ...string) string {
+	end := slices.IndexFunc(words, func(word string) bool {
+		return strings.HasPrefix(word, "--") && !slices.Contains(env.Words, word)
+	})
+	if end < 0 {
+		end = len(words)
+	}
+	return formatLine(words[:end], slices.Concat(words[end:], env.targetFlags()), end)
+}
+
+// CorrectedLine returns the running command with other arguments. It keeps all flags, such as
+// --dry-run. The words of flag, if any, are a long flag and its value, which is added or replaced.
+func (env *Env) CorrectedLine(args []string, flag ...string) string {
+	var kept []string
+	for _, given := range env.given {
+		if !slices.Contains(flag, "--"+given.name) {
+			kept = append(kept, given.words...)
+		}
+	}
+	words := append([]string{env.command.Name()}, args...)
+	separator := slices.Index(strings.Fields(env.command.Use), "--")
+	if separator < 0 {
+		separator = len(words)
+	}
+	return formatLine(words, slices.Concat(kept, flag, env.targetFlags()), separator)
+}
+
+// formatLine joins a command with its arguments and flags. The words from the index separator on
+// follow "--", and so does an argument that would be taken for a flag.
+func formatLine(words, flags []string, separator int) string {
+	for i, word := range words {
+		if i == separator || len(word) > 1 && word[0] == '-' {
+			return "kv " + ui.Quoted(slices.Concat(words[:i], flags, []string{"--"}, words[i:])...)
+		}
+	}
+	return "kv " + ui.Quoted(slices.Concat(words, flags)...)
+}
+
+// targetFlags returns the flags that select the current directory or server, without secrets.
+func (env *Env) targetFlags() []string {
 	var flags []string
 	switch {
 	case env.DirFlag != "":
@@ -63,13 +104,49 @@ func (env *Env) CommandLine(words ...string) string {
 	if !env.traits.IsServer {
 		flags = append(flags, slices.Concat(env.givenConnectionFlags()...)...)
 	}
-	flags = Redacted(flags)
-	end := slices.IndexFunc(words, func(word string) bool { return word == "--" || word == FromFile })
-	if end < 0 {
-		end = len(words)
-	}
-	return "kv " + ui.Quoted(slices.Insert(words, end, flags...)...)
+	return Redacted(flags)
 }
 
-// FromFile is the placeholder for standard input in a recommended command.
-const FromFile = "< file"
+// A givenFlag is a flag on the command line that is not global.
+type givenFlag struct {
+	name  string
+	words []string // the long flag and its value
+}
+
+// RecordFlags remembers the flags of c in a valid command line without secrets. It parses the line
+// again, because most flags do not keep the string of their value.
+func (c *Command) RecordFlags(line []string) {
+	c.Env.command = c
+	var all pflag.FlagSet
+	all.SetInterspersed(true)
+	all.SetNormalizeFunc(c.Flags().GetNormalizeFunc())
+	all.AddFlagSet(c.Flags())
+	_ = all.ParseAll(line, func(f *pflag.Flag, value string) error { // cobra has accepted the line
+		words := []string{"--" + f.Name}
+		switch {
+		case c.InheritedFlags().Lookup(f.Name) != nil:
+			return nil
+		case f.NoOptDefVal == "":
+			words = append(words, value)
+		case value != f.NoOptDefVal:
+			words[0] += "=" + value
+		}
+		c.Env.given = append(c.Env.given, givenFlag{f.Name, words})
+		return nil
+	})
+}
+
+// GivenFlags returns the named flags of the command line with their values, for CommandLine.
+func (env *Env) GivenFlags(names ...string) (words []string) {
+	for _, given := range env.given {
+		if slices.Contains(names, given.name) {
+			words = append(words, given.words...)
+		}
+	}
+	return words
+}
+
+// ListLine returns a command line of "kv ls" that reads the same state as the running command.
+func (env *Env) ListLine(words ...string) string {
+	return env.CommandLine(slices.Concat([]string{"ls"}, words, env.GivenFlags("at", "ignore-ttl"))...)
+}

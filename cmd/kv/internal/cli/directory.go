@@ -70,7 +70,7 @@ func (env *Env) DatabaseDir(how Access) (string, error) {
 // databaseDirOf is DatabaseDir for a given directory.
 func (env *Env) databaseDirOf(dir string, how Access) (string, error) {
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) && how != Creating {
-		return "", fmt.Errorf("%w %s, \"%s\" creates it", ErrNoDirectory, dir, env.CommandLine("add"))
+		return "", env.missingDirectory(dir)
 	}
 	switch kind := copies.KindOf(dir); {
 	case kind == copies.Database:

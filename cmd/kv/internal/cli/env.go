@@ -19,6 +19,10 @@ type Env struct {
 	Words  []string // the command and its arguments, without flags; nil until the command runs
 	traits Traits   // of the running command
 
+	// RecordFlags sets these fields before the arguments are checked.
+	command *Command
+	given   []givenFlag
+
 	// Arguments and flags that many commands share.
 	Bucket      string                 // the argument <bucket>, or --into
 	DirFlag     string                 // --dir

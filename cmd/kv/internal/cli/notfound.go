@@ -3,6 +3,7 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -10,7 +11,10 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/backend"
 	"github.com/revkv/kv/cmd/kv/internal/copies"
 	"github.com/revkv/kv/cmd/kv/internal/failure"
+	"github.com/revkv/kv/cmd/kv/internal/paths"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
+	"github.com/revkv/kv/internal/subject"
+	"github.com/revkv/kv/store/filestore/format"
 )
 
 // missingKey adds similar keys to the error for a missing key, if standard error is a terminal.
@@ -20,7 +24,7 @@ func (env *Env) missingKey(b backend.Bucket, err error) error {
 		return err
 	}
 	if env.DirKind() == copies.ServerStore { // only the key was unpacked
-		return failure.Hint(err, "To see all keys: %s", env.CommandLine("ls", env.Bucket))
+		return failure.Hint(err, "To see all keys: %s", env.ListLine(env.Bucket))
 	}
 	const maxShown = 5
 	const maxScanned = 10_000
@@ -45,7 +49,7 @@ func (env *Env) missingKey(b backend.Bucket, err error) error {
 	case len(keys) <= maxShown:
 		return failure.Hint(err, "Keys in %s: %s", env.Bucket, strings.Join(keys, ", "))
 	}
-	return failure.Hint(err, "To see all keys: %s", env.CommandLine("ls", env.Bucket))
+	return failure.Hint(err, "To see all keys: %s", env.ListLine(env.Bucket))
 }
 
 // MissingBucket adds the location and the existing buckets to the error for a missing bucket.
@@ -58,6 +62,8 @@ func (env *Env) MissingBucket(p backend.Backend, err error) error {
 	switch kind := env.DirKind(); { // the other buckets are not open
 	case kind == copies.ServerStore:
 		return failure.Hint(err, "\"%s\" lists its buckets. %s", env.CommandLine("ls"), copies.AbsentFromStore)
+	case kind == copies.Repository && env.Copies.Point != nil:
+		return failure.Hint(err, "\"%s\" lists its buckets.", env.ListLine())
 	case kind.IsOwnBackup():
 		return failure.Hint(err, "\"%s\" lists its buckets.", env.CommandLine("ls"))
 	}
@@ -71,12 +77,50 @@ func (env *Env) MissingBucket(p backend.Backend, err error) error {
 	case len(names) > maxShown:
 		has = fmt.Sprintf("It has %d others, see \"%s\"", len(names), env.CommandLine("ls"))
 	}
-	err = failure.Hint(err, "%s. To create this one: %s", has, env.CommandLine("add", env.Bucket))
+	if env.DirKind() == copies.Database {
+		err = failure.Hint(err, "%s. To create this one: %s%s", has, env.CommandLine("add", env.Bucket), env.DirAdvice())
+	} else {
+		err = failure.Hint(err, "%s.", has)
+	}
 	for i, word := range env.Words {
 		if i > 1 && slices.Contains(names, word) { // the arguments may be swapped
-			line := slices.Concat([]string{env.Words[0], word}, env.Words[1:i], env.Words[i+1:])
-			return failure.Hint(err, "If the bucket is %s, it comes first: %s", word, env.CommandLine(line...))
+			args := slices.Concat([]string{word}, env.Words[1:i], env.Words[i+1:])
+			return failure.Hint(err, "If the bucket is %s, it comes first: %s", word, env.CorrectedLine(args))
 		}
 	}
 	return err
+}
+
+// missingDirectory returns the error for a database directory that does not exist.
+func (env *Env) missingDirectory(dir string) error {
+	err := fmt.Errorf("%w %s", ErrNoDirectory, dir)
+	if advice := env.DirAdvice(); advice != "" {
+		return fmt.Errorf("%w%s", err, advice)
+	}
+	bucket := env.Bucket
+	if subject.CheckBucket(bucket) != "" {
+		bucket = "<bucket>"
+	}
+	err = fmt.Errorf("%w, \"%s\" creates it", err, env.CommandLine("add", bucket))
+	if env.DirFlag != "" {
+		return err
+	}
+	return failure.Hint(err, "If the buckets are in another directory, name it with --dir or KV_DIR.")
+}
+
+// DirAdvice returns a line to append to an error if the argument <bucket> is the path of a database
+// or of a backup, or else "".
+func (env *Env) DirAdvice() string {
+	name := env.Bucket
+	if name == "" || env.DirFlag != "" || env.OnServer() {
+		return ""
+	}
+	kind := copies.KindOf(name)
+	switch {
+	case kind == copies.Database && !paths.Exists(filepath.Join(name, format.MarkerName)):
+		return ""
+	case kind == copies.Archive && !strings.Contains(name, ".tar"): // any file has this kind
+		return ""
+	}
+	return fmt.Sprintf("\n%s is %v, which needs --dir. To list its buckets: kv ls --dir %s", name, kind, ui.Quoted(name))
 }

@@ -13,6 +13,12 @@ import (
 // IsPattern reports whether an argument contains a wildcard, which no key does.
 func IsPattern(key string) bool { return strings.ContainsAny(key, "*>") }
 
+// IsValidPattern reports whether text contains a wildcard, and every bucket accepts it as a pattern.
+func IsValidPattern(text string) bool {
+	_, reason := subject.Parse(text)
+	return reason == "" && IsPattern(text) && CheckPattern(text) == nil
+}
+
 // CheckPattern rejects a pattern that cannot match because a wildcard is only a part of a token.
 func CheckPattern(pattern string) error {
 	for token := range strings.SplitSeq(pattern, ".") {

@@ -50,6 +50,11 @@ func checkArguments(c *cli.Command, args []string) error {
 			c.Revisions = append(c.Revisions, revision)
 		}
 	}
+	return checkCount(c, args)
+}
+
+// checkCount reports missing or surplus arguments.
+func checkCount(c *cli.Command, args []string) error {
 	names := c.Arguments()
 	switch {
 	case len(args) < len(names) && !strings.HasPrefix(names[len(args)], "["):

@@ -5,6 +5,7 @@
 //	run.go            one run, from the arguments to the exit status
 //	leading_flags.go  flags that precede the command
 //	arguments.go      missing, surplus and invalid arguments
+//	times.go          times without quotes, and the unit M
 //	usage.go          suggestions for an unknown command or flag
 //	complete.go       shell completion
 //	help.go           help topics
@@ -84,7 +85,12 @@ func buildCommand(env *cli.Env, group string, define cli.Definition) *cobra.Comm
 	c := cli.NewCommand(env)
 	c.GroupID = group
 	define(env, c)
-	c.Args = func(_ *cobra.Command, args []string) error { return checkArguments(c, args) }
+	c.Args = func(_ *cobra.Command, args []string) error {
+		c.RecordFlags(markValues(c.Root(), commandFirst(c.Root(), env.Line)))
+		noteMinutes(env)
+		err := checkArguments(c, args)
+		return explainSplitTime(c, args, err)
+	}
 	c.ValidArgsFunction = func(_ *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
 		return complete(c, args, prefix)
 	}

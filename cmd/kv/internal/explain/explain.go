@@ -2,6 +2,7 @@
 package explain
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,6 +23,10 @@ import (
 // Error returns the message of an error, followed by advice on what to do.
 func Error(env *cli.Env, err error) string {
 	text := strings.TrimPrefix(err.Error(), "kv: ")
+	if advice := paths.TemporaryAdvice(err); advice != "" {
+		return text + advice
+	}
+	bucket := cmp.Or(env.Bucket, "<bucket>")
 	switch {
 	case errors.Is(err, context.Canceled):
 		if at := strings.LastIndex(text, failure.WrittenBefore); at >= 0 {
@@ -29,7 +34,7 @@ func Error(env *cli.Env, err error) string {
 		}
 		return "interrupted"
 	case errors.Is(err, kv.ErrCorrupt):
-		return text + fmt.Sprintf("\n\"%s\" lists all corruption, and \"%s\" saves everything that is intact.", env.CommandLine("verify"), env.CommandLine("repair"))
+		return text + corruptionAdvice(env)
 	case isTrimmed(err):
 		return text + "\n" + Trimmed(env)
 	case errors.Is(err, kv.ErrLocked):
@@ -40,27 +45,38 @@ func Error(env *cli.Env, err error) string {
 		text, _, _ = strings.Cut(text, "; keys consist of") // the rest is for Go programmers
 		return text + "\n" + KeyRule + encodedKey(env, err)
 	case errors.Is(err, kv.ErrInvalidPattern):
-		return text + "\nIn a pattern, * stands for one part of a key, and > at the end for all others: " + ui.Quoted("orders.>")
+		return text + "\n" + patternRule
 	case errors.Is(err, kv.ErrNoDatabase) && hasBuckets(env):
 		return text + noDatabaseAdvice(env)
 	case errors.Is(err, kv.ErrNoDatabase):
-		return text + "\nBuckets need a directory of their own: \"kv add\" creates it, or takes an empty one."
+		return text + "\nBuckets need a directory of their own: \"kv add\" creates it, or takes an empty one." + env.DirAdvice()
 	case errors.Is(err, fs.ErrPermission) && env.OnlyReads() && !env.OnServer() && paths.IsUnlistable(env.Where()) && !strings.Contains(text, "\n"):
 		return text + "\nRun the command as the owner of " + env.Where()
+	case errors.Is(err, kv.ErrReplica) && env.OnServer(): // promote needs the directory
+		return text + "\nWrite to its origin."
 	case errors.Is(err, kv.ErrReplica):
 		return text + "\nWrite to its origin on the server. To turn the replica into an ordinary bucket: " +
-			env.CommandLine("promote", "<bucket>")
+			env.CommandLine("promote", bucket)
 	case errors.Is(err, backend.ErrPlainBucket):
 		return text + "\nA delete marker TTL needs a bucket for natskv.OpenCluster: add --transactions."
 	case errors.Is(err, backend.ErrNoTTL):
-		return text + "\nTo allow --ttl on a server: " + env.CommandLine("edit", env.Bucket, "--marker-ttl", cli.SuggestedMarkerTTL)
+		return text + "\nTo allow --ttl on a server: " + env.CommandLine("edit", bucket, "--marker-ttl", cli.SuggestedMarkerTTL)
 	case errors.Is(err, kv.ErrBucketFull) && env.Name() != "lock" && env.Name() != "import":
-		return text + "\nTo raise the limit: " + env.CommandLine("edit", env.Bucket, "--max-bucket-size", "<size>") +
+		return text + "\nTo raise the limit: " + env.CommandLine("edit", bucket, "--max-bucket-size", "<size>") +
 			"\nWith --evict, a full bucket drops its oldest revisions, and rejects only writes that exceed the limit by themselves."
 	case errors.Is(err, kv.ErrInvalidBucketName):
-		return text + "\nA name consists of a-z A-Z 0-9 - and _."
+		return text + "\nA name consists of a-z A-Z 0-9 - and _." + env.DirAdvice()
 	}
 	return text
+}
+
+// corruptionAdvice says how to check and repair a database directory.
+func corruptionAdvice(env *cli.Env) string {
+	if env.OnServer() || env.DirKind() != copies.Database {
+		return "\nFor a database directory as --dir, \"kv verify\" lists all corruption, and says how to repair it."
+	}
+	return fmt.Sprintf("\n\"%s\" lists all corruption, and \"%s\" saves everything that is intact.",
+		env.CommandLine("verify"), env.CommandLine("repair", "<new-directory>"))
 }
 
 // lockedAdvice says how to write to a directory that another process has locked.
@@ -102,15 +118,20 @@ func exclusiveCommand(env *cli.Env) string {
 // KeyRule is the advice for an invalid key.
 const KeyRule = "A key consists of a-z A-Z 0-9 - / _ = and of dots between its parts."
 
+// patternRule is the advice for an invalid pattern.
+var patternRule = "In a pattern, * stands for one part of a key, and > at the end for all others: " + ui.Quoted("orders.>")
+
 // encodedKey suggests a valid spelling of an invalid key.
 func encodedKey(env *cli.Env, err error) string {
 	e, ok := errors.AsType[*kv.KeyError](err)
 	switch {
 	case !ok || e.Key == "":
 		return ""
-	case cli.IsPattern(e.Key):
-		return "\nPatterns work with ls, watch, del and purge: " + env.CommandLine("ls", env.Bucket, e.Key, "--display-value") +
+	case env.Bucket != "" && cli.IsValidPattern(e.Key):
+		return "\nPatterns work with ls, watch, del and purge: " + env.ListLine(env.Bucket, e.Key, "--display-value") +
 			"\nThey also work with history, and with revert and its --at or --from."
+	case cli.IsPattern(e.Key):
+		return "\nPatterns work with ls, watch, del, purge and history, and with revert and its --at or --from.\n" + patternRule
 	}
 	return "\nWith other characters escaped, the key is " + textkey.Encode(e.Key)
 }
@@ -127,9 +148,7 @@ func Trimmed(env *cli.Env) string {
 	if keys := cli.Argument(env.Words, 2, ""); keys != "" {
 		words = append(words, keys)
 	}
-	if env.Prefix != "" {
-		words = append(words, "--prefix", env.Prefix)
-	}
+	words = append(words, env.GivenFlags("prefix", "dry-run")...)
 	return "To restore older values from a backup: " + env.CommandLine(append(words, "--from", "<backup>")...) +
 		"\nWith a repository, add --at and a time before the mistake. To find that, run \"kv history\" with the repository as --dir."
 }

@@ -3,6 +3,8 @@ package buckets
 import (
 	"errors"
 
+	"github.com/spf13/pflag"
+
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
 	"github.com/revkv/kv/cmd/kv/internal/bucketinfo"
@@ -28,7 +30,7 @@ configuration differs, that is an error.`
 		return env.WithBackend(cli.Creating, func(p backend.Backend) error {
 			b, err := p.CreateBucket(env.Ctx, configured(kv.Config{Bucket: env.Bucket}), server.options...)
 			if errors.Is(err, kv.ErrBucketExists) {
-				return failure.Hint(err, "To change its configuration, use the same flags with: %s", env.CommandLine("edit", env.Bucket))
+				return suggestEdit(c, err)
 			}
 			if err != nil {
 				return err
@@ -37,4 +39,23 @@ configuration differs, that is an error.`
 			return bucketinfo.Show(env, b)
 		})
 	}
+}
+
+// suggestEdit adds to an error how to apply the given settings to the existing bucket.
+func suggestEdit(c *cli.Command, err error) error {
+	env := c.Env
+	if fixed := env.GivenFlags(creationFlags...); len(fixed) > 0 {
+		return failure.Hint(err, "\"kv edit\" changes its configuration, except for %s.", fixed[0])
+	}
+	var names []string
+	c.Flags().Visit(func(f *pflag.Flag) {
+		if f.Name != "json" {
+			names = append(names, f.Name)
+		}
+	})
+	given := env.GivenFlags(names...)
+	if len(given) == 0 {
+		return failure.Hint(err, "To see its configuration: %s", env.CommandLine("info", env.Bucket))
+	}
+	return failure.Hint(err, "To change its configuration: %s", env.CommandLine(append([]string{"edit", env.Bucket}, given...)...))
 }

@@ -280,8 +280,12 @@ func explainNoKeys(env *cli.Env, pattern string) {
 		env.UI.Remarkf("No key begins with %s in bucket %s", ui.Quoted(env.Prefix), env.Bucket)
 	case pattern != ">":
 		env.UI.Remarkf("No key matches %s in bucket %s", ui.Quoted(pattern), env.Bucket)
-		if !cli.IsPattern(pattern) {
-			env.UI.Remarkf("For the keys below it: %s", env.CommandLine("ls", env.Bucket, strings.TrimRight(pattern, "./")+".>"))
+		switch {
+		case kv.CheckKey(pattern) != nil:
+		case strings.HasSuffix(pattern, "/"):
+			env.UI.Remarkf("For the keys below it: %s", env.CorrectedLine([]string{env.Bucket}, "--prefix", pattern))
+		default:
+			env.UI.Remarkf("For the keys below it: %s", env.CorrectedLine([]string{env.Bucket, pattern + ".>"}))
 		}
 	default:
 		env.UI.Remarkf("No keys found in bucket")

@@ -58,6 +58,9 @@ func addServerConfig(c *cli.Command) *serverFlags {
 	return f
 }
 
+// creationFlags are the names of the flags of addCreationFlags.
+var creationFlags = []string{"storage", "mirror", "mirror-domain", "source"}
+
 // addCreationFlags adds the flags for settings that only a new bucket can get.
 func (f *serverFlags) addCreationFlags() {
 	setting(f, "storage", "the `type` of storage on a server: file or memory", parseStorage,

@@ -3,12 +3,13 @@ package keys
 import (
 	"errors"
 	"fmt"
-	"strings"
+	"slices"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
 	"github.com/revkv/kv/cmd/kv/internal/cli"
 	"github.com/revkv/kv/cmd/kv/internal/failure"
+	"github.com/revkv/kv/cmd/kv/internal/secret"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
 )
 
@@ -33,7 +34,8 @@ func create(env *cli.Env, c *cli.Command) {
 	addWrite(c, backend.Create)
 	c.Precheck = func(args []string) error {
 		if len(args) == 1 {
-			return fmt.Errorf("<key> is missing; to create a bucket: %s", env.CommandLine("add", args[0]))
+			add := append([]string{"add", args[0]}, env.GivenFlags("ttl", "json")...)
+			return fmt.Errorf("<key> is missing; to create a bucket: %s", env.CommandLine(add...))
 		}
 		return nil
 	}
@@ -127,23 +129,20 @@ func writeAdvice(env *cli.Env, w backend.Write, isArgument bool, err error) erro
 	}
 	const longest = 40
 	newest := fmt.Sprint(e.Newest)
-	value := []string{string(w.Value)}
-	switch {
-	case !isArgument:
-		value = []string{cli.FromFile}
-	case len(w.Value) > longest || !ui.IsText(w.Value):
-		value = []string{"<value>"}
-	case strings.HasPrefix(value[0], "-"):
-		value = []string{"--", value[0]}
+	value := string(w.Value)
+	if len(value) > longest || !ui.IsText(w.Value) || secret.Hide(value) != value {
+		value = "<value>"
 	}
 	line := func(command string, more ...string) string {
-		return env.CommandLine(append([]string{command, env.Bucket, w.Key}, more...)...)
+		return env.CommandLine(slices.Concat([]string{command, env.Bucket, w.Key}, more, env.GivenFlags("ttl", "json"))...)
 	}
-	switch {
-	case errors.Is(err, kv.ErrKeyExists):
-		return failure.Hint(err, "To replace the value: %s", line("put", value...))
+	switch exists := errors.Is(err, kv.ErrKeyExists); {
+	case exists && isArgument:
+		return failure.Hint(err, "To replace the value: %s", line("put", value))
+	case exists:
+		return failure.Hint(err, "To replace the value: %s < file", line("put"))
 	case isArgument:
-		return failure.Hint(err, "The newest revision is %s. To replace it: %s", newest, line("update", append(value, newest)...))
+		return failure.Hint(err, "The newest revision is %s. To replace it: %s", newest, line("update", value, newest))
 	}
-	return failure.Hint(err, "The newest revision is %s. To replace it: %s", newest, line("update", "--revision", newest, cli.FromFile))
+	return failure.Hint(err, "The newest revision is %s. To replace it: %s < file", newest, line("update", "--revision", newest))
 }
