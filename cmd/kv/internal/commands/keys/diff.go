@@ -2,6 +2,7 @@ package keys
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -21,31 +22,55 @@ func diffRevisions(env *cli.Env, c *cli.Command) {
 	c.Long = `Compare two revisions of a key line by line, or one revision with the newest.
 
 There is no output if they are equal. Of binary values only the lengths are
-shown.`
+shown.
+
+With a backup repository as --dir, the revisions can be in any of its points.`
 	c.Example = "  kv diff Bucket1 Key1 3 5"
 	c.ReadOnly = true
 	c.AddFlags("json")
 	c.Run = func(args []string) error {
-		env.SelectKeys(args[1])
-		return env.Read(func(b backend.Bucket) error { return showDiff(env, b, args[1], c.Revisions) })
+		key := args[1]
+		env.SelectKeys(key)
+		err := env.Read(func(b backend.Bucket) error { return diffInBucket(env, b, key, c.Revisions) })
+		if errors.Is(err, kv.ErrBucketNotFound) && len(c.Revisions) > 1 {
+			return diffSaved(env, key, c.Revisions, err)
+		}
+		return err
 	}
 }
 
-// showDiff compares two revisions of a key, or one revision with the newest.
-func showDiff(env *cli.Env, b backend.Bucket, key string, revisions []uint64) error {
-	from, err := b.GetRevision(env.Ctx, key, revisions[0])
+// diffInBucket compares two revisions of a key, or one revision with the newest.
+func diffInBucket(env *cli.Env, b backend.Bucket, key string, revisions []uint64) error {
+	from, err := getRevision(env, b, key, revisions[0])
 	if err != nil {
 		return err
 	}
 	var to kv.Entry
 	if len(revisions) > 1 {
-		to, err = b.GetRevision(env.Ctx, key, revisions[1])
+		to, err = getRevision(env, b, key, revisions[1])
 	} else {
 		to, err = b.Get(env.Ctx, key)
 	}
 	if err != nil {
 		return err
 	}
+	return showDiff(env, from, to)
+}
+
+// diffSaved compares two revisions in a deleted bucket. The cause is as in findSaved.
+func diffSaved(env *cli.Env, key string, revisions []uint64, cause error) error {
+	from, err := findSaved(env, key, revisions[0], cause)
+	if err != nil {
+		return err
+	}
+	to, err := findSaved(env, key, revisions[1], cause)
+	if err != nil {
+		return err
+	}
+	return showDiff(env, from, to)
+}
+
+func showDiff(env *cli.Env, from, to kv.Entry) error {
 	if env.JSON {
 		return env.UI.JSON(diffDocument{
 			Same: bytes.Equal(from.Value, to.Value),

@@ -1,6 +1,8 @@
 package keys
 
 import (
+	"errors"
+
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
 	"github.com/revkv/kv/cmd/kv/internal/cli"
@@ -16,7 +18,8 @@ func get(env *cli.Env, c *cli.Command) {
 Binary values are shown in base64. With --raw they are written unchanged.
 
 "kv help times" describes the times of --at, and those in the output. With a
-backup repository as --dir, a time selects its point: see "kv help copies".`
+backup repository as --dir, a time selects its point: see "kv help copies".
+There, --revision also reads the older values that "kv history" lists.`
 	c.Example = "  kv get Bucket1 Key1\n  kv get Bucket1 Key1 --revision 3 --raw"
 	c.ReadOnly = true
 	revision := cli.Option(c, "revision", "show this `revision` of the key", cli.ParseRevision)
@@ -36,20 +39,31 @@ backup repository as --dir, a time selects its point: see "kv help copies".`
 		env.UI.Printf("%s > %s revision: %d created @ %s\n\n%s\n", e.Bucket, e.Key, e.Revision, created(), ui.Value(e.Value))
 		return nil
 	}
+	showSaved := func(key string, revision uint64, cause error) error {
+		e, err := findSaved(env, key, revision, cause)
+		if err != nil {
+			return err
+		}
+		return show(e, func() string { return ui.ExactTime(e.Created) })
+	}
 	c.Run = func(args []string) error {
 		key := args[1]
 		env.ChoosePoint(at)
 		if at.Given {
-			return env.ReadAt(at.Value, func(p cli.PastState) error {
+			err := env.ReadAt(at.Value, func(p cli.PastState) error {
 				e, err := p.GetAt(env.Ctx, key, p.Revision)
 				if err != nil {
 					return err
 				}
 				return show(e, func() string { return createdOfRevision(env, backend.Local{Bucket: p.Bucket}, e) })
 			})
+			if errors.Is(err, kv.ErrHistoryTrimmed) {
+				return showSaved(key, at.Value.Revision, err)
+			}
+			return err
 		}
 		env.SelectKeys(key)
-		return env.Read(func(b backend.Bucket) error {
+		err := env.Read(func(b backend.Bucket) error {
 			if revision.Given {
 				e, err := b.GetRevision(env.Ctx, key, revision.Value)
 				if err != nil {
@@ -63,5 +77,9 @@ backup repository as --dir, a time selects its point: see "kv help copies".`
 			}
 			return show(e, func() string { return ui.Time(e.Created) })
 		})
+		if err != nil && revision.Given {
+			return showSaved(key, revision.Value, err)
+		}
+		return err
 	}
 }

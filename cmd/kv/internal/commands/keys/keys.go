@@ -1,12 +1,12 @@
 // Package keys has the commands that read, write and revert keys.
 //
 //	put.go      put, create and update; put_stdin.go reads a value
-//	get.go      get
+//	get.go      get; saved_revision.go finds a revision in a backup repository
 //	del.go      del, also of a whole bucket, and purge
 //	history.go  history; history_repository.go lists the writes in a backup repository
 //	diff.go     diff
 //	watch.go    watch
-//	revert.go   revert; revert_from.go has its --from
+//	revert.go   revert; revert_from.go has its --from, and revert_point.go finds the --at for it
 //	undo.go     undo
 //	confirm.go  asks for confirmation, and then writes
 //	created.go  formats the time of a revision so that --at selects it

@@ -35,6 +35,9 @@ func revertFrom(env *cli.Env, pattern, name string, at *moment.Moment, dryRun bo
 	}
 	env.SelectKeys(pattern)
 	source, err := env.Copies.FindBackup(name, env.Bucket, at)
+	if err != nil && at != nil && at.Time.IsZero() {
+		return suggestPoint(env, err, name, at.Revision)
+	}
 	if err != nil {
 		return err
 	}

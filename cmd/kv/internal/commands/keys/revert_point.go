@@ -1,0 +1,76 @@
+package keys
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/revkv/kv/cmd/kv/internal/cli"
+	"github.com/revkv/kv/cmd/kv/internal/copies"
+	"github.com/revkv/kv/cmd/kv/internal/failure"
+	"github.com/revkv/kv/cmd/kv/internal/ui"
+	repo "github.com/revkv/kv/internal/repository"
+)
+
+// suggestPoint adds to the error of "revert --from" with a revision the command that selects the
+// same state by its time. If no point is known to hold that state, it says why instead.
+func suggestPoint(env *cli.Env, usage error, dir string, revision uint64) error {
+	args := env.Words[1:]
+	pattern := cli.Argument(args, 1, ">")
+	if copies.KindOf(dir) != copies.Repository || cli.CheckPattern(pattern) != nil {
+		return usage
+	}
+	env.SelectKeys(pattern)
+	search := pointSearch{revisionSearch: revisionSearch{revision: revision}, wants: env.Copies.WantsKey, overtaken: map[int64]bool{}}
+	coverage, err := listSaved(env, dir, func(string) bool { return true }, search.add)
+	if err != nil {
+		return failure.Hint(usage, "The repository cannot be read: %v", err)
+	}
+	isOfKey := len(args) > 2 && !cli.HasWildcardToken(pattern)
+	var reason string
+	switch {
+	case search.found == nil:
+		reason = "was not found in the backup"
+	case search.isAmbiguous:
+		reason = ambiguousRevision
+	case isOfKey && search.found.Key != pattern:
+		reason = fmt.Sprintf("belongs to key %s", ui.Quoted(search.found.Key))
+	case search.point(coverage).IsZero():
+		reason = "was saved together with later writes, so no point is known to restore it"
+	default:
+		line := env.CorrectedLine(args[:min(len(args), 2)], "--at", ui.ExactTime(search.point(coverage)))
+		return failure.Hint(usage, "To restore revision %d: %s", revision, line)
+	}
+	return failure.Hint(usage, "Revision %d %s.", revision, reason)
+}
+
+// A pointSearch finds a point in which the wanted keys have their state at a revision of the bucket.
+type pointSearch struct {
+	revisionSearch
+	wants     func(key string) bool
+	lastSaved time.Time      // of the last wanted write up to the revision
+	overtaken map[int64]bool // the points that add a later wanted write, by their Unix nanoseconds
+}
+
+func (s *pointSearch) add(w *repo.Write) error {
+	switch {
+	case !s.wants(w.Key):
+	case w.Revision > s.revision:
+		s.overtaken[w.Saved.UnixNano()] = true
+	default:
+		s.lastSaved = w.Saved
+	}
+	return s.revisionSearch.add(w)
+}
+
+// point returns the time of the point, or the zero time. The revision must have been found.
+func (s *pointSearch) point(c *repo.Coverage) time.Time {
+	if !s.overtaken[s.found.Saved.UnixNano()] {
+		return s.found.Saved
+	}
+	// An earlier point has the same state, unless the listing lacks a write in between.
+	isComplete := c.Unsaved == 0 && len(c.Breaks) == 0 && len(c.Missing) == 0 && len(c.Damage) == 0
+	if isComplete && s.lastSaved.Before(s.found.Saved) {
+		return s.lastSaved
+	}
+	return time.Time{}
+}
