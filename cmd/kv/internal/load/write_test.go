@@ -136,3 +136,30 @@ func TestCSVHidesSplitFormulas(t *testing.T) {
 	require.NotContains(t, file, "SUM")
 	require.Contains(t, file, "1;-5")
 }
+
+func TestCSVHidesFormulasAfterLineBreaks(t *testing.T) {
+	for value, isHidden := range map[string]bool{
+		"a\n=1+1": true, "\n=1": true, "a\nb\n\"=1": true, "a\r=1": true, "a\r\n=1": true,
+		"a\n@SUM(A1)": true, "a\n- b\n+cmd|x": true,
+		"a\nb=1": false, "a\n-5": false, "list:\n- a\n- b\n": false,
+	} {
+		file, read, err := written(CSV, []string{"k", value})
+		require.NoError(t, err)
+		require.Equal(t, []string{"k", value}, read)
+		require.Equal(t, isHidden, strings.Contains(file, binaryPrefix), "%q", value)
+	}
+}
+
+func TestCSVWithMostlyEmptyValuesIsReadAgain(t *testing.T) {
+	for _, blank := range []string{"", " ", "\n"} {
+		for _, first := range []string{"", "on", "a;b", "a=b"} {
+			pairs := []string{"first", first}
+			for i := range 30 {
+				pairs = append(pairs, fmt.Sprint("OPTION_", i), blank)
+			}
+			file, read, err := written(CSV, pairs)
+			require.NoError(t, err, file)
+			require.Equal(t, pairs, read)
+		}
+	}
+}
