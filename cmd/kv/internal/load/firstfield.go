@@ -32,7 +32,8 @@ func (f *File) checkGuess(it item) error {
 }
 
 // refutesGuess reports whether a later object with the field "key" shows that the guess is wrong.
-// Otherwise "key" is an optional field.
+// It does if it lacks the guessed field, if that field is "value", or if it begins with "key" and
+// the first object has a "value". Otherwise "key" is an optional field.
 func (f *File) refutesGuess(later item) bool {
 	guess := f.firstObject.first
 	if _, hasGuess := later.fields[guess]; !hasGuess || isNamed(guess, valueField) {

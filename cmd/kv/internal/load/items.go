@@ -7,7 +7,15 @@ import (
 )
 
 // This file reads the records of JSON, YAML and TOML. The first object selects the fields of the key
-// and the value, and the others must agree with it.
+// and the value, and the others must agree with it:
+//
+//   - If the first object has the field "key", all must have it. Otherwise see firstfield.go.
+//   - If only some have the field "value" beside "key", the file is rejected. With just --value
+//     value, the others get an empty value. With just --key key, each value is the whole object.
+//
+// So the order of the objects can decide a guessed key, and whether the file is rejected. With
+// --key and --format, it matters only for duplicate keys, and for fields whose names differ only in
+// case.
 
 // The names of the fields that need no option.
 const (
@@ -179,6 +187,7 @@ func (f *File) mixedValuesError(name string, without, with item) error {
 		return e.suggest("--value", valueField)
 	case f.Key != "":
 		f.hasMixedValues = true
+		f.lineWithoutValue = without.line
 		return errRestart
 	}
 	e.Reason += ": is this value empty (--value value), or is each value the whole object (--key key)?"
@@ -234,7 +243,9 @@ func (f *File) finishItems() error {
 	case f.emptyValues > 0:
 		f.notef("the field %q is missing in %d of %d objects, whose keys get an empty value", valueField, f.emptyValues, f.records)
 	case f.hasMixedValues:
-		f.notef("only some objects have the field %q, so each value is the whole object", valueField)
+		f.notef("only some objects have the field %q, so each value is the whole object: line %d lacks it. "+
+			"Use --value value instead of --key to keep the other values; a missing one is then empty",
+			valueField, f.lineWithoutValue)
 	case f.guessedKey != "":
 		f.noteGuess()
 	}

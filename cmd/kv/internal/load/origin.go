@@ -103,7 +103,8 @@ func (it item) isPlainFor(origin Format) bool {
 }
 
 // reconsiderFormat ends a pass if a record contradicts the format that the first one suggests. Lines
-// can be added to an export by hand, also before its first one.
+// can be added to an export by hand, also before its first one. So a file is also an export if the
+// first record that lacks the guessed key or value field is an entry or a header from kv.
 func (d *jsonReader) reconsiderFormat(it item) error {
 	if !d.canChangeFormat() {
 		return nil

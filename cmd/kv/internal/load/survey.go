@@ -6,7 +6,8 @@ import (
 )
 
 // The first record suggests whether a file is an export of Consul or etcd. If later ones contradict
-// it, or it leads to an error, a survey of the records decides instead.
+// it, or it leads to an error, a survey of the records decides instead. If it remains unclear
+// whether the values are base64, the file is rejected.
 
 // errFormatInDoubt ends a pass, so that a survey can run.
 var errFormatInDoubt = errors.New("the file may not be an export")

@@ -125,6 +125,31 @@ func TestRecordsThatDisagreeAreRejectedWithFlags(t *testing.T) {
 	}
 }
 
+func TestNoteNamesTheFirstRecordWithoutAValue(t *testing.T) {
+	t.Parallel()
+	const pair = `{"key":"a","value":"red"}`
+	for name, join := range recordFormats {
+		for line, records := range map[string][]string{
+			"line 1": {`{"key":"b"}`, `{"key":"c"}`, pair},
+			"line 2": {pair, `{"key":"b"}`, `{"key":"c"}`},
+		} {
+			p := clitest.NewDirectory(t)
+			p.KV("add", "B")
+			file := clitest.TempFile(t, name, join(records))
+			note := line + " lacks it. Use --value value instead of --key"
+			require.Contains(t, p.KV("load", "B", file, "--key", "key", "--dry-run").Err, note)
+			require.Contains(t, p.KV("load", "B", file, "--key", "key").Err, note)
+			require.Equal(t, pair, p.KV("get", "B", "a", "--raw").Out)
+
+			rejected := p.Try("load", "B", file, "--key", "key", "--value", "value")
+			require.Equal(t, 1, rejected.Status)
+			require.Contains(t, rejected.Err, line)
+			p.KV("load", "B", file, "--value", "value")
+			require.Equal(t, "a=red b= c=", contents(t, p.Dir, "B"))
+		}
+	}
+}
+
 // numbered returns records in which # counts from 2.
 func numbered(kind string, n int) (records []string) {
 	for i := range n {
