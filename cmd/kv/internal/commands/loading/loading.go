@@ -18,8 +18,7 @@
 //
 //	load_edits.go     --edited and --original, with load_index.go, load_numbers.go and load_stash.go
 //	load_evict.go     a bucket that evicts
-//	load_capacity.go  a bucket with a size limit, with load_space.go and load_replicas.go
-//	load_predict.go   the dry run for such a bucket, with load_measure.go
+//	load_capacity.go  a bucket with a size limit, with load_space.go and load_verdict.go
 package loading
 
 import (

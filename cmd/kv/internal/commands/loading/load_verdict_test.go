@@ -27,36 +27,6 @@ func fillHistories(p *clitest.Place, keys, history int, settings ...string) {
 	}
 }
 
-// apiRequests returns how many requests to the JetStream API a command sends.
-func apiRequests(p *clitest.Place, args ...string) int {
-	requests, err := p.Conn.SubscribeSync("$JS.API.>")
-	require.NoError(p.T, err)
-	require.NoError(p.T, p.Conn.Flush())
-	p.KV(args...)
-	require.NoError(p.T, p.Conn.Flush())
-	n, _, err := requests.Pending()
-	require.NoError(p.T, err)
-	require.NoError(p.T, requests.Unsubscribe())
-	return n
-}
-
-func TestSizeLimitAddsNoRequestToADryRunThatFits(t *testing.T) {
-	t.Parallel()
-	p := clitest.NewServer(t)
-	fillHistories(p, 200, 2)
-	for name, rows := range map[string]string{
-		"values":    paddedRows("k", 200, 20),
-		"deletions": paddedRows("k", 170, 21),
-	} {
-		dryRun := []string{"load", "B", tableFile(t, rows), "--delete", "--dry-run"}
-		p.KV("edit", "B", "--max-bucket-size", "-1")
-		unlimited := apiRequests(p, dryRun...)
-		p.KV("edit", "B", "--max-bucket-size", strconv.Itoa(bytesOf(p, "B")+1000))
-		require.Equal(t, unlimited, apiRequests(p, dryRun...), name)
-		require.Equal(t, "Nothing was written\n", p.KV(dryRun...).Err, name)
-	}
-}
-
 func TestDryRunIsExactForALargeBucketWithAShortHistory(t *testing.T) {
 	t.Parallel()
 	const keys = 3000
@@ -71,7 +41,6 @@ func TestDryRunIsExactForALargeBucketWithAShortHistory(t *testing.T) {
 	}
 }
 
-// Near the limit, the keys to delete come from another listing.
 func TestDryRunShowsTheSameDifferencesNearTheLimit(t *testing.T) {
 	t.Parallel()
 	directory := clitest.NewDirectory(t)
@@ -98,40 +67,19 @@ func TestDryRunShowsTheSameDifferencesNearTheLimit(t *testing.T) {
 	}
 }
 
-func TestDryRunListsALongHistoryOnlyIfTheLoadIsLikelyToFail(t *testing.T) {
+func TestDryRunIsExactForALongHistory(t *testing.T) {
 	t.Parallel()
 	p := clitest.NewServer(t)
 	fillHistories(p, 100, 10)
 	fits := []string{"load", "B", tableFile(t, paddedRows("k", 100, 20)), "--delete", "--dry-run"}
-	unlimited := apiRequests(p, fits...)
 	p.KV("edit", "B", "--max-bucket-size", strconv.Itoa(bytesOf(p, "B")+1000))
-	require.Equal(t, unlimited, apiRequests(p, fits...))
+	p.KV(fits...)
 	overflows := p.Try("load", "B", tableFile(t, paddedRows("k", 100, 100)), "--delete", "--dry-run")
 	require.Equal(t, 1, overflows.Status)
 	require.Regexp(t, neededBytes, overflows.Err)
 
 	p.KV("edit", "B", "--history", "20") // so that no write trims
 	require.Equal(t, 1, p.Try(fits...).Status)
-}
-
-func TestDryRunAvoidsListingsThatCostMoreThanItsLoad(t *testing.T) {
-	t.Parallel()
-	const mb = 1 << 20
-	for name, c := range map[string]struct {
-		space
-		want bool
-	}{
-		"a short history":          {space{isRemote: true, keys: 10, revisions: 400, size: mb / 10}, true},
-		"large older values":       {space{isRemote: true, keys: 10, revisions: 400, size: 200 * mb}, false},
-		"large values, no history": {space{isRemote: true, keys: 400, revisions: 400, size: 200 * mb}, true},
-		"a mass deletion":          {space{keys: 1e6, revisions: 1e6, size: 30 * mb}, false},
-	} {
-		l := &loader{}
-		l.recordRehearsed(sizedBatch{writes: []sizedWrite{{added: 50}}})
-		c.limit = c.size
-		c.depth = 64
-		require.Equal(t, c.want, l.measuresWithMissingKeys(&c.space), name)
-	}
 }
 
 func TestDryRunKnowsThatOtherKeysExpire(t *testing.T) {
@@ -161,7 +109,7 @@ func TestLimitOfAMirrorDoesNotRejectALoad(t *testing.T) {
 // An unlistable is a bucket whose revisions cannot be listed.
 type unlistable struct{ backend.Bucket }
 
-func (unlistable) Footprints(context.Context, string) iter.Seq2[backend.Footprint, error] {
+func (unlistable) Footprints(context.Context) iter.Seq2[backend.Footprint, error] {
 	return func(yield func(backend.Footprint, error) bool) { yield(backend.Footprint{}, errors.New("no listing")) }
 }
 
@@ -169,10 +117,10 @@ func TestDryRunDoesNotTakeAFailedListingForRoom(t *testing.T) {
 	t.Parallel()
 	b, err := backend.Directory(kv.New()).CreateBucket(t.Context(), kv.Config{Bucket: "B", MaxBytes: 10})
 	require.NoError(t, err)
-	l := &loader{env: cli.NewEnv(t.Context(), nil, nil)}
-	require.NoError(t, l.predict(unlistable{b}, func(backend.Bucket) error {
+	l := &loader{env: cli.NewEnv(t.Context(), nil, nil), dryRun: true, deleteOthers: true, checkResult: checkResult{bytes: 50}}
+	require.NoError(t, l.applyWithinLimit(unlistable{b}, func(backend.Bucket) error {
 		l.recordRehearsed(sizedBatch{writes: []sizedWrite{{added: 50}}})
 		return nil
 	}))
-	require.Regexp(t, "up to 50 more bytes.*no listing", l.sizeNote)
+	require.Regexp(t, "may not fit.*no listing", l.sizeNote)
 }
