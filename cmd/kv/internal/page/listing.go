@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/contrast"
 )
 
 // A listing holds the expanded levels of the key tree, or one level with the results of a search.
@@ -119,7 +120,7 @@ func (r *request) level(prefix, term, limitText string, rows iter.Seq2[row, erro
 		next.Name = next.Key[len(prefix):]
 		if next.Keys == 0 && next.Size <= maxPreviewSize && len(l.Rows) < maxPreviews {
 			e, err := r.bucket.GetRevision(r.Context(), next.Key, next.Revision)
-			if err == nil && isText(e.Value) { // an error means that the key has just changed
+			if err == nil && contrast.IsText(e.Value) { // an error means that the key has just changed
 				next.Value = excerpt(e.Value, term)
 			}
 		}
