@@ -14,10 +14,10 @@ import (
 // A listing holds the expanded levels of the key tree, or one level with the results of a search.
 type listing struct {
 	Levels   map[string]level `json:"levels"`
-	Time     time.Time        `json:"time,omitzero"` // of an earlier revision
+	Time     time.Time        `json:"time,omitzero"` // of an earlier revision, unless it is trimmed
 	Complete bool             `json:"complete"`      // false if revisions of that time are trimmed
-	// TimeSelects is the revision that Time selects. It differs from the listed revision if that is
-	// trimmed, or shares its time with a later one, as the revisions of one commit do.
+	// TimeSelects is the revision that Time selects. It differs from the listed revision if that
+	// shares its time with a later one, as the revisions of one commit do.
 	TimeSelects uint64 `json:"time_selects,omitempty"`
 }
 
@@ -50,7 +50,8 @@ func (s *Server) keys(r *request) (_ any, err error) {
 		for _, err := range r.bucket.EntriesAt(r.Context(), ">", r.at, kv.After(afterAllKeys), kv.AnyKey()) {
 			result.Complete = !errors.Is(err, kv.ErrHistoryTrimmed)
 		}
-		if then, _ := r.newestRevisions(r.at, 1); len(then) > 0 { // the listing below reports errors
+		then, _ := r.newestRevisions(r.at, 1) // the listing below reports errors
+		if len(then) > 0 && then[0].Revision == r.at {
 			result.Time = then[0].Created
 			result.TimeSelects, _ = r.revisionAt(result.Time)
 		}

@@ -60,6 +60,16 @@ func TestMomentBeforeTheKeptHistory(t *testing.T) {
 	require.Contains(t, f.Error, "kv revert --from")
 }
 
+func TestTrimmedRevisionHasNoTime(t *testing.T) {
+	s := newSite(t, func(db *kv.DB) { bucket(t, db, "b", 1, "name", "x", "tea", "3", "tea", "0") })
+	for at, isKept := range map[string]bool{"1": true, "2": false} {
+		var l listing
+		require.Equal(t, http.StatusOK, s.ask("GET", "keys", "", &l, "bucket", "b", "at", at))
+		assert.Equal(t, isKept, !l.Time.IsZero(), at)
+		assert.Equal(t, isKept, l.TimeSelects > 0, at)
+	}
+}
+
 func TestBrowserPrintsTimesThatSelectTheirRevision(t *testing.T) {
 	t.Parallel()
 	s := newAutumnSite(t)
