@@ -103,8 +103,18 @@ func (t *Table) lines() string {
 	return b.String()
 }
 
-// wrap breaks lines at spaces if it can. WrapSoft alone lets wide characters overflow.
-func wrap(cell string, width int) string { return runewidth.Wrap(text.WrapSoft(cell, width), width) }
+// wrap breaks lines at spaces if it can. WrapSoft alone joins lines, collapses runs of spaces, and
+// lets wide characters overflow.
+func wrap(cell string, width int) string {
+	lines := strings.Split(cell, "\n")
+	for i, line := range lines {
+		if !strings.Contains(line, "  ") {
+			line = text.WrapSoft(line, width)
+		}
+		lines[i] = runewidth.Wrap(line, width)
+	}
+	return strings.Join(lines, "\n")
+}
 
 // Wrap wraps text that starts at column indent of the terminal, and indents the following lines.
 func (s *Screen) Wrap(text string, indent int) string {
@@ -121,6 +131,16 @@ func (s *Screen) Wrap(text string, indent int) string {
 
 // columnBorder is the width that each column needs indents its content.
 const columnBorder = 3
+
+// ShareWidth returns the width of each of n columns that fill the terminal beside columns of other
+// widths. The result is not positive if there is no terminal.
+func (s *Screen) ShareWidth(n int, others ...int) int {
+	spare := s.Width - 1
+	for _, width := range others {
+		spare -= width + columnBorder
+	}
+	return spare/n - columnBorder
+}
 
 // columns lays out the columns. It widens the last one for a short title, and narrows the widest
 // ones until the table fits the terminal. It reports false if the table cannot fit.

@@ -32,3 +32,7 @@ func TestTableFits(t *testing.T) {
 		}
 	}
 }
+
+func TestWrapKeepsLinesAndSpaces(t *testing.T) {
+	require.Equal(t, "a: 1\nb: 2\nc  d e\nf", wrap("a: 1\nb: 2\nc  d ef", 6))
+}

@@ -14,6 +14,20 @@ func Time(t time.Time) string { return formatTime(t.Local(), time.DateTime) }
 // ExactTime is Time with nanoseconds, for a time that must select nothing later in its second.
 func ExactTime(t time.Time) string { return formatTime(t.Local(), exactLayout) }
 
+// OffsetWidth returns the width that a column of times from first until now must reserve for the
+// offset of a time that occurs twice. It is 0 if the clocks have not changed.
+func OffsetWidth(first time.Time) int {
+	first = first.Local()
+	_, change := first.ZoneBounds()
+	if moment.IsAmbiguous(first) || !change.IsZero() && time.Until(change) < time.Hour {
+		return len(moment.OffsetLayout)
+	}
+	return 0
+}
+
+// ExactTimeWidth is the width of an ExactTime without an offset.
+const ExactTimeWidth = len(exactLayout)
+
 const exactLayout = time.DateTime + ".000000000"
 
 func formatTime(t time.Time, layout string) string {

@@ -99,8 +99,8 @@ func TestHistoryShowsTheRevisionBeforeAnError(t *testing.T) {
 		if yield(kv.Entry{Key: "k", Revision: 1, Operation: kv.Delete, Created: time.Unix(1e9, 0)}, nil) {
 			yield(kv.Entry{}, failure)
 		}
-	})
+	}, &historyValues{})
 	require.ErrorIs(t, err, failure)
 	require.NoError(t, env.UI.Flush())
-	require.Regexp(t, `^Revision  Created {24}Op .*\n +1  .*\.0{9}  DELETE  k\n$`, out.String())
+	require.Regexp(t, `^Revision  Created {24,30}Op .*\n +1  .*\.0{9} +DELETE  k\n$`, out.String())
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/copies"
 	"github.com/revkv/kv/cmd/kv/internal/moment"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
+	"github.com/revkv/kv/internal/rule"
 	"github.com/revkv/kv/kvjson"
 	"github.com/revkv/kv/store"
 )
@@ -34,7 +35,10 @@ With a backup repository as --dir, show the writes in all its points, whatever
 the history of the bucket, with the time that selects each in --at. That
 includes purged values. "kv help copies" says which writes are missing.
 
-Long values are shortened, and binary values are shown in base64.`
+A value that does not fit is shown as its differences from the previous value of
+the key: fields of JSON, lines, or the place in the text. Without a previous
+value it is shortened, and gets a checksum if it could look like an earlier one.
+Binary values are shown in base64, and their differences in hexadecimal.`
 	c.Example = "  kv history Bucket1 Key1\n  kv history Bucket1 \"orders.>\" --since 10m\n  kv history Bucket1 Key1 --dir /backups/app"
 	c.ReadOnly = true
 	since := cli.Option(c, "since", "show only writes since this `moment`: a revision of the bucket, or a time", parseStart)
@@ -59,7 +63,11 @@ Long values are shortened, and binary values are shown in base64.`
 			if env.JSON {
 				return showJSONArray(env, entries)
 			}
-			return showRevisions(env, entries)
+			var values historyValues
+			if since.Given && rule.KeepsHistory(int(b.Config().History)) {
+				values.earlier = earlierValues(env.Ctx, b)
+			}
+			return showRevisions(env, entries, &values)
 		})
 	}
 }
@@ -76,11 +84,11 @@ func showHistory(env *cli.Env, b backend.Bucket, key string) error {
 }
 
 func showHistorySince(env *cli.Env, b backend.Bucket, key string, since moment.Moment) error {
-	entries, err := b.History(env.Ctx, key)
+	all, err := b.History(env.Ctx, key)
 	if err != nil {
 		return err
 	}
-	entries = slices.DeleteFunc(entries, func(e kv.Entry) bool { return !isSince(e, since) })
+	entries := slices.DeleteFunc(slices.Clone(all), func(e kv.Entry) bool { return !isSince(e, since) })
 	if env.JSON {
 		return env.UI.JSON(ui.Converted(entries, kvjson.New))
 	}
@@ -89,6 +97,8 @@ func showHistorySince(env *cli.Env, b backend.Bucket, key string, since moment.M
 		return nil
 	}
 	table := env.UI.NewTable("History for "+env.Bucket+" > "+key, "Key", "Revision", "Op", "Created", "Length", "Value", "Headers")
+	values := historyValues{earlier: func(e kv.Entry) []byte { return valueBefore(all, e) }}
+	width := env.UI.ShareWidth(1, len(key), len("Revision"), len("DELETE"), ui.ExactTimeWidth, len("Length"))
 	for i, e := range entries {
 		var next time.Time
 		if i+1 < len(entries) {
@@ -98,7 +108,8 @@ func showHistorySince(env *cli.Env, b backend.Bucket, key string, since moment.M
 		for _, name := range slices.Sorted(maps.Keys(e.Headers)) {
 			headers = append(headers, name+": "+strings.Join(e.Headers[name], ", "))
 		}
-		table.Add(e.Key, e.Revision, e.Operation, createdText(e, next), len(e.Value), ui.Cell(e.Value), strings.Join(headers, "\n"))
+		value := strings.Join(values.describe(e, width), "\n")
+		table.Add(e.Key, e.Revision, e.Operation, createdText(e, next), len(e.Value), value, strings.Join(headers, "\n"))
 	}
 	table.OmitEmpty("Headers")
 	table.Show()
@@ -151,8 +162,8 @@ func showJSONArray(env *cli.Env, entries iter.Seq2[kv.Entry, error]) error {
 
 // showRevisions prints a line for each entry when it has read the next one. A table would have to
 // measure all entries first.
-func showRevisions(env *cli.Env, entries iter.Seq2[kv.Entry, error]) error {
-	lines := revisionLines{screen: env.UI}
+func showRevisions(env *cli.Env, entries iter.Seq2[kv.Entry, error], values *historyValues) error {
+	lines := revisionLines{screen: env.UI, values: values}
 	var pending *kv.Entry
 	for e, err := range entries {
 		if err != nil {
@@ -178,18 +189,19 @@ func showRevisions(env *cli.Env, entries iter.Seq2[kv.Entry, error]) error {
 // revisionLines prints the lines of showRevisions.
 type revisionLines struct {
 	screen    *ui.Screen
+	values    *historyValues
 	count     int
-	timeWidth int // of the longest time so far
+	timeWidth int // of the longest time that can occur
 }
 
 // add prints the line of an entry, after the header if it is the first.
 func (l *revisionLines) add(e kv.Entry, created string) error {
-	const columns = "%8v  %-*v  %-6v  %v\n"
-	l.timeWidth = max(l.timeWidth, len(created))
+	const columns = "%8v  %-*v  %-6v  "
 	if l.count == 0 {
-		l.screen.Printf(columns, "Revision", l.timeWidth, "Created", "Op", "Key: Value")
+		l.timeWidth = ui.ExactTimeWidth + ui.OffsetWidth(e.Created)
+		l.screen.Printf(columns+"Key: Value\n", "Revision", l.timeWidth, "Created", "Op")
 	}
-	l.screen.Printf(columns, e.Revision, l.timeWidth, created, e.Operation, writeText(e))
+	l.values.printLine(l.screen, fmt.Sprintf(columns, e.Revision, l.timeWidth, created, e.Operation), e)
 	l.count++
 	if l.count%flushEvery > 0 {
 		return nil
@@ -199,12 +211,3 @@ func (l *revisionLines) add(e kv.Entry, created string) error {
 
 // flushEvery is a number of lines. A flush shows whether the output is still read.
 const flushEvery = 100
-
-// writeText returns the key and the value of an entry on one line.
-func writeText(e kv.Entry) string {
-	text := e.Key
-	if e.Operation == kv.Put {
-		text = fmt.Sprintf("%s: %s", e.Key, ui.Cell(e.Value))
-	}
-	return strings.ReplaceAll(text, "\n", `\n`)
-}

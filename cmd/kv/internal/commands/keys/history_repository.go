@@ -61,6 +61,9 @@ type savedRows struct {
 	since moment.Moment
 	array *ui.JSONArray // nil without --json
 
+	values      historyValues
+	offsetWidth int // reserved in each column of times
+
 	found          bool // a write, even if it is not shown
 	hasSuperseded  bool
 	shown, expired int
@@ -83,10 +86,15 @@ func (r *savedRows) add(w *repo.Write) error {
 		Created:   time.Unix(0, w.Created),
 		Expires:   expiry.Deadline(&w.Record, w.TTL),
 	}
+	isExpired := !r.env.Copies.IgnoreTTL && expiry.IsExpiredValue(&w.Record, w.TTL)
 	if !isSince(e, r.since) {
+		if r.array == nil && e.Operation == kv.Put && !isExpired {
+			_, e.Value = w.Split()
+			r.values.remember(e)
+		}
 		return nil
 	}
-	if !r.env.Copies.IgnoreTTL && expiry.IsExpiredValue(&w.Record, w.TTL) {
+	if isExpired {
 		r.expired++
 		return nil
 	}
@@ -102,20 +110,24 @@ func (r *savedRows) add(w *repo.Write) error {
 const supersededMark = "*"
 
 func (r *savedRows) print(e kv.Entry, w *repo.Write) error {
-	const columns = "%8v  %-*v  %-*v  %-7v  %v\n"
-	saved, created := ui.ExactTime(w.Saved), ui.Time(e.Created)
 	if r.shown == 1 {
-		r.env.UI.Printf(columns, "Revision", len(saved), "Saved", len(created), "Created", "Op", "Key: Value")
+		r.offsetWidth = ui.OffsetWidth(e.Created)
+		printColumns(r.env.UI, r.columns("Revision", "Saved", "Created", "Op"), "Key: Value")
 	}
 	op := e.Operation.String()
 	if w.Superseded {
 		op += supersededMark
 	}
-	r.env.UI.Printf(columns, e.Revision, 0, saved, 0, created, op, writeText(e))
+	r.values.printLine(r.env.UI, r.columns(e.Revision, ui.ExactTime(w.Saved), ui.Time(e.Created), op), e)
 	if r.shown%flushEvery > 0 {
 		return nil
 	}
 	return r.env.UI.Flush()
+}
+
+func (r *savedRows) columns(revision any, saved, created, op string) string {
+	savedWidth, createdWidth := ui.ExactTimeWidth+r.offsetWidth, len(time.DateTime)+r.offsetWidth
+	return fmt.Sprintf("%8v  %-*s  %-*s  %-7s  ", revision, savedWidth, saved, createdWidth, created, op)
 }
 
 // noteCoverage says how to use a listing, and which writes it lacks.

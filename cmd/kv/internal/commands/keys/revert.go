@@ -4,11 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
 	"github.com/revkv/kv/cmd/kv/internal/cli"
+	"github.com/revkv/kv/cmd/kv/internal/contrast"
 	"github.com/revkv/kv/cmd/kv/internal/explain"
 	"github.com/revkv/kv/cmd/kv/internal/failure"
 	"github.com/revkv/kv/cmd/kv/internal/moment"
@@ -96,7 +98,7 @@ func revertKey(env *cli.Env, key string, revision uint64) error {
 		if err != nil || env.Force {
 			return err
 		}
-		env.UI.Remarkf("Revision: %d\n\n%s\n", e.Revision, ui.Cell(e.Value))
+		previewRevision(env, b, e)
 		return env.Confirm("Really revert to revision %d?", revision)
 	}, func(b backend.Bucket) error {
 		e, err := b.GetRevision(env.Ctx, key, revision) // it may have been purged during the prompt
@@ -109,6 +111,18 @@ func revertKey(env *cli.Env, key string, revision uint64) error {
 		}
 		return showHistory(env, b, key)
 	})
+}
+
+// previewRevision shows the value of an older revision. It adds the differences from the current
+// value unless they are evident.
+func previewRevision(env *cli.Env, b backend.Bucket, e kv.Entry) {
+	width := env.UI.Width
+	env.UI.Remarkf("Revision: %d\n\n%s\n", e.Revision, contrast.Shorten(e.Value, width))
+	now, err := b.Get(env.Ctx, e.Key)
+	if err != nil || contrast.IsEvident(now.Value, e.Value, ui.CellWidth) { // the key may be deleted
+		return
+	}
+	env.UI.Remarkf("Changes to the current value:\n%s\n", strings.Join(contrast.Changes(now.Value, e.Value, width), "\n"))
 }
 
 // A revertPlan lists the changes that restore an earlier state.
@@ -320,16 +334,25 @@ func showChanges(env *cli.Env, changes []kv.Change, target string) error {
 	if env.JSON {
 		return env.UI.JSON(ui.Converted(changes, changeOf))
 	}
-	state := func(e kv.Entry) string {
-		if e.Operation != kv.Put {
-			return "(deleted)"
-		}
-		return ui.Cell(e.Value)
+	shown := changes[:min(len(changes), maxShown)]
+	keyWidth := len("Key")
+	for _, c := range shown {
+		keyWidth = max(keyWidth, len(c.Now.Key))
 	}
+	width := env.UI.ShareWidth(2, keyWidth)
 	table := env.UI.NewTable("Back to "+target, "Key", "Now", "Becomes")
-	for _, c := range changes[:min(len(changes), maxShown)] {
-		table.Add(c.Now.Key, state(c.Now), state(c.Before))
+	for _, c := range shown {
+		now, becomes := contrast.Cells(c.Now.Value, c.Before.Value, width)
+		table.Add(c.Now.Key, stateText(c.Now, now), stateText(c.Before, becomes))
 	}
 	table.ShowOf(len(changes))
 	return nil
+}
+
+// stateText returns the cell of an entry in a preview, given the text of its value.
+func stateText(e kv.Entry, value string) string {
+	if e.Operation != kv.Put {
+		return "(deleted)"
+	}
+	return value
 }

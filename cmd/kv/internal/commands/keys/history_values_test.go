@@ -1,0 +1,107 @@
+package keys
+
+import (
+	"bufio"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/jedib0t/go-pretty/v6/text"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/clitest"
+	"github.com/revkv/kv/cmd/kv/internal/ui"
+)
+
+func product(price string) string {
+	return `{"name":"Organic tea","price":` + price + `,"currency":"EUR","active":true}`
+}
+
+// onTerminal returns what a command shows on a terminal, whose user declines.
+func onTerminal(p *clitest.Place, width int, line string) string {
+	var shown strings.Builder
+	screen := &ui.Screen{
+		In: strings.NewReader("n\n"), Out: bufio.NewWriter(&shown), Err: &shown,
+		InTerminal: true, OutTerminal: true, Width: width,
+	}
+	clitest.Run(p.T.Context(), slices.Concat(clitest.Words(line), p.Flags), screen)
+	return shown.String()
+}
+
+func TestChangedFieldIsVisible(t *testing.T) {
+	t.Parallel()
+	inAllPlaces(t, func(t *testing.T, p *clitest.Place) {
+		p.Step("add B --history 5")
+		p.KV("put", "B", "price.tea", product("3.50"))
+		p.KV("put", "B", "price.mate", product("7.25"))
+		p.KV("put", "B", "price.tea", product("0.00"))
+		for line, want := range map[string]string{
+			"history B":                     "price.tea: price: 3.50 → 0.00",
+			"history B --since 2":           "price.tea: price: 3.50 → 0.00",
+			"history B price.tea":           "price: 3.50 →",
+			"history B price.tea --since 2": "price: 3.50 →",
+			"revert B --at 2":               "│ price: 0.00 │ price: 3.50 │",
+			"revert B price.tea 1":          "price: 0.00 → 3.50",
+		} {
+			narrow := onTerminal(p, 80, line)
+			assert.Contains(t, narrow, want, line)
+			assert.LessOrEqual(t, text.LongestLineLen(narrow), 80, narrow)
+			assert.Contains(t, onTerminal(p, 200, line), `,"currency":"EUR",`, line)
+		}
+		assert.Contains(t, p.KV("undo", "B", "price.tea").Out, "price: 0.00 → 3.50")
+	})
+}
+
+func TestChangedFieldIsVisibleInARepository(t *testing.T) {
+	t.Parallel()
+	p := clitest.NewDirectory(t)
+	backups := filepath.Join(t.TempDir(), "backups")
+	p.Step("add B")
+	for _, price := range []string{"3.50", "0.00"} {
+		p.KV("put", "B", "tea", product(price))
+		p.KV("backup", backups, "--keep", "1h")
+	}
+	p.Flags = []string{"--dir", backups}
+	assert.Contains(t, p.KV("history", "B").Out, "tea: price: 3.50 → 0.00")
+	assert.Contains(t, p.KV("history", "B", "--since", "1").Out, "tea: price: 3.50 → 0.00")
+	assert.Regexp(t, "newest point.*kv history.*--at", p.Step("GET events?"))
+}
+
+func TestValuesWithoutAComparisonStayDistinct(t *testing.T) {
+	var h historyValues
+	describe := func(key, value string) []string {
+		return h.describe(kv.Entry{Key: key, Operation: kv.Put, Value: []byte(value)}, 0)
+	}
+	first := describe("emptied", product("1"))
+	describe("emptied", "")
+	assert.NotEqual(t, first, describe("emptied", product("2")))
+
+	padding := strings.Repeat("x", maxRemembered/8)
+	for i := range 5 {
+		key := fmt.Sprint(i)
+		assert.NotEqual(t, describe(key, padding+"1"+padding), describe(key, padding+"2"+padding))
+	}
+	assert.True(t, h.isFull)
+	assert.LessOrEqual(t, h.size, maxRemembered)
+}
+
+func TestColumnsOfHistoryDoNotShift(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := clitest.NewDirectory(t)
+		p.Step("add B --history 5")
+		for _, pause := range []time.Duration{time.Second, time.Millisecond, 0} {
+			p.Step("put B k value")
+			time.Sleep(pause)
+		}
+		header, rows, _ := strings.Cut(p.KV("history", "B").Out, "\n")
+		for row := range strings.Lines(rows) {
+			require.Equal(t, strings.Index(header, "Op"), strings.Index(row, "PUT"), rows)
+		}
+	})
+}
