@@ -3,6 +3,7 @@ package keys
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"strings"
 
 	"github.com/revkv/kv"
@@ -84,7 +85,7 @@ func mark(env *cli.Env, verb string, w backend.Write) error {
 		case singleKey:
 			return env.Confirm("%s key %s > %s?", verb, env.Bucket, pattern)
 		}
-		return env.Confirm("%s %s in bucket %s?", verb, ui.Count(len(writes), "key"), env.Bucket)
+		return env.Confirm("Matching keys: %s\n%s %s in bucket %s?", firstKeys(writes), verb, ui.Count(len(writes), "key"), env.Bucket)
 	}
 	write := func(b backend.Bucket) error {
 		done, err := b.WriteAll(env.Ctx, writes)
@@ -97,6 +98,16 @@ func mark(env *cli.Env, verb string, w backend.Write) error {
 		return err
 	}
 	return askAndWrite(env, ask, write)
+}
+
+// firstKeys names the keys of the first writes, and counts the others.
+func firstKeys(writes []backend.Write) string {
+	const maxShown = 5
+	names := ui.Converted(writes[:min(len(writes), maxShown)], func(w backend.Write) string { return ui.Quoted(w.Key) })
+	if more := len(writes) - maxShown; more > 0 {
+		names = append(names, fmt.Sprintf("and %d more", more))
+	}
+	return strings.Join(names, ", ")
 }
 
 // markerWrites returns a copy of w for each matching key that has something to remove. A write that

@@ -29,3 +29,15 @@ func TestDeleteCountsARewrittenKeyOnce(t *testing.T) {
 	}, nil)
 	assert.Contains(t, busy.Step("del B * -f"), "deleted 3 keys")
 }
+
+func TestPromptNamesTheFirstKeys(t *testing.T) {
+	t.Parallel()
+	p := clitest.NewDirectory(t)
+	p.Step("add B")
+	for _, key := range "abcdefg" {
+		p.KV("put", "B", string(key), "value")
+	}
+	for _, line := range []string{"del B *", "purge B *"} {
+		assert.Contains(t, onTerminal(p, 80, line), "Matching keys: a, b, c, d, e, and 2 more\n")
+	}
+}
