@@ -67,6 +67,12 @@ var hintCases = []struct{ name, setup, mistake, after, check, want string }{
 	{"split time", "points", "d revert B 'p.>' --from 'my points' --at 2100-01-01 00:02:11 --dry-run", "quotes: ", "", "2100-01-01.*from the backup"},
 	{"split time in get", "shop", "d get B p.a --at=2100-01-01 00:02 UTC --raw", "quotes: ", "", "^bad$"},
 	{"split time as a key", "shop", "d history B --since 2001-01-01 00:02", "quotes: ", "", "good.*bad"},
+	{"time as revision", "points; d put B p.a worse", "d revert B p.a 2100-01-01 00:02 --from 'my points' --dry-run", "For a time: ", "d get B p.a --raw", "00:02:59.*bad.*worse$"},
+	{"pattern with revision", "shop", "d revert B 'p.>' 1", "the bucket: ", "d get B p.a --raw", "good$"},
+	{"pattern in undo", "shop", "d undo B 'p.>'", "the moment: ", "", "good.*bad"},
+	{"revision with --from", "points", "d revert B p.a 1 --from 'my points'", "revision 1: ", "d get B p.a --raw", "good$"},
+	{"saved time", "points; kv add B", "kv history B --dir 'my points'", "as in: ", "kv get B p.a --raw", "bad$"},
+	{"saved time with KV_DIR", "points; d put B p.a worse", "KV_DIR='my points' kv history B", "as in: ", "d get B p.a --raw", "bad$"},
 	{"undo of revert", "shop", "d revert B --prefix p. --at 1 -f", "undo that: ", "d get B p.a --raw", "bad$"},
 	{"short history", "points", "d undo B p.a", "from now on: ", "", "History Kept: 5"},
 	{"trimmed", "points; d put B p.a worse", "d revert B p.a --at 1 --dry-run", "a backup: ", "d get B p.a --raw", "bad.*worse$"},
@@ -85,6 +91,7 @@ var hintCases = []struct{ name, setup, mistake, after, check, want string }{
 	{"lost marker", "shop; rm 'my data/REVKV'", "d ls", "new directory: ", "kv get B p.a --raw --dir 'my copy'", "bad$"},
 	{"load without bucket", "shop; echo k=v >'my file.env'", "d load 'my file.env'", "is missing: ", "d get B k --raw", "v$"},
 	{"load with bucket second", "shop; echo k=v >'my file.env'", "d load 'my file.env' B", "comes first: ", "d get B k --raw", "v$"},
+	{"load with bucket as --dir", "kv add B --dir B; echo k=v >a.env", "kv load a.env --dir B B", "comes first: ", "kv get B k --raw --dir B", "v$"},
 	{"load with invalid keys", `shop; echo '{"a@b":"v"}' >'my file.json'`, "d load B 'my file.json'", "works:\n  ", "d get B a=40b --raw", "v$"},
 	{"TTL on a server", "s add T", "s put T k v --ttl 1h", "on a server: ", "s put T k v --ttl 1h", "revision 1"},
 	{"raised TTL", "s add R --history 2 --marker-ttl 2h", "s put R k v --ttl 1h", "shorter TTLs: ", "", "Marker TTL: 1s"},
@@ -94,6 +101,7 @@ var hintCases = []struct{ name, setup, mistake, after, check, want string }{
 
 // placeholders are the values that only the user can choose.
 var placeholders = strings.NewReplacer("<bucket>", "B", "<value>", "filled", "<size>", "1MiB", "<duration>", "1h",
+	"<time>", "2100-01-01 00:02:11", "<directory>", "my data", // the hint has the quotes
 	"<backup>", "'my points'", "<new-directory>", "'my copy'", "<new directory>", "'my copy'")
 
 func TestSuggestedCommandsRunWhenPasted(t *testing.T) {

@@ -61,8 +61,11 @@ func (env *Env) CommandLine(words ...string) string {
 	if end < 0 {
 		end = len(words)
 	}
-	return formatLine(words[:end], slices.Concat(words[end:], env.targetFlags()), end)
+	return PlainLine(words[:end], slices.Concat(words[end:], env.targetFlags()))
 }
+
+// PlainLine returns a command with its arguments and flags, and adds no directory or server.
+func PlainLine(words, flags []string) string { return formatLine(words, flags, len(words)) }
 
 // CorrectedLine returns the running command with other arguments. It keeps all flags, such as
 // --dry-run. The words of flag, if any, are a long flag and its value, which is added or replaced.

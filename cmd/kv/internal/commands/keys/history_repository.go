@@ -12,7 +12,6 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/expiry"
 	"github.com/revkv/kv/cmd/kv/internal/failure"
 	"github.com/revkv/kv/cmd/kv/internal/moment"
-	"github.com/revkv/kv/cmd/kv/internal/task"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
 	repo "github.com/revkv/kv/internal/repository"
 	"github.com/revkv/kv/internal/subject"
@@ -28,15 +27,13 @@ func showSavedWrites(env *cli.Env, pattern string, since moment.Moment) error {
 	if _, reason := subject.ParseForeign(pattern); reason != "" {
 		return failure.Usagef("%s is neither a key nor a pattern: %s", ui.Quoted(pattern), reason)
 	}
-	defer task.CollectEagerly()()
 	rows := &savedRows{env: env, since: since}
 	if env.JSON {
 		rows.array = env.UI.NewJSONArray()
 	}
-	query := repo.Query{Bucket: env.Bucket, Wants: env.Copies.WantsKey, Progress: env.UI.FileProgress("read").Set}
-	coverage, err := repo.ListWrites(env.Ctx, dir, query, rows.add)
+	coverage, err := listSaved(env, dir, env.Copies.WantsKey, rows.add)
 	if err != nil {
-		return copies.ExplainAccess(dir, err)
+		return err
 	}
 	err = checkCoverage(env, dir, coverage)
 	switch {
@@ -78,14 +75,7 @@ type savedRevision struct {
 
 func (r *savedRows) add(w *repo.Write) error {
 	r.found = true
-	e := kv.Entry{
-		Bucket:    r.env.Bucket,
-		Key:       w.Key,
-		Revision:  w.Revision,
-		Operation: kv.Operation(w.Operation.Kind()),
-		Created:   time.Unix(0, w.Created),
-		Expires:   expiry.Deadline(&w.Record, w.TTL),
-	}
+	e := savedEntry(r.env.Bucket, w)
 	isExpired := !r.env.Copies.IgnoreTTL && expiry.IsExpiredValue(&w.Record, w.TTL)
 	if !isSince(e, r.since) {
 		if r.array == nil && e.Operation == kv.Put && !isExpired {
@@ -133,8 +123,12 @@ func (r *savedRows) columns(revision any, saved, created, op string) string {
 // noteCoverage says how to use a listing, and which writes it lacks.
 func noteCoverage(env *cli.Env, c *repo.Coverage, pattern string, rows *savedRows) {
 	if rows.shown > 0 && !env.JSON {
-		env.UI.Remarkf("A time in Saved selects the first point with that write, as in: kv revert %s --at <time>",
-			ui.Quoted(env.Bucket, pattern, "--from", env.Where()))
+		flags := []string{"--from", env.Where(), "--at", "<time>"}
+		if env.DirFlag == "" { // KV_DIR is the repository, which cannot be the target
+			flags = append(flags, "--dir", "<directory>")
+		}
+		line := cli.PlainLine([]string{"revert", env.Bucket, pattern}, flags)
+		env.UI.Remarkf("A time in Saved selects the first point with that write, as in: %s", line)
 	}
 	if rows.hasSuperseded && !env.JSON {
 		env.UI.Remarkf("%s The key had changed again by then, so no point restores this value.", supersededMark)

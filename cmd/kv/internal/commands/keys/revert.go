@@ -11,6 +11,7 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/backend"
 	"github.com/revkv/kv/cmd/kv/internal/cli"
 	"github.com/revkv/kv/cmd/kv/internal/contrast"
+	"github.com/revkv/kv/cmd/kv/internal/copies"
 	"github.com/revkv/kv/cmd/kv/internal/explain"
 	"github.com/revkv/kv/cmd/kv/internal/failure"
 	"github.com/revkv/kv/cmd/kv/internal/moment"
@@ -51,17 +52,23 @@ alone, and named if it has a value now.
 	dryRun := c.Flags().Bool("dry-run", false, "show the changes, and write nothing")
 	partial := c.Flags().Bool("partial", false, "skip keys whose history does not reach back that far")
 	c.AddFlags("prefix", "force", "json")
-	c.Precheck = func(args []string) error { return rejectTimeAsRevision(env, args) }
+	c.Precheck = func(args []string) error {
+		if at.Given || from.Given && copies.KindOf(from.Value) != copies.Repository { // --at cannot be added
+			return nil
+		}
+		return rejectTimeAsRevision(env, args)
+	}
 	c.Run = func(args []string) error {
 		switch {
-		case from.Given && len(args) == 3:
-			return failure.Usagef("--from and a revision of the key cannot be used together")
-		case from.Given && *partial:
-			return failure.Usagef("--from needs no history, so --partial does not apply")
-		case from.Given:
-			return revertFrom(env, cli.Argument(args, 1, ">"), from.Value, at.OrNil(), *dryRun)
 		case at.Given && len(args) == 3:
 			return failure.Usagef("--at and a revision of the key cannot be used together")
+		case from.Given && *partial:
+			return failure.Usagef("--from needs no history, so --partial does not apply")
+		case from.Given && len(args) == 3:
+			usage := failure.Usagef("--from and a revision of the key cannot be used together")
+			return suggestPoint(env, usage, from.Value, c.Revisions[0])
+		case from.Given:
+			return revertFrom(env, cli.Argument(args, 1, ">"), from.Value, at.OrNil(), *dryRun)
 		case at.Given:
 			return revertAll(env, cli.Argument(args, 1, ">"), at.Value, *partial, *dryRun)
 		case len(args) < 3:
@@ -85,10 +92,14 @@ func rejectTimeAsRevision(env *cli.Env, args []string) error {
 	if notRevision == nil {
 		return nil
 	}
-	if _, err := cli.ParseMoment(args[2]); err != nil {
+	if _, err := cli.ParseMoment(strings.Join(args[1:], " ")); err == nil { // the key may be a date
+		return failure.Hint(notRevision, "A time needs --at, and quotes if it contains spaces.")
+	}
+	at := strings.Join(args[2:], " ")
+	if _, err := cli.ParseMoment(at); err != nil {
 		return notRevision
 	}
-	return failure.Hint(notRevision, "For a time: %s", env.CommandLine("revert", args[0], args[1], "--at", args[2]))
+	return failure.Hint(notRevision, "For a time: %s", env.CorrectedLine(args[:2], "--at", at))
 }
 
 // revertKey puts the value of an older revision again.

@@ -58,6 +58,7 @@ func findSaved(env *cli.Env, key string, revision uint64, cause error) (kv.Entry
 	}
 	env.UI.Remarkf("Reading revision %d from the backup of %s", revision, ui.ExactTime(w.Saved))
 	e := savedEntry(env.Bucket, w)
+	e.Headers, e.Value = w.Split()
 	e.Delta = search.later
 	return e, nil
 }
@@ -70,9 +71,9 @@ func listSaved(env *cli.Env, dir string, wants func(key string) bool, f func(*re
 	return coverage, copies.ExplainAccess(dir, err)
 }
 
-// savedEntry converts a write to an entry, which shares its memory.
+// savedEntry converts a write to an entry, without its headers and value.
 func savedEntry(bucket string, w *repo.Write) kv.Entry {
-	e := kv.Entry{
+	return kv.Entry{
 		Bucket:    bucket,
 		Key:       w.Key,
 		Revision:  w.Revision,
@@ -80,8 +81,6 @@ func savedEntry(bucket string, w *repo.Write) kv.Entry {
 		Created:   time.Unix(0, w.Created),
 		Expires:   expiry.Deadline(&w.Record, w.TTL),
 	}
-	e.Headers, e.Value = w.Split()
-	return e
 }
 
 const ambiguousRevision = "stands for several writes, because the bucket was recreated or restored"

@@ -23,7 +23,11 @@ that has passed.`
 	c.AddFlags("json")
 	c.Run = func(args []string) error {
 		if cli.IsPattern(args[1]) {
-			return failure.Usagef("undo takes one key; for several: %s", env.CommandLine("revert", env.Bucket, args[1], "--at", "10m"))
+			err := failure.Usagef(`undo takes one key; for several, use "kv revert" with --at`)
+			if !cli.IsValidPattern(args[1]) {
+				return err
+			}
+			return failure.Hint(err, "To find the moment: %s", env.CommandLine("history", env.Bucket, args[1]))
 		}
 		return env.WithBucket(cli.Writing, func(p backend.Backend, b backend.Bucket) error { return undoKey(env, p, b, args[1]) })
 	}

@@ -2,7 +2,6 @@ package loading
 
 import (
 	"errors"
-	"slices"
 	"strconv"
 	"strings"
 	"unicode/utf8"
@@ -11,7 +10,6 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/failure"
 	"github.com/revkv/kv/cmd/kv/internal/load"
 	"github.com/revkv/kv/cmd/kv/internal/paths"
-	"github.com/revkv/kv/cmd/kv/internal/ui"
 )
 
 func loadFile(env *cli.Env, c *cli.Command) {
@@ -89,14 +87,10 @@ other keys are written, and the exit status is 4.
 // fileBeforeBucket returns the error for a command line whose first argument is the file. The
 // recommended command keeps all flags, such as --dry-run.
 func fileBeforeBucket(env *cli.Env, args []string) error {
-	line := cli.Redacted(env.Line)
-	file := slices.Index(line, args[0])
 	if len(args) == 1 {
-		return failure.Usagef("the bucket is missing: kv %s", ui.Quoted(slices.Insert(line, file, "<bucket>")...))
+		return failure.Usagef("the bucket is missing: %s", env.CorrectedLine([]string{"<bucket>", args[0]}))
 	}
-	bucket := file + 1 + slices.Index(line[file+1:], args[1])
-	line[file], line[bucket] = line[bucket], line[file]
-	return failure.Usagef("the bucket comes first: kv %s", ui.Quoted(line...))
+	return failure.Usagef("the bucket comes first: %s", env.CorrectedLine([]string{args[1], args[0]}))
 }
 
 func parseDocument(text string) (int, error) {

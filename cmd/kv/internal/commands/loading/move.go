@@ -107,7 +107,7 @@ func moveToDirectory(env *cli.Env, dir string) error {
 func temporaryCache(env *cli.Env) []natskv.ClusterOption {
 	dir, err := os.MkdirTemp("", "kv-move-*")
 	if err != nil {
-		env.UI.Remarkf("Note: the bucket is held in memory, because there is no temporary directory: %v", err)
+		env.UI.Remarkf("Note: the bucket is held in memory, because there is no temporary directory: %v%s", err, paths.TemporaryAdvice(err))
 		return nil
 	}
 	env.AtEnd(func() error { return os.RemoveAll(dir) })
