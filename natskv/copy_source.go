@@ -86,20 +86,19 @@ func (s *copySource) listed(ctx context.Context, q onserver.Query) entries {
 	}
 }
 
-// storedPrefix returns what precedes the keys in the stream. The client expects a mirror in its own
-// domain to rename the subjects, and finds no key in one that does not.
+// storedPrefix returns what precedes the keys in the stream. The client's own prefix finds no key
+// in some mirrors.
 func (s *copySource) storedPrefix(ctx context.Context) (string, error) {
-	if isLocalMirror := !strings.HasSuffix(s.handle.WritePrefix, s.handle.ReadPrefix); !isLocalMirror {
-		return s.handle.ReadPrefix, nil
+	own := streamcfg.SubjectOf(s.Bucket(), "")
+	if isMirror := !strings.HasSuffix(s.handle.WritePrefix, own); !isMirror {
+		return own, nil
 	}
 	stream, err := s.handle.JetStream.Stream(ctx, s.handle.Stream)
 	if err != nil {
 		return "", err
 	}
-	if cfg := &stream.CachedInfo().Config; cfg.Mirror != nil && len(cfg.Mirror.SubjectTransforms) == 0 {
-		return streamcfg.SubjectsOf(cfg), nil
-	}
-	return s.handle.ReadPrefix, nil
+	subjects := streamcfg.SubjectsOf(&stream.CachedInfo().Config)
+	return subjects.Readable(ctx, replica.StreamOf(s.handle.JetStream, s.handle.Stream, own)), nil
 }
 
 func (s *copySource) entryOf(m *onserver.Message, prefix string) (jetstream.KeyValueEntry, error) {

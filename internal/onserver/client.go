@@ -47,7 +47,7 @@ type Stream struct {
 	Conn    Conn
 	API     string        // begins the subjects of the JetStream API, and ends with a dot
 	Name    string        // of the stream
-	Prefix  string        // precedes the key in the subject of a stored message
+	Prefix  string        // precedes the key in the subject of a stored message; can be AnyBucket
 	Timeout time.Duration // for a response, unless the context has a deadline
 
 	// Patience is how long a listing that has begun waits during an outage. 0 means until its context

@@ -74,5 +74,9 @@ func (i *info) isUnwrittenSince(earlier *info) bool {
 func (s *Stream) Count(ctx context.Context, key string) (int, error) {
 	var i info
 	err := s.call(ctx, "STREAM.INFO."+s.Name, map[string]string{"subjects_filter": s.Prefix + key}, &i)
-	return i.State.Subjects[s.Prefix+key], err
+	count := 0
+	for _, n := range i.State.Subjects {
+		count += n
+	}
+	return count, err
 }

@@ -121,7 +121,7 @@ type remoteLock struct {
 // newest returns the newest revision of a key, which can be a marker.
 func (r *remoteLock) newest(ctx context.Context, key string) (e kv.Entry, err error) {
 	err = r.remote.server.supervise(ctx, func(ctx context.Context) error {
-		msg, err := r.remote.stream.GetLastMsgForSubject(ctx, r.remote.subject(key))
+		msg, err := r.remote.stream.GetLastMsgForSubject(ctx, r.remote.filter(key))
 		if err == nil {
 			e = r.remote.entry(msg)
 		}

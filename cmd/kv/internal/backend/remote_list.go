@@ -37,6 +37,10 @@ func (b *Remote) Entries(ctx context.Context, pattern string, opts ...kv.ListOpt
 // list is [onserver.Stream.List]. It includes hidden entries.
 func (b *Remote) list(ctx context.Context, q onserver.Query) iter.Seq2[kv.Entry, error] {
 	return func(yield func(kv.Entry, error) bool) {
+		if !subjectsOf(b.StreamConfig()).CanHoldKeys() {
+			yield(kv.Entry{}, fmt.Errorf("bucket %s is a mirror whose subjects are not keys: they must begin with $KV", b.Name()))
+			return
+		}
 		for m, err := range b.onServer().List(ctx, q) {
 			if err != nil {
 				yield(kv.Entry{}, b.streamError("watch", err))
@@ -101,7 +105,7 @@ func (b *Remote) History(ctx context.Context, key string) ([]kv.Entry, error) {
 func (b *Remote) getRevisions(ctx context.Context, key string, n int) (list []kv.Entry, _ error) {
 	const maxMisses = 64
 	for from, misses := uint64(1), 0; len(list) < n && misses < maxMisses; {
-		msg, err := b.stream.GetMsg(ctx, from, jetstream.WithGetMsgSubject(b.subject(key)))
+		msg, err := b.stream.GetMsg(ctx, from, jetstream.WithGetMsgSubject(b.filter(key)))
 		if errors.Is(err, jetstream.ErrMsgNotFound) || err == nil && b.isFromMirror(msg) {
 			misses++
 			continue

@@ -20,7 +20,7 @@ func (b *Remote) onServer() *onserver.Stream {
 	return &onserver.Stream{
 		Conn: conn{s.conn}, API: cmp.Or(s.apiPrefix, jetstream.DefaultAPIPrefix),
 		Timeout: s.timeout, Patience: max(s.timeout, listPatience),
-		Name: streamName(b.Name()), Prefix: b.subject(""),
+		Name: streamName(b.Name()), Prefix: b.readPrefix,
 	}
 }
 

@@ -29,7 +29,7 @@ func (b *Remote) firstSince(ctx context.Context, t time.Time) (uint64, error) {
 	low, high := max(state.FirstSeq, 1), state.LastSeq+1
 	for low < high {
 		middle := low + (high-low)/2
-		next, err := b.stream.GetMsg(ctx, middle, jetstream.WithGetMsgSubject(b.subject(">")))
+		next, err := b.stream.GetMsg(ctx, middle, jetstream.WithGetMsgSubject(b.filter(">")))
 		switch {
 		case errors.Is(err, jetstream.ErrMsgNotFound):
 			high = middle

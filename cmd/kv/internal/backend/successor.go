@@ -30,7 +30,7 @@ func SupersededAt(ctx context.Context, b Bucket, e kv.Entry) (time.Time, error) 
 
 // supersededAt reads one message. History would need the permission to create a consumer.
 func (b *Remote) supersededAt(ctx context.Context, e kv.Entry) (time.Time, error) {
-	next, err := b.stream.GetMsg(ctx, e.Revision+1, jetstream.WithGetMsgSubject(b.subject(e.Key)))
+	next, err := b.stream.GetMsg(ctx, e.Revision+1, jetstream.WithGetMsgSubject(b.filter(e.Key)))
 	if errors.Is(err, jetstream.ErrMsgNotFound) {
 		return time.Time{}, nil
 	}
