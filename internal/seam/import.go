@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/revkv/kv/store"
+	"github.com/revkv/kv/store/filestore"
 )
 
 // ImportOptions are options of natskv.ImportBackup for the kv command, which reads the files of a
@@ -28,6 +29,18 @@ type ImportOptions struct {
 	// server.
 	OnCaveat func(reason string)
 }
+
+// A SalvageableError is an error of natskv.ImportBackup for the directory of a stream that is
+// corrupt, or does not fit a bucket.
+type SalvageableError struct {
+	Err error
+	// Salvage repeats the import with the intact revisions, and returns what it has skipped. Changed
+	// settings are caveats. Call it at most once.
+	Salvage func(ctx context.Context) (bucket string, damage []filestore.Damage, err error)
+}
+
+func (e *SalvageableError) Error() string { return e.Err.Error() }
+func (e *SalvageableError) Unwrap() error { return e.Err }
 
 type importKey struct{}
 

@@ -45,6 +45,12 @@ func IsStream(dir string) bool {
 	return exists(filepath.Join(dir, metaName)) || exists(filepath.Join(dir, messagesDir))
 }
 
+// CanList reports whether the blocks of the stream in dir can be listed.
+func CanList(dir string) bool {
+	_, err := listFiles(dir)
+	return err == nil
+}
+
 func exists(path string) bool {
 	_, err := os.Stat(path)
 	return err == nil
@@ -55,7 +61,7 @@ func ReadMeta(dir string) ([]byte, error) {
 	if exists(filepath.Join(dir, metaKeyName)) {
 		return nil, fmt.Errorf("%s: %w", dir, ErrEncrypted)
 	}
-	path := filepath.Join(dir, metaName)
+	path := MetaPath(dir)
 	meta, err := readFile(path, maxMeta, nil)
 	if err != nil {
 		return nil, err
@@ -71,8 +77,7 @@ func ReadMeta(dir string) ([]byte, error) {
 	case err != nil:
 		return nil, err
 	case string(sum) != hex.EncodeToString(checksumOf(config.Name, meta)):
-		const advice = "to skip this check, copy the stream's directory and delete " + metaSumName + " from the copy"
-		return nil, &store.CorruptError{File: path, Reason: "its checksum does not match; " + advice}
+		return nil, &store.CorruptError{File: path, Reason: "its checksum does not match"}
 	}
 	return meta, nil
 }
@@ -213,6 +218,9 @@ func (d *directory) readFiles(p *pass) error {
 
 func (d *directory) readIndex(p *pass, f file) error {
 	content, err := readFile(f.path, p.indexLimit(), nil)
+	if d.reader.options.Salvage && IsUnreadable(err) { // like any corrupt index
+		return nil
+	}
 	if err != nil {
 		return err
 	}
@@ -222,6 +230,9 @@ func (d *directory) readIndex(p *pass, f file) error {
 
 // readBlock reads a block, given the files after it.
 func (d *directory) readBlock(p *pass, f file, later []file) (err error) {
+	if d.reader.options.Salvage {
+		return d.salvageBlock(p, f)
+	}
 	d.stored, err = readFile(f.path, maxBlock, d.stored)
 	if err != nil {
 		return err
@@ -247,7 +258,6 @@ func (d *directory) readBlock(p *pass, f file, later []file) (err error) {
 // mayBeCompressed reports whether a block is compressed, even if its prefix is corrupt. That prefix
 // would look like the length of a record that is cut off.
 func mayBeCompressed(content []byte) bool {
-	const s2Magic = "\xff\x06\x00\x00S2sTwO"
 	front := content[:min(len(content), recordHeaderSize)]
 	return bytes.HasPrefix(front, []byte(compressedMagic)) || bytes.Contains(front, []byte(s2Magic))
 }

@@ -23,13 +23,16 @@ func requireOrderOrCorruption(t *testing.T, got reading) {
 	require.LessOrEqual(t, previous, got.last)
 }
 
-// fuzzedDir returns a function that replaces a file in a directory, and reads the stream.
+// fuzzedDir returns a function that replaces a file in a directory, and reads the stream. It also
+// salvages the stream, which never fails.
 func fuzzedDir(f *testing.F, files streamFiles, name string) func(*testing.T, []byte) reading {
 	dir := files.dir(f)
 	return func(t *testing.T, content []byte) reading {
 		writeFile(t, dir, name, content)
 		got := readDir(t, dir)
 		requireOrderOrCorruption(t, got)
+		salvaged, _ := salvageDir(t, dir)
+		requireOrderOrCorruption(t, salvaged)
 		return got
 	}
 }
@@ -60,6 +63,7 @@ func FuzzBlock(f *testing.F) {
 	f.Add(slices.Concat(files[blockName(3)], files[blockName(3)][:25]))
 	read := fuzzedDir(f, files, blockName(3))
 	f.Fuzz(func(t *testing.T, content []byte) {
+		read(t, content)
 		content = withValidChecksums(3, content)
 		plain := read(t, content)
 		if len(content) < checksumSize {

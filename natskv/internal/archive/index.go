@@ -27,6 +27,7 @@ type index struct {
 	messages  uint64
 	deepest   uint64 // the greatest number of messages of a subject
 	subjects  subjectSum
+	counts    subjectCounts // nil unless they are requested
 	last      uint64
 	blocks    map[int]span
 	deleted   sequences
@@ -64,7 +65,7 @@ func (x *index) isLive(block int, sequence uint64) bool {
 
 // parseIndex parses index.db. It returns nil if the index is corrupt or has an unknown version; a
 // server ignores it then too.
-func parseIndex(stream string, encoded []byte) *index {
+func parseIndex(stream string, encoded []byte, withCounts bool) *index {
 	const (
 		indexMagic = 11
 		maxVersion = 4
@@ -79,15 +80,21 @@ func parseIndex(stream string, encoded []byte) *index {
 	version := encoded[1]
 	d := &decoder{buf: encoded[2:end]}
 	x := &index{blocks: map[int]span{}, deleted: sequences{}}
+	if withCounts {
+		x.counts = subjectCounts{}
+	}
 	x.messages = d.number()
 	d.skip(2) // bytes, first sequence
 	firstTime := d.signed()
 	x.last = d.number()
 	d.skip(1)
 	for n := d.number(); n > 0 && !d.invalid; n-- { // subjects
-		subject := d.bytes(d.number())
+		subject := maphash.Bytes(subjectSeed, d.bytes(d.number()))
 		messages := d.number()
-		x.subjects.add(maphash.Bytes(subjectSeed, subject), messages)
+		x.subjects.add(subject, messages)
+		if withCounts {
+			x.counts[subject] = int64(messages)
+		}
 		x.deepest = max(x.deepest, messages)
 		if messages > 1 || version >= 4 {
 			d.skip(1)

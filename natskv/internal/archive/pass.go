@@ -30,6 +30,7 @@ type pass struct {
 
 	lastBlock  *block // that was read
 	blockBytes int64
+	losses     losses // of a salvage
 }
 
 // walk makes a pass.

@@ -14,6 +14,8 @@ func (r *Reader) replay(s *survey) error {
 		case ended:
 		case rec.tombstone:
 			h.deleted.add(rec.Sequence)
+		case rec.isMessage() && s.hasWrongSubject(rec):
+			r.damage = append(r.damage, LostMessage(r.name, rec.Sequence, "the length of the key is corrupt"))
 		case rec.isMessage() && !s.knowsDeleted(rec) && r.wants(rec.Subject):
 			h.add(rec)
 		}

@@ -9,7 +9,7 @@ import (
 // that the end of the file cuts off, or that is zeros from its checksum on.
 //
 // No checksum covers the length of a record, so a corrupt length looks like that too. But then the
-// file still ends with an intact record.
+// file still ends with an intact record, or holds one before a torn write.
 func isTorn(b *block, rest []byte) bool {
 	written := len(bytes.TrimRight(rest, "\x00"))
 	if written < recordHeaderSize {
@@ -18,7 +18,7 @@ func isTorn(b *block, rest []byte) bool {
 	length := recordLength(rest)
 	isCutOff := length > len(rest) && length <= maxRecord
 	endsInZeros := length <= len(rest) && written <= length-checksumSize
-	return (isCutOff || endsInZeros) && !mayEndWithRecord(b, rest)
+	return (isCutOff || endsInZeros) && !mayEndWithRecord(b, rest) && b.intactBytes(rest) == 0
 }
 
 func recordLength(header []byte) int { return int(binary.LittleEndian.Uint32(header) &^ hasHeaders) }

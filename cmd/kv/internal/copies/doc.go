@@ -5,6 +5,7 @@
 //	reader.go        which keys a command reads, and the notes that it prints
 //	backup.go        opens the backups of revkv; repository.go finds the point for --at
 //	serverstore.go   unpacks the files of a server; serverbackup.go imports one stream of them
+//	salvage.go       the intact part of a corrupt stream
 //	description.go   the settings of such a stream
 //	expired.go       notes about expired values
 package copies

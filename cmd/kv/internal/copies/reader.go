@@ -8,6 +8,7 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/moment"
 	"github.com/revkv/kv/cmd/kv/internal/task"
 	"github.com/revkv/kv/store"
+	"github.com/revkv/kv/store/filestore"
 )
 
 // A Reader reads copies for one command, and prints what the user must know about them. Set its
@@ -31,6 +32,10 @@ type Reader struct {
 	// OnUnreadable receives the error of a bucket that is left out. If it is nil, the command fails.
 	OnUnreadable func(error)
 
+	// OnDamage receives the corruption in the store of a server, which is then skipped. If it is nil,
+	// a corrupt stream is unreadable.
+	OnDamage func(filestore.Damage)
+
 	// MovesSettings means that the command copies the settings of a bucket, so lost ones are reported.
 	MovesSettings bool
 
@@ -38,6 +43,8 @@ type Reader struct {
 	target   Target
 	verified expiry.Earliest // see Verifying
 	notes    []string        // see Notef
+
+	wholeStore string // the store of a server, if the command reads all its buckets
 }
 
 // A Target is the directory or server of the command, as far as messages depend on it.

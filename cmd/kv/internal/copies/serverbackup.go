@@ -52,6 +52,10 @@ func (r *Reader) ImportBackup(db *kv.DB, as, dir string, opts seam.ImportOptions
 	}
 	opts.Progress = r.task.UI.LaterProgress("read " + filepath.Base(dir))
 	b, err := natskv.ImportBackup(seam.WithImportOptions(r.task.Ctx, opts), db, as, dir)
+	if rejected, ok := errors.AsType[*seam.SalvageableError](err); ok && r.OnDamage != nil {
+		expired = 0
+		b, err = r.salvage(db, rejected, opts)
+	}
 	if err != nil {
 		return nil, r.explainImport(dir, err)
 	}
@@ -86,9 +90,9 @@ func (r *Reader) explainImport(dir string, err error) error {
 	case !natsstore.IsStream(dir):
 		return fmt.Errorf("%s is %v: name the directory of one stream in it", dir, ServerStore)
 	case isDamaged:
-		return fmt.Errorf("the server's stream %s is corrupt or incomplete: %v", filepath.Base(dir), err)
+		return fmt.Errorf("the server's stream %s is corrupt or incomplete: %v%s", filepath.Base(dir), err, r.repairAdvice(dir, err))
 	}
-	return fmt.Errorf("the server's stream %s cannot be read: %w", filepath.Base(dir), explainStoreAccess(err))
+	return fmt.Errorf("the server's stream %s cannot be read: %w%s", filepath.Base(dir), explainStoreAccess(err), r.repairAdvice(dir, err))
 }
 
 // explainStoreAccess adds to an error how to read the files of a server that has another user.

@@ -25,6 +25,9 @@ func (r *Reader) StreamsIn(dir, bucket string) ([]string, error) {
 	if KindOf(dir) != ServerStore || natsstore.IsStream(dir) {
 		return []string{dir}, nil
 	}
+	if bucket == "" {
+		r.wholeStore = dir
+	}
 	streams, listErr := natsstore.Buckets(dir)
 	streams = slices.DeleteFunc(streams, func(s natsstore.Stream) bool { return bucket != "" && s.Bucket != bucket })
 	accounts := slices.Compact(ui.Converted(streams, func(s natsstore.Stream) string { return ui.Quoted(s.Account) }))
@@ -83,7 +86,7 @@ func (r *Reader) UnpackBuckets(dir, bucket string, opts seam.ImportOptions) (tem
 				caveats[reason] = append(caveats[reason], b.Name())
 			}
 			if isStore {
-				description, _ := readStoredDescription(stream) // the import has read it too
+				description, _ := readStoredDescription(stream) // only a salvage can lack it
 				c.created = description.created
 				corrections[b.Name()] = c
 			}

@@ -91,7 +91,7 @@ func TestBadStreamHidesNoOther(t *testing.T) {
 	} {
 		require.Equal(t, cli.StatusFailed, r.Status)
 		require.Contains(t, r.Err, "stream KV_flags is corrupt")
-		require.NotContains(t, r.Err, "kv repair")
+		require.Contains(t, r.Err, "kv repair --dir ")
 	}
 	require.Equal(t, "shop\n", clitest.Done(t, local, "", "ls", "--names"))
 	only := clitest.RunIn(t, streamOf(store, "flags"), "", "ls", "--json")
@@ -136,6 +136,7 @@ func TestNotesSayWhatAStoreCannotProve(t *testing.T) {
 		require.Zero(t, r.Status, r.Err)
 		require.Contains(t, r.Err, "clean stop")
 		require.Contains(t, r.Err, "one of 3 replicas, and can lag behind the others; its newest revision is 3")
+		require.Contains(t, r.Err, "a restart of the cluster recovers more")
 	}
 }
 

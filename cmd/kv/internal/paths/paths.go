@@ -43,5 +43,27 @@ func Exists(name string) bool {
 	return err == nil
 }
 
+// IsWithin reports whether name, which need not exist, is the directory dir or below it.
+func IsWithin(name, dir string) bool {
+	wanted, dirErr := os.Stat(dir)
+	name, err := filepath.Abs(name)
+	if dirErr != nil || err != nil {
+		return false
+	}
+	for {
+		if resolved, err := filepath.EvalSymlinks(name); err == nil {
+			name = resolved
+		}
+		if info, err := os.Stat(name); err == nil && os.SameFile(info, wanted) {
+			return true
+		}
+		parent := filepath.Dir(name)
+		if parent == name {
+			return false
+		}
+		name = parent
+	}
+}
+
 // Stdio is the file name that means standard input or output.
 const Stdio = "-"

@@ -1,9 +1,17 @@
 package backups
 
 import (
+	"errors"
+	"fmt"
+	"path/filepath"
+
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/cli"
+	"github.com/revkv/kv/cmd/kv/internal/copies"
 	"github.com/revkv/kv/cmd/kv/internal/explain"
+	"github.com/revkv/kv/cmd/kv/internal/paths"
+	"github.com/revkv/kv/internal/seam"
+	"github.com/revkv/kv/store/filestore"
 )
 
 func repair(env *cli.Env, c *cli.Command) {
@@ -13,10 +21,17 @@ func repair(env *cli.Env, c *cli.Command) {
 changed, and is locked during the copy.
 
 The report lists the corruption, and the buckets in the new directory. The exit
-status is 0 even if revisions are lost.`
-	c.Example = "  kv repair --dir /var/lib/app/buckets /var/lib/app/repaired"
+status is 0 even if revisions are lost.
+
+--dir can also be the store of a stopped NATS server, which is not locked. The
+new directory is for kv, and not for that server. The exit status is 1 if a
+whole stream is left out, such as an encrypted one. See "kv help copies".`
+	c.Example = "  kv repair --dir /var/lib/app/buckets /var/lib/app/repaired\n  kv repair --dir /var/lib/nats rescued"
 	c.AddFlags("json")
 	c.Run = func(args []string) error {
+		if env.DirKind() == copies.ServerStore {
+			return repairServerStore(env, env.Where(), args[0])
+		}
 		dir, err := env.DatabaseDir(cli.Writing) // Repair locks it
 		if err != nil {
 			return err
@@ -32,4 +47,40 @@ status is 0 even if revisions are lost.`
 		}
 		return showReport(env, report, nil)
 	}
+}
+
+// repairServerStore salvages the buckets in the store of a server into a temporary directory, and
+// copies that to target.
+func repairServerStore(env *cli.Env, source, target string) error {
+	if paths.IsWithin(target, source) {
+		return fmt.Errorf("repair into %s: it is inside of %s", target, source)
+	}
+	var damage []filestore.Damage
+	env.Copies.OnDamage = func(d filestore.Damage) {
+		if relative, err := filepath.Rel(source, d.File); err == nil {
+			d.File = relative
+		}
+		damage = append(damage, d)
+	}
+	var unreadable error
+	env.Copies.OnUnreadable = func(err error) { unreadable = errors.Join(unreadable, err) }
+	salvaged, err := env.Copies.UnpackBuckets(source, "", seam.ImportOptions{})
+	if err != nil {
+		return err
+	}
+	report, err := kv.Repair(env.Ctx, salvaged, target, env.UI.Progress("repair", 0).Set)
+	if err != nil {
+		return err
+	}
+	report.Damage = append(report.Damage, damage...)
+	if unreadable != nil {
+		report.Damage = append(report.Damage, filestore.Damage{File: source, Err: errors.New("some streams are left out")})
+	}
+	if err := showReport(env, report, nil); err != nil {
+		return err
+	}
+	if len(damage) > 0 {
+		env.UI.Remarkf("Warning: a key whose newest revision is lost shows an older value or none, and a deleted key can be back.")
+	}
+	return unreadable
 }
