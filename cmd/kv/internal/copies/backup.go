@@ -128,6 +128,9 @@ func (r *Reader) Mount(source Backup, opts ...kv.OpenOption) (*kv.DB, error) {
 // Explain returns the error for a backup that cannot be opened. It does not wrap errors whose usual
 // advice would concern the directory of the command.
 func (s Backup) Explain(err error) error {
+	if volume := VolumeError(s.name); volume != nil {
+		return volume
+	}
 	reason := strings.TrimPrefix(err.Error(), "kv: open backup: ")
 	switch {
 	case s.point != nil:

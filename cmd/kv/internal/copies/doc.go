@@ -6,6 +6,7 @@
 //	backup.go        opens the backups of revkv; repository.go finds the point for --at
 //	serverstore.go   unpacks the files of a server; serverbackup.go imports one stream of them
 //	salvage.go       the intact part of a corrupt stream
+//	volume.go        advice for a directory or an archive that contains a store
 //	description.go   the settings of such a stream
 //	expired.go       notes about expired values
 package copies

@@ -69,6 +69,9 @@ func (k Kind) String() string {
 func ReadOnlyError(name string, kind Kind) error {
 	switch kind {
 	case Archive:
+		if volume := packedVolumeError(name); volume != nil {
+			return volume
+		}
 		return fmt.Errorf("%s is a file, and not a directory\nIf it is a backup, it can only be read. To change its buckets: "+
 			"kv restore %s --dir <new directory>", name, ui.Quoted(name))
 	case Repository:

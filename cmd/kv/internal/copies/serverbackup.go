@@ -75,6 +75,7 @@ func (r *Reader) ImportBackup(db *kv.DB, as, dir string, opts seam.ImportOptions
 // usual advice would concern the directory of the command.
 func (r *Reader) explainImport(dir string, err error) error {
 	inside, _ := filepath.Glob(filepath.Join(dir, "*", "backup.json"))
+	streamFiles, _ := fs.Glob(os.DirFS(dir), "*.s2") // the pattern is valid
 	isDamaged := failure.IsAny(err, kv.ErrCorrupt, fs.ErrNotExist)
 	switch {
 	case len(inside) > 0: // the backup of an account
@@ -83,6 +84,8 @@ func (r *Reader) explainImport(dir string, err error) error {
 		return fmt.Errorf("%s is %v, which \"kv restore\" unpacks", dir, Repository)
 	case errors.Is(err, fs.ErrPermission) && paths.IsUnlistable(dir):
 		return explainStoreAccess(&fs.PathError{Op: "open", Path: dir, Err: fs.ErrPermission})
+	case KindOf(dir) == Database && isDamaged && len(streamFiles) == 0:
+		return fmt.Errorf("%s is neither %v nor %v: it has no backup.json, and no streams", dir, ServerBackup, ServerStore)
 	case KindOf(dir) != ServerStore && isDamaged:
 		return fmt.Errorf("the backup is corrupt or incomplete: %v", err)
 	case KindOf(dir) != ServerStore, errors.Is(err, kv.ErrBucketExists):

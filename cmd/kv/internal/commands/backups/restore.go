@@ -56,6 +56,9 @@ func restoreArchive(env *cli.Env, name, dir string) error {
 	}
 	err = kv.Restore(env.Copies.Verifying(), in, dir)
 	if errors.Is(err, kv.ErrCorrupt) {
+		if volume := copies.VolumeError(name); volume != nil {
+			return volume
+		}
 		// Do not wrap err: its advice to run "kv repair" does not apply to a backup.
 		reason := strings.TrimPrefix(err.Error(), "kv: restore: corrupt: ")
 		return fmt.Errorf("%s is corrupt, or was not written by \"kv backup\": %s\n"+

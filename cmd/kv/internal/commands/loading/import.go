@@ -97,7 +97,7 @@ last one. A line that you add at the end needs only a key and a value. With
 // error. needsOne is the flag that allows only one bucket, or "".
 func importEach(env *cli.Env, name, needsOne string, f func(name string) error) (failed error) {
 	if copies.KindOf(name) != copies.ServerStore {
-		return f(name)
+		return importOne(name, f)
 	}
 	env.Copies.OnUnreadable = func(err error) { failed = errors.Join(failed, err) }
 	streams, err := env.Copies.StreamsIn(name, "")
@@ -117,6 +117,18 @@ func importEach(env *cli.Env, name, needsOne string, f func(name string) error) 
 		failed = errors.Join(failed, err)
 	}
 	return failed
+}
+
+// importOne calls f with a file or a backup, and explains the failure for a volume.
+func importOne(name string, f func(name string) error) error {
+	err := f(name)
+	if err == nil {
+		return nil
+	}
+	if volume := copies.VolumeError(name); volume != nil {
+		return volume
+	}
+	return err
 }
 
 // importToDirectory creates a bucket with the revisions of an export or a backup.

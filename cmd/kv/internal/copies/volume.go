@@ -1,0 +1,38 @@
+package copies
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+
+	"github.com/revkv/kv/cmd/kv/internal/natsstore"
+	"github.com/revkv/kv/cmd/kv/internal/paths"
+	"github.com/revkv/kv/cmd/kv/internal/ui"
+	"github.com/revkv/kv/store/filestore/format"
+)
+
+// VolumeError says what to name instead of a directory or an archive that contains the store of a
+// server. It returns nil for other files. It searches them, so call it only after a failure.
+func VolumeError(name string) error {
+	switch kind := KindOf(name); {
+	case kind == Archive:
+		return packedVolumeError(name)
+	case kind != Database, paths.Exists(filepath.Join(name, format.MarkerName)):
+		return nil
+	}
+	stores := ui.Converted(natsstore.Below(name), func(store string) string { return ui.Quoted(store) })
+	if len(stores) == 0 {
+		return nil
+	}
+	return fmt.Errorf("%s contains %v, so name that directory instead:\n  %s", name, ServerStore, strings.Join(stores, "\n  "))
+}
+
+func packedVolumeError(name string) error {
+	store, found := natsstore.InArchive(name)
+	if !found {
+		return nil
+	}
+	dir := unusedName("unpacked")
+	return fmt.Errorf("%s is an archive that contains %v\nUnpack it: %s && %s\nThen list its buckets: kv %s", name, ServerStore,
+		ui.Quoted("mkdir", dir), ui.Quoted("tar", "-xf", name, "-C", dir), ui.Quoted("ls", "--dir", filepath.Join(dir, store)))
+}

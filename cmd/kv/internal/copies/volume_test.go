@@ -1,0 +1,49 @@
+package copies_test
+
+import (
+	"archive/tar"
+	"bytes"
+	"compress/gzip"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv/cmd/kv/internal/cli"
+	"github.com/revkv/kv/cmd/kv/internal/clitest"
+)
+
+func TestVolumeIsNotCalledCorrupt(t *testing.T) {
+	t.Parallel()
+	volume := t.TempDir()
+	store := filepath.Join("data", "nats")
+	require.NoError(t, os.CopyFS(filepath.Join(volume, store), os.DirFS(shopAndFlags(t))))
+	var packed bytes.Buffer
+	zipped := gzip.NewWriter(&packed)
+	files := tar.NewWriter(zipped)
+	require.NoError(t, files.AddFS(os.DirFS(volume)))
+	require.NoError(t, files.Close())
+	require.NoError(t, zipped.Close())
+	archive := clitest.TempFile(t, "volume.tgz", packed.String())
+
+	for _, args := range [][]string{
+		{"import", volume},
+		{"import", archive},
+		{"restore", archive},
+		{"ls", "--dir", archive},
+		{"repair", t.TempDir(), "--dir", archive},
+	} {
+		dir := t.TempDir()
+		if at := slices.Index(args, "--dir"); at >= 0 {
+			dir = args[at+1]
+			args = args[:at]
+		}
+		r := clitest.RunIn(t, dir, "", args...)
+		require.Equal(t, cli.StatusFailed, r.Status, args)
+		require.Contains(t, r.Err, store, args)
+		require.NotContains(t, r.Out+r.Err, "corrupt", args)
+	}
+	require.Contains(t, clitest.RunIn(t, t.TempDir(), "", "import", t.TempDir()).Err, "is neither")
+}
