@@ -4,11 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/cli"
 	"github.com/revkv/kv/cmd/kv/internal/copies"
 	"github.com/revkv/kv/cmd/kv/internal/explain"
+	"github.com/revkv/kv/cmd/kv/internal/natsstore"
 	"github.com/revkv/kv/cmd/kv/internal/paths"
 	"github.com/revkv/kv/internal/seam"
 	"github.com/revkv/kv/store/filestore"
@@ -79,8 +81,10 @@ func repairServerStore(env *cli.Env, source, target string) error {
 	if err := showReport(env, report, nil); err != nil {
 		return err
 	}
-	if len(damage) > 0 {
+	if slices.ContainsFunc(damage, concernsRevisions) {
 		env.UI.Remarkf("Warning: a key whose newest revision is lost shows an older value or none, and a deleted key can be back.")
 	}
 	return unreadable
 }
+
+func concernsRevisions(d filestore.Damage) bool { return filepath.Base(d.File) != natsstore.MetaName }
