@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -459,4 +460,29 @@ func TestARepositoryThatIsGoneIsNotCreatedAgain(t *testing.T) {
 	assert.NoError(t, err)
 	_, err = OpenWriter(db, repo, Options{Keep: time.Hour})
 	assert.ErrorIs(t, err, kv.ErrLocked)
+}
+
+// Closing a backup cancels its attempt, which may be pruning.
+func TestCancelledPruningIsNoWarning(t *testing.T) {
+	inProcess(t, func(f *fixture) {
+		f.outlive("shop")
+		ctx, cancel := context.WithCancel(f.Context())
+		defer cancel()
+		oldest := filesOf(f.target, repoDir)
+		f.target.Before(func(call crashfs.Call) {
+			if call.Kind == crashfs.Remove && slices.Contains(oldest, call.Name) {
+				cancel()
+			}
+		})
+		for range 4 {
+			time.Sleep(f.opts.Keep / 2)
+			saved, err := f.w.Save(ctx)
+			require.NoError(f, err)
+			require.NoError(f, saved.Warning)
+			if ctx.Err() != nil {
+				return
+			}
+		}
+		f.Fatal("nothing was pruned")
+	})
 }
