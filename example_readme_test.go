@@ -13,7 +13,7 @@ import (
 func Example() {
 	ctx := context.Background()
 	db := kv.New() // in memory; kv.Open(dir) returns a durable database, which needs Close
-	b := check(db.EnsureBucket(ctx, kv.Config{Bucket: "settings", History: 3}))
+	b := check(db.CreateBucket(ctx, kv.Config{Bucket: "settings", History: 3}))
 
 	red := check(b.Put(ctx, "color", []byte("red"))) // returns the revision
 	check(b.Update(ctx, "color", []byte("blue"), red))

@@ -18,7 +18,7 @@ func countStart(ctx context.Context, dir string) error {
 		return err
 	}
 	defer db.Close()
-	b, err := db.EnsureBucket(ctx, kv.Config{Bucket: "program"}) // created on the first start
+	b, err := db.CreateBucket(ctx, kv.Config{Bucket: "program"}) // created on the first start
 	if err != nil {
 		return err
 	}

@@ -159,7 +159,7 @@ func Example_disk() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	b, err := db.EnsureBucket(ctx, kv.Config{Bucket: "settings"})
+	b, err := db.CreateBucket(ctx, kv.Config{Bucket: "settings"})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -266,7 +266,7 @@ func Example_submit() {
 func TestDeleteMarkersExpire(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, db := t.Context(), kv.New()
-		jobs, err := db.EnsureBucket(ctx, kv.Config{Bucket: "jobs", DeleteMarkerTTL: time.Minute})
+		jobs, err := db.CreateBucket(ctx, kv.Config{Bucket: "jobs", DeleteMarkerTTL: time.Minute})
 		require.NoError(t, err)
 		examplePut(ctx, jobs, "job.1", "send mail")
 		_, err = jobs.Delete(ctx, "job.1")

@@ -60,7 +60,7 @@ func TestSidecarResumes(t *testing.T) {
 		db, err := kv.Open(dir)
 		require.NoError(t, err)
 		defer db.Close()
-		b, err := db.EnsureBucket(ctx, kv.Config{Bucket: "articles"})
+		b, err := db.CreateBucket(ctx, kv.Config{Bucket: "articles"})
 		require.NoError(t, err)
 		b.Position(1) // stores an identifier that readers need to resume
 

@@ -9,6 +9,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/natskv/internal/label"
 	"github.com/revkv/kv/natskv/internal/replica"
 	"github.com/revkv/kv/natskv/internal/streamcfg"
 )
@@ -266,6 +267,7 @@ func (r *Replica) listKeys(
 
 // A completeLister has all its keys from the beginning.
 type completeLister struct {
+	label.Of[jetstream.KeyLister]
 	jetstream.KeyLister // nil; it supplies the methods that a later nats.go adds
 
 	keys chan string
@@ -289,6 +291,7 @@ const gatedListerSize = 256
 
 // A gatedLister forwards each key of a lister on the server when the replica holds it.
 type gatedLister struct {
+	label.Of[jetstream.KeyLister]
 	jetstream.KeyLister // nil; it supplies the methods that a later nats.go adds
 
 	inner  jetstream.KeyLister

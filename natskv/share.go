@@ -7,6 +7,7 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/internal/share"
+	"github.com/revkv/kv/natskv/internal/label"
 	"github.com/revkv/kv/natskv/internal/server"
 )
 
@@ -47,6 +48,7 @@ func Share(db *kv.DB) (io.Closer, error) {
 
 // sharing is the result of Share.
 type sharing struct {
+	label.Of[sharing]
 	stop       func() error
 	unregister func() bool
 }

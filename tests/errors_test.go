@@ -3,6 +3,7 @@ package tests_test
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"io"
 	"os"
@@ -70,18 +71,63 @@ func TestErrors(t *testing.T) {
 		{errOf(b.Delete(ctx, "k", kv.LastRevision(2))), revision("delete", 2, kv.ErrRevisionMismatch),
 			`kv: delete "k" in bucket "B": wrong last sequence: 3: key revision mismatch: expected 2`},
 		{errOf(b.GetRevision(ctx, "k", 1)), revision("get revision", 1, kv.ErrKeyNotFound),
-			`kv: get revision "k" in bucket "B": key not found: no value at revision 1 is kept, the newest revision is 3`},
+			`kv: get revision "k" in bucket "B": the key does not have revision 1: its newest revision is 3, and the bucket keeps 2 revisions per key (History)`},
 		{errOf(b.PutString(ctx, "k", "123456")), size("put", 6, 5, kv.ErrValueTooLarge),
 			`kv: put "k" in bucket "B": value too large: 6 bytes, the limit is 5`},
 		{errOf(b.Apply(ctx, put, kv.RevertOp("k", 1))), &kv.BatchError{Index: 1, Key: "k", Err: revision("revert", 1, kv.ErrKeyNotFound)},
-			`kv: batch operation 1: revert "k" in bucket "B": key not found: no value at revision 1 is kept, the newest revision is 3`},
+			`kv: batch operation 1: revert "k" in bucket "B": the key does not have revision 1: its newest revision is 3, and the bucket keeps 2 revisions per key (History)`},
 		{errOf(b.Apply(ctx, kv.PutOp("l", make([]byte, 1)))),
 			&kv.BatchError{Key: "l", Err: &kv.SizeError{Op: "put", Bucket: "B", Key: "l", Size: 14, Limit: 13, Err: kv.ErrBucketFull}},
 			`kv: batch operation 0: put "l" in bucket "B": bucket full: 14 bytes, the limit is 13`},
 	} {
-		require.Equal(t, row.want, row.got)
+		requireSameDetails(t, row.want, row.got)
 		require.EqualError(t, row.got, row.text)
 	}
+}
+
+// requireSameDetails compares the exported fields and the sentinels of two errors.
+func requireSameDetails(t *testing.T, want, got error) {
+	t.Helper()
+	for errors.Unwrap(want) != nil {
+		require.IsType(t, want, got)
+		wanted, err := json.Marshal(want)
+		require.NoError(t, err)
+		fields, err := json.Marshal(got)
+		require.NoError(t, err)
+		require.Equal(t, string(wanted), string(fields))
+		want, got = errors.Unwrap(want), errors.Unwrap(got)
+	}
+	require.Same(t, want, got)
+}
+
+func TestMissingRevisionNamesTheCause(t *testing.T) {
+	apitest.Everywhere(t, func(t *testing.T, db *kv.DB) {
+		ctx, b := t.Context(), apitest.NewBucket(t, db, kv.Config{})
+		apitest.Put(t, b, "k", "k")
+		require.NoError(t, errOf(b.Delete(ctx, "deleted")))
+		for _, row := range []struct {
+			key      string
+			revision uint64
+			text     string
+		}{
+			{"k", 1, "the key does not have revision 1: its newest revision is 2, and the bucket keeps 1 revision per key"},
+			{"k", 3, "the key does not have revision 3"},
+			{"deleted", 3, "revision 3 is a delete or purge marker"},
+			{"absent", 1, "key not found"},
+		} {
+			submitted := make(chan error, 1)
+			b.Submit(ctx, kv.RevertOp(row.key, row.revision), func(_ uint64, err error) { submitted <- err })
+			for _, err := range []error{
+				<-submitted,
+				errOf(b.GetRevision(ctx, row.key, row.revision)),
+				errOf(b.Revert(ctx, row.key, row.revision)),
+				errOf(b.Transact(ctx, func(tx *kv.Tx) error { return tx.Revert(row.key, row.revision) })),
+			} {
+				require.ErrorIs(t, err, kv.ErrKeyNotFound)
+				require.ErrorContains(t, err, `in bucket "B": `+row.text)
+			}
+		}
+	})
 }
 
 // An invalid option is an error that names it.
@@ -124,7 +170,7 @@ func TestErrorTexts(t *testing.T) {
 		{errOf(db.Bucket(t.Context(), "x")), `kv: open bucket "x": bucket not found`},
 		{errOf(db.Bucket(t.Context(), "x.y")), `kv: open bucket "x.y": invalid bucket name: it has "." at byte 1`},
 		{errOf(db.CreateBucket(t.Context(), kv.Config{Bucket: "B", History: 2})),
-			`kv: create bucket "B": bucket exists: History is 1, not 2`},
+			`kv: create bucket "B": bucket exists: History is 1, not 2; CreateOrUpdateBucket changes the configuration`},
 		{errOf(db.CreateBucket(t.Context(), kv.Config{Bucket: "x", History: 65})),
 			`kv: create bucket "x": history too large: History is 65, the maximum is 64`},
 		{errOf(db.CreateBucket(t.Context(), kv.Config{Bucket: "x", TTL: -time.Second})),

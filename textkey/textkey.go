@@ -50,7 +50,7 @@ func Pattern(pattern string) string {
 
 // Prefix returns the common prefix of the keys of all strings that begin with text, for
 // [github.com/revkv/kv.Prefix]. Unlike Encode, it does not treat the end of text as the end of a
-// token.
+// token. It fits the keys of [Encode], and not those of [Join], which also encodes dots.
 //
 //	b.Keys(ctx, ">", kv.Prefix(textkey.Prefix("user:")))    finds user:1, whose key is user=3A1
 func Prefix(text string) string { return strings.TrimSuffix(Encode(text), empty) }

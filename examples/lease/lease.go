@@ -14,7 +14,7 @@ var errLost = errors.New("the lease is lost")
 // newBucket returns a bucket for leases. An expired lease leaves a marker, which wakes waiting
 // candidates.
 func newBucket(ctx context.Context, db *kv.DB) (*kv.Bucket, error) {
-	return db.EnsureBucket(ctx, kv.Config{Bucket: "leases", LimitMarkerTTL: time.Minute})
+	return db.CreateBucket(ctx, kv.Config{Bucket: "leases", LimitMarkerTTL: time.Minute})
 }
 
 // A lease is a key that expires unless its holder renews it. It must not be used concurrently.

@@ -34,7 +34,7 @@ func (r receipt) String() string {
 }
 
 func openLedger(ctx context.Context, db *kv.DB) (*ledger, error) {
-	b, err := db.EnsureBucket(ctx, kv.Config{Bucket: "ledger"})
+	b, err := db.CreateBucket(ctx, kv.Config{Bucket: "ledger"})
 	return &ledger{b}, err
 }
 

@@ -27,7 +27,7 @@ type session struct {
 }
 
 func newSessions(ctx context.Context, db *kv.DB, idle, life time.Duration) (*sessions, error) {
-	b, err := db.EnsureBucket(ctx, kv.Config{Bucket: "sessions", LimitMarkerTTL: time.Minute})
+	b, err := db.CreateBucket(ctx, kv.Config{Bucket: "sessions", LimitMarkerTTL: time.Minute})
 	return &sessions{bucket: typed.New[session](b), idle: idle, life: life}, err
 }
 

@@ -2,6 +2,7 @@ package seam
 
 import (
 	"context"
+	"log/slog"
 	"time"
 )
 
@@ -17,4 +18,9 @@ type Monitored interface {
 type Synced interface {
 	// LastSynced implements kv.Bucket.LastSynced. It makes no request.
 	LastSynced() time.Time
+}
+
+// Logging is a [Remote] that has the logger of its database. That of an older natskv does not.
+type Logging interface {
+	Logger() *slog.Logger
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/natskv/internal/intercept"
+	"github.com/revkv/kv/natskv/internal/label"
 )
 
 // timeout is how long nats.go waits for a response if the context has no deadline.
@@ -123,6 +124,7 @@ func Truncate(ctx context.Context, c *Call, do func(context.Context) error) erro
 
 // A lister replaces the keys of a complete listing.
 type lister struct {
+	label.Of[jetstream.KeyLister]
 	jetstream.KeyLister
 	keys chan string
 }
@@ -161,7 +163,9 @@ func Delay(d time.Duration) Fault {
 //	faults.Nth(1, "Update", faults.Before(func() { rival.PutString(ctx, "a", "2") }))
 func Before(f func()) Fault {
 	return func(ctx context.Context, _ *Call, do func(context.Context) error) error {
-		f()
+		if f != nil {
+			f()
+		}
 		return do(ctx)
 	}
 }

@@ -15,7 +15,7 @@ import (
 
 var methods = []string{
 	"Get", "GetRevision", "Put", "Create", "Update", "Delete", "Purge", "Watch", "Event", "Keys", "ListKeys", "History",
-	"PurgeDeletes", "Status",
+	"PurgeDeletes", "Status", commit,
 }
 
 // Each applies f to each matching call. calls is a method name, optionally followed by a key
@@ -56,7 +56,7 @@ func newRule(calls string, f Fault) *rule {
 	if slices.Contains([]string{"Apply", "Edit", "Transact"}, method) {
 		panic(fmt.Sprintf("faults: no method %q, it is selected as %s", method, commit))
 	}
-	if method != "" && method != commit && !slices.Contains(methods, method) {
+	if method != "" && !slices.Contains(methods, method) {
 		panic(fmt.Sprintf("faults: no method %q, only %s", method, strings.Join(methods, ", ")))
 	}
 	return &rule{method: method, pattern: pattern, fault: f}
@@ -72,7 +72,7 @@ func (r *rule) apply(ctx context.Context, c *Call, do func(context.Context) erro
 	}
 	isSelected := r.selects(r.count.Add(1))
 	intercept.NoteMatch(ctx, r, isSelected)
-	if !isSelected {
+	if !isSelected || r.fault == nil {
 		return do(ctx)
 	}
 	return r.fault(ctx, c, do)

@@ -19,7 +19,7 @@ func instance(t *testing.T, server *kv.DB) (*kv.Bucket, *natskvtest.Link) {
 	db, err := natskv.OpenCluster(t.Context(), link.JetStream(), natskv.FreshReads())
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, db.Close()) })
-	seats, err := db.EnsureBucket(t.Context(), kv.Config{Bucket: "seats"})
+	seats, err := db.CreateBucket(t.Context(), kv.Config{Bucket: "seats"})
 	require.NoError(t, err)
 	return seats, link
 }

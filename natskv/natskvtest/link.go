@@ -1,6 +1,8 @@
 package natskvtest
 
 import (
+	"fmt"
+	"log/slog"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -65,6 +67,15 @@ func (l *Link) LoseResponses() { l.network.losesResponses.Store(true) }
 // Restore stops the losses. It cuts the connection, and the client reconnects within milliseconds.
 // Without losses it does nothing.
 func (l *Link) Restore() { l.network.restore() }
+
+// String returns "natskvtest.Link".
+func (l *Link) String() string { return "natskvtest.Link" }
+
+// GoString is [Link.String], for the verb %#v.
+func (l *Link) GoString() string { return l.String() }
+
+// LogValue is [Link.String], for package slog.
+func (l *Link) LogValue() slog.Value { return slog.StringValue(fmt.Sprint(l)) }
 
 // A network provides the connections of a Link.
 type network struct {

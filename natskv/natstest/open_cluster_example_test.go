@@ -20,7 +20,7 @@ func reserveSeat(ctx context.Context, js jetstream.JetStream) error {
 		return err
 	}
 	defer db.Close()
-	seats, err := db.EnsureBucket(ctx, kv.Config{Bucket: "seats"})
+	seats, err := db.CreateBucket(ctx, kv.Config{Bucket: "seats"})
 	if err != nil {
 		return err
 	}

@@ -61,7 +61,7 @@ func run(dir, address string) (err error) {
 }
 
 func newHandler(ctx context.Context, db *kv.DB) (http.Handler, error) {
-	visits, err := db.EnsureBucket(ctx, kv.Config{Bucket: "visits"})
+	visits, err := db.CreateBucket(ctx, kv.Config{Bucket: "visits"})
 	if err != nil {
 		return nil, err
 	}

@@ -52,7 +52,7 @@ func run(ctx context.Context, dir, backups string, l net.Listener) (err error) {
 	}
 	defer func() { err = errors.Join(err, db.Close()) }()
 
-	flags, err := db.EnsureBucket(ctx, kv.Config{Bucket: "flags", History: 10})
+	flags, err := db.CreateBucket(ctx, kv.Config{Bucket: "flags", History: 10})
 	if err != nil {
 		return err
 	}

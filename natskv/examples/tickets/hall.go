@@ -22,7 +22,7 @@ type hall struct{ bucket *kv.Bucket }
 
 // openHall opens the bucket. The first process to do so creates the seats.
 func openHall(ctx context.Context, db *kv.DB) (*hall, error) {
-	b, err := db.EnsureBucket(ctx, kv.Config{Bucket: "hall"})
+	b, err := db.CreateBucket(ctx, kv.Config{Bucket: "hall"})
 	if err != nil {
 		return nil, err
 	}

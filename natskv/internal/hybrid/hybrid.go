@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/revkv/kv/natskv/internal/label"
 	"github.com/revkv/kv/natskv/internal/streamcfg"
 )
 
@@ -27,6 +28,7 @@ func New(manager jetstream.KeyValueManager, connect func() jetstream.JetStream, 
 }
 
 type jetStream struct {
+	label.Of[jetstream.JetStream]
 	jetstream.KeyValueManager
 	later
 	buckets func() jetstream.JetStream

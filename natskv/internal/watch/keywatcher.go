@@ -9,6 +9,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/natskv/internal/label"
 	"github.com/revkv/kv/natskv/internal/message"
 )
 
@@ -18,6 +19,7 @@ const channelSize = 256
 // A keyWatcher is a jetstream.KeyWatcher. It starts with its own Watch, and joins the feed of its
 // patterns when it has nothing left to read.
 type keyWatcher struct {
+	label.Of[jetstream.KeyWatcher]
 	jetstream.KeyWatcher // nil; it supplies the methods that a later nats.go adds
 
 	*Watch                                  // has no Engine while the watcher is in a feed

@@ -14,7 +14,7 @@ import (
 func TestCacheEvictsOldestWrites(t *testing.T) {
 	everywhere(t, func(t *testing.T, db *kv.DB) {
 		ctx := t.Context()
-		cache, err := db.EnsureBucket(ctx, kv.Config{Bucket: "cache", MaxBytes: 1 << 20, Evict: true})
+		cache, err := db.CreateBucket(ctx, kv.Config{Bucket: "cache", MaxBytes: 1 << 20, Evict: true})
 		require.NoError(t, err)
 		for i := range 25 {
 			require.NoError(t, errOf(cache.Put(ctx, fmt.Sprint("page.", i), make([]byte, 100_000))))

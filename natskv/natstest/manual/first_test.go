@@ -16,7 +16,7 @@ func TestOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx := t.Context()
 		db := natskvtest.Cluster(t, faults.Nth(1, "Create order.*", faults.LoseAnswer))
-		orders, err := db.EnsureBucket(ctx, kv.Config{Bucket: "orders", TTL: 24 * time.Hour})
+		orders, err := db.CreateBucket(ctx, kv.Config{Bucket: "orders", TTL: 24 * time.Hour})
 		require.NoError(t, err)
 
 		_, err = orders.Create(ctx, "order.1", []byte("tea"))

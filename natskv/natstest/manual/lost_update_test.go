@@ -19,7 +19,7 @@ func incrementBesideRival(t *testing.T, call string, increment func(context.Cont
 	var b *kv.Bucket
 	rival := func() { _, _ = b.PutString(t.Context(), "visits", "10") }
 	db := natskvtest.Cluster(t, faults.Nth(1, call, faults.Before(rival)))
-	b, err := db.EnsureBucket(t.Context(), kv.Config{Bucket: "counters"})
+	b, err := db.CreateBucket(t.Context(), kv.Config{Bucket: "counters"})
 	require.NoError(t, err)
 	require.NoError(t, increment(t.Context(), b))
 	return values(t, b, "visits")
