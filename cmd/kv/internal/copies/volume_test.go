@@ -30,6 +30,9 @@ func TestVolumeIsNotCalledCorrupt(t *testing.T) {
 
 	for _, args := range [][]string{
 		{"import", volume},
+		{"ls", "--dir", volume},
+		{"repair", t.TempDir(), "--dir", volume},
+		{"verify", archive},
 		{"import", archive},
 		{"restore", archive},
 		{"ls", "--dir", archive},

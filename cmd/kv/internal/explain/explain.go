@@ -49,6 +49,11 @@ func Error(env *cli.Env, err error) string {
 	case errors.Is(err, kv.ErrNoDatabase) && hasBuckets(env):
 		return text + noDatabaseAdvice(env)
 	case errors.Is(err, kv.ErrNoDatabase):
+		if env.OnlyReads() || env.Name() == "repair" {
+			if volume := copies.VolumeError(env.Where()); volume != nil {
+				return volume.Error()
+			}
+		}
 		return text + "\nBuckets need a directory of their own: \"kv add\" creates it, or takes an empty one." + env.DirAdvice()
 	case errors.Is(err, fs.ErrPermission) && env.OnlyReads() && !env.OnServer() && paths.IsUnlistable(env.Where()) && !strings.Contains(text, "\n"):
 		return text + "\nRun the command as the owner of " + env.Where()

@@ -113,6 +113,11 @@ func verifyArchive(env *cli.Env, name string) error {
 	if err != nil {
 		return input.InFile(name, err)
 	}
+	if len(report.Damage) > 0 {
+		if volume := copies.VolumeError(name); volume != nil {
+			return volume
+		}
+	}
 	if err := showReport(env, report, object{"incomplete_imports": incomplete}); err != nil {
 		return err
 	}
