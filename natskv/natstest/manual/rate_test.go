@@ -1,0 +1,62 @@
+package manual
+
+import (
+	"context"
+	"errors"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/textkey"
+)
+
+var errTooManyRequests = errors.New("too many requests")
+
+func admit(ctx context.Context, b *kv.Bucket, user string, perMinute int) error {
+	_, err := b.Edit(ctx, textkey.Join("requests", user), func(old kv.Entry) ([]byte, error) {
+		n, _ := strconv.Atoi(string(old.Value)) // 0 in a new window
+		if n >= perMinute {
+			return nil, errTooManyRequests // Edit writes nothing, and returns this error
+		}
+		return strconv.AppendInt(nil, int64(n+1), 10), nil
+	}, kv.KeyTTL(time.Minute), kv.KeepTTL())
+	return err
+}
+
+func TestRateLimitResetsAMinuteAfterTheFirstRequest(t *testing.T) {
+	everywhere(t, func(t *testing.T, db *kv.DB) {
+		ctx, b := t.Context(), bucket(t, db, kv.Config{})
+		require.NoError(t, admit(ctx, b, "::1", 2))
+		time.Sleep(50 * time.Second)
+		require.NoError(t, admit(ctx, b, "::1", 2))
+		require.ErrorIs(t, admit(ctx, b, "::1", 2), errTooManyRequests)
+		require.NoError(t, admit(ctx, b, "another user", 2))
+		time.Sleep(11 * time.Second)
+		require.NoError(t, admit(ctx, b, "::1", 2))
+	})
+}
+
+func TestRateLimitCountsConcurrentRequests(t *testing.T) {
+	everywhere(t, func(t *testing.T, db *kv.DB) {
+		b := bucket(t, db, kv.Config{})
+		var admitted atomic.Int32
+		var requests sync.WaitGroup
+		for range 10 {
+			requests.Go(func() {
+				if err := admit(t.Context(), b, "user", 3); err != nil {
+					assert.ErrorIs(t, err, errTooManyRequests)
+					return
+				}
+				admitted.Add(1)
+			})
+		}
+		requests.Wait()
+		require.EqualValues(t, 3, admitted.Load())
+	})
+}
