@@ -46,7 +46,7 @@ func main() {
 
 // run serves until ctx is done.
 func run(ctx context.Context, dir, backups string, l net.Listener) (err error) {
-	db, err := kv.Open(dir)
+	db, err := kv.Open(dir, kv.LockTimeout(10*time.Second)) // waits for the previous process, or for a kv command
 	if err != nil {
 		return err
 	}
