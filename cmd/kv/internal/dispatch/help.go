@@ -1,10 +1,13 @@
 package dispatch
 
 import (
+	"fmt"
 	"maps"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 )
 
 // AllTopics returns the help topics of the program and of its subjects.
@@ -28,6 +31,49 @@ func addHelpTopics(root *cobra.Command, topics map[string]string) {
 		title, _, _ := strings.Cut(text, "\n")
 		help.AddCommand(&cobra.Command{Use: name, Short: title, Long: text})
 	}
+	groupServerFlags(root)
+}
+
+// directoryFlags are the global flags for a directory. All others are for a server.
+var directoryFlags = []string{"dir", "wait"}
+
+func init() {
+	cobra.AddTemplateFunc("serverFlags", serverFlags)
+	cobra.AddTemplateFunc("withoutServerFlags", withoutServerFlags)
+}
+
+// groupServerFlags gives the flags for a server the last section of every usage, so that they do
+// not bury --dir.
+func groupServerFlags(root *cobra.Command) {
+	const afterFlags = "{{if .HasHelpSubCommands}}"
+	section := fmt.Sprintf("\n\nServer Flags:\n{{(serverFlags .).FlagUsagesWrapped %d | trimTrailingWhitespaces}}", HelpWidth)
+	root.SetUsageTemplate(strings.NewReplacer(
+		"{{.LocalFlags.", "{{(withoutServerFlags . .LocalFlags).",
+		"{{.InheritedFlags.", "{{(withoutServerFlags . .InheritedFlags).",
+		afterFlags, section+afterFlags,
+	).Replace(root.UsageTemplate()))
+}
+
+// serverFlags returns the global flags for a server, except those that cmd redefines.
+func serverFlags(cmd *cobra.Command) *pflag.FlagSet {
+	return filterFlags(cmd.Root().PersistentFlags(), func(f *pflag.Flag) bool {
+		return cmd.Flag(f.Name) == f && !slices.Contains(directoryFlags, f.Name)
+	})
+}
+
+func withoutServerFlags(cmd *cobra.Command, flags *pflag.FlagSet) *pflag.FlagSet {
+	server := serverFlags(cmd)
+	return filterFlags(flags, func(f *pflag.Flag) bool { return server.Lookup(f.Name) == nil })
+}
+
+func filterFlags(flags *pflag.FlagSet, keep func(*pflag.Flag) bool) *pflag.FlagSet {
+	kept := pflag.NewFlagSet("", pflag.ContinueOnError)
+	flags.VisitAll(func(f *pflag.Flag) {
+		if keep(f) {
+			kept.AddFlag(f)
+		}
+	})
+	return kept
 }
 
 // rejectUnknownTopics makes "kv help" and "kv completion" fail if they do not know their argument.
