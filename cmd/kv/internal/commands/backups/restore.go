@@ -26,10 +26,10 @@ was compressed with gzip is uncompressed.
 
 Of a repository of "kv backup --keep", restore the newest point, or with --at
 the last one up to a time, and print its time. A minute or second stands for
-its end. A corrupt or missing point is an error. Only where you may have deleted
-chains of a replaced database is the last point before them taken, with a
-warning. If a bucket was unreadable when the point was saved, the rest is
-restored, and the exit status is 1.`
+its end.
+
+A corrupt or lost point is an error. If a bucket was unreadable when the point
+was saved, the rest is restored, and the exit status is 1.`
 	c.Example = "  kv restore monday.tar --dir /var/lib/app/restored\n" +
 		"  kv restore /backups/app --at '2026-12-22 14:02' --dir restored"
 	at := cli.Option(c, "at", "restore the last point of a repository up to this `time`: 14:02, 10m", cli.ParseMoment)
