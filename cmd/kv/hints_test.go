@@ -79,6 +79,7 @@ var hintCases = []struct{ name, setup, mistake, after, check, want string }{
 	{"trimmed in a point", "points", "kv get B p.a --revision 2 --dir 'my points'", "all points: ", "", "good.*bad"},
 	{"revision in --at", "points", "d revert B 'p.>' --from 'my points' --at 1 --dry-run", "revision 1: ", "d get B p.a --raw", "good.*bad$"},
 	{"revision of another key", "points", "d revert B --prefix p. --from 'my points' --at 2 -f", "revision 2: ", "d ls B --display-value", "other.*good|good.*other"},
+	{"diff of a deleted key", "points; d del B p.a -f; save", "kv diff B p.a 1 --dir 'my points'", "earlier one: ", "", "good"},
 	{"expired values", "expired", "kv export B --dir 'my points'", "expired values: ", "", "(?m)^k$"},
 	{"expired revision", "expired", "kv diff B k 1 --dir 'my points'", "its value: ", "", "old"},
 	{"point without --keep", "points", "d backup 'my points'", "are removed: ", "", "point"},

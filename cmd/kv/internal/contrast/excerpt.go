@@ -15,7 +15,10 @@ import (
 
 // This file shortens text. It counts characters, and leaves it to tables to wrap wide ones.
 
-const ellipsis = "..."
+const (
+	ellipsis   = "..."
+	minExcerpt = 28 // characters
+)
 
 // Fits reports whether Shorten returns the whole value.
 func Fits(value []byte, width int) bool {
@@ -37,7 +40,15 @@ func OneLine(text string) string { return strings.ReplaceAll(text, "\n", `\n`) }
 // LookAlike reports whether two values differ only in ways that a terminal may hide, such as white
 // space, or a control character and its escape.
 func LookAlike(a, b []byte) bool {
+	if isPlainWord(a) && isPlainWord(b) { // most values of a long history
+		return false
+	}
 	return !bytes.Equal(a, b) && visible(ui.Value(a)) == visible(ui.Value(b))
+}
+
+// isPlainWord reports whether visible returns a value unchanged.
+func isPlainWord(value []byte) bool {
+	return !bytes.ContainsFunc(value, func(r rune) bool { return r <= ' ' || r > '~' || r == '\\' })
 }
 
 func visible(text string) string {
@@ -52,13 +63,13 @@ func visible(text string) string {
 
 // textExcerpts returns two texts from their first to their last difference, with some context.
 func textExcerpts(a, b []byte, width int) (from, to string) {
-	const minWidth = 28
-	width = max(width, minWidth)
+	width = max(width, minExcerpt)
 	from, to = string(a), string(b)
 	if head(from, width) != from || head(to, width) != to {
 		prefix, suffix := commonEnds(a, b)
-		from = elide(from[len(prefix):len(from)-len(suffix)], width/2)
-		to = elide(to[len(prefix):len(to)-len(suffix)], width/2)
+		room := max(width/2, width-len(prefix)-len(suffix))
+		from = elide(from[len(prefix):len(from)-len(suffix)], room)
+		to = elide(to[len(prefix):len(to)-len(suffix)], room)
 		spare := width - max(utf8.RuneCountInString(from), utf8.RuneCountInString(to))
 		prefix, suffix = shortenContext(prefix, suffix, spare)
 		from = prefix + from + suffix
@@ -75,7 +86,7 @@ func orEmpty(text string) string { return cmp.Or(text, "(empty)") }
 // commonEnds returns the whole characters with which both texts begin and end. They do not overlap.
 func commonEnds(a, b []byte) (prefix, suffix string) {
 	begin := CommonPrefix(a, b)
-	for begin < len(a) && !utf8.RuneStart(a[begin]) {
+	for 0 < begin && begin < len(a) && !utf8.RuneStart(a[begin]) {
 		begin--
 	}
 	n := 0
@@ -114,12 +125,18 @@ func elide(text string, width int) string {
 
 // head returns the first n characters of a text.
 func head(text string, n int) string {
+	if len(text) <= n {
+		return text
+	}
 	runes := []rune(text[:min(len(text), n*utf8.UTFMax)])
 	return string(runes[:min(len(runes), n)])
 }
 
 // tail returns the last n characters of a text.
 func tail(text string, n int) string {
+	if len(text) <= n {
+		return text
+	}
 	runes := []rune(text[max(len(text)-n*utf8.UTFMax, 0):])
 	return string(runes[max(len(runes)-n, 0):])
 }

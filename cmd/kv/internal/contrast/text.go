@@ -53,14 +53,27 @@ func Cells(a, b []byte, width int) (left, right string) {
 func Changes(before, after []byte, width int) (lines []string) {
 	list, more := summarize(before, after)
 	for _, d := range list {
-		label := d.label()
-		from, to := d.excerpts((width - len(label) - len(arrow)) / 2)
-		lines = append(lines, label+from+arrow+to)
+		lines = append(lines, d.change(width))
 	}
 	if more {
 		lines = append(lines, andMore)
 	}
 	return lines
+}
+
+// QuickChanges is Changes without parsing, if one excerpt of the text shows the whole difference.
+func QuickChanges(before, after []byte, width int) []string {
+	prefix, suffix := commonEnds(before, after)
+	if max(len(before), len(after))-len(prefix)-len(suffix) > minExcerpt/2 {
+		return Changes(before, after, width)
+	}
+	return []string{Difference{From: before, To: after}.change(width)}
+}
+
+func (d Difference) change(width int) string {
+	label := d.label()
+	from, to := d.excerpts((width - len(label) - len(arrow)) / 2)
+	return label + from + arrow + to
 }
 
 // summarize returns the first differences of two values, and whether there are more.
@@ -77,13 +90,18 @@ func summarize(before, after []byte) (list []Difference, more bool) {
 // byLine splits a run of replaced lines, so that an excerpt does not omit those in the middle.
 func (d Difference) byLine() (list []Difference) {
 	newline := []byte("\n")
-	from, to := bytes.Split(d.From, newline), bytes.Split(d.To, newline)
-	if d.line == 0 || len(from) == 1 || len(from) != len(to) {
+	if d.line == 0 || d.From == nil || d.To == nil {
 		return []Difference{d}
 	}
-	for i := range from {
-		if !bytes.Equal(from[i], to[i]) {
-			list = append(list, Difference{line: d.line + i, From: from[i], To: to[i]})
+	from, to := bytes.Split(d.From, newline), bytes.Split(d.To, newline)
+	for i := range max(len(from), len(to)) {
+		switch line := d.line + i; {
+		case i >= len(from):
+			list = append(list, Difference{line: line, To: to[i]})
+		case i >= len(to):
+			list = append(list, Difference{line: line, From: from[i]})
+		case !bytes.Equal(from[i], to[i]):
+			list = append(list, Difference{line: line, From: from[i], To: to[i]})
 		}
 	}
 	return list

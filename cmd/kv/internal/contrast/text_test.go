@@ -21,6 +21,8 @@ func TestChanges(t *testing.T) {
 		{`[1,2]`, `[1, 2]`, `"[1,2]" → "[1, 2]"`},
 		{`[0,0,0,0,0,0,0,0,0]`, `[1,1,1,1,1,1,1,1,1]`, "[7]: 0 → 1; and more"},
 		{"a\nb\nc", "a\nB\nC", "line 2: b → B; line 3: c → C"},
+		{"a\nb\nc", "a\nB\nC\nD", "line 3: c → C; line 4: (none) → D"},
+		{`{"name":"Organic` + long, "null", `{"name":"Organic...`},
 		{"a\nb", "a\r\nb", "line 1: a → a\r"},
 		{"\u00e9", "e\u0301", `"\u00e9" → "e\u0301"`},
 		{"red" + long, "blue" + long, "xx... → bluexx"},
@@ -34,7 +36,7 @@ func TestChanges(t *testing.T) {
 
 func TestDifferentValuesGetDifferentCells(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
-	pieces := []string{"", "x", " ", "\t", "\n", "\r\n", `\n`, "世", "丗", "\x1b", `\u001b`, "\u200d", "\xff", "..."}
+	pieces := []string{"", "x", " ", "\t", "\n", "\r\n", `\n`, "世", "丗", "\x1b", `\u001b`, "\u200d", "\xff", "\x80", "..."}
 	piece := func() string { return pieces[random.IntN(len(pieces))] }
 	run := func() string { return strings.Repeat(piece(), random.IntN(3)*random.IntN(60)) }
 	for range 5000 {
@@ -42,6 +44,7 @@ func TestDifferentValuesGetDifferentCells(t *testing.T) {
 		a := prefix + piece() + middle + piece() + suffix
 		b := prefix + piece() + middle + piece() + suffix
 		left, right := Cells([]byte(a), []byte(b), random.IntN(120)-10)
+		require.NotEmpty(t, QuickChanges([]byte(a), []byte(b), 80))
 		require.True(t, utf8.ValidString(left+right), "%q and %q", a, b)
 		left = strings.TrimSpace(ui.Printable(left))
 		right = strings.TrimSpace(ui.Printable(right))

@@ -3,7 +3,6 @@ package keys
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"strings"
 
 	"github.com/revkv/kv"
@@ -105,7 +104,7 @@ func firstKeys(writes []backend.Write) string {
 	const maxShown = 5
 	names := ui.Converted(writes[:min(len(writes), maxShown)], func(w backend.Write) string { return ui.Quoted(w.Key) })
 	if more := len(writes) - maxShown; more > 0 {
-		names = append(names, fmt.Sprintf("and %d more", more))
+		names = append(names, "and "+ui.Count(more, "other"))
 	}
 	return strings.Join(names, ", ")
 }

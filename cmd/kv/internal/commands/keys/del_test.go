@@ -38,6 +38,6 @@ func TestPromptNamesTheFirstKeys(t *testing.T) {
 		p.KV("put", "B", string(key), "value")
 	}
 	for _, line := range []string{"del B *", "purge B *"} {
-		assert.Contains(t, onTerminal(p, 80, line), "Matching keys: a, b, c, d, e, and 2 more\n")
+		assert.Contains(t, onTerminal(p, 80, line), "Matching keys: a, b, c, d, e, and 2 others\n")
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
 	"github.com/revkv/kv/cmd/kv/internal/cli"
+	"github.com/revkv/kv/cmd/kv/internal/failure"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
 	"github.com/revkv/kv/kvjson"
 )
@@ -50,6 +51,10 @@ func diffInBucket(env *cli.Env, b backend.Bucket, key string, revisions []uint64
 		to, err = getRevision(env, b, key, revisions[1])
 	} else {
 		to, err = b.Get(env.Ctx, key)
+		if errors.Is(err, kv.ErrKeyNotFound) {
+			err = failure.Hint(err, "The key has no value now. To see the earlier one: %s",
+				env.CommandLine("get", env.Bucket, key, "--revision", fmt.Sprint(from.Revision)))
+		}
 	}
 	if err != nil {
 		return err

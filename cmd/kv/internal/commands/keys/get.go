@@ -1,8 +1,6 @@
 package keys
 
 import (
-	"errors"
-
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
 	"github.com/revkv/kv/cmd/kv/internal/cli"
@@ -50,17 +48,13 @@ There, --revision also reads the older values that "kv history" lists.`
 		key := args[1]
 		env.ChoosePoint(at)
 		if at.Given {
-			err := env.ReadAt(at.Value, func(p cli.PastState) error {
+			return env.ReadAt(at.Value, func(p cli.PastState) error {
 				e, err := p.GetAt(env.Ctx, key, p.Revision)
 				if err != nil {
 					return err
 				}
 				return show(e, func() string { return createdOfRevision(env, backend.Local{Bucket: p.Bucket}, e) })
 			})
-			if errors.Is(err, kv.ErrHistoryTrimmed) {
-				return showSaved(key, at.Value.Revision, err)
-			}
-			return err
 		}
 		env.SelectKeys(key)
 		err := env.Read(func(b backend.Bucket) error {

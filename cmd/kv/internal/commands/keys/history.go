@@ -37,7 +37,9 @@ includes purged values. "kv help copies" says which writes are missing.
 
 A value that does not fit is shown as its differences from the previous value of
 the key: fields of JSON, lines, or the place in the text. Without a previous
-value it is shortened, and gets a checksum if it could look like an earlier one.
+value it is shortened. If too many keys match to remember their values, it also
+gets a checksum; name one key to see its differences.
+
 Binary values are shown in base64, and their differences in hexadecimal.`
 	c.Example = "  kv history Bucket1 Key1\n  kv history Bucket1 \"orders.>\" --since 10m\n  kv history Bucket1 Key1 --dir /backups/app"
 	c.ReadOnly = true
@@ -65,7 +67,7 @@ Binary values are shown in base64, and their differences in hexadecimal.`
 			}
 			var values historyValues
 			if since.Given && rule.KeepsHistory(int(b.Config().History)) {
-				values.earlier = earlierValues(env.Ctx, b)
+				values.earlier = earlierValues(env, b)
 			}
 			return showRevisions(env, entries, &values)
 		})

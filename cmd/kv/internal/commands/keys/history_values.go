@@ -2,7 +2,6 @@ package keys
 
 import (
 	"bytes"
-	"context"
 	"fmt"
 	"hash/crc32"
 	"slices"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
+	"github.com/revkv/kv/cmd/kv/internal/cli"
 	"github.com/revkv/kv/cmd/kv/internal/contrast"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
 )
@@ -23,14 +23,29 @@ type historyValues struct {
 	// nil if that is unknown.
 	earlier func(kv.Entry) []byte
 
-	previous map[string][]byte // by key
-	size     int               // of previous, in bytes
-	isFull   bool              // previous lacks a listed key
-	hadLong  map[string]bool   // the keys in previous that had a long value
+	previous map[string]lastValues // by key
+	size     int                   // of previous, in bytes
+	isFull   bool                  // previous lacks a listed key
+	compared int                   // bytes
 }
 
-// maxRemembered limits the memory of historyValues, in bytes.
-const maxRemembered = 16 << 20
+// lastValues are the values of a key with which its next one is compared.
+type lastValues struct {
+	last         []byte
+	long         []byte // the last one above maxShort, or nil
+	longRevision uint64
+}
+
+// These limits are in bytes.
+const (
+	// maxShort is the size up to which the differences from a value show less than its successor itself.
+	maxShort = ui.CellWidth / 2
+	// maxRemembered limits the memory of historyValues.
+	maxRemembered = 16 << 20
+	// maxCompared is where a listing begins to avoid parsing, which takes several times as long as
+	// the listing itself.
+	maxCompared = 1 << 20
+)
 
 // describe returns the value of an entry, or a text for each of its differences.
 func (h *historyValues) describe(e kv.Entry, width int) []string {
@@ -38,49 +53,62 @@ func (h *historyValues) describe(e kv.Entry, width int) []string {
 		return nil
 	}
 	before, isListed := h.previous[e.Key]
-	mayLookAlike := h.isFull || h.hadLong[e.Key]
-	fits := contrast.Fits(e.Value, width)
 	h.remember(e)
-	if !isListed && !fits && h.earlier != nil {
-		before = h.earlier(e)
+	if contrast.Fits(e.Value, width) {
+		if isListed && contrast.LookAlike(before.last, e.Value) {
+			return h.changes(before.last, e.Value, width)
+		}
+		return []string{contrast.Shorten(e.Value, width)}
 	}
-	// The differences from a much shorter value would show less than the value itself.
-	isComparable := !fits && len(before) > ui.CellWidth/2
+	if !isListed && h.earlier != nil {
+		before.last = h.earlier(e)
+	}
 	switch {
-	case isComparable && bytes.Equal(before, e.Value):
-		return []string{"(same value as before)"}
-	case isComparable, isListed && fits && contrast.LookAlike(before, e.Value):
-		return contrast.Changes(before, e.Value, width)
-	case !fits && mayLookAlike:
+	case len(before.last) > maxShort:
+		return h.changes(before.last, e.Value, width)
+	case before.long != nil:
+		return append(h.changes(before.long, e.Value, width), fmt.Sprintf("compared with revision %d", before.longRevision))
+	case h.isFull:
 		checksum := fmt.Sprintf(" (CRC %08x)", crc32.ChecksumIEEE(e.Value))
 		return []string{contrast.Shorten(e.Value, width-len(checksum)) + checksum}
 	}
 	return []string{contrast.Shorten(e.Value, width)}
 }
 
+func (h *historyValues) changes(before, after []byte, width int) []string {
+	switch {
+	case bytes.Equal(before, after):
+		return []string{"(unchanged)"}
+	case h.compared > maxCompared:
+		return contrast.QuickChanges(before, after, width)
+	}
+	h.compared += len(after)
+	return contrast.Changes(before, after, width)
+}
+
 // remember keeps a copy of the value of an entry, or forgets its key if memory is exhausted.
 func (h *historyValues) remember(e kv.Entry) {
-	const keyOverhead = 128 // bytes in the maps
+	const keyOverhead = 160 // bytes in the map, and of a short value
 	if h.previous == nil {
-		h.previous = map[string][]byte{}
-		h.hadLong = map[string]bool{}
+		h.previous = map[string]lastValues{}
 	}
-	if old, ok := h.previous[e.Key]; ok {
-		h.size -= keyOverhead + len(e.Key) + len(old)
+	values, isListed := h.previous[e.Key]
+	if isListed {
+		h.size -= keyOverhead + len(e.Key) + len(values.long)
 	}
-	size := keyOverhead + len(e.Key) + len(e.Value)
+	values.last = bytes.Clone(e.Value) // the scan of a repository reuses its buffers
+	if len(e.Value) > maxShort {
+		values.long = values.last
+		values.longRevision = e.Revision
+	}
+	size := keyOverhead + len(e.Key) + len(values.long)
 	if h.size > 0 && h.size+size > maxRemembered {
 		delete(h.previous, e.Key)
-		delete(h.hadLong, e.Key)
 		h.isFull = true
 		return
 	}
-	key := strings.Clone(e.Key) // the scan of a repository reuses its buffers
-	h.previous[key] = bytes.Clone(e.Value)
+	h.previous[strings.Clone(e.Key)] = values
 	h.size += size
-	if !contrast.Fits(e.Value, ui.CellWidth) {
-		h.hadLong[key] = true
-	}
 }
 
 // indent has the width of the column Revision.
@@ -110,19 +138,22 @@ func printColumns(screen *ui.Screen, columns, text string) {
 }
 
 // earlierValues returns a function for historyValues.earlier. After an error the value is unknown.
-func earlierValues(ctx context.Context, b backend.Bucket) func(kv.Entry) []byte {
+func earlierValues(env *cli.Env, b backend.Bucket) func(kv.Entry) []byte {
 	const maxServerLookups = 20 // each takes several round trips
 	lookups := 0
 	return func(e kv.Entry) []byte {
 		if local, ok := b.(backend.Local); ok {
-			before, _ := local.GetAt(ctx, e.Key, e.Revision-1)
+			before, _ := local.GetAt(env.Ctx, e.Key, e.Revision-1)
 			return before.Value
 		}
-		if lookups == maxServerLookups {
+		lookups++
+		if lookups == maxServerLookups+1 {
+			env.UI.Remarkf("Note: further keys are not compared with their values before --since. To see such a change, name its key.")
+		}
+		if lookups > maxServerLookups {
 			return nil
 		}
-		lookups++
-		history, _ := b.History(ctx, e.Key)
+		history, _ := b.History(env.Ctx, e.Key)
 		return valueBefore(history, e)
 	}
 }

@@ -78,15 +78,16 @@ func TestValuesWithoutAComparisonStayDistinct(t *testing.T) {
 	describe := func(key, value string) []string {
 		return h.describe(kv.Entry{Key: key, Operation: kv.Put, Value: []byte(value)}, 0)
 	}
-	first := describe("emptied", product("1"))
+	describe("emptied", product("1"))
 	describe("emptied", "")
-	assert.NotEqual(t, first, describe("emptied", product("2")))
+	assert.Equal(t, []string{"price: 1 → 2", "compared with revision 0"}, describe("emptied", product("2")))
 
 	padding := strings.Repeat("x", maxRemembered/8)
 	for i := range 5 {
 		key := fmt.Sprint(i)
 		assert.NotEqual(t, describe(key, padding+"1"+padding), describe(key, padding+"2"+padding))
 	}
+	assert.Regexp(t, `"price":2,.* → .*"price":3,`, describe("emptied", product("3"))[0])
 	assert.True(t, h.isFull)
 	assert.LessOrEqual(t, h.size, maxRemembered)
 }

@@ -30,7 +30,7 @@ func suggestPoint(env *cli.Env, usage error, dir string, revision uint64) error 
 	switch {
 	case search.found == nil:
 		reason = "was not found in the backup"
-	case search.isAmbiguous:
+	case search.isAmbiguous(coverage):
 		reason = ambiguousRevision
 	case isOfKey && search.found.Key != pattern:
 		reason = fmt.Sprintf("belongs to key %s", ui.Quoted(search.found.Key))

@@ -3,6 +3,7 @@ package keys
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -29,7 +30,7 @@ func getRevision(env *cli.Env, b backend.Bucket, key string, revision uint64) (k
 // findSaved searches all points of a repository for a revision, after reading it has failed with
 // cause. It returns cause if the directory is no repository, or if no point holds the revision.
 func findSaved(env *cli.Env, key string, revision uint64, cause error) (kv.Entry, error) {
-	isMissing := failure.IsAny(cause, kv.ErrKeyNotFound, kv.ErrBucketNotFound, kv.ErrHistoryTrimmed)
+	isMissing := failure.IsAny(cause, kv.ErrKeyNotFound, kv.ErrBucketNotFound)
 	if !isMissing || env.DirKind() != copies.Repository {
 		return kv.Entry{}, cause
 	}
@@ -48,7 +49,7 @@ func findSaved(env *cli.Env, key string, revision uint64, cause error) (kv.Entry
 		return kv.Entry{}, failure.Hint(cause, "Note: %v", checkCoverage(env, env.Where(), coverage))
 	case w == nil:
 		return kv.Entry{}, cause
-	case search.isAmbiguous:
+	case search.isAmbiguous(coverage):
 		return kv.Entry{}, failure.Hint(notFound(ambiguousRevision), "To choose a write, pass its Saved time to --at of \"kv get\".")
 	case kv.Operation(w.Operation.Kind()) != kv.Put:
 		return kv.Entry{}, notFound("is a delete or purge marker")
@@ -83,17 +84,21 @@ func savedEntry(bucket string, w *repo.Write) kv.Entry {
 	}
 }
 
-const ambiguousRevision = "stands for several writes, because the bucket was recreated or restored"
+const ambiguousRevision = "can stand for several writes, because the bucket was recreated or restored"
 
 // A revisionSearch finds the first write with a revision among those of listSaved.
 type revisionSearch struct {
-	revision    uint64
-	found       *repo.Write // or nil
-	later       uint64      // the number of listed writes with a higher revision
-	isAmbiguous bool        // a different write has the same revision
+	revision   uint64
+	found      *repo.Write // or nil
+	lastListed time.Time   // the last point that lists it; a restored database is listed again
+	later      uint64      // the number of listed writes with a higher revision
+	isRepeated bool        // a different write has the same revision
 }
 
 func (s *revisionSearch) add(w *repo.Write) error {
+	if w.Revision == s.revision {
+		s.lastListed = w.Saved
+	}
 	switch {
 	case w.Revision < s.revision:
 	case w.Revision > s.revision:
@@ -103,7 +108,14 @@ func (s *revisionSearch) add(w *repo.Write) error {
 		s.found.Key = strings.Clone(w.Key)
 		s.found.Value = bytes.Clone(w.Value)
 	case w.Created != s.found.Created || !bytes.Equal(w.Value, s.found.Value):
-		s.isAmbiguous = true
+		s.isRepeated = true
 	}
 	return nil
+}
+
+// isAmbiguous reports whether the number of the found write can have been used again, even by a
+// write that the listing lacks.
+func (s *revisionSearch) isAmbiguous(c *repo.Coverage) bool {
+	renumbers := func(b repo.Break) bool { return b.Kind != repo.Vanished && b.Time.After(s.lastListed) }
+	return s.isRepeated || slices.ContainsFunc(c.Breaks, renumbers)
 }
