@@ -98,7 +98,11 @@ func (s *copySource) storedPrefix(ctx context.Context) (string, error) {
 		return "", err
 	}
 	subjects := streamcfg.SubjectsOf(&stream.CachedInfo().Config)
-	return subjects.Readable(ctx, replica.StreamOf(s.handle.JetStream, s.handle.Stream, own)), nil
+	getLast := func(ctx context.Context, filter string) error {
+		_, err := stream.GetLastMsgForSubject(ctx, filter)
+		return err
+	}
+	return subjects.Readable(ctx, replica.StreamOf(s.handle.JetStream, s.handle.Stream, own), getLast)
 }
 
 func (s *copySource) entryOf(m *onserver.Message, prefix string) (jetstream.KeyValueEntry, error) {

@@ -43,17 +43,6 @@ func (s *Stream) UnlessDenied(ctx context.Context, get func(context.Context) err
 	return err
 }
 
-// deniesGet reports whether the user lacks the permission for a direct get of a subject.
-func (s *Stream) deniesGet(ctx context.Context, subject string) bool {
-	ctx, cancel := context.WithTimeout(ctx, s.timeout(ctx))
-	defer cancel()
-	err := s.UnlessDenied(ctx, func(ctx context.Context) error {
-		_, err := s.Conn.Call(ctx, s.API+"DIRECT.GET."+s.Name+"."+subject, nil)
-		return err
-	})
-	return err == ErrReadDenied
-}
-
 func isDeniedRead(err error) bool {
 	return err != nil && strings.Contains(err.Error(), "Permissions Violation") && strings.Contains(err.Error(), ".GET.")
 }

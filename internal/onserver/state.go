@@ -57,6 +57,11 @@ func (s *Stream) info(ctx context.Context) (*info, error) {
 	return i, s.call(ctx, "STREAM.INFO."+s.Name, nil, i)
 }
 
+func (s *Stream) infoWithSubjects(ctx context.Context, filter string) (*info, error) {
+	i := new(info)
+	return i, s.call(ctx, "STREAM.INFO."+s.Name, map[string]string{"subjects_filter": filter}, i)
+}
+
 func (i *info) identity() Identity { return Identity{Created: i.Created, Group: i.Cluster.Group} }
 
 // hasLostSince reports whether the stream has removed a message since an earlier info.
@@ -72,8 +77,7 @@ func (i *info) isUnwrittenSince(earlier *info) bool {
 
 // Count returns how many messages of a key the leader of the stream holds.
 func (s *Stream) Count(ctx context.Context, key string) (int, error) {
-	var i info
-	err := s.call(ctx, "STREAM.INFO."+s.Name, map[string]string{"subjects_filter": s.Prefix + key}, &i)
+	i, err := s.infoWithSubjects(ctx, s.Prefix+key)
 	count := 0
 	for _, n := range i.State.Subjects {
 		count += n

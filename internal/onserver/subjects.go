@@ -47,19 +47,44 @@ func (s Subjects) CanHoldKeys() bool {
 	})
 }
 
-// Readable is Stored for requests to a server. Permissions can name the subjects of one bucket, and
-// so deny AnyBucket. The result is then the prefix that the settings suggest.
-func (s Subjects) Readable(ctx context.Context, stream *Stream) string {
-	const someKey = "_"
-	if s.Origin == "" || !stream.deniesGet(ctx, AnyBucket+someKey) {
-		return s.Stored()
+// Readable is Stored for requests to a server. Permissions can name the subjects of one bucket, so
+// it returns AnyBucket only if a mirror has other subjects than its settings suggest. getLast
+// requests the last message that matches a filter.
+func (s Subjects) Readable(ctx context.Context, stream *Stream, getLast func(ctx context.Context, filter string) error) (string, error) {
+	prefix := s.suggested()
+	if s.Origin == "" || prefix == AnyBucket {
+		return prefix, nil
 	}
+	filter := prefix + ">"
+	err := stream.UnlessDenied(ctx, func(ctx context.Context) error { return getLast(ctx, filter) })
+	if err == nil {
+		return prefix, nil
+	}
+	// This request needs no further permission, but its response lists the matching subjects.
+	i, err := stream.infoWithSubjects(ctx, filter)
+	if err == nil && i.State.Messages > 0 && len(i.State.Subjects) == 0 {
+		return AnyBucket, nil
+	}
+	return prefix, err
+}
+
+// suggested returns the prefix of the stored messages, provided that the origin is no mirror.
+func (s Subjects) suggested() string {
+	var prefixes []string
 	for _, to := range s.Destinations {
+		prefix := s.Written()
 		if key, ok := CutKey(to, AnyBucket); ok {
-			return strings.TrimSuffix(to, key)
+			prefix = strings.TrimSuffix(to, key)
 		}
+		prefixes = append(prefixes, prefix)
 	}
-	return s.Written()
+	switch len(slices.Compact(prefixes)) {
+	case 0:
+		return s.Written()
+	case 1:
+		return prefixes[0]
+	}
+	return AnyBucket
 }
 
 // CutKey returns the key in a subject, and whether the subject matches the prefix.

@@ -28,15 +28,17 @@ type ImportOptions struct {
 	// OnCaveat is called after the import with each reason why the bucket can differ from that of the
 	// server.
 	OnCaveat func(reason string)
+	// OnDamage is called after the import with the parts of the files that it has skipped.
+	OnDamage func([]filestore.Damage)
 }
 
 // A SalvageableError is an error of natskv.ImportBackup for the directory of a stream that is
 // corrupt, or does not fit a bucket.
 type SalvageableError struct {
 	Err error
-	// Salvage repeats the import with the intact revisions, and returns what it has skipped. Changed
-	// settings are caveats. Call it at most once.
-	Salvage func(ctx context.Context) (bucket string, damage []filestore.Damage, err error)
+	// Salvage repeats the import with the intact revisions. Changed settings are caveats. Call it at
+	// most once.
+	Salvage func(ctx context.Context) (bucket string, err error)
 }
 
 func (e *SalvageableError) Error() string { return e.Err.Error() }

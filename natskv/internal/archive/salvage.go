@@ -13,7 +13,8 @@ import (
 	"github.com/revkv/kv/store/filestore"
 )
 
-// Damage returns the corruption that [Options.Salvage] has skipped.
+// Damage returns the corruption that [Options.Salvage] has skipped, and the losses that every
+// reader accepts: empty blocks, and a torn write.
 func (r *Reader) Damage() []filestore.Damage { return r.damage }
 
 // A loss is the reason for a [filestore.Damage], which already names the file and the offset.
@@ -59,13 +60,10 @@ func (l *losses) closeAt(last uint64) {
 	l.isOpen = false
 }
 
-// result returns the damage after the last block. Only an index tells where the stream has ended.
-func (l *losses) result(x *index) []filestore.Damage {
-	last := uint64(math.MaxUint64)
-	if x != nil && x.last >= l.newest {
-		last = x.last
-	}
-	l.closeAt(last)
+// result returns the damage after the last block. Even an index does not tell where the stream has
+// ended, because it can be stale.
+func (l *losses) result() []filestore.Damage {
+	l.closeAt(math.MaxUint64)
 	return l.damage
 }
 

@@ -32,7 +32,11 @@ type salvage struct {
 	changes []string          // of the settings, as caveats
 	ttl     time.Duration     // of the stream, if each entry carries it instead of the bucket
 	purged  map[string]uint64 // the newest purge marker of each key
+
+	assumesName bool // of the stream, on which all checksums depend
 }
+
+var errNameUnknown = errors.New("without the settings, a repair needs the original name of the directory, KV_<bucket>")
 
 // offerSalvage returns the error of importStored, as a [seam.SalvageableError] if that can help.
 func offerSalvage(failure error, db *kv.DB, name, dir string) error {
@@ -41,15 +45,18 @@ func offerSalvage(failure error, db *kv.DB, name, dir string) error {
 		return failure
 	}
 	source, err := new(salvage).source(dir)
-	if err != nil { // it is encrypted, or not a bucket
+	if errors.Is(err, errNameUnknown) {
+		return fmt.Errorf("%w; %w", failure, err)
+	}
+	if err != nil || !streamcfg.SubjectsOf(source.stream).CanHoldKeys() { // it is encrypted, or not a bucket
 		return failure
 	}
-	run := func(ctx context.Context) (string, []filestore.Damage, error) {
+	run := func(ctx context.Context) (string, error) {
 		b, err := ImportStream(ctx, db, name, source)
 		if err != nil {
-			return "", nil, err
+			return "", err
 		}
-		return b.Name(), source.salvage.damage, nil
+		return b.Name(), nil
 	}
 	return &seam.SalvageableError{Err: failure, Salvage: run}
 }
@@ -94,6 +101,10 @@ func (s *salvage) recoverConfig(dir string) (*jetstream.StreamConfig, error) {
 	meta, isCorrected := archive.SalvageMeta(dir, name)
 	stream := new(jetstream.StreamConfig)
 	if err := json.Unmarshal(meta, stream); err != nil || !hasCredibleName(stream, name) {
+		if !strings.HasPrefix(name, streamcfg.StreamPrefix) {
+			return nil, errNameUnknown
+		}
+		s.assumesName = true
 		s.damage = append(s.damage, archive.NewDamage(path, 0, "the settings are lost"))
 		s.notef("the settings are lost; assumed the name of the stream's directory, a history of %d, no TTL and no limits",
 			jetstream.KeyValueMaxHistory)
@@ -118,7 +129,6 @@ func hasCredibleName(stream *jetstream.StreamConfig, dirName string) bool {
 func assumedConfig(name string) *jetstream.StreamConfig {
 	bucket := strings.TrimPrefix(name, streamcfg.StreamPrefix)
 	stream := streamcfg.ServerConfig(&kv.Config{Bucket: bucket, History: jetstream.KeyValueMaxHistory})
-	stream.Name = name // sourceOf rejects it without the prefix
 	stream.Subjects = nil
 	return &stream
 }
@@ -131,6 +141,9 @@ func (s *salvage) notef(format string, args ...any) {
 // from the TTL of the bucket, which the engine does not support, it moves that TTL to the other
 // entries, as a replica does.
 func (s *salvage) prepare(c *conversion) error {
+	if s.assumesName && c.messages.Last() == 0 && len(c.messages.Damage()) > 0 {
+		return fmt.Errorf("no checksum holds; %w", errNameUnknown)
+	}
 	s.damage = append(s.damage, c.messages.Damage()...)
 	s.purged = map[string]uint64{}
 	hasExempt := false

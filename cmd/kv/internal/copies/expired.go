@@ -39,6 +39,7 @@ func (r *Reader) NoteExpired(backup string, c expiry.Count) {
 	}
 	advice := ""
 	switch {
+	case r.OnDamage != nil: // no other command reads a corrupt store
 	case r.OffersIgnoreTTL:
 		advice = ". To see expired values, add --ignore-ttl"
 	case KindOf(backup) != Database:

@@ -73,6 +73,11 @@ func TestMirrorIsReadWithPermissionsForTheSubjectsOfItsOrigin(t *testing.T) {
 		authorization { users: [{user: admin, password: a}, {user: reader, password: r, permissions: {publish: [
 			"$JS.API.INFO", "$JS.API.STREAM.INFO.KV_M", "$JS.API.DIRECT.GET.KV_M", "$JS.API.DIRECT.GET.KV_M.$KV.B.>",
 			"$JS.API.CONSUMER.CREATE.KV_M.*.$KV.B.>", "$JS.API.CONSUMER.*.KV_M.*"
+		]}}, {user: getter, password: g, permissions: {publish: [
+			"$JS.API.INFO", "$JS.API.STREAM.INFO.KV_M", "$JS.API.DIRECT.GET.>",
+			"$JS.API.CONSUMER.CREATE.KV_M.*.$KV.B.>", "$JS.API.CONSUMER.*.KV_M.*"
+		]}}, {user: lister, password: l, permissions: {publish: [
+			"$JS.API.INFO", "$JS.API.STREAM.INFO.*", "$JS.API.CONSUMER.>"
 		]}}]}`)
 	clitest.MustRunOn(t, server.ClientURL(), originOfMirrors...)
 	nc, err := nats.Connect(server.ClientURL(), nats.Timeout(clitest.Patience))
@@ -82,4 +87,10 @@ func TestMirrorIsReadWithPermissionsForTheSubjectsOfItsOrigin(t *testing.T) {
 	require.NoError(t, err)
 	addMirror(t, js, "M", "B", "")
 	requireMirroredKeys(t, "M", "--server", server.ClientURL(), "--user", "reader", "--password", "r")
+	requireMirroredKeys(t, "M", "--server", server.ClientURL(), "--user", "getter", "--password", "g")
+	addMirror(t, js, "second", "M", "")
+	for _, line := range []string{"ls M", "ls second"} {
+		lister := []string{"--server", server.ClientURL(), "--user", "lister", "--password", "l"}
+		require.Equal(t, "db.url\nport\n", clitest.Succeeded(t, clitest.RunWith(t, lister, line)).Out)
+	}
 }

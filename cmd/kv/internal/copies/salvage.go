@@ -13,15 +13,11 @@ import (
 	"github.com/revkv/kv/internal/seam"
 )
 
-// salvage imports the intact part of a rejected stream, and passes the damage to OnDamage.
+// salvage imports the intact part of a rejected stream.
 func (r *Reader) salvage(db *kv.DB, rejected *seam.SalvageableError, opts seam.ImportOptions) (*kv.Bucket, error) {
-	bucket, damage, err := rejected.Salvage(seam.WithImportOptions(r.task.Ctx, opts))
+	bucket, err := rejected.Salvage(seam.WithImportOptions(r.task.Ctx, opts))
 	if err != nil {
 		return nil, err
-	}
-	for _, d := range damage {
-		d.Bucket = bucket
-		r.OnDamage(d)
 	}
 	return db.Bucket(r.task.Ctx, bucket)
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/revkv/kv/internal/seam"
 	"github.com/revkv/kv/natskv"
 	"github.com/revkv/kv/store"
+	"github.com/revkv/kv/store/filestore"
 )
 
 // This file imports one stream of a NATS server: its backup, or its directory in the store.
@@ -50,6 +51,10 @@ func (r *Reader) ImportBackup(db *kv.DB, as, dir string, opts seam.ImportOptions
 			take(ttl)
 		}
 	}
+	var damage []filestore.Damage
+	if r.OnDamage != nil {
+		opts.OnDamage = func(all []filestore.Damage) { damage = all }
+	}
 	opts.Progress = r.task.UI.LaterProgress("read " + filepath.Base(dir))
 	b, err := natskv.ImportBackup(seam.WithImportOptions(r.task.Ctx, opts), db, as, dir)
 	if rejected, ok := errors.AsType[*seam.SalvageableError](err); ok && r.OnDamage != nil {
@@ -58,6 +63,10 @@ func (r *Reader) ImportBackup(db *kv.DB, as, dir string, opts seam.ImportOptions
 	}
 	if err != nil {
 		return nil, r.explainImport(dir, err)
+	}
+	for _, d := range damage {
+		d.Bucket = b.Name()
+		r.OnDamage(d)
 	}
 	for _, reason := range caveats {
 		r.noteCaveat(reason, b.Name())
