@@ -76,7 +76,7 @@ func TestHandlesPrintWhileInUse(t *testing.T) {
 	var fence lease.Fence
 
 	table := map[string][]any{
-		"<nil>":                       {(*kv.DB)(nil), (*kv.Bucket)(nil), (*lease.Lease)(nil)},
+		"<nil>":                       {(*kv.DB)(nil), (*kv.Bucket)(nil), (*typed.Bucket[int])(nil), (*lease.Lease)(nil)},
 		"kv.DB(memory)":               {kv.New(), new(kv.DB)},
 		"kv.DB(cluster)":              {natskvtest.Cluster(t)},
 		fmt.Sprintf("kv.DB(%q)", dir): {db, live},
@@ -94,6 +94,7 @@ func TestHandlesPrintWhileInUse(t *testing.T) {
 		`typed.Watcher("b")`:        {opened(natstyped.New[string](adapted).Watch(ctx, ">"))},
 		`lease.Lease("leader")`:     {held},
 		"lease.Fence":               {&fence},
+		"faults.Recorder":           {new(faults.Recorder)},
 		"natskvtest.Link":           {natskvtest.NewLink(t, db)},
 		"jetstream.JetStream":       {faults.JetStream(js)},
 		"jetstream.KeyValueManager": {manager},

@@ -2,6 +2,7 @@ package faults
 
 import (
 	"context"
+	"log/slog"
 	"sync"
 	"time"
 
@@ -193,3 +194,12 @@ func (r *Recorder) Calls() []string {
 	defer r.mu.Unlock()
 	return append([]string(nil), r.calls...)
 }
+
+// String returns "faults.Recorder". To print the calls, use [Recorder.Calls].
+func (r *Recorder) String() string { return "faults.Recorder" }
+
+// GoString is [Recorder.String], for the verb %#v.
+func (r *Recorder) GoString() string { return r.String() }
+
+// LogValue is [Recorder.String], for package slog.
+func (r *Recorder) LogValue() slog.Value { return slog.StringValue(r.String()) }

@@ -1,0 +1,24 @@
+package typed
+
+import (
+	"fmt"
+	"log/slog"
+)
+
+// String names the bucket, as in typed.Map("users").
+func (m *Map[T]) String() string { return fmt.Sprintf("typed.Map(%q)", m.bucket) }
+
+// GoString is [Map.String], for the verb %#v.
+func (m *Map[T]) GoString() string { return m.String() }
+
+// LogValue is [Map.String], for package slog.
+func (m *Map[T]) LogValue() slog.Value { return slog.StringValue(fmt.Sprint(m)) }
+
+// LogValue describes the handle for package slog. Unlike the promoted method, it accepts nil.
+func (b *Bucket[T]) LogValue() slog.Value { return slog.StringValue(fmt.Sprint(b)) }
+
+// LogValue describes the handle for package slog. Unlike the promoted method, it accepts nil.
+func (tx *Tx[T]) LogValue() slog.Value { return slog.StringValue(fmt.Sprint(tx)) }
+
+// LogValue describes the handle for package slog. Unlike the promoted method, it accepts nil.
+func (w *Watcher[T]) LogValue() slog.Value { return slog.StringValue(fmt.Sprint(w)) }
