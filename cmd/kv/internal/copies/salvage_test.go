@@ -248,3 +248,38 @@ func TestRepairFitsAStreamToABucket(t *testing.T) {
 	require.NoError(t, err)
 	require.Zero(t, forever.Expires)
 }
+
+// A server that is killed leaves the index that it wrote up to two minutes earlier.
+func TestRepairReportsALostEndAfterAStaleIndex(t *testing.T) {
+	t.Parallel()
+	intact := t.TempDir()
+	var indexes []string
+	for _, lines := range [][]string{{"add B", "put B a first"}, {"put B b second", "put B c third"}} {
+		server := clitest.StartNATSIn(t, intact, "")
+		clitest.MustRunOn(t, server.ClientURL(), lines...)
+		clitest.StopNATS(server)
+		indexes = append(indexes, clitest.ReadText(t, filepath.Join(streamOf(intact, "B"), "msgs", "index.db")))
+	}
+	for name, tail := range map[string]string{"torn": "", "overwritten": strings.Repeat("?", 100)} {
+		store := clitest.CopyOfStore(t, intact)
+		files := filepath.Join(streamOf(store, "B"), "msgs")
+		front, _, _ := strings.Cut(clitest.ReadText(t, filepath.Join(files, "1.blk")), "second")
+		require.NoError(t, os.WriteFile(filepath.Join(files, "1.blk"), []byte(front+tail), 0o600))
+		require.NoError(t, os.WriteFile(filepath.Join(files, "index.db"), []byte(indexes[0]), 0o600))
+		_, r := repaired(t, store)
+		require.Contains(t, r.Out, "2 and later", name)
+	}
+}
+
+func TestRepairWithoutSettingsNeedsTheNameOfTheStream(t *testing.T) {
+	t.Parallel()
+	intact := shopAndFlags(t)
+	for _, name := range []string{"copy", "KV_shop_copy"} {
+		stream := filepath.Join(t.TempDir(), name)
+		require.NoError(t, os.CopyFS(stream, os.DirFS(streamOf(intact, "shop"))))
+		require.NoError(t, os.Truncate(filepath.Join(stream, "meta.inf"), 0))
+		r := clitest.RunIn(t, stream, "", "repair", t.TempDir())
+		require.Equal(t, cli.StatusFailed, r.Status)
+		require.Contains(t, r.Err, "original name")
+	}
+}

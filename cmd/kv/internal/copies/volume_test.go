@@ -50,3 +50,13 @@ func TestVolumeIsNotCalledCorrupt(t *testing.T) {
 	}
 	require.Contains(t, clitest.RunIn(t, t.TempDir(), "", "import", t.TempDir()).Err, "is neither")
 }
+
+func TestOtherArchivesAreNotCalledCorrupt(t *testing.T) {
+	t.Parallel()
+	for _, magic := range []string{"PK\x03\x04", "BZh9", "\xfd7zXZ", "(\xb5/\xfd"} {
+		archive := clitest.TempFile(t, "volume", magic+string(make([]byte, 2000)))
+		for _, command := range []string{"ls", "verify"} {
+			require.Contains(t, clitest.RunIn(t, archive, "", command).Err, "unpack it first")
+		}
+	}
+}
