@@ -39,10 +39,12 @@ func (l *loader) judge(s *space) verdict {
 }
 
 // judgeShortage rejects a load that needs more than the limit, unless expiry can make room. The TTLs
-// of stored keys cannot do so for a file that exceeds the limit by itself.
+// of stored keys cannot do so for a file that exceeds the limit by itself. With replicas they are
+// not worth an attempt, because a full bucket then rejects even deletions.
 func (l *loader) judgeShortage(s *space, needed int64) verdict {
 	reason := fmt.Sprintf("the load needs %d bytes, and the limit of the bucket is %d", needed, s.limit)
-	if s.mayExpire || s.hasTTLs && !l.exceeds(s.limit) {
+	keysCanMakeRoom := needed-s.expiring <= s.limit && !l.exceeds(s.limit)
+	if s.mayExpire || keysCanMakeRoom && !s.isReplicated {
 		doubt := "the file does not fit, unless keys or markers expire: " + reason
 		return verdict{mustExpire: needed - s.limit, doubt: doubt}
 	}
