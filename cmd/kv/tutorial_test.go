@@ -14,7 +14,7 @@ import (
 )
 
 // tutorialDirectory is the working directory that the tutorial shows.
-const tutorialDirectory = "/home/you/shop"
+const tutorialDirectory = "/srv/shop"
 
 // The program and the commands of the tutorial print the output that the page shows.
 func TestTutorial(t *testing.T) {

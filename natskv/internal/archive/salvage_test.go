@@ -35,12 +35,17 @@ func TestSalvageLosesOnlyTheRecordWithAFlippedBit(t *testing.T) {
 		lost := owners[at]
 		got, damage := salvageDir(t, dir)
 		others := slices.DeleteFunc(slices.Clone(s.live), func(sequence uint64) bool { return sequence == lost })
-		got.require(t, s.messages(others...), 5, "")
+		want, caveat := filestore.Revisions{First: lost, Last: lost}, ""
+		if hasLostEnd := lost == 5 && damage[0].Offset > 0; hasLostEnd { // the index could be stale
+			want.Last = math.MaxUint64
+			caveat = noCleanStop
+		}
+		got.require(t, s.messages(others...), 5, caveat)
 		var reported []filestore.Revisions
 		for _, d := range damage {
 			reported = append(reported, d.Lost...)
 		}
-		require.Equal(t, []filestore.Revisions{{First: lost, Last: lost}}, reported, "byte %d", at)
+		require.Equal(t, []filestore.Revisions{want}, reported, "byte %d", at)
 	})
 }
 

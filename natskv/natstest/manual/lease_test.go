@@ -14,7 +14,7 @@ import (
 )
 
 func withLock(ctx context.Context, db *kv.DB, work func(ctx context.Context, token uint64) error) error {
-	if _, err := db.CreateBucket(ctx, kv.Config{Bucket: "locks"}); err != nil {
+	if _, err := db.EnsureBucket(ctx, kv.Config{Bucket: "locks"}); err != nil {
 		return err
 	}
 	b, err := natskv.New(db).KeyValue(ctx, "locks")

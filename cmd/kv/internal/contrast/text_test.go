@@ -22,7 +22,7 @@ func TestChanges(t *testing.T) {
 		{`[0,0,0,0,0,0,0,0,0]`, `[1,1,1,1,1,1,1,1,1]`, "[7]: 0 → 1; and more"},
 		{"a\nb\nc", "a\nB\nC", "line 2: b → B; line 3: c → C"},
 		{"a\nb\nc", "a\nB\nC\nD", "line 3: c → C; line 4: (none) → D"},
-		{`{"name":"Organic` + long, "null", `{"name":"Organic...`},
+		{`{"name":"Organic` + long, "null", `{"name":"Organicx...`},
 		{"a\nb", "a\r\nb", "line 1: a → a\r"},
 		{"\u00e9", "e\u0301", `"\u00e9" → "e\u0301"`},
 		{"red" + long, "blue" + long, "xx... → bluexx"},

@@ -31,7 +31,6 @@ func addHelpTopics(root *cobra.Command, topics map[string]string) {
 		title, _, _ := strings.Cut(text, "\n")
 		help.AddCommand(&cobra.Command{Use: name, Short: title, Long: text})
 	}
-	groupServerFlags(root)
 }
 
 // directoryFlags are the global flags for a directory. All others are for a server.

@@ -68,6 +68,7 @@ func (p Program) newRoot(env *cli.Env) *cobra.Command {
 	root.SetOut(env.UI.Out)
 	root.SetErr(env.UI.Err)
 	root.SetUsageTemplate(strings.ReplaceAll(root.UsageTemplate(), ".FlagUsages", fmt.Sprint(".FlagUsagesWrapped ", HelpWidth)))
+	groupServerFlags(root)
 	env.AddGlobalFlags(root)
 	for _, group := range p.Groups {
 		root.AddGroup(&cobra.Group{ID: group.Title, Title: group.Title})

@@ -113,7 +113,7 @@ func TestMissingRevisionIsNoMissingKey(t *testing.T) {
 		p.Step("add B")
 		p.Step("put B k 1")
 		p.Step("put B k 2")
-		assert.Regexp(t, "does not have.* revision 1.*keeps 1 revision per key", p.KV("get", "B", "k", "--revision", "1").Err)
-		assert.Contains(t, p.KV("get", "B", "absent", "--revision", "1").Err, "key not found")
+		assert.Regexp(t, "does not have.* revision 1.*keeps 1 revision per key", p.Try("get", "B", "k", "--revision", "1").Err)
+		assert.Contains(t, p.Try("get", "B", "absent", "--revision", "1").Err, "key not found")
 	})
 }
