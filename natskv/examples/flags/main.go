@@ -14,6 +14,7 @@ import (
 	"errors"
 	"flag"
 	"log"
+	"log/slog"
 	"net"
 	"net/http"
 	"os"
@@ -46,13 +47,13 @@ func main() {
 
 // run serves until ctx is done.
 func run(ctx context.Context, dir, backups string, l net.Listener) (err error) {
-	db, err := kv.Open(dir, kv.LockTimeout(10*time.Second)) // waits for the previous process, or for a kv command
+	db, err := kv.Open(dir, kv.LockTimeout(10*time.Second), kv.Logger(slog.Default()))
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, db.Close()) }()
 
-	flags, err := db.CreateBucket(ctx, kv.Config{Bucket: "flags", History: 10})
+	flags, err := db.EnsureBucket(ctx, kv.Config{Bucket: "flags", History: 10})
 	if err != nil {
 		return err
 	}
