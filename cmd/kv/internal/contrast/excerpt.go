@@ -40,15 +40,17 @@ func OneLine(text string) string { return strings.ReplaceAll(text, "\n", `\n`) }
 // LookAlike reports whether two values differ only in ways that a terminal may hide, such as white
 // space, or a control character and its escape.
 func LookAlike(a, b []byte) bool {
-	if isPlainWord(a) && isPlainWord(b) { // most values of a long history
+	at := CommonPrefix(a, b)
+	if beginsVisibly(a[at:]) && beginsVisibly(b[at:]) { // most values of a long history
 		return false
 	}
 	return !bytes.Equal(a, b) && visible(ui.Value(a)) == visible(ui.Value(b))
 }
 
-// isPlainWord reports whether visible returns a value unchanged.
-func isPlainWord(value []byte) bool {
-	return !bytes.ContainsFunc(value, func(r rune) bool { return r <= ' ' || r > '~' || r == '\\' })
+// beginsVisibly reports whether a text begins with an ASCII character that is neither blank nor
+// the start of an escape.
+func beginsVisibly(text []byte) bool {
+	return len(text) > 0 && text[0] > ' ' && text[0] <= '~' && text[0] != '\\'
 }
 
 func visible(text string) string {
