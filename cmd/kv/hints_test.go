@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/clitest"
 )
 
@@ -23,6 +24,7 @@ save() { d backup 'my points' --keep 1h; }
 shop() { d add B --history 5; d put B p.a good; d put B p.a bad; }
 points() { d add B; d put B p.a good; save; d put B other 1; d put B p.a bad; save; }
 corrupt() { shop; for name in 'my data'/*/MANIFEST; do echo x >"$name"; done; }
+store() { cp -R "$STORE" 'my store'; }
 expired() {
 	until kv get B k --ignore-ttl --dir 'my points'; do # the value can expire before it is saved
 		rm -rf 'my data' 'my points'; d add B; d put B k old --ttl 500ms; save
@@ -94,6 +96,14 @@ var hintCases = []struct{ name, setup, mistake, after, check, want string }{
 	{"load with bucket second", "shop; echo k=v >'my file.env'", "d load 'my file.env' B", "comes first: ", "d get B k --raw", "v$"},
 	{"load with bucket as --dir", "kv add B --dir B; echo k=v >a.env", "kv load a.env --dir B B", "comes first: ", "kv get B k --raw --dir B", "v$"},
 	{"load with invalid keys", `shop; echo '{"a@b":"v"}' >'my file.json'`, "d load B 'my file.json'", "works:\n  ", "d get B a=40b --raw", "v$"},
+	{"list of corruption", "corrupt", "d get B p.a", "\n\"", "", "Damage"},
+	{"replica", `cp -R "$REPLICA" 'my data'`, "d put B k v", "ordinary bucket: ", "d put B k v", "revision 1"},
+	{"backup of an account", "shop; mkdir 'my account'; d export B --nats 'my account/KV_B'", "kv import 'my account'", "for example: ", "kv get B p.a --raw", "bad$"},
+	{"missing in a store", "store", "kv get C k --dir 'my store'", "\n\"", "", " B "},
+	{"write to a store", "store", "kv put B k v --dir 'my store'", "its buckets: ", "kv get B k --raw --dir 'my copy'", "stored$"},
+	{"corrupt store", "store; rm 'my store'/jetstream/*/streams/KV_B/meta.inf", "kv get B k --dir 'my store'", "new directory: ", "kv get B k --raw --dir repaired", "stored$"},
+	{"packed store", "store; tar -cf 'my tar' 'my store'", "kv ls --dir 'my tar' 2>message || true; sed -n 's/^Unpack it: //p' message | sh; cat message", "its buckets: ", "", " B "},
+	{"import without transactions", "d add X; d export X file", "s import file", "allow them: ", "", "Bucket X"},
 	{"TTL on a server", "s add T", "s put T k v --ttl 1h", "on a server: ", "s put T k v --ttl 1h", "revision 1"},
 	{"raised TTL", "s add R --history 2 --marker-ttl 2h", "s put R k v --ttl 1h", "shorter TTLs: ", "", "Marker TTL: 1s"},
 	{"import of TTLs", "d add I; d put I k v --ttl 1h; d export I file", "s import file", "bucket first: ", "s import file --into I; s get I k --raw", "v$"},
@@ -105,8 +115,29 @@ var placeholders = strings.NewReplacer("<bucket>", "B", "<value>", "filled", "<s
 	"<time>", "2100-01-01 00:02:11", "<directory>", "my data", // the hint has the quotes
 	"<backup>", "'my points'", "<new-directory>", "'my copy'", "<new directory>", "'my copy'")
 
+// stoppedStore returns the store of a server with the bucket B.
+func stoppedStore(t *testing.T) string {
+	dir := t.TempDir()
+	server := clitest.StartNATSIn(t, dir, "")
+	clitest.MustRunOn(t, server.ClientURL(), "add B", "put B k stored")
+	clitest.StopNATS(server)
+	return clitest.CopyOfStore(t, dir)
+}
+
+// replicaDirectory returns a directory in which the bucket B is a replica.
+func replicaDirectory(t *testing.T) string {
+	dir := t.TempDir()
+	db, err := kv.Open(dir)
+	require.NoError(t, err)
+	replica, err := db.NewReplica(t.Context(), kv.Config{Bucket: "B"}, []byte("{}"))
+	require.NoError(t, err)
+	require.NoError(t, replica.Publish())
+	require.NoError(t, db.Close())
+	return dir
+}
+
 func TestSuggestedCommandsRunWhenPasted(t *testing.T) {
-	server := clitest.StartNATS(t, "").ClientURL()
+	fixtures := []string{"SERVER=" + clitest.StartNATS(t, "").ClientURL(), "STORE=" + stoppedStore(t), "REPLICA=" + replicaDirectory(t)}
 	for _, c := range hintCases {
 		t.Run(c.name, func(t *testing.T) {
 			dir := filepath.Join(t.TempDir(), "my work")
@@ -114,7 +145,8 @@ func TestSuggestedCommandsRunWhenPasted(t *testing.T) {
 			shell := func(script string) string {
 				cmd := exec.CommandContext(t.Context(), "sh", "-ec", hintPrelude+script)
 				cmd.Dir = dir
-				cmd.Env = append(os.Environ(), "KV_SERVER=", "KV_DIR="+filepath.Join(dir, "default"), "SERVER="+server)
+				cmd.Env = append(os.Environ(), "KV_SERVER=", "KV_DIR="+filepath.Join(dir, "default"))
+				cmd.Env = append(cmd.Env, fixtures...)
 				out, err := cmd.CombinedOutput()
 				require.NoError(t, err, "%s\n%s", script, out)
 				return string(out)
@@ -126,6 +158,9 @@ func TestSuggestedCommandsRunWhenPasted(t *testing.T) {
 			line := placeholders.Replace(match[1])
 			if strings.HasPrefix(line, "kv revert ") || strings.HasPrefix(line, "kv del ") {
 				line += " --force" // there is no terminal to confirm on
+			}
+			if strings.HasPrefix(line, "kv verify ") {
+				line = "! " + line + " || exit 1" // it finds the corruption
 			}
 			require.Regexp(t, "(?s)"+c.want, shell(line+"\n"+c.check), line)
 		})

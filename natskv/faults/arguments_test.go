@@ -21,8 +21,3 @@ func TestNilFaultsLeaveCallsUnchanged(t *testing.T) {
 	defer w.Stop()
 	require.Equal(t, "k", (<-w.Updates()).Key())
 }
-
-func TestUnknownMethodListsCommit(t *testing.T) {
-	defer func() { require.Contains(t, recover(), "Status, Commit") }()
-	faults.Each("Write", nil)
-}

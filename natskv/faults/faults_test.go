@@ -122,7 +122,7 @@ func TestSelection(t *testing.T) {
 		})
 	}
 	require.PanicsWithValue(t, `faults: no method "PutString", only Get, GetRevision, Put, Create, Update, Delete, Purge, `+
-		`Watch, Event, Keys, ListKeys, History, PurgeDeletes, Status`, func() { faults.Each("PutString", fail) })
+		`Watch, Event, Keys, ListKeys, History, PurgeDeletes, Status, Commit`, func() { faults.Each("PutString", fail) })
 }
 
 func TestCallsAreRecorded(t *testing.T) {
