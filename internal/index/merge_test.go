@@ -57,7 +57,7 @@ func BenchmarkMerge(b *testing.B) {
 	for i, n := range rand.Perm(len(items)) {
 		items[i] = item{fmt.Sprintf("user.%011d", n), new(revisionLog)}
 	}
-	old := buildTree(items[:oldKeys])
+	old := buildTree(inKeyOrder(items[:oldKeys]))
 	for name, size := range map[string]int{"sorted": newKeys, "unsorted": quickMerge} {
 		b.Run(name, func(b *testing.B) {
 			for b.Loop() {
