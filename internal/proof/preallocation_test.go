@@ -10,7 +10,6 @@ import (
 	"syscall"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -19,51 +18,45 @@ import (
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 
-// The segments of the other crash tests are too small to be extended in the background.
+// The files of the other crash tests are not mapped, and too small for whole steps of preallocation.
 
-const allocationTime = 10 * time.Millisecond
-
-// A slowAllocator is a disk whose files claim to be mapped, and take allocationTime to extend.
-type slowAllocator struct {
+// An allocatingDisk is a disk whose files claim to be mapped, and can fail to be extended.
+type allocatingDisk struct {
 	*crashfs.FS
 	failWrite, failAllocation atomic.Bool // the next one stops halfway
-	allocating                atomic.Bool
 }
 
-func (d *slowAllocator) Create(name string) (vfs.File, error) {
+func (d *allocatingDisk) Create(name string) (vfs.File, error) {
 	f, err := d.FS.Create(name)
 	if err != nil {
 		return nil, err
 	}
-	return &slowlyAllocated{File: f, disk: d}, nil
+	return &allocatedFile{File: f, disk: d}, nil
 }
 
-type slowlyAllocated struct {
+type allocatedFile struct {
 	vfs.File
-	disk   *slowAllocator
+	disk   *allocatingDisk
 	mapped bool
 }
 
-func (f *slowlyAllocated) Map(int64, bool) error {
+func (f *allocatedFile) Map(int64, bool) error {
 	f.mapped = true
 	return nil
 }
 
-func (f *slowlyAllocated) Detach() error { return errors.ErrUnsupported }
+func (f *allocatedFile) Detach() error { return errors.ErrUnsupported }
 
-func (f *slowlyAllocated) WriteAt(p []byte, offset int64) (int, error) {
+func (f *allocatedFile) WriteAt(p []byte, offset int64) (int, error) {
 	return f.write(p, offset, f.mapped && f.disk.failWrite.Swap(false))
 }
 
-func (f *slowlyAllocated) Allocate(from, to int64) error {
-	f.disk.allocating.Store(true)
-	defer f.disk.allocating.Store(false)
-	time.Sleep(allocationTime)
+func (f *allocatedFile) Allocate(from, to int64) error {
 	_, err := f.write(make([]byte, to-from), from, f.disk.failAllocation.Swap(false))
 	return err
 }
 
-func (f *slowlyAllocated) write(p []byte, offset int64, fail bool) (int, error) {
+func (f *allocatedFile) write(p []byte, offset int64, fail bool) (int, error) {
 	if !fail {
 		return f.File.WriteAt(p, offset)
 	}
@@ -74,14 +67,14 @@ func (f *slowlyAllocated) write(p []byte, offset int64, fail bool) (int, error) 
 // An allocationTest writes a new key with each Put.
 type allocationTest struct {
 	*testing.T
-	disk   *slowAllocator
+	disk   *allocatingDisk
 	db     *kv.DB
 	bucket *kv.Bucket
 	values [][]byte // that were acknowledged; the key is the index
 }
 
 func newAllocationTest(t *testing.T) *allocationTest {
-	disk := &slowAllocator{FS: crashfs.New()}
+	disk := &allocatingDisk{FS: crashfs.New()}
 	db, err := kv.Open("db", kv.FileSystem(disk), kv.SyncNever())
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = db.Close() }) // if the test fails
@@ -113,44 +106,7 @@ func (a *allocationTest) requireValues(image *crashfs.FS) {
 	}
 }
 
-func TestSteadyWriterDoesNotWaitForPreallocation(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const size, smallFile, threeSegments = 32 << 10, 1 << 20, 12 << 20
-		a := newAllocationTest(t)
-		for written := 0; written < threeSegments; written += size {
-			start := time.Now()
-			require.NoError(t, a.put(size))
-			if written > smallFile {
-				require.Zero(t, time.Since(start), "after %d bytes", written)
-			}
-			time.Sleep(allocationTime / 4)
-		}
-		require.NoError(t, a.db.Close())
-		a.requireValues(a.disk.Strict())
-	})
-}
-
-// An extension that ended after the rollback would leave a hole, for which the disk has reserved no space.
-func TestRollbackWaitsForPreallocation(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const size, maxValues = 32 << 10, 100
-		a := newAllocationTest(t)
-		for !a.disk.allocating.Load() {
-			require.Less(t, len(a.values), maxValues, "no extension runs in the background")
-			require.NoError(t, a.put(size))
-			synctest.Wait()
-		}
-		a.disk.failWrite.Store(true)
-		require.ErrorIs(t, a.put(1), syscall.EIO)
-		truncated := a.disk.Files()
-		time.Sleep(2 * allocationTime)
-		require.Equal(t, truncated, a.disk.Files())
-		require.NoError(t, a.put(size))
-		a.requireValues(a.disk.Everything())
-	})
-}
-
-// Appends, rollbacks, rotations and crashes all meet extensions that are in progress or have failed.
+// Appends, rollbacks, rotations and crashes all meet files whose preallocation has succeeded or failed.
 func TestRandomPreallocation(t *testing.T) {
 	const steps, minRuns, relativeCost = 80, 4, 50
 	for run := range max(minRuns, *runs/relativeCost) {
@@ -187,8 +143,6 @@ func (a *allocationTest) randomStep(rng *rand.Rand) {
 		_, err := a.bucket.Put(a.Context(), "overwritten", nil)
 		require.NoError(a, err)
 		require.NoError(a, a.bucket.Compact(a.Context()))
-	case 4:
-		time.Sleep(allocationTime)
 	default:
 		require.NoError(a, a.put(rng.IntN(maxSize)))
 	}
