@@ -4,7 +4,6 @@ import (
 	"flag"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -37,36 +36,4 @@ func open(b *testing.B, engine string, o options, data *dataset) *trial {
 	b.Cleanup(func() { require.NoError(b, t.finish()) })
 	require.NoError(b, t.fill())
 	return t
-}
-
-// run measures the work of several goroutines; one iteration is one operation.
-func run(b *testing.B, name string, goroutines int, t *trial, work func(*trial, *worker) error) {
-	b.Run(name, func(b *testing.B) {
-		require.NoError(b, t.share(goroutines, b.N, work))
-	})
-}
-
-// syncedTime is the least duration of a measurement of synced writes. The usual one would cover
-// only about twenty commits of bbolt.
-const syncedTime = time.Second
-
-// runSynced is run for work that waits for the disk. It repeats that for at least syncedTime.
-func runSynced(b *testing.B, name string, goroutines int, t *trial, work func(*trial, *worker) error) {
-	b.Run(name, func(b *testing.B) { measureSynced(b, goroutines, t, work) })
-}
-
-// measureSynced is runSynced without a sub-benchmark. It returns the number of operations.
-func measureSynced(b *testing.B, goroutines int, t *trial, work func(*trial, *worker) error) (ops int) {
-	for b.Loop() {
-		began := time.Now()
-		for perGoroutine := 16; time.Since(began) < syncedTime; perGoroutine += perGoroutine / 4 {
-			require.NoError(b, t.share(goroutines, perGoroutine*goroutines, work))
-			ops += perGoroutine * goroutines
-			if testing.Short() {
-				break
-			}
-		}
-	}
-	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(ops), "ns/op")
-	return ops
 }

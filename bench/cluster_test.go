@@ -224,11 +224,7 @@ func benchmarkCluster(b *testing.B, engines []string, op func(calls clusterCalls
 			values[i] = data.value(i, 0)
 		}
 		requireValues(b, calls, data.keys, values)
-		for n := 0; b.Loop(); n++ {
-			if err := op(calls, data, values, n); err != nil {
-				b.Fatal(err)
-			}
-		}
+		repeat(b, func(n int) error { return op(calls, data, values, n) })
 		requireValues(b, calls, data.keys, values)
 	})
 }

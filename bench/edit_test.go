@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -37,17 +38,19 @@ func BenchmarkEdit(b *testing.B) {
 					t, err := newTrial(engines[engine], options{dir: b.TempDir(), sync: sync, writers: writers}, newDataset(0))
 					require.NoError(b, err)
 					require.NoError(b, t.put(key, make([]byte, 8)))
-					calls := measureSynced(b, writers, t, func(t *trial, w *worker) error {
+					var calls atomic.Int64
+					measure(b, syncedSpan, writers, shared(t, writers, func(t *trial, w *worker) error {
+						calls.Add(int64(w.ops))
 						for range w.ops {
 							if err := t.engine.(incrementer).increment(key); err != nil {
 								return err
 							}
 						}
 						return nil
-					})
+					}))
 					count, err := t.get(key)
 					require.NoError(b, err)
-					require.EqualValues(b, calls, binary.LittleEndian.Uint64(count))
+					require.EqualValues(b, calls.Load(), binary.LittleEndian.Uint64(count))
 					require.NoError(b, t.finish())
 				})
 			})

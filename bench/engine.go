@@ -95,8 +95,7 @@ type options struct {
 	writers int // how many goroutines write concurrently
 	depth   int // revisions per key; 0 is 1
 
-	compress bool  // for engines whose compression is off by default
-	cache    int64 // bytes of an engine's own block cache; 0 is enough for all data
+	compress bool // for engines whose compression is off by default
 }
 
 func (o options) inMemory() bool { return o.dir == "" }
@@ -119,21 +118,24 @@ var simulatingEngines = []string{"append", "kv", "pebble", "bbolt", "buntdb"}
 
 // engines has all engines by name.
 var engines = map[string]func(options) (engine, error){
-	"kv":           openKV,
-	"kv-lazy":      openLazyKV,
-	"natskv":       openNATSKV,
-	"connect":      openConnect,
-	"client":       openClientAlone,
-	"nats-server":  openNATS,
-	"map":          openMap,
-	"append":       openAppend,
-	"pebble":       openPebble,
-	"pebble-write": openWritingPebble,
-	"pebble-zstd":  openZstdPebble,
-	"bbolt":        openBbolt,
-	"buntdb":       openBuntDB,
-	"badger":       openBadger,
-	"go-memdb":     openMemDB,
+	"kv":             openKV,
+	"kv-demand":      openOnDemandKV,
+	"kv-every":       openPeriodicKV,
+	"kv-lazy":        openLazyKV,
+	"natskv":         openNATSKV,
+	"connect":        openConnect,
+	"client":         openClientAlone,
+	"nats-server":    openNATS,
+	"map":            openMap,
+	"append":         openAppend,
+	"pebble":         openPebble,
+	"pebble-default": openDefaultPebble,
+	"pebble-write":   openWritingPebble,
+	"pebble-zstd":    openZstdPebble,
+	"bbolt":          openBbolt,
+	"buntdb":         openBuntDB,
+	"badger":         openBadger,
+	"go-memdb":       openMemDB,
 }
 
 // bucketName is the only bucket of engines that have buckets.

@@ -3,6 +3,7 @@ package bench
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/revkv/kv"
 )
@@ -20,6 +21,16 @@ const lazyGarbage = 0.7
 
 // openLazyKV opens revkv with as little compaction as pebble does, to compare the two at equal disk space.
 func openLazyKV(o options) (engine, error) { return openKVWith(o, kv.CompactAt(lazyGarbage)) }
+
+func openOnDemandKV(o options) (engine, error) { return openKVWith(o, kv.LoadOnDemand()) }
+
+const syncInterval = 100 * time.Millisecond
+
+// openPeriodicKV opens revkv with SyncEvery, whatever policy the options have.
+func openPeriodicKV(o options) (engine, error) {
+	o.sync = ""
+	return openKVWith(o, kv.SyncEvery(syncInterval))
+}
 
 func openKVWith(o options, extra ...kv.OpenOption) (engine, error) {
 	db, err := openDB(o, extra...)

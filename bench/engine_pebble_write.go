@@ -1,9 +1,6 @@
 package bench
 
-import (
-	"github.com/cockroachdb/pebble/v2"
-	"github.com/cockroachdb/pebble/v2/vfs"
-)
+import "github.com/cockroachdb/pebble/v2/vfs"
 
 // openWritingPebble opens a pebble whose unsynced writes survive a killed process, as those of
 // revkv do. pebble has no such option. Its writes therefore ask for a sync, which flushes the
@@ -14,9 +11,9 @@ func openWritingPebble(o options) (engine, error) {
 		return openPebble(o)
 	}
 	o.sync = syncAlways
-	return openPebbleWith(o, func(opts *pebble.Options) {
-		opts.FS = logFS{vfs.Default, func(f vfs.File) vfs.File { return unsyncedFile{f} }}
-	})
+	opts := tunedPebbleOptions()
+	opts.FS = logFS{vfs.Default, func(f vfs.File) vfs.File { return unsyncedFile{f} }}
+	return openPebbleWith(o, opts)
 }
 
 // pebbleLog is the category with which pebble creates the files of its write-ahead log.

@@ -55,8 +55,8 @@ func BenchmarkFileHeap(b *testing.B) {
 	})
 }
 
-// BenchmarkFilePut overwrites random keys. Without syncs it measures a burst, which fits into
-// pebble's memtable: BenchmarkSpace measures the sustained rate.
+// BenchmarkFilePut overwrites random keys. Without syncs it can end before an engine compacts:
+// BenchmarkSpace measures the sustained rate.
 func BenchmarkFilePut(b *testing.B) {
 	data := newDataset(size(200_000))
 	each(b, append([]string{"append"}, fileEngines...), func(b *testing.B, engine string) {
@@ -65,13 +65,9 @@ func BenchmarkFilePut(b *testing.B) {
 			if sync == syncSimulated && !slices.Contains(simulatingEngines, engine) {
 				continue
 			}
-			measure := runSynced
-			if sync == syncNever {
-				measure = run
-			}
 			for _, n := range []int{1, 64} {
 				require.NoError(b, t.reopen(options{dir: t.options.dir, sync: sync, writers: n}))
-				measure(b, fmt.Sprintf("sync=%s/goroutines=%d", sync, n), n, t, (*trial).puts)
+				run(b, fmt.Sprintf("sync=%s/goroutines=%d", sync, n), n, t, (*trial).puts)
 				require.NoError(b, t.finish())
 			}
 		}
@@ -88,7 +84,7 @@ func BenchmarkBuckets(b *testing.B) {
 		for _, sync := range []syncPolicy{syncAlways, syncSimulated} {
 			require.NoError(b, t.reopen(options{dir: t.options.dir, sync: sync, writers: writers}))
 			require.NoError(b, t.share(writers, 10*bucketCount, (*trial).puts)) // a first write can create a file
-			runSynced(b, fmt.Sprintf("sync=%s/goroutines=%d", sync, writers), writers, t, (*trial).puts)
+			run(b, fmt.Sprintf("sync=%s/goroutines=%d", sync, writers), writers, t, (*trial).puts)
 			require.NoError(b, t.finish())
 		}
 	})

@@ -2,7 +2,6 @@ package bench
 
 import (
 	"math/rand/v2"
-	"runtime"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -35,12 +34,7 @@ func BenchmarkLoop(b *testing.B) {
 					require.NoError(b, t.put(key, value))
 				}
 				w := &worker{keys: len(data.keys), rng: rand.New(rand.NewPCG(1, 1))}
-				runtime.GC()
-				for b.Loop() {
-					if err := input.put(t, w); err != nil {
-						b.Fatal(err)
-					}
-				}
+				repeat(b, func(int) error { return input.put(t, w) })
 				require.NoError(b, t.close())
 			})
 		})

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-var memoryPeers = []string{"map", "natskv", "connect", "client", "buntdb", "pebble", "badger", "nats-server"}
+var memoryPeers = []string{"map", "natskv", "connect", "client", "buntdb", "go-memdb", "pebble", "badger", "nats-server"}
 
 func BenchmarkGet(b *testing.B) { benchmarkMemory(b, memoryPeers, (*trial).gets) }
 func BenchmarkPut(b *testing.B) { benchmarkMemory(b, memoryPeers, (*trial).puts) }
@@ -132,9 +132,7 @@ func BenchmarkHeap(b *testing.B) {
 func heap() int {
 	runtime.GC()
 	runtime.GC() // empties pools
-	var m runtime.MemStats
-	runtime.ReadMemStats(&m)
-	return int(m.HeapAlloc)
+	return int(memStats().HeapAlloc)
 }
 
 // BenchmarkHistory reads the ten revisions of a key.

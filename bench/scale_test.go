@@ -4,6 +4,7 @@ import (
 	"flag"
 	"fmt"
 	"runtime"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -22,47 +23,53 @@ func BenchmarkInsertScan(b *testing.B) {
 		b.Run(fmt.Sprintf("keys=%d", keys), func(b *testing.B) {
 			each(b, []string{"kv", "buntdb"}, func(b *testing.B, engine string) {
 				d := openDriver(b, engine, options{}, keys)
-				require.NoError(b, d.scan(d.keys[0], scanLength)) // may build an index
-				runtime.GC()
-				for i := keys; b.Loop(); i++ {
-					key := recordKey(i)
-					if err := d.put(key, d.data.value(i, 0)); err != nil {
-						b.Fatal(err)
+				repeat(b, func(n int) error {
+					key := recordKey(keys + n)
+					if err := d.put(key, d.data.value(keys+n, 0)); err != nil {
+						return err
 					}
-					if err := d.scan(key, scanLength); err != nil {
-						b.Fatal(err)
-					}
-				}
+					return d.scan(key, scanLength)
+				})
 			})
 		})
 	}
 }
 
-// BenchmarkFirstList opens a directory and lists the first key, which builds the ordered index.
+// BenchmarkFirstList lists the first key of a newly opened directory, which builds the ordered
+// index. The keys are random, or have one of a thousand tenants as their prefix.
 func BenchmarkFirstList(b *testing.B) {
 	sizes := []int{size(1_000_000)}
 	if *huge {
 		sizes = append(sizes, size(10_000_000))
 	}
 	for _, keys := range sizes {
-		b.Run(fmt.Sprintf("keys=%d/engine=kv", keys), func(b *testing.B) {
-			t := openFiles(b, "kv", newDataset(keys))
-			t.data, t.version, t.revision = nil, nil, nil // keeps the dataset out of the collector's work
-			for b.Loop() {
-				b.StopTimer()
-				runtime.GC()
-				b.StartTimer()
-				require.NoError(b, t.reopen(t.options))
-				listed := 0
-				for _, err := range t.engine.(*kvEngine).bucket.Keys(b.Context(), ">", kv.Limit(1)) {
-					require.NoError(b, err)
-					listed++
-				}
-				b.StopTimer()
-				require.Equal(b, 1, listed)
-				require.NoError(b, t.close())
-				b.StartTimer()
-			}
+		b.Run(fmt.Sprintf("keys=%d/shape=random/engine=kv", keys), func(b *testing.B) {
+			benchmarkFirstList(b, datasetOf(recordKeys(keys)))
 		})
+		b.Run(fmt.Sprintf("keys=%d/shape=tenants/engine=kv", keys), func(b *testing.B) {
+			benchmarkFirstList(b, newDataset(keys))
+		})
+	}
+}
+
+func benchmarkFirstList(b *testing.B, data *dataset) {
+	first := slices.Min(data.keys)
+	t := openFiles(b, "kv", data)
+	t.data, t.version, t.revision = nil, nil, nil // keeps the dataset out of the collector's work
+	for b.Loop() {
+		b.StopTimer()
+		t.engine = nil
+		runtime.GC()
+		require.NoError(b, t.reopen(t.options))
+		b.StartTimer()
+		var listed []string
+		for key, err := range t.engine.(*kvEngine).bucket.Keys(b.Context(), ">", kv.Limit(1)) {
+			require.NoError(b, err)
+			listed = append(listed, key)
+		}
+		b.StopTimer()
+		require.Equal(b, []string{first}, listed)
+		require.NoError(b, t.close())
+		b.StartTimer()
 	}
 }

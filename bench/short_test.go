@@ -37,7 +37,7 @@ func (s series) continues(runs int, total time.Duration) bool {
 // keys or writes one key with a sync, and closes the directory. It reports the mean of the runs, and
 // their median and maximum.
 func BenchmarkShort(b *testing.B) {
-	scalable := []string{"kv", "kv-demand", "bbolt", "pebble"} // the others take too long to fill
+	scalable := []string{"kv", "kv-demand", "bbolt", "pebble-default"} // the others take too long to fill
 	benchmarkShort(b, "200k", 200_000, append(scalable, "buntdb", "badger"))
 	benchmarkShort(b, "1M", 1_000_000, scalable)
 	if *huge {
@@ -53,7 +53,7 @@ func benchmarkShort(b *testing.B, label string, keys int, engines []string) {
 		slices.Sort(listed)
 		each(b, engines, func(b *testing.B, engine string) {
 			data := data
-			if engine == "bbolt" && keys >= 1_000_000 { // in random order, it would rewrite a page for each key
+			if engine == "bbolt" { // in random order, it would leave free pages, which each opening reads
 				data = datasetOf(slices.Sorted(slices.Values(data.keys)))
 			}
 			t := openFiles(b, engine, data)
@@ -92,19 +92,19 @@ func (t *trial) verify(i int) error {
 func runShort(b *testing.B, name string, t *trial, s series, work func() error) {
 	b.Run("run="+name, func(b *testing.B) {
 		var times []time.Duration
-		var total time.Duration
 		runtime.GC() // not at the cost of this engine
-		for s.continues(len(times), total) {
-			began := time.Now()
-			require.NoError(b, t.reopen(options{dir: t.options.dir, sync: s.sync}))
-			require.NoError(b, work())
-			require.NoError(b, t.close())
-			took := time.Since(began)
-			times = append(times, took)
-			total += took
+		for b.Loop() {
+			start := time.Now()
+			for runs := 0; s.continues(runs, time.Since(start)); runs++ {
+				began := time.Now()
+				require.NoError(b, t.reopen(options{dir: t.options.dir, sync: s.sync}))
+				require.NoError(b, work())
+				require.NoError(b, t.close())
+				times = append(times, time.Since(began))
+			}
 		}
 		slices.Sort(times)
-		b.ReportMetric(float64(total)/float64(len(times)), "ns/op")
+		b.ReportMetric(float64(b.Elapsed())/float64(len(times)), "ns/op")
 		b.ReportMetric(float64(times[len(times)/2]), "median-ns")
 		b.ReportMetric(float64(times[len(times)-1]), "max-ns")
 	})

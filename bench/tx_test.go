@@ -5,10 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"path/filepath"
-	"sync"
-	"sync/atomic"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -97,39 +94,31 @@ func BenchmarkTransact(b *testing.B) {
 	for _, sync := range []syncPolicy{syncNever, syncAlways, syncSimulated} {
 		for _, accounts := range []int{len(names), 2} {
 			for _, goroutines := range []int{1, 64} {
-				for _, engine := range []string{"kv", "bbolt"} {
-					b.Run(fmt.Sprintf("sync=%s/accounts=%d/goroutines=%d/engine=%s", sync, accounts, goroutines, engine), func(b *testing.B) {
+				b.Run(fmt.Sprintf("sync=%s/accounts=%d/goroutines=%d", sync, accounts, goroutines), func(b *testing.B) {
+					each(b, []string{"kv", "bbolt"}, func(b *testing.B, engine string) {
 						do := transfer(nil)
 						if engine == "kv" {
 							do = kvTransfers(b, sync)
 						} else {
 							do = bboltTransfers(b, sync, goroutines)
 						}
-						benchmarkTransfers(b, do, names[:accounts], goroutines)
+						measure(b, spanOf(sync), goroutines, transfers(do, names[:accounts], goroutines))
 					})
-				}
+				})
 			}
 		}
 	}
 }
 
-func benchmarkTransfers(b *testing.B, do transfer, names [][]byte, goroutines int) {
-	var running sync.WaitGroup
-	var next atomic.Int64
-	b.ReportAllocs()
-	b.ResetTimer()
-	for id := range goroutines {
-		running.Go(func() {
-			rng := rand.New(rand.NewPCG(1, uint64(id)))
-			for next.Add(1) <= int64(b.N) {
-				from := rng.IntN(len(names))
-				to := (from + 1 + rng.IntN(len(names)-1)) % len(names)
-				if err := do(names[from], names[to]); err != nil {
-					b.Error(err)
-					return
-				}
+func transfers(do transfer, names [][]byte, goroutines int) job {
+	return shared(&trial{data: newDataset(0)}, goroutines, func(_ *trial, w *worker) error {
+		for range w.ops {
+			from := w.rng.IntN(len(names))
+			to := (from + 1 + w.rng.IntN(len(names)-1)) % len(names)
+			if err := do(names[from], names[to]); err != nil {
+				return err
 			}
-		})
-	}
-	running.Wait()
+		}
+		return nil
+	})
 }

@@ -55,7 +55,7 @@ var summarized = []selection{
 }
 
 // peerEngines are the engines that a user would choose instead of revkv. Baselines such as the map are not among them.
-var peerEngines = []string{"buntdb", "go-memdb", "bbolt", "pebble", "pebble-write", "badger", "nats-server"}
+var peerEngines = []string{"buntdb", "go-memdb", "bbolt", "pebble", "pebble-default", "pebble-write", "badger", "nats-server"}
 
 // find returns the key of the first timed benchmark that has all parts of a name.
 func (r *results) find(name string) (key, bool) { return r.findUnit(name, seconds) }
@@ -113,6 +113,9 @@ func (r *results) checkComplete() error {
 		if _, ok := r.find(s.name); !ok {
 			return fmt.Errorf("there is no benchmark %s", s.name)
 		}
+	}
+	if len(r.keysOf(service, percentiles[0])) == 0 {
+		return fmt.Errorf("there is no benchmark %s", service)
 	}
 	for _, f := range keyFigures {
 		if _, ok := r.findUnit(f.name, f.unit); !ok && !has(f.name, coldFiles) {

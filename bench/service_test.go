@@ -1,0 +1,100 @@
+package bench
+
+import (
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+)
+
+const (
+	serviceRate    = 20_000 // requests per second
+	serviceWriters = 1000   // the default size of a batch of bbolt
+)
+
+// serviceSpan includes several rotations of revkv's log, and a collection also with GOGC=400.
+var serviceSpan = span{least: 8 * time.Second, longestCycle: time.Minute}
+
+// BenchmarkService reports the latencies of YCSB A at a fixed rate, in a directory. The control
+// does nothing, so it shows what the timer, the scheduler and the machine add.
+func BenchmarkService(b *testing.B) {
+	for _, setup := range []struct {
+		sync    syncPolicy
+		engines []string
+	}{
+		{syncAlways, []string{"control", "kv", "pebble", "pebble-default", "bbolt"}}, // the others cannot keep up: see BenchmarkFilePut
+		{syncNever, []string{"control", "kv", "kv-every", "pebble", "pebble-default", "bbolt", "buntdb", "badger"}},
+	} {
+		b.Run("sync="+string(setup.sync), func(b *testing.B) {
+			each(b, setup.engines, func(b *testing.B, engine string) {
+				benchmarkService(b, newService(b, engine, setup.sync))
+			})
+		})
+	}
+}
+
+// A service answers a number of requests, and returns their latencies in ascending order.
+type service func(requests int) ([]time.Duration, error)
+
+func newService(b *testing.B, engine string, sync syncPolicy) service {
+	if engine == "control" {
+		return func(n int) ([]time.Duration, error) {
+			return serve(serviceRate, n, func(int) error { return nil })
+		}
+	}
+	d := openDriver(b, engine, options{dir: b.TempDir(), sync: syncNever}, size(ycsbRecords))
+	require.NoError(b, d.trial.finish())
+	require.NoError(b, d.reopen(options{dir: d.options.dir, sync: sync, writers: serviceWriters}))
+	w := coreWorkloads[0]
+	return func(n int) ([]time.Duration, error) {
+		requests := d.prepare(w, n)
+		return serve(serviceRate, n, func(i int) error { return d.send(requests[i], w.latest) })
+	}
+}
+
+func benchmarkService(b *testing.B, s service) {
+	c := warmUp(b, size(serviceRate/2), func(requests int) func() error {
+		return func() error {
+			_, err := s(requests)
+			return err
+		}
+	})
+	var all []time.Duration
+	var collections uint32
+	for b.Loop() {
+		requests := size(serviceSpan.operations(c, beginCycle()))
+		before := memStats()
+		latencies, err := s(max(requests, 1))
+		require.NoError(b, err)
+		collections += memStats().NumGC - before.NumGC
+		all = append(all, latencies...)
+	}
+	slices.Sort(all)
+	b.ReportMetric(0, "ns/op")
+	b.ReportMetric(float64(collections), "collections")
+	for unit, n := range map[string]int{"p50-ns": 2, "p99-ns": 100, "p99.9-ns": 1000, "p99.99-ns": 10_000} {
+		b.ReportMetric(float64(exceededByOneIn(n, all)), unit)
+	}
+}
+
+// A closed loop would report one slow request.
+func TestStallCountsForEveryRequestThatWasDue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const rate, stall = 1000, 100 * time.Millisecond
+		resumed := time.Now().Add(stall)
+		latencies, err := serve(rate, rate, func(int) error {
+			time.Sleep(time.Until(resumed))
+			return nil
+		})
+		require.NoError(t, err)
+		assert.Zero(t, exceededByOneIn(2, latencies))
+		assert.Equal(t, 90*time.Millisecond, exceededByOneIn(100, latencies))
+		assert.Equal(t, stall, exceededByOneIn(10_000, latencies))
+
+		_, err = serve(rate, rate, func(int) error { return errNotFound })
+		assert.ErrorIs(t, err, errNotFound)
+	})
+}
