@@ -1,43 +1,48 @@
 package bench
 
 import (
-	"math"
 	"runtime"
 	"time"
 )
 
-// A short measurement after a forced garbage collection ends before the next one, and so omits the
-// cost of an engine's heap. This file sizes a measurement so that it covers whole cycles.
-
-// A cost is what an operation takes on average.
-type cost struct{ seconds, bytes float64 }
-
-// A span limits the duration of a measurement.
+// A span says how long a measurement runs. A short one after a forced garbage collection would end
+// before the next, and so omit the cost of an engine's heap. So it ends with a collection.
 type span struct {
 	least time.Duration
-	// longestCycle is the longest interval between collections that is worth waiting for.
-	longestCycle time.Duration
+	// negligible is the share of the time below which collections are not worth waiting for.
+	negligible float64
 }
 
-// operations returns the least number of operations that fills the span and ends with a collection.
-// A cycle allocates headroom bytes.
-func (s span) operations(c cost, headroom uint64) int {
-	ops := s.least.Seconds() / c.seconds
-	perCycle := float64(headroom) / c.bytes // infinite without allocations
-	if perCycle*c.seconds <= s.longestCycle.Seconds() {
-		ops = math.Ceil(ops/perCycle) * perCycle
+// progress describes a measurement after one of its steps.
+type progress struct {
+	elapsed    time.Duration
+	collection time.Duration // how long a forced one took
+	allocated  uint64        // bytes since the start
+	cycle      uint64        // bytes between collections
+	remaining  uint64        // bytes until the next one ends
+	collected  bool          // one has ended during the last step, which was not the first
+}
+
+// nextStep returns how long to continue, or 0. Steps are as long as they can be without passing a
+// collection by much, because all goroutines stop between them.
+func (s span) nextStep(p progress) time.Duration {
+	const shortestShare = 8
+	shortest := s.least / shortestShare
+	if p.elapsed < s.least-shortest {
+		return max(shortest, (s.least-p.elapsed)/2)
 	}
-	return int(math.Ceil(ops))
+	perByte := float64(p.elapsed) / float64(max(p.allocated, 1))
+	if p.collected || float64(p.collection) < s.negligible*perByte*float64(p.cycle) {
+		return 0
+	}
+	return max(shortest, time.Duration(perByte*float64(p.remaining)/2))
 }
 
-// beginCycle collects garbage, and returns how many bytes are allocated until the next collection ends.
-func beginCycle() (headroom uint64) {
-	runtime.GC()
-	m := memStats()
-	return max(m.NextGC, m.HeapAlloc+1) - m.HeapAlloc
-}
+// headroom returns how many bytes can be allocated until the next collection ends.
+func headroom(m *runtime.MemStats) uint64 { return max(m.NextGC, m.HeapAlloc) - m.HeapAlloc }
 
-func memStats() (m runtime.MemStats) {
+func memStats() *runtime.MemStats {
+	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
-	return m
+	return &m
 }

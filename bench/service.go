@@ -1,15 +1,14 @@
 package bench
 
 import (
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 )
 
 // serve sends requests at a fixed rate per second, each on its own goroutine, and returns their
-// latencies in ascending order. A latency counts from when the request was due, so an engine that
-// stalls or falls behind is charged for its backlog.
+// latencies. A latency counts from when the request was due, so an engine that stalls or falls
+// behind is charged for its backlog.
 func serve(rate, requests int, send func(i int) error) ([]time.Duration, error) {
 	latencies := make([]time.Duration, requests)
 	var failure atomic.Pointer[error]
@@ -29,7 +28,6 @@ func serve(rate, requests int, send func(i int) error) ([]time.Duration, error) 
 	if err := failure.Load(); err != nil {
 		return nil, *err
 	}
-	slices.Sort(latencies)
 	return latencies, nil
 }
 

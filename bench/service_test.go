@@ -15,8 +15,8 @@ const (
 	serviceWriters = 1000   // the default size of a batch of bbolt
 )
 
-// serviceSpan includes several rotations of revkv's log, and a collection also with GOGC=400.
-var serviceSpan = span{least: 8 * time.Second, longestCycle: time.Minute}
+// serviceSpan includes several rotations of revkv's log, and the collections that can affect p99.9.
+var serviceSpan = span{least: 8 * time.Second, negligible: 0.0005}
 
 // BenchmarkService reports the latencies of YCSB A at a fixed rate, in a directory. The control
 // does nothing, so it shows what the timer, the scheduler and the machine add.
@@ -36,7 +36,7 @@ func BenchmarkService(b *testing.B) {
 	}
 }
 
-// A service answers a number of requests, and returns their latencies in ascending order.
+// A service answers a number of requests, and returns their latencies.
 type service func(requests int) ([]time.Duration, error)
 
 func newService(b *testing.B, engine string, sync syncPolicy) service {
@@ -56,25 +56,19 @@ func newService(b *testing.B, engine string, sync syncPolicy) service {
 }
 
 func benchmarkService(b *testing.B, s service) {
-	c := warmUp(b, size(serviceRate/2), func(requests int) func() error {
+	_, err := s(size(serviceRate / 2)) // warms up
+	require.NoError(b, err)
+	var steps [][]time.Duration
+	measureWarm(b, serviceSpan, 1, serviceRate, func(requests int) func() error {
 		return func() error {
-			_, err := s(requests)
+			latencies, err := s(requests)
+			steps = append(steps, latencies)
 			return err
 		}
 	})
-	var all []time.Duration
-	var collections uint32
-	for b.Loop() {
-		requests := size(serviceSpan.operations(c, beginCycle()))
-		before := memStats()
-		latencies, err := s(max(requests, 1))
-		require.NoError(b, err)
-		collections += memStats().NumGC - before.NumGC
-		all = append(all, latencies...)
-	}
+	all := slices.Concat(steps...)
 	slices.Sort(all)
 	b.ReportMetric(0, "ns/op")
-	b.ReportMetric(float64(collections), "collections")
 	for unit, n := range map[string]int{"p50-ns": 2, "p99-ns": 100, "p99.9-ns": 1000, "p99.99-ns": 10_000} {
 		b.ReportMetric(float64(exceededByOneIn(n, all)), unit)
 	}
@@ -90,6 +84,7 @@ func TestStallCountsForEveryRequestThatWasDue(t *testing.T) {
 			return nil
 		})
 		require.NoError(t, err)
+		slices.Sort(latencies)
 		assert.Zero(t, exceededByOneIn(2, latencies))
 		assert.Equal(t, 90*time.Millisecond, exceededByOneIn(100, latencies))
 		assert.Equal(t, stall, exceededByOneIn(10_000, latencies))

@@ -18,6 +18,7 @@ type trial struct {
 	data     *dataset
 	version  []uint32 // of each key's value
 	revision []uint64 // of each key, for engines with revisions
+	shares   uint64   // calls of share, each of which picks other keys
 }
 
 // newTrial opens an empty engine.
@@ -122,9 +123,10 @@ func (t *trial) release(i int, version uint32) { atomic.StoreUint32(&t.version[i
 // share splits operations among n workers and waits for them.
 func (t *trial) share(n, ops int, work func(*trial, *worker) error) error {
 	keys, errs := len(t.data.keys), make([]error, n)
+	t.shares++
 	var all sync.WaitGroup
 	for i := range n {
-		w := &worker{first: i * ops / n, keys: keys, rng: rand.New(rand.NewPCG(uint64(ops), uint64(i)))}
+		w := &worker{first: i * ops / n, keys: keys, rng: rand.New(rand.NewPCG(t.shares, uint64(i)))}
 		w.ops = (i+1)*ops/n - w.first
 		all.Go(func() { errs[i] = work(t, w) })
 	}
