@@ -10,6 +10,10 @@ import (
 
 var reverse = flag.Bool("reverse", false, "measure the engines of each benchmark in reverse order")
 
+// BenchmarkService is in the first file so that it runs first. Other benchmarks leave objects in the
+// heap for minutes, and marking those would lengthen the tail of every engine.
+func BenchmarkService(b *testing.B) { benchmarkServices(b) }
+
 // size returns a number of keys, or fewer with -short.
 func size(keys int) int {
 	if testing.Short() {

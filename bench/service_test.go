@@ -18,9 +18,9 @@ const (
 // serviceSpan includes several rotations of revkv's log, and the collections that can affect p99.9.
 var serviceSpan = span{least: 8 * time.Second, negligible: 0.0005}
 
-// BenchmarkService reports the latencies of YCSB A at a fixed rate, in a directory. The control
+// benchmarkServices reports the latencies of YCSB A at a fixed rate, in a directory. The control
 // does nothing, so it shows what the timer, the scheduler and the machine add.
-func BenchmarkService(b *testing.B) {
+func benchmarkServices(b *testing.B) {
 	for _, setup := range []struct {
 		sync    syncPolicy
 		engines []string
