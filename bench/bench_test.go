@@ -10,8 +10,8 @@ import (
 
 var reverse = flag.Bool("reverse", false, "measure the engines of each benchmark in reverse order")
 
-// BenchmarkService is in the first file so that it runs first. Other benchmarks leave objects in the
-// heap for minutes, and marking those would lengthen the tail of every engine.
+// BenchmarkService is in the first file so that it runs first. After other benchmarks, even its
+// control has a longer tail, probably because of objects that they leave in the heap.
 func BenchmarkService(b *testing.B) { benchmarkServices(b) }
 
 // size returns a number of keys, or fewer with -short.

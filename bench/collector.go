@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// A span says how long a measurement runs. A short one after a forced garbage collection would end
-// before the next, and so omit the cost of an engine's heap. So it ends with a collection.
+// A span says how long a measurement runs. It starts after a forced garbage collection, so a short
+// one would omit the cost of an engine's heap. It therefore runs until a collection ends by itself.
 type span struct {
 	least time.Duration
 	// negligible is the share of the time below which collections are not worth waiting for.
@@ -16,18 +16,18 @@ type span struct {
 // progress describes a measurement after one of its steps.
 type progress struct {
 	elapsed    time.Duration
-	collection time.Duration // how long a forced one took
+	collection time.Duration // of the garbage collection that was forced at the start
 	allocated  uint64        // bytes since the start
 	cycle      uint64        // bytes between collections
-	remaining  uint64        // bytes until the next one ends
-	collected  bool          // one has ended during the last step, which was not the first
+	remaining  uint64        // bytes until the next collection ends
+	collected  bool          // a collection has ended during the last step, which was not the first
 }
 
 // nextStep returns how long to continue, or 0. Steps are as long as they can be without passing a
 // collection by much, because all goroutines stop between them.
 func (s span) nextStep(p progress) time.Duration {
-	const shortestShare = 8
-	shortest := s.least / shortestShare
+	const stepDivisor = 8
+	shortest := s.least / stepDivisor
 	if p.elapsed < s.least-shortest {
 		return max(shortest, (s.least-p.elapsed)/2)
 	}
