@@ -1,7 +1,0 @@
-//go:build !unix
-
-package fdlimit
-
-import "math"
-
-func limit() int { return math.MaxInt32 }
