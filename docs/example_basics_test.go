@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"strconv"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/textkey"
 )
 
 // openShop runs the steps of the guide in a directory.
@@ -64,13 +66,62 @@ func printHistory(ctx context.Context, b *kv.Bucket) error {
 	return nil
 }
 
+func countSale(ctx context.Context, b *kv.Bucket) error {
+	_, err := b.Edit(ctx, "sold.tea", func(old kv.Entry) ([]byte, error) {
+		n, _ := strconv.Atoi(string(old.Value)) // 0 if the key has no value
+		return []byte(strconv.Itoa(n + 1)), nil
+	})
+	if err != nil {
+		return err
+	}
+	return nil
+}
+
+func updatePrice(ctx context.Context, b *kv.Bucket) error {
+	seen, err := b.PutString(ctx, "price.tea", "3.60") // the form shows this revision
+	if err != nil {
+		return err
+	}
+	if _, err := b.PutString(ctx, "price.tea", "3.70"); err != nil { // a colleague saves first
+		return err
+	}
+	_, err = b.Update(ctx, "price.tea", []byte("3.80"), seen)
+	if conflict, ok := errors.AsType[*kv.RevisionError](err); ok {
+		fmt.Printf("not saved: you saw revision %d, but the newest is %d\n", conflict.Wanted, conflict.Newest)
+	} else if err != nil {
+		return err
+	}
+	return nil
+}
+
+func listTea(ctx context.Context, b *kv.Bucket) error {
+	for e, err := range b.Entries(ctx, "*.tea") {
+		if err != nil {
+			return err
+		}
+		fmt.Println(e.Key, string(e.Value))
+	}
+	return nil
+}
+
+func addCustomer(ctx context.Context, b *kv.Bucket) error {
+	key := textkey.Encode("ann@example.com")
+	if _, err := b.PutString(ctx, key, "Ann"); err != nil {
+		return err
+	}
+	fmt.Println(key)
+	return nil
+}
+
 func Example_basics() {
 	dir, err := os.MkdirTemp("", "shop")
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer os.RemoveAll(dir)
-	if err := openShop(context.Background(), dir, putAndGet, deleteAndGet, printHistory); err != nil {
+	err = openShop(context.Background(), dir,
+		putAndGet, deleteAndGet, printHistory, countSale, updatePrice, listTea, addCustomer)
+	if err != nil {
 		fmt.Println(err)
 	}
 	// Output:
@@ -78,4 +129,8 @@ func Example_basics() {
 	// tea has no price
 	// 1 PUT "3.50"
 	// 2 DELETE ""
+	// not saved: you saw revision 4, but the newest is 5
+	// price.tea 3.70
+	// sold.tea 1
+	// ann=40example.com
 }

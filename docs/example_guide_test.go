@@ -80,8 +80,8 @@ func Example_textKeys() {
 // Patterns select whole tokens. Prefixes and ranges select any keys.
 func Example_select() {
 	ctx := context.Background()
-	b := exampleBucket(ctx, kv.Config{Bucket: "hosts"})
-	examplePut(ctx, b, "eu.db.1", "up", "eu.web.1", "up", "eu.web.20", "down", "us.web.1", "up", "user-7", "up")
+	b := exampleBucket(ctx, kv.Config{Bucket: "shop"})
+	examplePut(ctx, b, "price.cake", "4", "price.tea", "3", "price.toast", "2", "price.water", "1", "price.wine", "6", "sold.tea", "1")
 	list := func(pattern string, opts ...kv.ListOption) (keys []string) {
 		for key, err := range b.Keys(ctx, pattern, opts...) {
 			if err != nil {
@@ -91,28 +91,17 @@ func Example_select() {
 		}
 		return keys
 	}
-	fmt.Println(list("*.web.*"))
-	fmt.Println(list("eu.>"))
-	fmt.Println(list(">", kv.Prefix("us")))
-	fmt.Println(list(">", kv.Between("eu.web.2", "us")))
-	fmt.Println(list(">", kv.After("eu.web.1"), kv.Limit(2)))
-	fmt.Println(list("eu.>", kv.Reverse(), kv.Limit(1)))
-
-	for e, err := range b.Entries(ctx, "eu.web.*") {
-		if err != nil {
-			log.Fatal(err)
-		}
-		fmt.Println(e.Key, string(e.Value))
-	}
+	fmt.Println(list("price.>"))
+	fmt.Println(list("price.>", kv.Prefix("price.t")))
+	fmt.Println(list("price.>", kv.Between("price.a", "price.n")))
+	fmt.Println(list("price.>", kv.After("price.tea"), kv.Limit(2)))
+	fmt.Println(list("price.>", kv.Reverse(), kv.Limit(1)))
 	// Output:
-	// [eu.web.1 eu.web.20 us.web.1]
-	// [eu.db.1 eu.web.1 eu.web.20]
-	// [us.web.1 user-7]
-	// [eu.web.20]
-	// [eu.web.20 us.web.1]
-	// [eu.web.20]
-	// eu.web.1 up
-	// eu.web.20 down
+	// [price.cake price.tea price.toast price.water price.wine]
+	// [price.tea price.toast]
+	// [price.cake]
+	// [price.toast price.water]
+	// [price.wine]
 }
 
 // A bucket can be read as it was at an earlier time, as far as its history reaches.
