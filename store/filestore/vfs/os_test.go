@@ -6,6 +6,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -19,6 +21,18 @@ import (
 
 func TestOS(t *testing.T) {
 	vfstest.Run(t, func(t testing.TB) (vfs.FS, string) { return vfs.OS{}, t.TempDir() })
+}
+
+func TestFreeSpaceIsKnown(t *testing.T) {
+	if !slices.Contains([]string{"linux", "darwin", "freebsd", "windows"}, runtime.GOOS) {
+		t.Skip("the free space is unknown on this system")
+	}
+	dir := t.TempDir()
+	free, err := vfs.OS{}.Free(dir)
+	require.NoError(t, err)
+	require.Positive(t, free)
+	_, err = vfs.OS{}.Free(filepath.Join(dir, "missing"))
+	require.ErrorIs(t, err, fs.ErrNotExist)
 }
 
 // lockVariable names the file that a child process of this test locks.

@@ -29,7 +29,7 @@ func (f *osFile) missingError() error { return &movedError{f.name + " is missing
 type Parker interface {
 	File
 	// Check returns an error that matches ErrMoved if the file is not at its path, or is too short.
-	// It takes one system call.
+	// It usually takes one system call.
 	Check() error
 	// Park closes the descriptor of a mapped file, unless a call is using it. The next call that
 	// needs a descriptor reopens the file by its name, or returns ErrMoved or ErrUnopened. Without
@@ -43,10 +43,12 @@ type Parker interface {
 
 // Check implements Parker.
 func (f *osFile) Check() (err error) {
-	const attempts = 3 // a concurrent Truncate can shorten the file between the two reads below
+	// A concurrent Truncate can shorten the file between the two reads below, and a write can change
+	// its identity.
+	const attempts = 3
 	for range attempts {
 		want := f.length.Load()
-		same, size, statErr := statIdentity(f.info, f.name)
+		same, size, statErr := statIdentity(*f.info.Load(), f.name)
 		if errors.Is(statErr, fs.ErrNotExist) {
 			return f.missingError()
 		}
@@ -57,6 +59,9 @@ func (f *osFile) Check() (err error) {
 		if err == nil {
 			return nil
 		}
+		f.fdMu.RLock()
+		_ = f.identify() // a parked file keeps its identity
+		f.fdMu.RUnlock()
 	}
 	return err
 }
@@ -90,9 +95,10 @@ func (f *osFile) Park() error {
 		return nil
 	}
 	defer f.fdMu.Unlock()
-	if f.holds.Load() > 0 {
+	if f.parked || f.holds.Load() > 0 {
 		return nil
 	}
+	_ = f.identify() // otherwise the earlier identity has to do
 	return f.park()
 }
 
@@ -147,7 +153,7 @@ func (f *osFile) unpark() error {
 	}
 	info, err := reopened.Stat()
 	if err == nil {
-		err = f.compare(f.info == nil || os.SameFile(f.info, info), info.Size(), f.length.Load())
+		err = f.compare(os.SameFile(*f.info.Load(), info), info.Size(), f.length.Load())
 	}
 	if err != nil {
 		return errors.Join(err, reopened.Close())

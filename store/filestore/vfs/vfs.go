@@ -32,6 +32,7 @@ var ErrLocked = errors.New("vfs: file is locked")
 // except that Remove removes the link. Opening anything but a regular file is an error too.
 type FS interface {
 	// Resolve returns an absolute path without symbolic links for a path that need not exist.
+	// On Windows, junctions and volumes that are mounted in a directory count as links.
 	Resolve(path string) (string, error)
 	// List returns the names in a directory in ascending order.
 	List(dir string) ([]string, error)
