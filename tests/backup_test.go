@@ -18,6 +18,7 @@ import (
 	"github.com/revkv/kv/internal/apitest"
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore"
+	"github.com/revkv/kv/store/filestore/vfs"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 
@@ -40,7 +41,8 @@ func bucket(t testing.TB, db *kv.DB, name string) *kv.Bucket {
 // filledDir returns a directory with a bucket B, and its dump.
 func filledDir(t testing.TB) (dir, contents string) {
 	t.Helper()
-	dir = filepath.Join(t.TempDir(), "db")
+	dir, err := vfs.OS{}.Resolve(filepath.Join(t.TempDir(), "db")) // as errors and reports name it
+	require.NoError(t, err)
 	db := openDir(t, kv.Open, dir)
 	b := apitest.NewBucket(t, db, kv.Config{History: 3, Description: "text"})
 	apitest.Put(t, b, "a", "b", "a", "c")
@@ -83,9 +85,7 @@ func TestBackup(t *testing.T) {
 	err := kv.Restore(t.Context(), bytes.NewReader(damaged), restored)
 	require.ErrorIs(t, err, kv.ErrCorrupt)
 	require.ErrorAs(t, err, new(*store.CorruptError))
-	left := bytesIn(t, restored)
-	delete(left, filepath.Join(restored, "REVKV.lock")) // of Windows
-	require.Empty(t, left)
+	require.Empty(t, bytesIn(t, restored))
 
 	require.NoError(t, kv.Restore(t.Context(), bytes.NewReader(text), restored))
 	b := bucket(t, openDir(t, kv.Open, restored), "B")

@@ -63,6 +63,14 @@ func needsMapping(t *testing.T) {
 	}
 }
 
+// resolved returns a path as errors and reports name it. On macOS, TMPDIR is behind a link.
+func resolved(t testing.TB, path string) string {
+	t.Helper()
+	path, err := vfs.OS{}.Resolve(path)
+	require.NoError(t, err)
+	return path
+}
+
 // link creates a symbolic link, or skips the test.
 func link(t testing.TB, target, name string) {
 	t.Helper()

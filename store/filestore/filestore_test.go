@@ -109,7 +109,7 @@ func newBucket(t testing.TB, opts filestore.Options) *bucket {
 	}
 	b := &bucket{TB: t, dir: "db", opts: opts, want: map[uint64]store.Record{}}
 	if _, ok := opts.FS.(*crashfs.FS); !ok {
-		b.dir = filepath.Join(t.TempDir(), "db")
+		b.dir = resolved(t, filepath.Join(t.TempDir(), "db"))
 	}
 	b.backend = open(t, b.dir, opts)
 	b.ValueReader = create(t, b.backend, "b")

@@ -93,3 +93,40 @@ func TestMandatoryLocks(t *testing.T) {
 	require.NoError(t, filestore.Restore(t.Context(), bytes.NewReader(archive), dir, filestore.ToolOptions{FS: opts.FS}))
 	require.NoError(t, open(t, dir, opts).Close())
 }
+
+// A keepingFS also refuses to remove a locked file, like Windows.
+type keepingFS struct{ mandatoryFS }
+
+func (k keepingFS) Remove(name string) error {
+	if _, locked := k.locked.Load(name); locked {
+		return &os.PathError{Op: "remove", Path: name, Err: syscall.EACCES}
+	}
+	return k.mandatoryFS.Remove(name)
+}
+
+// A bucketlessFS cannot create the directory of a bucket.
+type bucketlessFS struct{ vfs.FS }
+
+func (bucketlessFS) MakeDir(dir string) error {
+	return &os.PathError{Op: "mkdir", Path: dir, Err: syscall.EIO}
+}
+
+func TestFailedToolsLeaveNoMandatoryLock(t *testing.T) {
+	b := newBucket(t, filestore.Options{FS: unsynced{}})
+	b.put(10)
+	archive := backup(t, b.backend)
+	require.NoError(t, b.backend.Close())
+	before := files(t, b.dir)
+	mandatory := mandatoryFS{locked: &sync.Map{}}
+	for _, fsys := range []vfs.FS{mandatory, keepingFS{mandatory}} {
+		dir, opts := t.TempDir(), filestore.ToolOptions{FS: bucketlessFS{fsys}}
+		empty := files(t, dir)
+		require.ErrorIs(t, filestore.Restore(t.Context(), bytes.NewReader(archive), dir, opts), syscall.EIO)
+		require.Equal(t, empty, files(t, dir))
+
+		_, err := filestore.Repair(t.Context(), b.dir, dir, opts)
+		require.ErrorIs(t, err, syscall.EIO)
+		require.Equal(t, empty, files(t, dir))
+		require.Equal(t, before, files(t, b.dir))
+	}
+}

@@ -196,8 +196,11 @@ func TestShortWritesMergeWithoutDecoding(t *testing.T) {
 
 // Compaction would not merge the segments of a hot key with one that has a live record.
 // If Close did not either, the next runs would decode again.
-func TestShortWritesOfAHotKeyMerge(t *testing.T) {
-	x := newTool(t, 2000)
+func TestShortWritesOfAHotKeyMerge(t *testing.T) { synctest.Test(t, testShortWritesOfAHotKeyMerge) }
+
+// The clock stands still, so the index is as small as with the coarsest clock.
+func testShortWritesOfAHotKeyMerge(t *testing.T) {
+	x := newTool(t, 1500)
 	previous := false
 	for i := range 60 {
 		key := "hot"

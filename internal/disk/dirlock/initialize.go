@@ -136,10 +136,11 @@ func Populate(fsys vfs.FS, dir, op string, fill func() error) error {
 			return err
 		}
 	}
-	if err != nil {
-		err = errors.Join(err, rollBack(fsys, dir))
+	if err == nil {
+		return lock.Close()
 	}
-	return errors.Join(err, lock.Close())
+	rollBackErr := rollBack(fsys, dir)
+	return errors.Join(err, rollBackErr, removingLock{lock, fsys, dir}.Close())
 }
 
 // checkEmpty returns an error unless a directory is empty or missing.

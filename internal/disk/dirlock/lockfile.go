@@ -8,6 +8,8 @@ import (
 	"io/fs"
 	"path/filepath"
 	"runtime"
+	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -94,6 +96,36 @@ func tryLock(fsys vfs.FS, dir string) (io.Closer, error) {
 		return nil, errors.Join(err, sidecar.Close())
 	}
 	return sidecar, nil
+}
+
+// A removingLock is a result of tryLock that removes the sidecar file, if there is one, when it is
+// closed.
+type removingLock struct {
+	lock io.Closer
+	fsys vfs.FS
+	dir  string
+}
+
+// Close removes the sidecar file while it is locked, so that it cannot remove the lock of another
+// process. Windows does not remove an open file, so there it is safe to do that afterwards.
+func (l removingLock) Close() error {
+	if !hasSidecar(l.fsys, l.dir) {
+		return l.lock.Close()
+	}
+	sidecar := path(l.dir) + sidecarSuffix
+	removeErr := l.fsys.Remove(sidecar)
+	closeErr := l.lock.Close()
+	if removeErr != nil {
+		_ = l.fsys.Remove(sidecar) // it fails if another process has opened the file
+	}
+	return closeErr
+}
+
+// hasSidecar does not open the sidecar file, which a mandatory lock can prevent.
+func hasSidecar(fsys vfs.FS, dir string) bool {
+	const name = format.MarkerName + sidecarSuffix
+	names, _ := fsys.List(dir) // a remaining file does no harm
+	return slices.ContainsFunc(names, func(listed string) bool { return strings.EqualFold(listed, name) })
 }
 
 // isMandatory reports whether the system denies access to a locked file, as Windows and the SMB
@@ -184,7 +216,11 @@ func ExcludeWriters(fsys vfs.FS, dir string) (io.Closer, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return noLock, nil
 	}
+	hadSidecar := hasSidecar(fsys, dir)
 	lock, lockErr := waitForLock(fsys, dir, 0)
+	if lockErr == nil && !hadSidecar {
+		return removingLock{lock, fsys, dir}, nil
+	}
 	if lockErr == nil || errors.Is(lockErr, store.ErrLocked) {
 		return lock, lockErr
 	}
