@@ -33,7 +33,8 @@ func literals[T string | []byte](text T) int {
 	return len(text)
 }
 
-// Append appends text in quotes, as a json.Encoder without the escapes for HTML writes it.
+// Append appends text in quotes, as a json.Encoder without the escapes for HTML writes it. An
+// invalid byte becomes the escape \ufffd, whichever form the version of Go prefers.
 func Append[T string | []byte](to []byte, text T) []byte {
 	to = append(to, '"')
 	for {

@@ -27,7 +27,7 @@ func randomText(random *rand.Rand) string {
 func TestAppendAgreesWithPackageJSON(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	for range 10_000 {
-		text := randomText(random)
+		text := strings.ToValidUTF8(randomText(random), "")
 		want := bytes.NewBufferString("before")
 		e := json.NewEncoder(want)
 		e.SetEscapeHTML(false)
@@ -35,6 +35,10 @@ func TestAppendAgreesWithPackageJSON(t *testing.T) {
 		require.Equal(t, want.String(), string(Append([]byte("before"), text))+"\n")
 		require.Equal(t, want.String(), string(Append([]byte("before"), []byte(text)))+"\n")
 	}
+}
+
+func TestAppendEscapesEachInvalidByte(t *testing.T) {
+	require.Equal(t, `"a\ufffd\ufffd\ufffdé\ufffd\ufffd\ufffd"`, string(Append(nil, "a\xff\xe2\x82é\xed\xa0\x80")))
 }
 
 func TestCutAgreesWithPackageJSON(t *testing.T) {

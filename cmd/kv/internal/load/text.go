@@ -122,6 +122,8 @@ type textReader struct {
 	line      int
 	remaining int64 // the bytes that the current value may still consume
 	err       error // is returned by all later reads, because json.Decoder.More drops errors
+
+	isExhausted bool // Read has returned io.EOF
 }
 
 // readAhead allows for buffered readers in a limit.
@@ -145,6 +147,7 @@ func (t *textReader) Read(p []byte) (int, error) {
 		return 0, t.err
 	}
 	n, err := t.pending.Read(p)
+	t.isExhausted = err == io.EOF
 	before := t.file.readLimit() - t.remaining
 	t.remaining -= int64(n)
 	if before/largeValue != (before+int64(n))/largeValue {
