@@ -136,11 +136,11 @@ func Populate(fsys vfs.FS, dir, op string, fill func() error) error {
 			return err
 		}
 	}
-	if err == nil {
-		return lock.Close()
+	if err != nil {
+		err = errors.Join(err, rollBack(fsys, dir))
+		removeSidecarOnClose(lock)
 	}
-	rollBackErr := rollBack(fsys, dir)
-	return errors.Join(err, rollBackErr, removingLock{lock, fsys, dir}.Close())
+	return errors.Join(err, lock.Close())
 }
 
 // checkEmpty returns an error unless a directory is empty or missing.

@@ -8,8 +8,6 @@ import (
 	"io/fs"
 	"path/filepath"
 	"runtime"
-	"slices"
-	"strings"
 	"syscall"
 	"time"
 
@@ -21,10 +19,6 @@ import (
 
 // MaxFileSize is the maximum size of a lock file in bytes.
 const MaxFileSize = 1 << 12
-
-// sidecarSuffix names the file that carries the lock where locks are mandatory, so that the lock
-// file itself stays readable.
-const sidecarSuffix = ".lock"
 
 // A waiting writer polls the lock. The interval shrinks from maxPoll to minPoll as it waits, so
 // writers that have waited longer tend to get the lock first.
@@ -88,7 +82,7 @@ func tryLock(fsys vfs.FS, dir string) (io.Closer, error) {
 	if !mandatory {
 		return lock, nil
 	}
-	sidecar, err := fsys.Lock(name + sidecarSuffix)
+	sidecar, err := lockSidecar(fsys, name+sidecarSuffix)
 	if err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
@@ -96,36 +90,6 @@ func tryLock(fsys vfs.FS, dir string) (io.Closer, error) {
 		return nil, errors.Join(err, sidecar.Close())
 	}
 	return sidecar, nil
-}
-
-// A removingLock is a result of tryLock that removes the sidecar file, if there is one, when it is
-// closed.
-type removingLock struct {
-	lock io.Closer
-	fsys vfs.FS
-	dir  string
-}
-
-// Close removes the sidecar file while it is locked, so that it cannot remove the lock of another
-// process. Windows does not remove an open file, so there it is safe to do that afterwards.
-func (l removingLock) Close() error {
-	if !hasSidecar(l.fsys, l.dir) {
-		return l.lock.Close()
-	}
-	sidecar := path(l.dir) + sidecarSuffix
-	removeErr := l.fsys.Remove(sidecar)
-	closeErr := l.lock.Close()
-	if removeErr != nil {
-		_ = l.fsys.Remove(sidecar) // it fails if another process has opened the file
-	}
-	return closeErr
-}
-
-// hasSidecar does not open the sidecar file, which a mandatory lock can prevent.
-func hasSidecar(fsys vfs.FS, dir string) bool {
-	const name = format.MarkerName + sidecarSuffix
-	names, _ := fsys.List(dir) // a remaining file does no harm
-	return slices.ContainsFunc(names, func(listed string) bool { return strings.EqualFold(listed, name) })
 }
 
 // isMandatory reports whether the system denies access to a locked file, as Windows and the SMB
@@ -216,10 +180,9 @@ func ExcludeWriters(fsys vfs.FS, dir string) (io.Closer, error) {
 	if errors.Is(err, fs.ErrNotExist) {
 		return noLock, nil
 	}
-	hadSidecar := hasSidecar(fsys, dir)
 	lock, lockErr := waitForLock(fsys, dir, 0)
-	if lockErr == nil && !hadSidecar {
-		return removingLock{lock, fsys, dir}, nil
+	if sidecar, ok := lock.(*sidecarLock); ok && sidecar.isNew {
+		sidecar.removes = true
 	}
 	if lockErr == nil || errors.Is(lockErr, store.ErrLocked) {
 		return lock, lockErr
