@@ -15,7 +15,6 @@ import (
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/cli"
 	"github.com/revkv/kv/cmd/kv/internal/clitest"
-	"github.com/revkv/kv/cmd/kv/internal/paths"
 	"github.com/revkv/kv/cmd/kv/internal/task"
 )
 
@@ -40,7 +39,9 @@ func TestSignalsLeaveNoTemporaryFile(t *testing.T) {
 		require.NoError(t, cmd.Process.Signal(sig))
 		require.Error(t, cmd.Wait())
 		require.Equal(t, status, cmd.ProcessState.ExitCode(), "SIGHUP lets the command clean up")
-		require.True(t, paths.IsEmptyDirectory(temporary), sig)
+		left, err := os.ReadDir(temporary)
+		require.NoError(t, err)
+		require.Empty(t, left, sig)
 	}
 }
 

@@ -24,7 +24,9 @@ import (
 // them.
 const (
 	metaKeyName = "meta.key" // exists if the stream is encrypted
-	messagesDir = "msgs"
+	// stagedMetaName holds a new configuration until it replaces metaName, since nats-server 2.15.4.
+	stagedMetaName = metaName + ".new"
+	messagesDir    = "msgs"
 	// purgedDir holds the only block that a purge of the whole stream leaves, until it replaces
 	// messagesDir.
 	purgedDir = "__new_msgs__"
@@ -61,6 +63,9 @@ func ReadMeta(dir string) ([]byte, error) {
 	if exists(filepath.Join(dir, metaKeyName)) {
 		return nil, fmt.Errorf("%s: %w", dir, ErrEncrypted)
 	}
+	if staged, isCommitted := readStagedMeta(dir); isCommitted {
+		return staged, nil
+	}
 	path := MetaPath(dir)
 	meta, err := readFile(path, maxMeta, nil)
 	if err != nil {
@@ -80,6 +85,18 @@ func ReadMeta(dir string) ([]byte, error) {
 		return nil, &store.CorruptError{File: path, Reason: "its checksum does not match"}
 	}
 	return meta, nil
+}
+
+// readStagedMeta returns the configuration of an interrupted update. A server commits it by writing
+// its checksum, and otherwise discards it at the next start.
+func readStagedMeta(dir string) (meta []byte, isCommitted bool) {
+	meta, err := readFile(filepath.Join(dir, stagedMetaName), maxMeta, nil)
+	if err != nil {
+		return nil, false
+	}
+	sum, err := readFile(filepath.Join(dir, metaSumName), maxMeta, nil)
+	config, ok := parseMeta(meta)
+	return meta, err == nil && ok && string(sum) == hex.EncodeToString(checksumOf(config.Name, meta))
 }
 
 // readFile reads a regular file of a limited size. It can reuse buf.

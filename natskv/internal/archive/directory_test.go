@@ -315,6 +315,20 @@ func TestConfigurationMustMatchItsChecksumIfThereIsOne(t *testing.T) {
 	files.readAsDir(t, Options{}).require(t, s.messages(s.live...), 9, "")
 }
 
+func TestStagedConfigurationCountsOnceItsChecksumIsWritten(t *testing.T) {
+	s := newSample()
+	files := s.stopped()
+	committed := files[metaName]
+	files[stagedMetaName] = []byte(`{"name":"KV_other"}`)
+	files.readAsDir(t, Options{}).require(t, s.messages(s.live...), 9, "")
+
+	files[metaName] = files[stagedMetaName]
+	files.readAsDir(t, Options{}).requireCorrupt(t, metaName)
+
+	files[stagedMetaName] = committed
+	files.readAsDir(t, Options{}).require(t, s.messages(s.live...), 9, "")
+}
+
 func TestEncryptedStreamIsRefused(t *testing.T) {
 	files := streamFiles{metaName: []byte("\x93\x11 not JSON"), metaKeyName: []byte("key")}
 	require.ErrorIs(t, files.readAsDir(t, Options{}).err, ErrEncrypted)

@@ -44,7 +44,7 @@ func ReadDescription(dir string) (d Description, err error) {
 }
 
 func readStoredDescription(dir string) (d Description, err error) {
-	data, err := os.ReadFile(filepath.Join(dir, natsstore.MetaName))
+	data, err := natsstore.ReadMeta(dir)
 	if err != nil {
 		return d, err
 	}

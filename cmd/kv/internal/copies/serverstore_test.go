@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"io/fs"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -189,4 +190,53 @@ func TestStoreShowsNoMarkerThatItsServerLacked(t *testing.T) {
 	require.EqualValues(t, 2, info.Newest)
 	require.Equal(t, time.Hour, info.Config.LimitMarkerTTL)
 	require.NotContains(t, clitest.RunIn(t, store, "", "export", "B").Err, "marker")
+}
+
+// A server stages new settings, writes their checksum, and renames them.
+func TestStoreThatCrashedDuringAnUpdateOfItsSettings(t *testing.T) {
+	t.Parallel()
+	store := clitest.StoppedStore(t, "", "add shop --history 5", "put shop tea green")
+	meta := filepath.Join(streamOf(store, "shop"), "meta.inf")
+	committed := clitest.ReadText(t, meta)
+	other := strings.Replace(committed, `"max_msgs_per_subject":5`, `"max_msgs_per_subject":2`, 1)
+	require.NotEqual(t, committed, other)
+	describe := func() (info bucketinfo.Info) {
+		r := clitest.RunIn(t, store, "", "info", "shop", "--json")
+		require.Empty(t, r.Err)
+		require.NoError(t, json.Unmarshal([]byte(r.Out), &info))
+		return info
+	}
+	want := describe()
+	for name, files := range map[string]struct{ current, staged string }{
+		"before the checksum": {committed, other},
+		"while staging":       {committed, other[:20]},
+		"after the checksum":  {other, committed},
+		"during the creation": {"", committed},
+	} {
+		require.NoError(t, os.WriteFile(meta, []byte(files.current), 0o600))
+		require.NoError(t, os.WriteFile(meta+".new", []byte(files.staged), 0o600))
+		if files.current == "" {
+			require.NoError(t, os.Remove(meta))
+		}
+		got := describe()
+		require.Equal(t, want.Config, got.Config, name)
+		require.Equal(t, want.Created, got.Created, name)
+		require.Equal(t, clitest.Result{Out: "green"}, clitest.RunIn(t, store, "", "get", "shop", "tea", "--raw"), name)
+	}
+}
+
+// The Finder leaves such files in every directory that it has shown.
+func TestFilesOfTheSystemAreIgnored(t *testing.T) {
+	t.Parallel()
+	for _, dir := range []string{t.TempDir(), shopAndFlags(t)} {
+		want := clitest.RunIn(t, dir, "", "ls", "--names")
+		require.NoError(t, filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
+			if err != nil || !d.IsDir() {
+				return err
+			}
+			return os.WriteFile(filepath.Join(path, ".DS_Store"), []byte("Bud1"), 0o600)
+		}))
+		require.Equal(t, want, clitest.RunIn(t, dir, "", "ls", "--names"))
+		require.Zero(t, want.Status)
+	}
 }

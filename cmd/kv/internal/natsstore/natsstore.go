@@ -49,7 +49,7 @@ func exists(name string) bool {
 // Consumers returns the number of consumers in the directory of a stream.
 func Consumers(dir string) int {
 	entries, _ := os.ReadDir(filepath.Join(dir, consumersName)) // it can be missing
-	return len(entries)
+	return len(slices.DeleteFunc(entries, func(e fs.DirEntry) bool { return sysfile.Is(e.Name()) }))
 }
 
 // Is reports whether dir is a stream, or a directory of a store above the streams.

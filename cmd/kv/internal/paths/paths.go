@@ -6,7 +6,10 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
+
+	"github.com/revkv/kv/internal/sysfile"
 )
 
 // Expand returns the absolute name of a directory. Shells do not expand --dir=~/x.
@@ -24,10 +27,11 @@ func IsDirectory(name string) bool {
 	return err == nil && info.IsDir()
 }
 
-// IsEmptyDirectory reports whether name is a directory without entries.
+// IsEmptyDirectory reports whether name is a directory that the library counts as empty: it has at
+// most hidden files and those of the system, such as .DS_Store.
 func IsEmptyDirectory(name string) bool {
 	entries, err := os.ReadDir(name)
-	return err == nil && len(entries) == 0
+	return err == nil && !slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return !sysfile.Is(e.Name()) })
 }
 
 // IsUnlistable reports whether name is a directory whose entries the user may not read, or is below
