@@ -14,6 +14,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -33,6 +34,10 @@ type Screen struct {
 
 	InTerminal, OutTerminal, ErrTerminal bool
 
+	// MayRecode says that a shell can corrupt the bytes of Out that are not ASCII. PowerShell 5.1 on
+	// Windows turns them into question marks in a pipe, and into other characters in a file.
+	MayRecode bool
+
 	Width int // of the terminal that shows Out, in characters; 0 if there is none
 
 	progress *progressbar.ProgressBar // the visible bar, or nil
@@ -48,6 +53,7 @@ func New(in, out, err *os.File) *Screen {
 		In: in, Out: bufio.NewWriterSize(out, pipeSize), Err: err,
 		InTerminal: isTerminal(in), OutTerminal: isTerminal(out), ErrTerminal: isTerminal(err),
 	}
+	s.MayRecode = runtime.GOOS == "windows" && !s.OutTerminal
 	s.Width, _ = strconv.Atoi(os.Getenv("COLUMNS")) // 0 if it is not set
 	if s.OutTerminal {
 		const defaultWidth = 80

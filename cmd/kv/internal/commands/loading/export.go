@@ -64,13 +64,10 @@ shell can source the variables, without executing a value.`
 		}
 		return env.WithBucket(cli.Reading, func(p backend.Backend, b backend.Bucket) error {
 			write := func(w io.Writer) error { return exportAs(env, p, b, format.Value, w) }
-			switch {
-			case !output.IsStdout(name):
-				return output.WriteFile(env, "export", name, 0, write)
-			case format.Value == load.CSV || format.Value == load.Env:
-				return write(env.UI.Out)
+			if output.IsStdout(name) {
+				return exportToStdout(env.UI, format.Value, write)
 			}
-			return write(env.UI.JSONWriter())
+			return output.WriteFile(env, "export", name, 0, write)
 		})
 	}
 }
