@@ -1,6 +1,7 @@
 package main
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 
@@ -23,4 +24,21 @@ func TestHelpListsServerFlagsLast(t *testing.T) {
 			assert.NotContains(t, common, flag)
 		}
 	}
+}
+
+// An interactive zsh, the shell of macOS, takes a comment for arguments, and rejects a wildcard that
+// matches no file.
+func TestExamplesCanBePastedIntoZsh(t *testing.T) {
+	example := regexp.MustCompile(`(?m)^ +(?:.*\| )?kv [a-z].*`)
+	quoted := regexp.MustCompile(`'[^']*'|"[^"]*"|\$\?`)
+	checked := 0
+	for _, cmd := range program.Tree().Commands() {
+		for _, line := range example.FindAllString(clitest.Done(t, t.TempDir(), "", "help", cmd.Name()), -1) {
+			if !strings.Contains(line, "[flags]") {
+				assert.NotRegexp(t, ` #|[*?]|\S\[`, quoted.ReplaceAllString(line, "''"), cmd.Name())
+				checked++
+			}
+		}
+	}
+	require.Greater(t, checked, 50)
 }

@@ -2,9 +2,12 @@
 // can be killed at any moment, even with kill -9. The next run finds every payment that has a
 // receipt, and continues after the last one.
 //
-//	go run ./examples/ledger         # takes payments for two seconds; run it twice
-//	go run ./examples/ledger -die    # is killed at a random moment
-//	go run ./examples/ledger         # prints the payments of the killed run: none is lost
+// The first of these runs takes payments for two seconds, the second is killed at a random moment,
+// and the third prints the payments of the killed run:
+//
+//	go run ./examples/ledger
+//	go run ./examples/ledger -die
+//	go run ./examples/ledger
 //
 // You can also kill it from another terminal, because it prints its process number. By default the
 // ledger is in a directory for temporary files. Use -dir for another one.
