@@ -234,9 +234,9 @@ func (b *Bucket) RevertAll(ctx context.Context, pattern string, revision uint64,
 }
 
 // ChangesFrom is [Bucket.ChangesSince] with the earlier state taken from another bucket, usually
-// that of a backup which [Restore] has unpacked and [OpenReadOnly] has opened. It needs no history,
-// and the buckets can be in different places. It compares values, headers and deadlines, but never
-// revisions. The Before of each change is an entry of old.
+// that of a backup which kvbackup.Open has opened. It needs no history, and the buckets can be in
+// different places. It compares values, headers and deadlines, but never revisions. The Before of
+// each change is an entry of old.
 //
 // ChangesFrom reads a snapshot of each bucket, and keeps only the changed values in memory. The
 // options are those of [Bucket.Entries], except MetaOnly.

@@ -29,7 +29,9 @@ func OpenLive(dir string, opts Options) (*Live, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Live{env: env, path: newGivenPath(dir, resolved), dir: resolved, opts: &opts}, dirlock.CheckDatabase(env.FS, resolved)
+	live := &Live{env: env, path: newGivenPath(dir, resolved), dir: resolved, opts: &opts}
+	err = dirlock.CheckDatabase(env.FS, resolved)
+	return live, explainArchive(env.FS, resolved, err)
 }
 
 // Notify returns a function that waits for the writer, or nil.

@@ -3,7 +3,31 @@ package repository
 import (
 	"context"
 	"slices"
+	"time"
+
+	"github.com/revkv/kv/store/filestore/vfs"
 )
+
+// Times returns the distinct times of the points of a repository in ascending order. It verifies none
+// of the points, but fails if a chain cannot be listed.
+func Times(ctx context.Context, dir string) ([]time.Time, error) {
+	chains, err := findChains(vfs.OS{}, dir)
+	if err != nil {
+		return nil, err
+	}
+	listings, err := lister{}.listAll(ctx, chains)
+	if err != nil {
+		return nil, err
+	}
+	var times []time.Time
+	for _, l := range listings {
+		for _, e := range l.points {
+			times = append(times, e.time())
+		}
+	}
+	slices.SortFunc(times, time.Time.Compare) // the clock can have been set back
+	return slices.CompactFunc(times, time.Time.Equal), nil
+}
 
 // A listing is a chain with its points.
 type listing struct {

@@ -25,6 +25,23 @@ func Extract(ctx context.Context, r io.Reader, fsys vfs.FS, root string, verify 
 	return extract(ctx, r, &directory{fsys: fsys, root: root, verify: verify})
 }
 
+// Is reports whether a path is a file that begins like an archive.
+func Is(fsys vfs.FS, path string) bool {
+	f, err := fsys.Open(path)
+	if err != nil {
+		return false
+	}
+	defer fsutil.CloseQuietly(f)
+	var archive tarReader
+	archive.R = io.NewSectionReader(f, 0, blockSize)
+	first, err := archive.Next()
+	if err != nil {
+		return false
+	}
+	_, inBucket := format.DirNumber(filepath.Dir(first.Name))
+	return inBucket || first.Name == format.MarkerName
+}
+
 // A destination receives the files of an archive. dir is the name of the directory of a bucket.
 type destination interface {
 	beginBucket(dir string, m *format.Manifest, encoded []byte) error

@@ -80,8 +80,9 @@ func (m *mount) addSegment(dir string, number uint64, x *extractor, size int64) 
 
 func (m *mount) endBucket(string) error { return nil }
 
-// Resolve implements vfs.FS.
-func (m *mount) Resolve(path string) (string, error) { return filepath.Clean(path), nil }
+// Resolve implements vfs.FS. Every path leads to the one database in the archive, so a caller can
+// open it under the name of the backup.
+func (m *mount) Resolve(string) (string, error) { return ".", nil }
 
 // List implements vfs.FS.
 func (m *mount) List(dir string) ([]string, error) {

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/revkv/kv/internal/disk/bucketdir"
@@ -33,7 +34,10 @@ func isEmpty(err error) bool {
 }
 
 // CheckDatabase returns an error unless a directory has a valid lock file.
-func CheckDatabase(fsys vfs.FS, dir string) error {
+func CheckDatabase(fsys vfs.FS, dir string) error { return checkDatabase(fsys, dir, "") }
+
+// checkDatabase is CheckDatabase, and appends advice to the error for a directory of other files.
+func checkDatabase(fsys vfs.FS, dir, advice string) error {
 	contents, err := readMarker(fsys, dir)
 	if isMarker(err) {
 		return err
@@ -57,9 +61,12 @@ func CheckDatabase(fsys vfs.FS, dir string) error {
 	case missing && slices.ContainsFunc(names, isBucketDir):
 		return fmt.Errorf("%w: %s has no file %s, but it has buckets: repair copies them to a new directory",
 			store.ErrNoDatabase, dir, format.MarkerName)
+	case missing && slices.ContainsFunc(names, isOfRepository):
+		return fmt.Errorf("%w: %s is a backup repository: read it with kvbackup.Open, or restore it with kvbackup.Restore",
+			store.ErrNoDatabase, dir)
 	case missing:
-		return fmt.Errorf("%w: %s has %.100q, but no file %s: use an empty directory",
-			store.ErrNoDatabase, dir, names[0], format.MarkerName)
+		return fmt.Errorf("%w: %s has %.100q, but no file %s%s",
+			store.ErrNoDatabase, dir, names[0], format.MarkerName, advice)
 	case contents != nil && len(contents) == 0: // see Populate
 		return fmt.Errorf("%w: file %s of %s is empty; was a restore or repair interrupted?",
 			store.ErrNoDatabase, format.MarkerName, dir)
@@ -90,6 +97,20 @@ func isIgnored(name string) bool {
 func isBucketDir(name string) bool {
 	_, ok := format.DirNumber(name)
 	return ok
+}
+
+// The names in a backup repository. Package repository takes them from here, because package kv must
+// not link it.
+const (
+	RepositoryLockName = "revkv-backup.lock"
+	ChainSuffix        = ".chain"
+)
+
+// isOfRepository reports whether a name looks like the lock file or a chain of a repository. An
+// uploaded repository has only chains.
+func isOfRepository(name string) bool {
+	const chainNameLen = len("000000000001-20060102-150405.000000000" + ChainSuffix)
+	return name == RepositoryLockName || len(name) == chainNameLen && strings.HasSuffix(name, ChainSuffix)
 }
 
 // initialize gives a locked directory a valid lock file. It creates a new file, because blocks of

@@ -58,7 +58,7 @@ var (
 // Acquire locks a database directory, and initializes it if it is empty or missing. It waits up to
 // timeout for another writer. The caller calls MarkOpen before it writes.
 func Acquire(fsys vfs.FS, dir string, timeout time.Duration) (*Lock, error) {
-	err := CheckDatabase(fsys, dir)
+	err := checkDatabase(fsys, dir, ": use an empty directory")
 	if isEmpty(err) || errors.Is(err, fs.ErrNotExist) {
 		err = fsutil.MakeDirs(fsys, dir)
 	}

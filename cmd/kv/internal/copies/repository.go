@@ -24,14 +24,8 @@ func IsRepository(name string) (bool, error) {
 	if name == paths.Stdio {
 		return false, nil
 	}
-	info, err := os.Stat(name)
-	if err != nil || !info.IsDir() {
-		return false, ExplainAccess(name, err)
-	}
-	if _, err := os.ReadDir(name); err != nil {
-		return false, ExplainAccess(name, err)
-	}
-	return repo.Is(name), nil
+	found, err := repo.Detect(name)
+	return found, ExplainAccess(name, err)
 }
 
 // FindPoint opens the point of a repository that --at selects, or the newest if at is nil. It
