@@ -63,10 +63,10 @@ func run(ctx context.Context, out io.Writer, path, bucket, key string) error {
 		return point, err
 	}
 	newest, err := show(time.Time{})
-	if err != nil || newest.IsZero() { // only a repository has points
-		return err
+	var points []time.Time
+	if err == nil && !newest.IsZero() { // only a repository has points
+		points, err = kvbackup.Points(ctx, path)
 	}
-	points, err := kvbackup.Points(ctx, path)
 	if err != nil {
 		return err
 	}
@@ -74,6 +74,9 @@ func run(ctx context.Context, out io.Writer, path, bucket, key string) error {
 		if _, err := show(at); err != nil {
 			return err
 		}
+	}
+	if len(printed) == 0 {
+		return fmt.Errorf("%s has no key %q in bucket %q", path, key, bucket)
 	}
 	return nil
 }

@@ -46,6 +46,8 @@ func TestRun(t *testing.T) {
 			var out strings.Builder
 			require.NoError(t, run(ctx, &out, path, "shop", "tea"))
 			require.Equal(t, want, out.String(), path)
+			require.ErrorContains(t, run(ctx, &out, path, "shpo", "tea"), `no key "tea" in bucket "shpo"`)
+			require.ErrorContains(t, run(ctx, &out, path, "shop", "tae"), `no key "tae" in bucket "shop"`)
 		}
 		require.ErrorIs(t, run(ctx, t.Output(), filepath.Join(repo, "missing"), "shop", "tea"), fs.ErrNotExist)
 	})
