@@ -186,7 +186,7 @@ func filesOf(disk *crashfs.FS, parts ...string) (names []string) {
 	for _, file := range disk.Files() {
 		matches := true
 		for _, part := range parts {
-			matches = matches && strings.Contains(filepath.ToSlash(file.Name), part)
+			matches = matches && strings.Contains(filepath.ToSlash(file.Name), filepath.ToSlash(part))
 		}
 		if matches {
 			names = append(names, file.Name)
