@@ -79,7 +79,7 @@ func TestPathsBeginAtTheRoot(t *testing.T) {
 	d := newDisk(t)
 	d.makeDir("d")
 	d.with("d/a", "1")
-	for _, name := range []string{"d/a", "/d/a", "./d/a", "d//a", "d/../d/a", "../d/a", "/d/./a", "//d/a/"} {
+	for _, name := range []string{"d/a", "/d/a", "./d/a", "d//a", "d/../d/a", "../d/a", "/d/./a", "/d//a/"} {
 		data, err := d.ReadFile(filepath.FromSlash(name))
 		require.NoError(t, err, name)
 		require.Equal(t, "1", string(data))
