@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv/internal/wallclock"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 
@@ -67,4 +68,10 @@ func TestReaperDoesNotReopenALogDuringABackup(t *testing.T) {
 		synctest.Wait()
 		require.True(t, b.empty.Load())
 	})
+}
+
+// The timer stands still while the machine sleeps, so it must not run until a distant visit.
+func TestReaperChecksADistantVisit(t *testing.T) {
+	v := visit{at: time.Now().Add(time.Hour).UnixNano()}
+	require.Equal(t, wallclock.MaxPause, v.timerPause())
 }
