@@ -7,12 +7,20 @@ import (
 )
 
 // This file describes handles for packages fmt and slog, which would otherwise read their fields
-// without a lock. The methods read only fields that never change. LogValue calls fmt, which accepts
-// a nil handle. There is no Format method: in a type that embeds a handle, it would take precedence
-// over that type's own String.
+// without a lock. The methods read only fields that never change. There is no Format method: in a
+// type that embeds a handle, it would take precedence over that type's own String.
+
+// nilHandle describes a nil handle. Package fmt prints that by itself, but not for a struct that
+// embeds the handle.
+const nilHandle = "<nil>"
 
 // String says where the buckets are, as in kv.DB("data") or kv.DB(memory).
-func (db *DB) String() string { return fmt.Sprintf("kv.DB(%s)", cmp.Or(db.where, "memory")) }
+func (db *DB) String() string {
+	if db == nil {
+		return nilHandle
+	}
+	return fmt.Sprintf("kv.DB(%s)", cmp.Or(db.where, "memory"))
+}
 
 // GoString is [DB.String], for the verb %#v.
 func (db *DB) GoString() string { return db.String() }
@@ -21,7 +29,12 @@ func (db *DB) GoString() string { return db.String() }
 func (db *DB) LogValue() slog.Value { return slog.StringValue(fmt.Sprint(db)) }
 
 // String names the bucket, as in kv.Bucket("settings").
-func (b *Bucket) String() string { return fmt.Sprintf("kv.Bucket(%q)", b.name) }
+func (b *Bucket) String() string {
+	if b == nil {
+		return nilHandle
+	}
+	return fmt.Sprintf("kv.Bucket(%q)", b.name)
+}
 
 // GoString is [Bucket.String], for the verb %#v.
 func (b *Bucket) GoString() string { return b.String() }
@@ -30,7 +43,12 @@ func (b *Bucket) GoString() string { return b.String() }
 func (b *Bucket) LogValue() slog.Value { return slog.StringValue(fmt.Sprint(b)) }
 
 // String names the bucket, as in kv.Tx("settings").
-func (tx *Tx) String() string { return fmt.Sprintf("kv.Tx(%q)", tx.b.name) }
+func (tx *Tx) String() string {
+	if tx == nil {
+		return nilHandle
+	}
+	return fmt.Sprintf("kv.Tx(%q)", tx.b.name)
+}
 
 // GoString is [Tx.String], for the verb %#v.
 func (tx *Tx) GoString() string { return tx.String() }
@@ -39,7 +57,12 @@ func (tx *Tx) GoString() string { return tx.String() }
 func (tx *Tx) LogValue() slog.Value { return slog.StringValue(fmt.Sprint(tx)) }
 
 // String names the bucket, as in kv.Watcher("settings").
-func (w *Watcher) String() string { return fmt.Sprintf("kv.Watcher(%q)", w.b.name) }
+func (w *Watcher) String() string {
+	if w == nil {
+		return nilHandle
+	}
+	return fmt.Sprintf("kv.Watcher(%q)", w.b.name)
+}
 
 // GoString is [Watcher.String], for the verb %#v.
 func (w *Watcher) GoString() string { return w.String() }
@@ -48,7 +71,12 @@ func (w *Watcher) GoString() string { return w.String() }
 func (w *Watcher) LogValue() slog.Value { return slog.StringValue(fmt.Sprint(w)) }
 
 // String names the bucket, as in kv.Copy("settings").
-func (c *Copy) String() string { return fmt.Sprintf("kv.Copy(%q)", c.bucket) }
+func (c *Copy) String() string {
+	if c == nil {
+		return nilHandle
+	}
+	return fmt.Sprintf("kv.Copy(%q)", c.bucket)
+}
 
 // GoString is [Copy.String], for the verb %#v.
 func (c *Copy) GoString() string { return c.String() }
@@ -57,7 +85,12 @@ func (c *Copy) GoString() string { return c.String() }
 func (c *Copy) LogValue() slog.Value { return slog.StringValue(fmt.Sprint(c)) }
 
 // String names the bucket, as in kv.Replica("settings").
-func (r *Replica) String() string { return fmt.Sprintf("kv.Replica(%q)", r.b.name) }
+func (r *Replica) String() string {
+	if r == nil {
+		return nilHandle
+	}
+	return fmt.Sprintf("kv.Replica(%q)", r.b.name)
+}
 
 // GoString is [Replica.String], for the verb %#v.
 func (r *Replica) GoString() string { return r.String() }

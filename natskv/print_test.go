@@ -135,3 +135,16 @@ func TestHandlesPrintWhileInUse(t *testing.T) {
 	})
 	require.NoError(t, err)
 }
+
+func TestStructsWithNilHandlesPrint(t *testing.T) {
+	for _, embedding := range []any{
+		struct{ *kv.DB }{}, struct{ *kv.Bucket }{}, struct{ *kv.Tx }{}, struct{ *kv.Watcher }{},
+		struct{ *kv.Copy }{}, struct{ *kv.Replica }{}, &struct{ *kv.Bucket }{},
+		struct{ *typed.Bucket[int] }{}, struct{ *typed.Tx[int] }{}, struct{ *typed.Watcher[int] }{},
+		struct{ *typed.Map[int] }{}, new(typed.Bucket[int]),
+		struct{ *kvbackup.Backup }{}, struct{ *natskv.Replica }{}, struct{ *lease.Lease }{},
+		struct{ *natstyped.Bucket[int] }{}, struct{ *natstyped.Watcher[int] }{},
+	} {
+		assertPrints(t, "<nil>", embedding)
+	}
+}

@@ -6,7 +6,12 @@ import (
 )
 
 // String names the key, as in lease.Lease("leader").
-func (l *Lease) String() string { return fmt.Sprintf("lease.Lease(%q)", l.client.key) }
+func (l *Lease) String() string {
+	if l == nil {
+		return "<nil>"
+	}
+	return fmt.Sprintf("lease.Lease(%q)", l.client.key)
+}
 
 // GoString is [Lease.String], for the verb %#v.
 func (l *Lease) GoString() string { return l.String() }

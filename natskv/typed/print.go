@@ -6,7 +6,12 @@ import (
 )
 
 // String names the bucket, as in typed.Bucket("users").
-func (b *Bucket[T]) String() string { return fmt.Sprintf("typed.Bucket(%q)", b.Bucket()) }
+func (b *Bucket[T]) String() string {
+	if b == nil {
+		return "<nil>"
+	}
+	return fmt.Sprintf("typed.Bucket(%q)", b.Bucket())
+}
 
 // GoString is [Bucket.String], for the verb %#v.
 func (b *Bucket[T]) GoString() string { return b.String() }
@@ -15,7 +20,12 @@ func (b *Bucket[T]) GoString() string { return b.String() }
 func (b *Bucket[T]) LogValue() slog.Value { return slog.StringValue(fmt.Sprint(b)) }
 
 // String names the bucket, as in typed.Watcher("users").
-func (w *Watcher[T]) String() string { return fmt.Sprintf("typed.Watcher(%q)", w.b.Bucket()) }
+func (w *Watcher[T]) String() string {
+	if w == nil {
+		return "<nil>"
+	}
+	return fmt.Sprintf("typed.Watcher(%q)", w.b.Bucket())
+}
 
 // GoString is [Watcher.String], for the verb %#v.
 func (w *Watcher[T]) GoString() string { return w.String() }
