@@ -50,7 +50,8 @@ func run(out io.Writer) error {
 }
 
 // serve applies the settings until they stop the service. It can miss revisions that were replaced
-// in the meantime, but never the newest one.
+// in the meantime, but never the newest one. If the value is invalid or the key is deleted, the
+// service keeps its last settings, and waits for the correction.
 func serve(ctx context.Context, out io.Writer, config *typed.Bucket[settings]) error {
 	w, err := config.Watch(ctx, key)
 	if err != nil {
@@ -58,15 +59,19 @@ func serve(ctx context.Context, out io.Writer, config *typed.Bucket[settings]) e
 	}
 	defer w.Stop()
 	for event, err := range w.Events(ctx) {
-		if err != nil {
+		switch {
+		case errors.Is(err, typed.ErrInvalidValue): // the watch continues
+			fmt.Fprintf(out, "keeping the last settings: %v\n", err)
+		case err != nil:
 			return err
-		}
-		if event.CaughtUp {
-			continue
-		}
-		fmt.Fprintf(out, "revision %d: workers %d, stop %t\n", event.Revision, event.Value.Workers, event.Value.Stop)
-		if event.Value.Stop {
-			return nil
+		case event.CaughtUp:
+		case event.Operation != kv.Put: // a marker has the zero value
+			fmt.Fprintf(out, "keeping the last settings: revision %d deletes the key\n", event.Revision)
+		default:
+			fmt.Fprintf(out, "revision %d: workers %d, stop %t\n", event.Revision, event.Value.Workers, event.Value.Stop)
+			if event.Value.Stop {
+				return nil
+			}
 		}
 	}
 	return nil

@@ -6,6 +6,9 @@ import (
 	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/typed"
 )
 
 // The service can miss revisions, but it always reports the same settings for a revision, and the
@@ -27,5 +30,32 @@ revision 7: workers 5, stop false
 revision 8: workers 5, stop true
 `, line)
 		}
+	})
+}
+
+func TestServiceKeepsItsSettingsUntilTheCorrection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		b, err := kv.New().CreateBucket(ctx, kv.Config{Bucket: "config", History: 10})
+		require.NoError(t, err)
+		var out strings.Builder
+		service := make(chan error, 1)
+		go func() { service <- serve(ctx, &out, typed.New[settings](b)) }()
+		for _, op := range []kv.Op{
+			kv.PutOp(key, []byte(`{"Workers": 4}`)),
+			kv.PutOp(key, []byte(`{"Workers": 8x}`)),
+			kv.DeleteOp(key),
+			kv.PutOp(key, []byte(`{"Workers": 8, "Stop": true}`)),
+		} {
+			synctest.Wait()
+			_, err := b.Apply(ctx, op)
+			require.NoError(t, err)
+		}
+		require.NoError(t, <-service)
+		require.Regexp(t, `^revision 1: workers 4, stop false
+keeping the last settings: .*revision 2.*
+keeping the last settings: revision 3 deletes the key
+revision 4: workers 8, stop true
+$`, out.String())
 	})
 }

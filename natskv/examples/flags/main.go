@@ -38,20 +38,22 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
-	if err := run(ctx, *dir, *backups, l); err != nil {
+	if err := run(context.Background(), *dir, *backups, l); err != nil {
 		log.Fatal(err)
 	}
 }
 
-// run serves until ctx is done.
+// run serves until ctx is done, or the process is asked to stop.
 func run(ctx context.Context, dir, backups string, l net.Listener) (err error) {
 	db, err := kv.Open(dir, kv.LockTimeout(10*time.Second), kv.Logger(slog.Default()))
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, db.Close()) }()
+
+	// Open cannot be cancelled, so signals keep their default effect until it has returned.
+	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
+	defer stop()
 
 	flags, err := db.EnsureBucket(ctx, kv.Config{Bucket: "flags", History: 10})
 	if err != nil {
