@@ -2,9 +2,13 @@ package kvhttp_test
 
 import (
 	"bufio"
+	"bytes"
 	"context"
+	"io"
 	"net"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -109,5 +113,41 @@ func TestRemovedMarkers(t *testing.T) {
 		for _, id := range []string{seen, "7", "no position"} {
 			readUntil(t, stream(t, b, "Last-Event-ID: "+id+"\r\n"), "event: reset")
 		}
+	})
+}
+
+// A client that resumes before corrupt revisions gets past them once their keys are rewritten.
+func TestStreamContinuesAfterCorruptValuesAreReplaced(t *testing.T) {
+	dir := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		db, err := kv.Open(dir, kv.SyncNever())
+		require.NoError(t, err)
+		b := newBucket(t, db, kv.Config{History: 10})
+		_, err = b.Apply(ctx, kv.PutOp("first", nil), kv.PutOp("a", []byte("intact")), kv.PutOp("b", []byte("intact")))
+		require.NoError(t, err)
+		resume := "Last-Event-ID: " + b.Position(1) + "\r\n"
+		require.NoError(t, db.Close())
+		segments, err := filepath.Glob(filepath.Join(dir, "*", "*.seg"))
+		require.NoError(t, err)
+		data, err := os.ReadFile(segments[0])
+		require.NoError(t, err)
+		require.NoError(t, os.WriteFile(segments[0], bytes.ReplaceAll(data, []byte("intact"), []byte("broken")), 0o600))
+		db, err = kv.Open(dir, kv.SyncNever())
+		require.NoError(t, err)
+		defer db.Close()
+		b, err = db.Bucket(ctx, b.Name())
+		require.NoError(t, err)
+
+		aborted, err := io.ReadAll(stream(t, b, resume))
+		require.NoError(t, err)
+		require.NotContains(t, string(aborted), "event: ready")
+
+		_, err = b.Apply(ctx, kv.PutOp("a", nil), kv.DeleteOp("b"))
+		require.NoError(t, err)
+		r := stream(t, b, resume)
+		readUntil(t, r, "id: "+b.Position(4))
+		readUntil(t, r, "id: "+b.Position(5))
+		readUntil(t, r, "event: ready")
 	})
 }

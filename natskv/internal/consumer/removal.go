@@ -74,7 +74,7 @@ func (c *Consumer) dropRemoved() (more bool) {
 			return false
 		}
 		event, ok, err := c.removals.watcher.Poll()
-		if err != nil {
+		if err != nil && !errors.Is(err, kv.ErrClosed) { // on a cluster, a new watcher would stop too
 			// A new watcher skips the unreadable revision. It fails only if the bucket is gone,
 			// which stops the consumer in its next step.
 			return c.watchRemovals(c.cursor.watch.Patterns) == nil

@@ -1,0 +1,179 @@
+package natskv_test
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	"github.com/nats-io/nats.go/jetstream"
+	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/natskv"
+	"github.com/revkv/kv/natskv/natskvtest"
+	"github.com/revkv/kv/typed"
+)
+
+// onCluster runs a test in a bubble for each kind of cache, and each way to close the connection.
+func onCluster(t *testing.T, test func(t *testing.T, db *kv.DB, b *kv.Bucket, disconnect func())) {
+	for _, variant := range []string{"close", "drain", "server stops", "cache on disk"} {
+		t.Run(variant, func(t *testing.T) {
+			var opts []natskv.ClusterOption
+			if variant == "cache on disk" {
+				opts = append(opts, natskv.ClusterCache(t.TempDir()))
+			}
+			synctest.Test(t, func(t *testing.T) {
+				server := kv.New()
+				nc := natskvtest.Connect(t, server, nats.MaxReconnects(2))
+				db := opened(natskv.OpenCluster(t.Context(), opened(jetstream.New(nc)), opts...))
+				defer db.Close()
+				b := opened(db.CreateBucket(t.Context(), kv.Config{Bucket: "b", LimitMarkerTTL: time.Hour}))
+				test(t, db, b, func() {
+					switch variant {
+					case "drain":
+						require.NoError(t, nc.Drain())
+					case "server stops":
+						require.NoError(t, server.Close())
+					default:
+						nc.Close()
+					}
+					time.Sleep(time.Minute)
+					require.True(t, nc.IsClosed())
+				})
+			})
+		})
+	}
+}
+
+func requireConnectionClosed(t *testing.T, err error) {
+	t.Helper()
+	require.ErrorIs(t, err, nats.ErrConnectionClosed)
+	require.ErrorIs(t, err, kv.ErrClosed)
+	require.ErrorContains(t, err, `kv: follow bucket "b": `)
+}
+
+func TestClosedConnectionStopsWaitingFollowers(t *testing.T) {
+	onCluster(t, func(t *testing.T, _ *kv.DB, b *kv.Bucket, disconnect func()) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		w := opened(b.Watch(ctx, ">", kv.UpdatesOnly()))
+		stopped := make(chan error, 2)
+		go func() { stopped <- b.Copy(">", nil, nil).Keep(ctx) }()
+		go func() {
+			_, err := w.Next(ctx)
+			stopped <- err
+		}()
+		synctest.Wait()
+		disconnect()
+		requireConnectionClosed(t, <-stopped)
+		requireConnectionClosed(t, <-stopped)
+		<-w.Done()
+	})
+}
+
+func TestFollowersDeliverTheCacheOfAClosedConnection(t *testing.T) {
+	onCluster(t, func(t *testing.T, _ *kv.DB, b *kv.Bucket, disconnect func()) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		watchers := []*kv.Watcher{opened(b.Watch(ctx, ">")), opened(b.Watch(ctx, ">", kv.EveryRevision(10)))}
+		var viewed []string
+		var position string
+		view := b.Copy(">", func(e kv.Entry) error { viewed = append(viewed, e.Key); return nil }, nil)
+		view.OnCheckpoint(func(p string) error { position = p; return nil })
+		require.NoError(t, view.Update(ctx))
+		opened(b.PutString(ctx, "a", "1"))
+		last := opened(b.PutString(ctx, "b", "2"))
+		disconnect()
+
+		for _, w := range append(watchers, opened(b.Watch(ctx, ">"))) {
+			var keys []string
+			for e, err := range w.Events(ctx) {
+				if err != nil {
+					requireConnectionClosed(t, err)
+				} else if !e.CaughtUp {
+					keys = append(keys, e.Key)
+				}
+			}
+			require.Equal(t, []string{"a", "b"}, keys)
+		}
+		requireConnectionClosed(t, view.Update(ctx))
+		require.Equal(t, []string{"a", "b"}, viewed)
+		require.Equal(t, b.Position(last), position)
+	})
+}
+
+func TestReadsOutliveAClosedConnection(t *testing.T) {
+	onCluster(t, func(t *testing.T, db *kv.DB, b *kv.Bucket, disconnect func()) {
+		ctx, numbers := t.Context(), typed.New[int](b)
+		early := numbers.Map(">")
+		opened(early.All(ctx))
+		opened(numbers.Put(ctx, "permanent", 1))
+		opened(numbers.Put(ctx, "expiring", 2, kv.KeyTTL(time.Hour)))
+		adapted := opened(natskv.New(db).KeyValue(ctx, "b"))
+		disconnect()
+
+		require.Equal(t, 1, opened(numbers.Get(ctx, "permanent")).Value)
+		require.ElementsMatch(t, []string{"permanent", "expiring"}, opened(adapted.Keys(ctx)))
+		require.Len(t, opened(adapted.History(ctx, "permanent")), 1)
+		for _, expired := range []bool{false, true} {
+			for _, m := range []*typed.Map[int]{early, numbers.Map(">")} {
+				_, ok, err := m.Get(ctx, "expiring")
+				require.NoError(t, err)
+				require.Equal(t, !expired, ok)
+			}
+			time.Sleep(time.Hour)
+		}
+	})
+}
+
+// A database on a cluster can itself be served to NATS clients.
+func TestClientsOfADatabaseWithAClosedConnection(t *testing.T) {
+	onCluster(t, func(t *testing.T, db *kv.DB, b *kv.Bucket, disconnect func()) {
+		const keys = 300 // more than the channel of a watcher holds
+		ctx := t.Context()
+		w := opened(opened(natskv.New(db).KeyValue(ctx, "b")).WatchAll(ctx, jetstream.UpdatesOnly()))
+		for i := range keys {
+			opened(b.PutString(ctx, fmt.Sprint(i), "v"))
+		}
+		js := opened(jetstream.New(natskvtest.Connect(t, db)))
+		served := opened(js.KeyValue(ctx, "b"))
+		consumer := opened(js.CreateConsumer(ctx, "KV_b", jetstream.ConsumerConfig{AckPolicy: jetstream.AckExplicitPolicy, MemoryStorage: true}))
+		opened(consumer.Next()) // an unacknowledged message must not keep the consumer busy
+		disconnect()
+
+		delivered := 0
+		for range w.Updates() {
+			delivered++
+		}
+		require.Equal(t, keys, delivered)
+		require.Len(t, opened(served.Keys(ctx)), keys)
+	})
+}
+
+func TestReplicaOnlyReportsAClosedConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, nc := t.Context(), natskvtest.Connect(t, kv.New())
+		js := opened(jetstream.New(nc))
+		opened(opened(js.CreateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: "b"})).PutString(ctx, "k", "v"))
+		db := kv.New()
+		defer db.Close()
+		r := opened(natskv.OpenReplica(ctx, db, js, "b"))
+		require.NoError(t, r.Refresh(ctx))
+		w := opened(r.WatchAll(ctx, jetstream.UpdatesOnly()))
+		nc.Close()
+		time.Sleep(time.Minute)
+
+		require.False(t, r.State().Connected)
+		require.Equal(t, nats.ErrConnectionClosed.Error(), r.State().Reason)
+		require.Equal(t, "v", string(opened(r.Get(ctx, "k")).Value()))
+		require.NoError(t, opened(db.Bucket(ctx, "b")).Copy(">", nil, nil).Update(ctx))
+		select {
+		case <-w.Updates():
+			t.Error("the watcher has stopped")
+		default:
+		}
+	})
+}
