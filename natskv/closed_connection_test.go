@@ -105,6 +105,22 @@ func TestFollowersDeliverTheCacheOfAClosedConnection(t *testing.T) {
 	})
 }
 
+func TestClosedConnectionStopsACopyWithFreshReads(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, nc := t.Context(), natskvtest.Connect(t, kv.New())
+		db := opened(natskv.OpenCluster(ctx, opened(jetstream.New(nc)), natskv.FreshReads()))
+		defer db.Close()
+		b := opened(db.CreateBucket(ctx, kv.Config{Bucket: "b"}))
+		stopped := make(chan error, 1)
+		go func() { stopped <- b.Copy(">", nil, nil).Keep(ctx) }()
+		time.Sleep(time.Second)
+		nc.Close()
+		err := <-stopped
+		require.ErrorIs(t, err, nats.ErrConnectionClosed)
+		require.ErrorIs(t, err, kv.ErrClosed)
+	})
+}
+
 func TestReadsOutliveAClosedConnection(t *testing.T) {
 	onCluster(t, func(t *testing.T, db *kv.DB, b *kv.Bucket, disconnect func()) {
 		ctx, numbers := t.Context(), typed.New[int](b)
