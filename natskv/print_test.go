@@ -140,11 +140,22 @@ func TestStructsWithNilHandlesPrint(t *testing.T) {
 	for _, embedding := range []any{
 		struct{ *kv.DB }{}, struct{ *kv.Bucket }{}, struct{ *kv.Tx }{}, struct{ *kv.Watcher }{},
 		struct{ *kv.Copy }{}, struct{ *kv.Replica }{}, &struct{ *kv.Bucket }{},
-		struct{ *typed.Bucket[int] }{}, struct{ *typed.Tx[int] }{}, struct{ *typed.Watcher[int] }{},
 		struct{ *typed.Map[int] }{}, new(typed.Bucket[int]),
 		struct{ *kvbackup.Backup }{}, struct{ *natskv.Replica }{}, struct{ *lease.Lease }{},
 		struct{ *natstyped.Bucket[int] }{}, struct{ *natstyped.Watcher[int] }{},
 	} {
 		assertPrints(t, "<nil>", embedding)
+	}
+}
+
+func TestTypedHandlesYieldToAnotherEmbeddedStringer(t *testing.T) {
+	type beside[T any] struct {
+		*typed.Bucket[T]
+		*typed.Tx[T]
+		*typed.Watcher[T]
+		*kv.DB
+	}
+	for _, verb := range []string{"%v", "%#v"} {
+		assert.Equal(t, "kv.DB(memory)", fmt.Sprintf(verb, beside[int]{DB: kv.New()}))
 	}
 }

@@ -5,14 +5,13 @@ import (
 	"log/slog"
 )
 
-// nilHandle describes a nil handle. Package fmt prints that by itself, but not for a struct that
-// embeds the handle. The methods that Bucket, Tx and Watcher would inherit panic in that case.
-const nilHandle = "<nil>"
+// Bucket, Tx and Watcher inherit String and GoString, and must not declare them. In a struct that
+// embeds one beside another fmt.Stringer, the two methods would then be ambiguous.
 
 // String names the bucket, as in typed.Map("users").
 func (m *Map[T]) String() string {
 	if m == nil {
-		return nilHandle
+		return "<nil>"
 	}
 	return fmt.Sprintf("typed.Map(%q)", m.bucket)
 }
@@ -23,44 +22,11 @@ func (m *Map[T]) GoString() string { return m.String() }
 // LogValue is [Map.String], for package slog.
 func (m *Map[T]) LogValue() slog.Value { return slog.StringValue(fmt.Sprint(m)) }
 
-// String is [kv.Bucket.String].
-func (b *Bucket[T]) String() string {
-	if b == nil {
-		return nilHandle
-	}
-	return b.Bucket.String()
-}
-
-// GoString is [Bucket.String], for the verb %#v.
-func (b *Bucket[T]) GoString() string { return b.String() }
-
-// LogValue is [Bucket.String], for package slog.
+// LogValue describes the handle for package slog. Unlike the promoted method, it accepts nil.
 func (b *Bucket[T]) LogValue() slog.Value { return slog.StringValue(fmt.Sprint(b)) }
 
-// String is [kv.Tx.String].
-func (tx *Tx[T]) String() string {
-	if tx == nil {
-		return nilHandle
-	}
-	return tx.Tx.String()
-}
-
-// GoString is [Tx.String], for the verb %#v.
-func (tx *Tx[T]) GoString() string { return tx.String() }
-
-// LogValue is [Tx.String], for package slog.
+// LogValue describes the handle for package slog. Unlike the promoted method, it accepts nil.
 func (tx *Tx[T]) LogValue() slog.Value { return slog.StringValue(fmt.Sprint(tx)) }
 
-// String is [kv.Watcher.String].
-func (w *Watcher[T]) String() string {
-	if w == nil {
-		return nilHandle
-	}
-	return w.Watcher.String()
-}
-
-// GoString is [Watcher.String], for the verb %#v.
-func (w *Watcher[T]) GoString() string { return w.String() }
-
-// LogValue is [Watcher.String], for package slog.
+// LogValue describes the handle for package slog. Unlike the promoted method, it accepts nil.
 func (w *Watcher[T]) LogValue() slog.Value { return slog.StringValue(fmt.Sprint(w)) }
