@@ -112,6 +112,33 @@ func TestCopyContinuesAfterACorrection(t *testing.T) {
 	}
 }
 
+// A write to another database can take effect although it times out.
+func TestCopyRemovesAKeyWhoseFailedSetTookEffect(t *testing.T) {
+	for _, history := range []uint8{1, 10} {
+		ctx := t.Context()
+		b := apitest.NewBucket(t, kv.New(), kv.Config{History: history})
+		view := map[string]bool{}
+		outcome := os.ErrDeadlineExceeded
+		set := func(e kv.Entry) error {
+			view[e.Key] = true
+			return outcome
+		}
+		gone := func(key string) error {
+			delete(view, key)
+			return nil
+		}
+		c := b.Copy(">", set, gone)
+		require.NoError(t, c.Update(ctx))
+		assign(t, b, "a=1")
+		require.ErrorIs(t, c.Update(ctx), os.ErrDeadlineExceeded)
+
+		require.NoError(t, errOf(b.Delete(ctx, "a")))
+		outcome = nil
+		require.NoError(t, c.Update(ctx))
+		require.Empty(t, view)
+	}
+}
+
 func TestCopyContinuesAfterARejectedRemoval(t *testing.T) {
 	for _, how := range []string{"delete", "erase", "expiry", "resync"} {
 		synctest.Test(t, func(t *testing.T) {
