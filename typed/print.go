@@ -5,8 +5,16 @@ import (
 	"log/slog"
 )
 
+// Bucket, Tx and Watcher inherit String and GoString, and must not declare them. In a struct that
+// embeds one beside another fmt.Stringer, the two methods would then be ambiguous.
+
 // String names the bucket, as in typed.Map("users").
-func (m *Map[T]) String() string { return fmt.Sprintf("typed.Map(%q)", m.bucket) }
+func (m *Map[T]) String() string {
+	if m == nil {
+		return "<nil>"
+	}
+	return fmt.Sprintf("typed.Map(%q)", m.bucket)
+}
 
 // GoString is [Map.String], for the verb %#v.
 func (m *Map[T]) GoString() string { return m.String() }
