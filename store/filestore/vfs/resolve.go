@@ -9,6 +9,9 @@ import (
 	"strings"
 )
 
+// maxLinks is how many links Windows follows in a path.
+const maxLinks = 63
+
 // Resolve implements FS.
 func (OS) Resolve(path string) (string, error) {
 	if !filepath.IsAbs(path) {
@@ -19,27 +22,42 @@ func (OS) Resolve(path string) (string, error) {
 		path = dir + string(filepath.Separator) + path // Join would remove a/.. even if a is a link
 	}
 	if runtime.GOOS == "windows" {
-		path = followJunctions(path)
+		return resolveWithJunctions(path)
 	}
 	return resolve(path)
 }
 
+// resolveWithJunctions is resolve, and then follows junctions. In that order, junction\.. is the
+// directory that has the junction, as it is for Windows. It keeps the junctions if their target
+// cannot be resolved, which takes the right to list each of its parents.
+func resolveWithJunctions(path string) (string, error) {
+	resolved, err := resolve(path)
+	if err == nil {
+		path = resolved
+	}
+	if target, targetErr := resolve(followJunctions(path, maxLinks)); targetErr == nil {
+		return target, nil
+	}
+	return resolved, err
+}
+
 // followJunctions replaces the junctions and mounted volumes in an absolute path with their targets.
 // filepath.EvalSymlinks and os.Lstat take them for irregular files. It also follows absolute
-// symbolic links, which can lead to a junction.
-func followJunctions(path string) string {
+// symbolic links, which can lead to a junction. A chain ends after limit links.
+func followJunctions(path string, limit int) string {
 	const separator = string(filepath.Separator)
 	parent, name := splitLast(path)
-	if parent == "" || name == "" {
+	if parent == "" || name == "" || limit == 0 {
 		return path
 	}
-	path = strings.TrimSuffix(followJunctions(parent), separator) + separator + name
+	path = strings.TrimSuffix(followJunctions(parent, limit), separator) + separator + name
 	target, err := os.Readlink(path)
-	// A loop leads to no file. The target of a junction on a network share is a path of the server.
+	// The target of a junction on a network share is a path of the server. Here that path can be
+	// another directory, or a link back to the share.
 	if err != nil || !filepath.IsAbs(target) || !leadToSameFile(path, target) {
 		return path
 	}
-	return followJunctions(target)
+	return followJunctions(target, limit-1)
 }
 
 func leadToSameFile(a, b string) bool {

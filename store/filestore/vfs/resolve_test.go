@@ -41,12 +41,28 @@ func TestFollowJunctions(t *testing.T) {
 		"second":       "disk/data",
 		"second/db":    "disk/data/db",
 	} {
-		require.Equal(t, in(want), followJunctions(in(path)), path)
-		resolved, err := OS{}.Resolve(in(path) + string(filepath.Separator))
+		require.Equal(t, in(want), followJunctions(in(path), maxLinks), path)
+		resolved, err := resolveWithJunctions(in(path) + string(filepath.Separator))
 		require.NoError(t, err)
 		require.Equal(t, in(want), resolved, path)
 	}
 	for _, path := range []string{"dangling", "loop/db"} {
-		require.Equal(t, in(path), followJunctions(in(path)))
+		require.Equal(t, in(path), followJunctions(in(path), maxLinks))
 	}
+	require.Equal(t, in("first/data"), followJunctions(in("second"), 1))
+}
+
+// Windows leaves a junction by the way it has entered, unlike a symbolic link on other systems.
+func TestParentOfJunction(t *testing.T) {
+	root, err := OS{}.Resolve(t.TempDir())
+	require.NoError(t, err)
+	target, name := filepath.Join(root, "disk", "project"), filepath.Join(root, "project")
+	require.NoError(t, os.MkdirAll(target, 0o700))
+	junction(t, target, name)
+	path := name + filepath.FromSlash("/../data")
+	require.NoError(t, os.Mkdir(path, 0o700))
+
+	resolved, err := OS{}.Resolve(path)
+	require.NoError(t, err)
+	require.True(t, leadToSameFile(path, resolved), resolved)
 }
