@@ -158,7 +158,7 @@ type file struct {
 // listFiles returns the blocks of a stream in ascending order, and then its indexes.
 func listFiles(dir string) ([]file, error) {
 	parent := filepath.Join(dir, messagesDir)
-	if blocks, _ := fs.Glob(os.DirFS(dir), purgedDir+"/*.blk"); len(blocks) > 0 { // the pattern is valid
+	if blocks, _ := fs.Glob(os.DirFS(dir), purgedDir+"/[0-9]*.blk"); len(blocks) > 0 { // the pattern is valid
 		parent = filepath.Join(dir, purgedDir)
 	}
 	entries, err := os.ReadDir(parent)

@@ -271,6 +271,7 @@ func TestInterruptedPurgeCountsOnceItHasItsBlock(t *testing.T) {
 	s := newSample()
 	dir := s.stopped().dir(t)
 	require.NoError(t, os.Mkdir(filepath.Join(dir, purgedDir), 0o777))
+	writeFile(t, dir, purgedDir+"/._4.blk", []byte("attributes of macOS"))
 	readDir(t, dir).require(t, s.messages(s.live...), 9, "")
 
 	writeFile(t, dir, purgedDir+"/4.blk", encodeBlock(4, removal(9)))
