@@ -32,18 +32,28 @@ type lateKey struct{}
 
 // Fail returns a Fault that does not make the call and returns err.
 func Fail(err error) Fault {
-	return func(context.Context, *Call, func(context.Context) error) error { return err }
+	return func(ctx context.Context, c *Call, _ func(context.Context) error) error {
+		noteFault(ctx, "Fail", c)
+		return err
+	}
 }
 
 // Close does not make the call and returns nats.ErrConnectionClosed. It closes a watcher:
 //
 //	faults.Nth(3, "Event", faults.Close) // after two events
-func Close(ctx context.Context, _ *Call, _ func(context.Context) error) error {
+func Close(ctx context.Context, c *Call, _ func(context.Context) error) error {
+	noteFault(ctx, "Close", c)
 	return closed(ctx)
 }
 
 // LoseRequest does not make the call. The caller gets a timeout.
-func LoseRequest(ctx context.Context, _ *Call, _ func(context.Context) error) error {
+func LoseRequest(ctx context.Context, c *Call, _ func(context.Context) error) error {
+	noteFault(ctx, "LoseRequest", c)
+	return awaitTimeout(ctx)
+}
+
+// awaitTimeout returns the error of a call without a response, when that times out.
+func awaitTimeout(ctx context.Context) error {
 	ctx, cancel := untilTimeout(ctx)
 	defer cancel()
 	<-ctx.Done()
@@ -52,6 +62,7 @@ func LoseRequest(ctx context.Context, _ *Call, _ func(context.Context) error) er
 
 // LoseAnswer makes the call, but the caller gets a timeout.
 func LoseAnswer(ctx context.Context, c *Call, do func(context.Context) error) error {
+	noteFault(ctx, "LoseAnswer", c)
 	waiting, cancel := untilTimeout(ctx)
 	defer cancel()
 	_ = do(ctx)
@@ -66,7 +77,8 @@ func SendLate(ctx context.Context, c *Call, do func(context.Context) error) erro
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	err := LoseRequest(ctx, c, do)
+	noteFault(ctx, "SendLate", c)
+	err := awaitTimeout(ctx)
 	_ = do(context.WithValue(context.WithoutCancel(ctx), lateKey{}, true))
 	discard(c)
 	return err
@@ -90,6 +102,9 @@ func Truncate(ctx context.Context, c *Call, do func(context.Context) error) erro
 	err := do(ctx)
 	if _, ok := ctx.Deadline(); !ok || err != nil {
 		return err
+	}
+	if c.Method == "Keys" || c.Method == "ListKeys" || c.Method == "History" {
+		noteFault(ctx, "Truncate", c)
 	}
 	if intercept.CallOf(ctx) != nil && (c.Method == "Keys" || c.Method == "History") {
 		<-ctx.Done()
@@ -137,6 +152,7 @@ func (l lister) Stop() error         { return nil }
 // timeout if the delay is longer. An Event is delivered after the delay.
 func Delay(d time.Duration) Fault {
 	return func(ctx context.Context, c *Call, do func(context.Context) error) error {
+		noteFault(ctx, "Delay("+d.String()+")", c)
 		if c.Method == "Event" {
 			select {
 			case <-time.After(d):
@@ -163,8 +179,9 @@ func Delay(d time.Duration) Fault {
 //
 //	faults.Nth(1, "Update", faults.Before(func() { rival.PutString(ctx, "a", "2") }))
 func Before(f func()) Fault {
-	return func(ctx context.Context, _ *Call, do func(context.Context) error) error {
+	return func(ctx context.Context, c *Call, do func(context.Context) error) error {
 		if f != nil {
+			noteFault(ctx, "Before", c)
 			f()
 		}
 		return do(ctx)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -15,16 +16,29 @@ import (
 	"github.com/revkv/kv/natskv/natskvtest"
 )
 
-// A probe is a test whose failures are recorded instead of reported.
+// A probe is a test whose log and failures are recorded instead of reported.
 type probe struct {
 	testing.TB
 	cleanups  []func()
 	failures  []string
 	isSkipped bool
+	hasFailed bool
+	log       strings.Builder
 }
 
 func (p *probe) Cleanup(f func()) { p.cleanups = append(p.cleanups, f) }
 func (p *probe) Skipped() bool    { return p.isSkipped }
+
+func (p *probe) Failed() bool { return p.hasFailed || len(p.failures) > 0 }
+
+func (p *probe) Log(args ...any)                 { fmt.Fprintln(&p.log, args...) }
+func (p *probe) Logf(format string, args ...any) { fmt.Fprintf(&p.log, format, args...) }
+
+func (p *probe) finish() {
+	for _, cleanup := range slices.Backward(p.cleanups) {
+		cleanup()
+	}
+}
 
 func (p *probe) Error(args ...any) { p.failures = append(p.failures, fmt.Sprint(args...)) }
 
@@ -33,9 +47,7 @@ func failuresOf(t *testing.T, test func(*probe)) (failures []string) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &probe{TB: t}
 		test(p)
-		for _, cleanup := range slices.Backward(p.cleanups) {
-			cleanup()
-		}
+		p.finish()
 		failures = p.failures
 	})
 	return failures
@@ -101,7 +113,9 @@ func TestRuleMustSelectACallInEachTest(t *testing.T) {
 	rule := faults.Nth(1, "Put", faults.Fail(kv.ErrNotWritten))
 	test := func(p *probe) { _, _ = shopOf(p, rule).Put(p.Context(), "a", nil) }
 	require.Empty(t, failuresOf(t, test))
-	require.Len(t, failuresOf(t, test), 1)
+	failures := failuresOf(t, test)
+	require.Len(t, failures, 1)
+	require.Contains(t, failures[0], "create it inside the test")
 }
 
 func TestRuleMustSelectACallOfEachDatabase(t *testing.T) {
