@@ -134,7 +134,7 @@ func TestRotationPreservesValuesOfAnyType(t *testing.T) {
 func TestRotationWithFreshReadsMissesNoValue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, js := t.Context(), natskvtest.JetStream(t)
-		lagging := faults.JetStream(js, faults.Nth(1, "Event", faults.Delay(3*time.Second)))
+		lagging := faults.JetStream(js, faults.Expect(t, faults.Nth(1, "Event", faults.Delay(3*time.Second))))
 		db, err := natskv.OpenCluster(ctx, lagging, natskv.FreshReads())
 		require.NoError(t, err)
 		defer db.Close()

@@ -50,7 +50,7 @@ func TestEditLosesNoUpdate(t *testing.T) {
 func TestStaleReadNeedsASecondDatabase(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		js := natskvtest.JetStream(t)
-		lagging := faults.JetStream(js, faults.Nth(1, "Event price", faults.Delay(time.Minute)))
+		lagging := faults.JetStream(js, faults.Expect(t, faults.Nth(1, "Event price", faults.Delay(time.Minute))))
 		writer, reader := bucket(t, openCluster(t, js), kv.Config{}), bucket(t, openCluster(t, lagging), kv.Config{})
 		put(t, writer, "price", "3")
 		synctest.Wait()
