@@ -94,7 +94,7 @@ func TestTimelineHasEachKindOfEvent(t *testing.T) {
 			}
 			return nil
 		})
-		_, _ = b.Erase(ctx, ">", 6)
+		_, _ = b.Erase(ctx, "b", 5)
 	})
 	require.Equal(t, `timeline of bucket test:
    0.000s  put lock=ann: revision 1, TTL 10m0s
@@ -110,8 +110,9 @@ func TestTimelineHasEachKindOfEvent(t *testing.T) {
 4100.000s  a transaction is retried
 4100.000s  put c=mine: rejected, the key already has revision 6
 4100.000s  b=1 is erased: it was revision 5
-4100.000s  c=rival is erased: it was revision 6
-bucket test keeps 0 revisions:
+bucket test keeps 2 revisions:
+4 a PURGE
+6 c=rival
 `, log)
 }
 
