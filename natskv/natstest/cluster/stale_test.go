@@ -15,8 +15,9 @@ import (
 	"github.com/revkv/kv/natskv/natskvtest"
 )
 
-// A healthy replica lags only by chance, so this test holds back its traffic. Its answers must be those
-// of faults.StaleGet. The rejected Create is not staged: it needs the leader and the replica at once.
+// A healthy replica lags only by chance, so this test holds back its traffic. Its answers must be
+// those of faults.StaleGet. The rejected Create is not staged, because it needs responses from both
+// the leader and that replica.
 func TestLaggingReplicaAnswersLikeStaleGet(t *testing.T) {
 	t.Parallel()
 	c := startNetwork(t, 3)
