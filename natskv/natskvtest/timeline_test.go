@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"strings"
 	"sync"
 	"testing"
@@ -107,6 +108,18 @@ bucket shop keeps 2 revisions:
 2 order DELETE
 3 done=1
 `, log)
+}
+
+type unprintableError struct{ cause error }
+
+func (e unprintableError) Error() string { return e.cause.Error() }
+
+func TestInjectedErrorNeedsNoText(t *testing.T) {
+	for _, stub := range []error{unprintableError{}, &net.OpError{Op: "read"}} {
+		b := faults.Wrap(natskvtest.Bucket(t, jobs), faults.Fail(stub))
+		_, err := b.Get(t.Context(), "a")
+		require.ErrorIs(t, err, stub)
+	}
 }
 
 func passOn(ctx context.Context, _ *faults.Call, do func(context.Context) error) error {
