@@ -164,3 +164,17 @@ bucket b keeps 1 revisions:
 2 later=2
 `, log)
 }
+
+func TestLogOnFailureDoesNotVisitOtherBuckets(t *testing.T) {
+	const others = 100
+	f, db := &failing{TB: t}, kv.New()
+	var b *kv.Bucket
+	for i := range others + 1 {
+		var err error
+		b, err = db.CreateBucket(t.Context(), kv.Config{Bucket: fmt.Sprint("b", i)})
+		require.NoError(t, err)
+		kvtest.LogOnFailure(f, b)
+	}
+	allocations := testing.AllocsPerRun(10, func() { kvtest.LogOnFailure(f, b) })
+	require.Less(t, allocations, float64(others/2), "a visit of a bucket allocates")
+}

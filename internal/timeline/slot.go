@@ -28,8 +28,9 @@ type Holder interface{ slot() *Slot }
 
 // A Source is the buckets of a database.
 type Source interface {
-	// Record makes the existing buckets call [Add] and [Remember] for as long as [Covers] holds.
-	Record()
+	// Record makes a bucket, or the existing buckets of a database, call [Add] and [Remember] for as
+	// long as [Covers] holds.
+	Record(h Holder)
 }
 
 // SetSource tells a slot of the buckets of its database.
@@ -79,7 +80,7 @@ func Start(test Test, h Holder, bucket string, logState func()) {
 	s := h.slot()
 	t, source := s.join(bucket)
 	if source != nil { // nil in a zero kv.DB, which has no buckets yet
-		source.Record()
+		source.Record(h)
 	}
 	test.Cleanup(func() {
 		test.Helper()
