@@ -41,7 +41,7 @@ func (s *Server) LockBucket(ctx context.Context, name string) (*Remote, error) {
 			return err
 		})
 		if err == nil {
-			return b, nil
+			return b, b.checkWritable()
 		}
 		if ctx.Err() != nil {
 			return nil, ctx.Err()

@@ -7,6 +7,7 @@ import (
 	"iter"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
@@ -37,9 +38,12 @@ func (b *Remote) Entries(ctx context.Context, pattern string, opts ...kv.ListOpt
 // list is [onserver.Stream.List]. It includes hidden entries.
 func (b *Remote) list(ctx context.Context, q onserver.Query) iter.Seq2[kv.Entry, error] {
 	return func(yield func(kv.Entry, error) bool) {
-		if !subjectsOf(b.StreamConfig()).CanHoldKeys() {
-			yield(kv.Entry{}, fmt.Errorf("bucket %s is a mirror whose subjects are not keys: they must begin with $KV", b.Name()))
-			return
+		// The check takes a server time for each key of a mirror, which is too much for a single key.
+		if strings.ContainsAny(q.Pattern, "*>") || !subjectsOf(b.StreamConfig()).CanHoldKeys() {
+			if err := b.checkListable(ctx); err != nil {
+				yield(kv.Entry{}, err)
+				return
+			}
 		}
 		for m, err := range b.onServer().List(ctx, q) {
 			if err != nil {

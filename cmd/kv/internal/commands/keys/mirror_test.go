@@ -1,0 +1,134 @@
+package keys
+
+import (
+	"fmt"
+	"net"
+	"os/exec"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv/cmd/kv/internal/clitest"
+)
+
+// addMirror creates a mirror, and waits until it has a number of messages. The transforms are pairs
+// of a source and a destination.
+func addMirror(p *clitest.Place, name, origin string, messages uint64, transforms ...string) {
+	source := &jetstream.StreamSource{Name: origin}
+	for i := 0; i < len(transforms); i += 2 {
+		source.SubjectTransforms = append(source.SubjectTransforms, jetstream.SubjectTransformConfig{Source: transforms[i], Destination: transforms[i+1]})
+	}
+	mirror, err := p.JetStream().CreateKeyValue(p.T.Context(), jetstream.KeyValueConfig{Bucket: name, History: 5, Mirror: source})
+	require.NoError(p.T, err)
+	require.Eventually(p.T, func() bool {
+		status, err := mirror.Status(p.T.Context())
+		return err == nil && status.Values() == messages
+	}, clitest.Patience, time.Millisecond)
+}
+
+func newOrigin(t *testing.T) *clitest.Place {
+	p := clitest.NewServer(t)
+	for _, step := range []string{"add B --history 5", "put B price all", "put B eu.price 1", "put B eu.price 2", "put B us.price 3"} {
+		p.Step(step)
+	}
+	return p
+}
+
+func TestMirrorThatChangesKeysIsNotWritten(t *testing.T) {
+	t.Parallel()
+	p := newOrigin(t)
+	const advice = "write to its origin, the bucket B"
+	addMirror(p, "M", "B", 2, "$KV.B.eu.>", "$KV.M.>")
+	for _, step := range []string{
+		"del M price -f", "purge M > -f", "put M price 0", "create M new 0", "update M price 0 1", "revert M price 2 -f",
+		"load M --delete --format env < a=1",
+	} {
+		assert.Contains(t, p.Step("!"+step), advice, step)
+	}
+	lock := slices.Concat([]string{"lock", "M", "price"}, p.Flags, []string{"--", "kv", "help"})
+	said, err := exec.CommandContext(t.Context(), "kv", lock...).CombinedOutput() // it needs a process of its own
+	assert.Error(t, err)
+	assert.Contains(t, string(said), advice)
+	addMirror(p, "second", "M", 2)
+	p.Step("!del second price -f")
+	assert.Contains(t, p.KV("history", "B", "--since", "4").Err, "No revisions found")
+	assert.Equal(t, "price\n", p.KV("ls", "M").Out)
+}
+
+func TestMirrorThatKeepsKeysIsWrittenThroughItsOrigin(t *testing.T) {
+	t.Parallel()
+	p := clitest.NewServer(t)
+	p.Step("add B")
+	for i, transform := range [][]string{
+		nil,
+		{"$KV.B.>", "$KV.M.>"},
+		{"$KV.B.eu.>", ""},
+		{"$KV.B.eu.*", "$KV.M.eu.{{wildcard(1)}}"},
+		{"$KV.B.*.*", "$KV.M.$1.$2"},
+	} {
+		name := fmt.Sprint("M", i)
+		addMirror(p, name, "B", uint64(min(i, 1)), transform...)
+		assert.Contains(t, p.KV("put", name, "eu.price", name).Err, fmt.Sprint("revision ", i+1))
+	}
+}
+
+func TestMirrorOfAnotherDomainSparesALocalBucketOfTheSameName(t *testing.T) {
+	t.Parallel()
+	hub := clitest.StartNATS(t, `server_name: hub, jetstream {domain: hub}, leafnodes {listen: "127.0.0.1:-1"}`)
+	ports, err := hub.Varz(nil)
+	require.NoError(t, err)
+	address := net.JoinHostPort("127.0.0.1", fmt.Sprint(ports.LeafNode.Port))
+	leaf := clitest.StartNATS(t, fmt.Sprintf(`server_name: leaf, jetstream {domain: leaf}, leafnodes {remotes: [{url: "nats://%s"}]}`, address))
+	clitest.MustRunOn(t, hub.ClientURL(), "add B --timeout 1m", "put B k remote")
+	clitest.MustRunOn(t, leaf.ClientURL(), "add B --timeout 1m", "put B k local", "add M --mirror B --mirror-domain hub")
+	require.Eventually(t, func() bool {
+		return clitest.RunOn(t, leaf.ClientURL(), "", "get", "M", "k", "--raw").Out == "remote"
+	}, clitest.Patience, 10*time.Millisecond)
+
+	clitest.MustRunOn(t, leaf.ClientURL(), "del M k --force")
+	assert.Equal(t, "k\n", clitest.RunOn(t, leaf.ClientURL(), "", "ls", "B").Out)
+	assert.Empty(t, clitest.Succeeded(t, clitest.RunOn(t, hub.ClientURL(), "", "ls", "B")).Out)
+}
+
+func TestMirrorIsListedCompletelyOrNotAtAll(t *testing.T) {
+	t.Parallel()
+	p := newOrigin(t)
+	addMirror(p, "renames", "B", 3, "$KV.B.eu.>", "$KV.renames.eu.>", "$KV.B.us.>", "")
+	addMirror(p, "second", "renames", 3)
+	addMirror(p, "moves", "B", 3, "$KV.B.eu.>", "$KV.moves.eu.>", "$KV.B.us.>", "audit.>")
+	addMirror(p, "merges", "B", 3, "$KV.B.eu.>", "$KV.merges.>", "$KV.B.price", "")
+	addMirror(p, "audit", "B", 4, "$KV.B.>", "audit.>")
+	addMirror(p, "outside", "audit", 4)
+
+	assert.Equal(t, "eu.price\nus.price\n", p.KV("ls", "renames").Out)
+	for _, name := range []string{"second", "moves", "merges", "outside"} {
+		for _, line := range []string{"ls %s", "history %s", "watch %s", "export %s --format csv", "compact %s -f"} {
+			assert.Contains(t, p.Step("!"+fmt.Sprintf(line, name)), "cannot all be listed or watched", line, name)
+		}
+	}
+	assert.Contains(t, p.Step("!export outside"), "cannot all be listed or watched")
+	assert.Contains(t, p.Step("!watch audit"), "subjects are not keys")
+}
+
+func TestWatchOfAnEmptyMirrorFailsOnceItMissesKeys(t *testing.T) {
+	t.Parallel()
+	p := clitest.NewServer(t)
+	p.Step("add B")
+	addMirror(p, "first", "B", 0)
+	addMirror(p, "second", "first", 0)
+	watched := p.Before("CONSUMER.CREATE", func() { assert.Zero(t, p.Try("put", "B", "k", "v").Status) })
+	assert.Contains(t, watched.Step("!watch second"), "cannot all be listed or watched")
+	assert.Equal(t, "k\n", p.KV("ls", "second").Out)
+}
+
+func TestListingOfAMirrorDoesNotDownloadOtherKeys(t *testing.T) {
+	t.Parallel()
+	p := newOrigin(t)
+	addMirror(p, "M", "B", 4)
+	tapped := p.Tapped(nil, func(data []byte) { assert.NotContains(t, string(data), "eu.price") })
+	assert.Equal(t, "us.price\n", tapped.KV("ls", "M", "us.>").Out)
+}
