@@ -21,8 +21,9 @@ import (
 type Difference struct {
 	From, To []byte // nil if a value lacks this part
 
-	path string // of a field in JSON
-	line int    // the first of a run in the older text, from 1
+	path  string // of a field in JSON
+	line  int    // the first of a run in the older text, from 1
+	isRun bool   // it is a result of Runs
 }
 
 // Place names the field or the line. It returns "" for whole values.
@@ -51,8 +52,21 @@ func Differences(before, after []byte, limit int) []Difference {
 
 // CommonPrefix returns the offset of the first byte in which two values differ.
 func CommonPrefix(a, b []byte) int {
+	const step = 64 // see BenchmarkHistoryOfDocuments
 	n := 0
+	for n+step <= min(len(a), len(b)) && bytes.Equal(a[n:n+step], b[n:n+step]) {
+		n += step
+	}
 	for n < min(len(a), len(b)) && a[n] == b[n] {
+		n++
+	}
+	return n
+}
+
+// CommonSuffix returns the number of bytes with which two values end.
+func CommonSuffix(a, b []byte) int {
+	n := 0
+	for n < min(len(a), len(b)) && a[len(a)-1-n] == b[len(b)-1-n] {
 		n++
 	}
 	return n
@@ -92,12 +106,28 @@ func compare(list []Difference, limit int, path string, from, to any) []Differen
 				list = compare(list, limit, below, a, b)
 			}
 		}
-	case fromArray && toArray && len(elements) == len(otherElements):
-		for i := range elements {
-			list = compare(list, limit, fmt.Sprintf("%s[%d]", path, i), elements[i], otherElements[i])
-		}
+	case fromArray && toArray:
+		list = compareArrays(list, limit, path, elements, otherElements)
 	case !reflect.DeepEqual(from, to):
 		list = append(list, Difference{path: path, From: ui.Compact(from), To: ui.Compact(to)})
+	}
+	return list
+}
+
+// compareArrays compares by index, except for the equal elements after an insertion or a removal.
+func compareArrays(list []Difference, limit int, path string, from, to []any) []Difference {
+	for len(from) != len(to) && min(len(from), len(to)) > 0 && reflect.DeepEqual(from[len(from)-1], to[len(to)-1]) {
+		from, to = from[:len(from)-1], to[:len(to)-1]
+	}
+	for i := 0; i < max(len(from), len(to)) && len(list) <= limit; i++ {
+		switch below := fmt.Sprintf("%s[%d]", path, i); {
+		case i >= len(from):
+			list = append(list, Difference{path: below, To: ui.Compact(to[i])})
+		case i >= len(to):
+			list = append(list, Difference{path: below, From: ui.Compact(from[i])})
+		default:
+			list = compare(list, limit, below, from[i], to[i])
+		}
 	}
 	return list
 }

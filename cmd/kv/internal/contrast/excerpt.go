@@ -18,6 +18,7 @@ import (
 const (
 	ellipsis   = "..."
 	minExcerpt = 28 // characters
+	maxChange  = 80 // characters; it covers times, UUIDs and hashes
 )
 
 // Fits reports whether Shorten returns the whole value.
@@ -63,42 +64,46 @@ func visible(text string) string {
 	}, text)
 }
 
-// textExcerpts returns two texts from their first to their last difference, with some context.
-func textExcerpts(a, b []byte, width int) (from, to string) {
+// textExcerpts returns two texts from their first to their last difference, with some context. It
+// exceeds the width rather than cut a change of up to maxChange characters.
+func textExcerpts(a, b []byte, width int) (e excerpt) {
 	width = max(width, minExcerpt)
-	from, to = string(a), string(b)
-	if head(from, width) != from || head(to, width) != to {
-		prefix, suffix := commonEnds(a, b)
+	e.from, e.to = string(a), string(b)
+	if !hasAtMost(e.from, width) || !hasAtMost(e.to, width) {
+		begin, end := commonEnds(a, b)
+		prefix, suffix := e.from[:begin], e.from[len(a)-end:]
+		from, to := e.from[begin:len(a)-end], e.to[begin:len(b)-end]
 		room := max(width/2, width-len(prefix)-len(suffix))
-		from = elide(from[len(prefix):len(from)-len(suffix)], room)
-		to = elide(to[len(prefix):len(to)-len(suffix)], room)
-		spare := width - max(utf8.RuneCountInString(from), utf8.RuneCountInString(to))
+		e.isWide = !hasAtMost(from, room) || !hasAtMost(to, room)
+		e.isCut = e.isWide && (!hasAtMost(from, maxChange) || !hasAtMost(to, maxChange))
+		if e.isCut {
+			from, to = elide(from, room), elide(to, room)
+		}
+		spare := width - min(room, max(utf8.RuneCountInString(from), utf8.RuneCountInString(to)))
 		prefix, suffix = shortenContext(prefix, suffix, spare)
-		from = prefix + from + suffix
-		to = prefix + to + suffix
+		e.from = prefix + from + suffix
+		e.to = prefix + to + suffix
 	}
-	if visible(from) == visible(to) {
-		return strconv.QuoteToASCII(from), strconv.QuoteToASCII(to)
+	at := CommonPrefix(a, b)
+	isVisible := !e.isCut && beginsVisibly(a[at:]) && beginsVisibly(b[at:])
+	if !isVisible && visible(e.from) == visible(e.to) {
+		e.from, e.to = strconv.QuoteToASCII(e.from), strconv.QuoteToASCII(e.to)
 	}
-	return orEmpty(OneLine(from)), orEmpty(OneLine(to))
+	e.from, e.to = orEmpty(OneLine(e.from)), orEmpty(OneLine(e.to))
+	return e
 }
 
 func orEmpty(text string) string { return cmp.Or(text, "(empty)") }
 
-// commonEnds returns the whole characters with which both texts begin and end. They do not overlap.
-func commonEnds(a, b []byte) (prefix, suffix string) {
-	begin := CommonPrefix(a, b)
-	for 0 < begin && begin < len(a) && !utf8.RuneStart(a[begin]) {
-		begin--
+// commonEnds returns the lengths of the whole characters with which both texts begin and end. They
+// do not overlap.
+func commonEnds(a, b []byte) (prefix, suffix int) {
+	prefix = equalRunes(a, b)
+	suffix = CommonSuffix(a[prefix:], b[prefix:])
+	for suffix > 0 && !utf8.RuneStart(a[len(a)-suffix]) {
+		suffix--
 	}
-	n := 0
-	for begin+n < min(len(a), len(b)) && a[len(a)-1-n] == b[len(b)-1-n] {
-		n++
-	}
-	for n > 0 && !utf8.RuneStart(a[len(a)-n]) {
-		n--
-	}
-	return string(a[:begin]), string(a[len(a)-n:])
+	return prefix, suffix
 }
 
 // shortenContext fits the text around a difference into a width. It prefers the prefix, which
@@ -118,27 +123,35 @@ func shortenContext(prefix, suffix string, width int) (string, string) {
 
 // elide omits the middle of a text that exceeds a width.
 func elide(text string, width int) string {
-	if head(text, width) == text {
+	if hasAtMost(text, width) {
 		return text
 	}
 	end := (width - len(ellipsis)) / 2
 	return head(text, end) + ellipsis + tail(text, end)
 }
 
+func hasAtMost(text string, characters int) bool { return len(head(text, characters)) == len(text) }
+
 // head returns the first n characters of a text.
 func head(text string, n int) string {
 	if len(text) <= n {
 		return text
 	}
-	runes := []rune(text[:min(len(text), n*utf8.UTFMax)])
-	return string(runes[:min(len(runes), n)])
+	for at := range text {
+		if n == 0 {
+			return text[:at]
+		}
+		n--
+	}
+	return text
 }
 
 // tail returns the last n characters of a text.
 func tail(text string, n int) string {
-	if len(text) <= n {
-		return text
+	at := len(text)
+	for ; n > 0 && at > 0; n-- {
+		_, size := utf8.DecodeLastRuneInString(text[:at])
+		at -= size
 	}
-	runes := []rune(text[max(len(text)-n*utf8.UTFMax, 0):])
-	return string(runes[max(len(runes)-n, 0):])
+	return text[at:]
 }

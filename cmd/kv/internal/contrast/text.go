@@ -12,7 +12,8 @@ import (
 // raises it to a minimum, so it may be negative if there is no terminal.
 
 const (
-	maxShown = 8 // differences of two values
+	maxShown  = 8 // differences of two values
+	maxBinary = 8 // bytes of a binary value
 	// maxParsed is the size up to which values are compared by fields or lines.
 	maxParsed = 64 << 10
 
@@ -34,13 +35,11 @@ func Cells(a, b []byte, width int) (left, right string) {
 	if IsEvident(a, b, width) {
 		return Shorten(a, width), Shorten(b, width)
 	}
-	list, more := summarize(a, b)
+	list, more := excerpts(summarize(a, b), func(label string) int { return width - len(label) })
 	var lefts, rights []string
-	for _, d := range list {
-		label := d.label()
-		from, to := d.excerpts(width - len(label))
-		lefts = append(lefts, label+from)
-		rights = append(rights, label+to)
+	for _, e := range list {
+		lefts = append(lefts, e.label+e.from)
+		rights = append(rights, e.label+e.to)
 	}
 	if more {
 		lefts = append(lefts, andMore)
@@ -50,50 +49,79 @@ func Cells(a, b []byte, width int) (left, right string) {
 }
 
 // Changes returns a line for each difference of two unequal values, such as "price: 3.50 → 0.00".
-func Changes(before, after []byte, width int) (lines []string) {
-	list, more := summarize(before, after)
-	for _, d := range list {
-		lines = append(lines, d.change(width))
-	}
+// The last line is "and more" if the others omit a difference, or a part of one.
+func Changes(before, after []byte, width int) []string {
+	return changeLines(summarize(before, after), width)
+}
+
+// QuickChanges is Changes without parsing: it shows excerpts of the text, and names no fields.
+func QuickChanges(before, after []byte, width int) []string {
+	return changeLines(Difference{From: before, To: after}.textRuns(), width)
+}
+
+func changeLines(differences []Difference, width int) (lines []string) {
+	list, more := excerpts(differences, func(label string) int { return (width - len(label) - len(arrow)) / 2 })
+	lines = ui.Converted(list, func(e excerpt) string { return e.label + e.from + arrow + e.to })
 	if more {
 		lines = append(lines, andMore)
 	}
 	return lines
 }
 
-// QuickChanges is Changes without parsing, if one excerpt of the text shows the whole difference.
-func QuickChanges(before, after []byte, width int) []string {
-	prefix, suffix := commonEnds(before, after)
-	if max(len(before), len(after))-len(prefix)-len(suffix) > minExcerpt/2 {
-		return Changes(before, after, width)
-	}
-	return []string{Difference{From: before, To: after}.change(width)}
-}
-
-func (d Difference) change(width int) string {
-	label := d.label()
-	from, to := d.excerpts((width - len(label) - len(arrow)) / 2)
-	return label + from + arrow + to
-}
-
-// summarize returns the first differences of two values, and whether there are more.
-func summarize(before, after []byte) (list []Difference, more bool) {
+// summarize returns the first differences of two values.
+func summarize(before, after []byte) (list []Difference) {
 	if max(len(before), len(after)) > maxParsed {
-		return []Difference{{From: before, To: after}}, false
+		return []Difference{{From: before, To: after}}
 	}
 	for _, d := range Differences(before, after, maxShown) {
 		list = append(list, d.byLine()...)
 	}
-	return list[:min(len(list), maxShown)], len(list) > maxShown
+	return list
 }
 
-// byLine splits a run of replaced lines, so that an excerpt does not omit those in the middle.
-func (d Difference) byLine() (list []Difference) {
-	newline := []byte("\n")
-	if d.line == 0 || d.From == nil || d.To == nil {
+// textRuns is Runs, but leaves a difference whole that a terminal shows as binary.
+func (d Difference) textRuns() []Difference {
+	if !ui.IsText(d.From) || !ui.IsText(d.To) {
 		return []Difference{d}
 	}
-	from, to := bytes.Split(d.From, newline), bytes.Split(d.To, newline)
+	return d.Runs(maxShown)
+}
+
+// An excerpt is a difference as it is shown, with each side on one line.
+type excerpt struct {
+	label, from, to string
+
+	isWide bool // the change exceeds the width
+	isCut  bool // a part of the change is omitted
+}
+
+// excerpts returns the excerpts of the first differences, and whether they omit anything. It splits
+// a wide difference into its runs.
+func excerpts(differences []Difference, widthAfter func(label string) int) (list []excerpt, more bool) {
+	shown := differences[:min(len(differences), maxShown)]
+	list = make([]excerpt, 0, len(shown))
+	for _, d := range shown {
+		label := d.label()
+		width := widthAfter(label)
+		parts := []excerpt{d.excerpt(width)}
+		if parts[0].isWide && !d.isRun {
+			parts = ui.Converted(d.textRuns(), func(run Difference) excerpt { return run.excerpt(width) })
+		}
+		for _, e := range parts {
+			e.label = label
+			list = append(list, e)
+			more = more || e.isCut
+		}
+	}
+	return list[:min(len(list), maxShown)], more || max(len(list), len(differences)) > maxShown
+}
+
+// byLine splits a run of lines, so that an excerpt does not omit those in the middle.
+func (d Difference) byLine() (list []Difference) {
+	if d.line == 0 {
+		return []Difference{d}
+	}
+	from, to := splitLines(d.From), splitLines(d.To)
 	for i := range max(len(from), len(to)) {
 		switch line := d.line + i; {
 		case i >= len(from):
@@ -107,6 +135,13 @@ func (d Difference) byLine() (list []Difference) {
 	return list
 }
 
+func splitLines(run []byte) [][]byte {
+	if run == nil {
+		return nil
+	}
+	return bytes.Split(run, []byte("\n"))
+}
+
 func (d Difference) label() string {
 	const maxWidth = 80
 	if d.Place() == "" {
@@ -115,30 +150,40 @@ func (d Difference) label() string {
 	return OneLine(elide(d.Place(), maxWidth)) + ": "
 }
 
-// excerpts returns both sides of a difference, each on one line.
-func (d Difference) excerpts(width int) (from, to string) {
+func (d Difference) excerpt(width int) excerpt {
 	switch {
 	case d.From == nil && d.Place() != "":
-		return "(none)", alone(d.To, width)
+		text, isCut := alone(d.To, width)
+		return excerpt{from: "(none)", to: text, isCut: isCut}
 	case d.To == nil && d.Place() != "":
-		return alone(d.From, width), "(none)"
-	case ui.IsText(d.From) && ui.IsText(d.To):
+		text, isCut := alone(d.From, width)
+		return excerpt{from: text, to: "(none)", isCut: isCut}
+	case d.isRun, ui.IsText(d.From) && ui.IsText(d.To):
 		return textExcerpts(d.From, d.To, width)
 	}
 	offset := CommonPrefix(d.From, d.To)
-	return binaryExcerpt(d.From, offset), binaryExcerpt(d.To, offset)
+	omitted := func(value []byte) []byte { return value[min(len(value), offset+maxBinary):] }
+	return excerpt{
+		from: binaryExcerpt(d.From, offset), to: binaryExcerpt(d.To, offset),
+		isCut: !bytes.Equal(omitted(d.From), omitted(d.To)),
+	}
 }
 
-func alone(value []byte, width int) string { return orEmpty(OneLine(Shorten(value, width))) }
+// alone returns a field or a line that only one of the values has.
+func alone(value []byte, width int) (text string, isCut bool) {
+	if Fits(value, maxChange) {
+		width = maxChange
+	}
+	return orEmpty(OneLine(Shorten(value, width))), !Fits(value, width)
+}
 
 func binaryExcerpt(value []byte, offset int) string {
-	const maxBytes = 8
 	rest := value[offset:]
 	switch {
 	case len(rest) == 0:
 		return fmt.Sprintf("byte %d: (end)", offset)
-	case len(rest) > maxBytes:
-		return fmt.Sprintf("byte %d: %x%s", offset, rest[:maxBytes], ellipsis)
+	case len(rest) > maxBinary:
+		return fmt.Sprintf("byte %d: %x%s", offset, rest[:maxBinary], ellipsis)
 	}
 	return fmt.Sprintf("byte %d: %x", offset, rest)
 }

@@ -116,3 +116,14 @@ func TestDifferences(t *testing.T) {
 		require.Equal(t, test.want, text(differences([]byte(test.before), []byte(test.after))))
 	}
 }
+
+func TestDifferencesHideNoChangeSilently(t *testing.T) {
+	long := strings.Repeat("x", 500)
+	list := differences([]byte("db1"+long+"sslmode=require"), []byte("db2"+long+"sslmode=disable"))
+	require.Regexp(t, "^db1.* -> db2.*, .*sslmode=require -> .*sslmode=disable$", text(list))
+	require.False(t, list[0].Cut || list[1].Cut)
+
+	require.True(t, differences([]byte(long), []byte(strings.ToUpper(long)))[0].Cut)
+	require.True(t, differences([]byte(`[]`), []byte(`["`+long+`"]`))[0].Cut)
+	require.False(t, differences(nil, []byte(long))[0].Cut)
+}

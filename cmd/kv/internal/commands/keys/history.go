@@ -36,9 +36,14 @@ the history of the bucket, with the time that selects each in --at. That
 includes purged values. "kv help copies" says which writes are missing.
 
 A value that does not fit is shown as its differences from the previous value of
-the key: fields of JSON, lines, or the place in the text. Without a previous
-value it is shortened. If too many keys match to remember their values, it also
-gets a checksum; name one key to see its differences.
+the key: fields of JSON, lines, or places in the text. "and more" follows if any
+are omitted; "kv diff" shows them all. A long listing of several keys stops
+naming fields and lines. After a deletion, a value is compared with the revision
+that its row names.
+
+Without a previous value, a value is shortened. If too many keys match to
+remember their values, it also gets a checksum; name one key to see its
+differences.
 
 Binary values are shown in base64, and their differences in hexadecimal.`
 	c.Example = "  kv history Bucket1 Key1\n  kv history Bucket1 \"orders.>\" --since 10m\n  kv history Bucket1 Key1 --dir /backups/app"

@@ -78,7 +78,7 @@ func (r *savedRows) add(w *repo.Write) error {
 	e := savedEntry(r.env.Bucket, w)
 	isExpired := !r.env.Copies.IgnoreTTL && expiry.IsExpiredValue(&w.Record, w.TTL)
 	if !isSince(e, r.since) {
-		if r.array == nil && e.Operation == kv.Put && !isExpired {
+		if r.array == nil && !isExpired {
 			_, e.Value = w.Split()
 			r.values.remember(e)
 		}

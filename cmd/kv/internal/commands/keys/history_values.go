@@ -6,6 +6,7 @@ import (
 	"hash/crc32"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/mattn/go-runewidth"
 
@@ -32,6 +33,8 @@ type historyValues struct {
 // lastValues are the values of a key with which its next one is compared.
 type lastValues struct {
 	last         []byte
+	lastExpires  time.Time
+	isDeleted    bool   // since last was written
 	long         []byte // the last one above maxShort, or nil
 	longRevision uint64
 }
@@ -42,20 +45,22 @@ const (
 	maxShort = ui.CellWidth / 2
 	// maxRemembered limits the memory of historyValues.
 	maxRemembered = 16 << 20
-	// maxCompared is where a listing begins to avoid parsing, which takes several times as long as
-	// the listing itself.
-	maxCompared = 1 << 20
+	// maxCompared is where a listing of many keys stops parsing, which takes ten times as long as the
+	// listing itself (BenchmarkHistoryOfDocuments).
+	maxCompared = 128 << 10
 )
 
 // describe returns the value of an entry, or a text for each of its differences.
 func (h *historyValues) describe(e kv.Entry, width int) []string {
+	before, isListed := h.previous[e.Key]
+	h.remember(e)
 	if e.Operation != kv.Put {
 		return nil
 	}
-	before, isListed := h.previous[e.Key]
-	h.remember(e)
+	hasExpired := !before.lastExpires.IsZero() && !before.lastExpires.After(e.Created)
+	wasAbsent := before.isDeleted || hasExpired
 	if contrast.Fits(e.Value, width) {
-		if isListed && contrast.LookAlike(before.last, e.Value) {
+		if isListed && !wasAbsent && contrast.LookAlike(before.last, e.Value) {
 			return h.changes(before.last, e.Value, width)
 		}
 		return []string{contrast.Shorten(e.Value, width)}
@@ -64,8 +69,10 @@ func (h *historyValues) describe(e kv.Entry, width int) []string {
 		before.last = h.earlier(e)
 	}
 	switch {
-	case len(before.last) > maxShort:
+	case len(before.last) > maxShort && !wasAbsent:
 		return h.changes(before.last, e.Value, width)
+	case bytes.Equal(before.long, e.Value):
+		return []string{fmt.Sprintf("(as in revision %d)", before.longRevision)}
 	case before.long != nil:
 		return append(h.changes(before.long, e.Value, width), fmt.Sprintf("compared with revision %d", before.longRevision))
 	case h.isFull:
@@ -79,24 +86,33 @@ func (h *historyValues) changes(before, after []byte, width int) []string {
 	switch {
 	case bytes.Equal(before, after):
 		return []string{"(unchanged)"}
-	case h.compared > maxCompared:
+	case h.compared > maxCompared && len(h.previous) > 1:
 		return contrast.QuickChanges(before, after, width)
 	}
 	h.compared += len(after)
 	return contrast.Changes(before, after, width)
 }
 
-// remember keeps a copy of the value of an entry, or forgets its key if memory is exhausted.
+// remember keeps a copy of the value of an entry, or notes that it deletes its key. It forgets the
+// key if memory is exhausted.
 func (h *historyValues) remember(e kv.Entry) {
 	const keyOverhead = 160 // bytes in the map, and of a short value
 	if h.previous == nil {
 		h.previous = map[string]lastValues{}
 	}
 	values, isListed := h.previous[e.Key]
+	values.isDeleted = e.Operation != kv.Put
+	if values.isDeleted {
+		if isListed {
+			h.previous[strings.Clone(e.Key)] = values
+		}
+		return
+	}
 	if isListed {
 		h.size -= keyOverhead + len(e.Key) + len(values.long)
 	}
 	values.last = bytes.Clone(e.Value) // the scan of a repository reuses its buffers
+	values.lastExpires = e.Expires
 	if len(e.Value) > maxShort {
 		values.long = values.last
 		values.longRevision = e.Revision

@@ -117,3 +117,72 @@ func TestMissingRevisionIsNoMissingKey(t *testing.T) {
 		assert.Contains(t, p.Try("get", "B", "absent", "--revision", "1").Err, "key not found")
 	})
 }
+
+func TestWriteAfterADeletionIsNotUnchanged(t *testing.T) {
+	t.Parallel()
+	inAllPlaces(t, func(t *testing.T, p *clitest.Place) {
+		p.Step("add B --history 10")
+		p.KV("put", "B", "tea", product("1"))
+		p.Step("del B tea --force")
+		for _, r := range []clitest.Result{p.KV("undo", "B", "tea"), p.KV("history", "B")} {
+			assert.Contains(t, r.Out, "(as in revision 1)")
+			assert.NotContains(t, r.Out, "unchanged")
+		}
+		assert.NotContains(t, p.KV("history", "B", "--since", "2").Out, "unchanged")
+		p.KV("put", "B", "tea", product("1"))
+		assert.Contains(t, p.KV("history", "B").Out, "(unchanged)")
+		p.Step("del B tea --force")
+		p.KV("put", "B", "tea", product("2"))
+		assert.Contains(t, p.KV("history", "B").Out, "price: 1 → 2, compared with revision 4")
+	})
+}
+
+func TestWriteAfterAPurgeIsNotUnchangedInARepository(t *testing.T) {
+	t.Parallel()
+	p := clitest.NewDirectory(t)
+	backups := filepath.Join(t.TempDir(), "backups")
+	p.Step("add B")
+	put := []string{"put", "B", "tea", product("1")}
+	for _, args := range [][]string{put, {"purge", "B", "tea", "--force"}, put} {
+		p.KV(args...)
+		p.KV("backup", backups, "--keep", "1h")
+	}
+	p.Flags = []string{"--dir", backups}
+	for _, since := range []string{"0", "1", "2"} {
+		assert.Contains(t, p.KV("history", "B", "--since", since).Out, "tea: (as in revision 1)", since)
+	}
+}
+
+func TestWriteAfterAnExpiryOrAShortValueIsNotUnchanged(t *testing.T) {
+	now := time.Now()
+	long := kv.Entry{Operation: kv.Put, Revision: 1, Value: []byte(product("1")), Created: now}
+	expiring := long
+	expiring.Expires = now
+	for _, earlier := range [][]kv.Entry{{expiring}, {long, {Operation: kv.Put, Revision: 2}}} {
+		var h historyValues
+		for _, e := range earlier {
+			h.describe(e, 0)
+		}
+		assert.Equal(t, []string{"(as in revision 1)"}, h.describe(long, 0))
+	}
+}
+
+// BenchmarkHistoryOfDocuments lists 6,000 revisions of JSON values in which two distant fields change.
+func BenchmarkHistoryOfDocuments(b *testing.B) {
+	for _, lines := range []int{1, 50} {
+		b.Run(fmt.Sprint("lines=", lines), func(b *testing.B) {
+			filler := strings.Repeat(`{"sku":"tea","quantity":2,"note":"deliver to the back door"},`, lines)
+			var entries []kv.Entry
+			for i := range 6000 {
+				value := fmt.Appendf(nil, `{"price":%d.50,"lines":[%snull],"updated":"2025-03-0%[1]d"}`, 1+i/1000, filler)
+				entries = append(entries, kv.Entry{Key: fmt.Sprint("order.", i%1000), Operation: kv.Put, Value: value})
+			}
+			for b.Loop() {
+				var h historyValues
+				for _, e := range entries {
+					h.describe(e, 0)
+				}
+			}
+		})
+	}
+}

@@ -12,9 +12,10 @@
 /** @typedef {{name: string, key: string, revision?: number, created?: string, size: number, keys?: number, value?: string}} Row */
 /** @typedef {{levels: Record<string, {rows: Row[], more: boolean}>, time?: string,
  *   time_selects?: number, complete: boolean}} Listing */
-/** @typedef {{path?: string, from: string | null, to: string | null}} Difference */
+/** @typedef {{path?: string, from: string | null, to: string | null, cut?: boolean}} Difference */
 /** @typedef {{key: string, revision: number, operation: string, created: string, expires?: string, size: number,
- *   kept: boolean, before: number | null, changes: Difference[], headers?: Record<string, string[]>}} Revision */
+ *   kept: boolean, before: number | null, changes: Difference[], headers?: Record<string, string[]>,
+ *   omitted?: number}} Revision */
 /** @typedef {Revision & {same_value?: boolean}} Change */
 /** @typedef {{key: string, fingerprint: string}} Step */
 /** @typedef {{changes: Change[], count: number, unknown: string[], gone: boolean, newest: number,

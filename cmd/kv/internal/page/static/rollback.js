@@ -2,7 +2,7 @@
 
 import { applyRollback, keepsHistory } from './actions.js'
 import { h } from './dom.js'
-import { button, contrast, keyLink, writeAttributes } from './parts.js'
+import { button, contrast, hasMore, keyLink, maxDifferences, writeAttributes } from './parts.js'
 import { isWholeBucket, keysIn, scopeLink, scopeName, subfolders } from './scope.js'
 import { bucket, isSelected, link, load, maxRows, set, state } from './state.js'
 import { count, names, visible } from './text.js'
@@ -156,14 +156,13 @@ const checkbox = (label, keys, checked) => h('input', {
 
 /** @param {Change} change */
 function row({ key, changes, same_value: sameValue }) {
-  const maxShown = 4
   const selected = isSelected(key)
   return h('li', { 'data-id': `key ${key}`, class: !selected && 'left-out' },
     checkbox(`Revert ${key}`, [key], selected),
     h('div', {}, keyLink(key), state.busyKeys.has(key) && h('p', { class: 'problem quiet' }, 'has changed since')),
     h('div', { class: 'values' },
-      changes.slice(0, maxShown).flatMap(cells),
-      changes.length > maxShown && h('p', { class: 'quiet remark' }, 'and more'),
+      changes.slice(0, maxDifferences).flatMap(cells),
+      hasMore(changes) && h('p', { class: 'quiet remark' }, 'and more'),
       sameValue && h('p', { class: 'quiet remark' }, 'The value is the same. The headers or the TTL differ.')))
 }
 
