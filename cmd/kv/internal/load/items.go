@@ -201,6 +201,7 @@ func (f *File) emitRecord(it item) error {
 		return err
 	}
 	if f.value == wholeRecord {
+		f.isNested = isNested(it.whole)
 		return f.emitValue(it.line, key, textOf(it.whole), isJSON(it.whole))
 	}
 	chosen, name, err := f.valueOf(it)
@@ -212,6 +213,7 @@ func (f *File) emitRecord(it item) error {
 			f.omit(other)
 		}
 	}
+	f.isNested = isNested(chosen)
 	return f.emitValue(it.line, key, textOf(chosen), isJSON(chosen))
 }
 

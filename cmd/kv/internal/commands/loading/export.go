@@ -99,12 +99,31 @@ func exportAs(env *cli.Env, p backend.Backend, b backend.Bucket, format load.For
 		}
 		return whole.Export(env.Ctx, w)
 	}
-	incomplete, err := load.Write(w, format, b.Entries(env.Ctx, ">"))
-	if err == nil && incomplete > 0 {
-		env.UI.Remarkf("Note: the headers and TTLs of %s are left out", ui.Count(incomplete, "key"))
+	summary, err := load.Write(w, format, b.Entries(env.Ctx, ">"))
+	if err != nil {
+		return err
+	}
+	if summary.Encoded > 0 {
+		env.UI.Remarkf("Note: %s", encodingNote(summary, format))
+	}
+	if summary.Incomplete > 0 {
+		env.UI.Remarkf("Note: the headers and TTLs of %s are left out", ui.Count(summary.Incomplete, "key"))
 		env.UI.Remarkf("To preserve them when you load an edited copy, keep this export for \"kv load --original\".")
 	}
-	return err
+	return nil
+}
+
+// encodingNote says how many values an export has in base64, and how to avoid that.
+func encodingNote(s load.Summary, format load.Format) string {
+	note := fmt.Sprintf("%s cannot safely hold %s as text, so the export has base64 instead, which \"kv load\" decodes",
+		format, ui.Count(s.Encoded, "value"))
+	switch s.Readable {
+	case 0:
+		return note
+	case s.Encoded:
+		return note + "; --format jsonl keeps the text readable"
+	}
+	return fmt.Sprintf("%s; --format jsonl keeps %d of them readable", note, s.Readable)
 }
 
 // wholeBucket returns a bucket with its history. It reports the settings that the copy of a bucket

@@ -1,0 +1,27 @@
+package loading
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+
+	"github.com/revkv/kv/cmd/kv/internal/clitest"
+)
+
+func TestExportCountsEncodedValues(t *testing.T) {
+	t.Parallel()
+	p := clitest.NewDirectory(t)
+	p.Step("add B")
+	p.KV("put", "B", "plain", "text")
+	assert.Empty(t, p.Step("export B --format csv"))
+
+	p.KV("put", "B", "notes", "Changes:\n- faster start (2x)\n")
+	p.KV("put", "B", "windows", "a\r\nb")
+	assert.Regexp(t, "2 values .*base64.*--format jsonl keeps the text readable", p.Step("export B --format csv"))
+	assert.Regexp(t, "1 value .*base64.*--format jsonl", p.Step("export B --format env"))
+	assert.Empty(t, p.Step("export B --format jsonl"))
+
+	p.KV("put", "B", "image", "\xff")
+	assert.Regexp(t, "3 values .*keeps 2 of them readable", p.Step("export B --format csv"))
+	assert.Regexp(t, "1 value .*decodes\n$", p.Step("export B --format jsonl"))
+}
