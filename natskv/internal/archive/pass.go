@@ -15,6 +15,8 @@ type streamConfig struct {
 	MaxAge      time.Duration `json:"max_age"`
 	DenyDelete  bool          `json:"deny_delete"`
 	AllowAtomic bool          `json:"allow_atomic"`
+	Discard     string        `json:"discard"`
+	MaxBytes    int64         `json:"max_bytes"`
 }
 
 func parseMeta(content []byte) (c streamConfig, ok bool) {
