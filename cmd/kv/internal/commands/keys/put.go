@@ -9,6 +9,7 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/backend"
 	"github.com/revkv/kv/cmd/kv/internal/cli"
 	"github.com/revkv/kv/cmd/kv/internal/failure"
+	"github.com/revkv/kv/cmd/kv/internal/paths"
 	"github.com/revkv/kv/cmd/kv/internal/secret"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
 )
@@ -16,7 +17,7 @@ import (
 const valueHelp = `
 
 Without a value argument, the value is read from standard input, such as a file
-or a pipe. An empty value is ''.`
+or a pipe. An empty value is '', and - is a dash.`
 
 func put(env *cli.Env, c *cli.Command) {
 	c.Use = "put <bucket> <key> [<value>]"
@@ -29,7 +30,7 @@ func put(env *cli.Env, c *cli.Command) {
 func create(env *cli.Env, c *cli.Command) {
 	c.Use = "create <bucket> <key> [<value>]"
 	c.Short = "Put a value only if the key does not exist"
-	c.Long = "Put a value into a key that is new, deleted, purged or expired." + valueHelp + " On a terminal it is also the default."
+	c.Long = "Put a value into a key that is new, deleted, purged or expired." + valueHelp + "\nOn a terminal, the default is an empty value."
 	c.Example = "  kv create Bucket1 leader node-1 --ttl 30s"
 	addWrite(c, backend.Create)
 	c.Precheck = func(args []string) error {
@@ -45,7 +46,7 @@ func update(env *cli.Env, c *cli.Command) {
 	c.Use = "update <bucket> <key> [<value>] [<revision>]"
 	c.Short = "Put a value only if the key is at a given revision"
 	c.Long = `Compare and set: put a value only if the given revision is the newest of the
-key. Revision 0, the default, means that the key must have no revisions.` + valueHelp
+key. Revision 0, the default, means that the key must have no revisions.` + valueHelp + "\nTo read standard input, give the revision with --revision."
 	c.Example = "  kv update Bucket1 Key1 Value2 1\n  kv update Bucket1 photo --revision 7 < photo.jpg"
 	w := addWrite(c, backend.Update)
 	c.Flags().Func("revision", "the newest `revision`, if the value is read from standard input", cli.Parsed(&w.Revision, cli.ParseRevision))
@@ -56,8 +57,13 @@ key. Revision 0, the default, means that the key must have no revisions.` + valu
 			}
 			w.Revision = c.Revisions[0]
 		}
-		return putValue(env, args, *w)
+		return putValue(env, args, *w, len(args) == 3 && !c.Flag("revision").Changed && isRevision(args[2]))
 	}
+}
+
+func isRevision(text string) bool {
+	_, err := cli.ParseRevision(text)
+	return err == nil
 }
 
 // addWrite makes c a command that writes a value. It returns the write that the flags configure.
@@ -65,13 +71,14 @@ func addWrite(c *cli.Command, method backend.Method) *backend.Write {
 	w := &backend.Write{Method: method}
 	c.Flags().Func("ttl", "expire the key after this `duration`, such as 90s or 7d", cli.Parsed(&w.TTL, cli.ParseTTL))
 	c.AddFlags("json")
-	c.Run = func(args []string) error { return putValue(c.Env, args, *w) }
+	c.Run = func(args []string) error { return putValue(c.Env, args, *w, false) }
 	return w
 }
 
 // putValue performs a write, given the arguments bucket, key and optionally value. It prints the
-// new revision, and the value unless that came from standard input.
-func putValue(env *cli.Env, args []string, w backend.Write) (err error) {
+// new revision, and the value unless that came from standard input. mayBeRevision says that the user
+// may have meant the value argument as the revision.
+func putValue(env *cli.Env, args []string, w backend.Write, mayBeRevision bool) (err error) {
 	w.Key = args[1]
 	w.HasTTL = w.TTL > 0
 	// Check the key before waiting for input.
@@ -94,11 +101,19 @@ func putValue(env *cli.Env, args []string, w backend.Write) (err error) {
 	case w.Method != backend.Create: // an empty value from create overwrites nothing
 		return failure.Usagef("the value of %s is missing: add it, or '' for an empty value, or read a file with < file", ui.Quoted(w.Key))
 	}
+	ignoresInput := isArgument && (args[2] == paths.Stdio || mayBeRevision) && hasInput(env.UI)
 	return env.Write(func(b backend.Bucket) error {
 		revision, err := b.Write(env.Ctx, w)
+		if err != nil && mayBeRevision {
+			return revisionAdvice(env, w, ignoresInput, err)
+		}
+		if err != nil {
+			return writeAdvice(env, w, isArgument && !ignoresInput, err)
+		}
+		if ignoresInput {
+			env.UI.Remarkf("Note: the value is the argument %s, and standard input was ignored. To store the input, omit that argument.", args[2])
+		}
 		switch {
-		case err != nil:
-			return writeAdvice(env, w, isArgument, err)
 		case env.JSON:
 			return env.UI.JSON(map[string]any{"bucket": env.Bucket, "key": w.Key, "revision": revision})
 		case isArgument:
@@ -121,6 +136,27 @@ func keyExists(env *cli.Env, key string) bool {
 	return err == nil
 }
 
+// revisionAdvice is writeAdvice for an update whose value may be meant as its revision. It suggests
+// no command that stores this number.
+func revisionAdvice(env *cli.Env, w backend.Write, hasInput bool, err error) error {
+	e, ok := errors.AsType[*kv.RevisionError](err)
+	if !ok {
+		return err
+	}
+	number := string(w.Value)
+	if hasInput {
+		return failure.Hint(err, "%s was taken for the value, and standard input was ignored. If it is the revision: %s < file",
+			number, writeLine(env, "update", w.Key, "--revision", number))
+	}
+	return failure.Hint(err, "%s was taken for the value. The newest revision is %d. To replace it: %s",
+		number, e.Newest, writeLine(env, "update", w.Key, "<value>", "--revision", fmt.Sprint(e.Newest)))
+}
+
+// writeLine returns a command line that writes a key, with the flags of this one.
+func writeLine(env *cli.Env, command, key string, more ...string) string {
+	return env.CommandLine(slices.Concat([]string{command, env.Bucket, key}, more, env.GivenFlags("ttl", "json"))...)
+}
+
 // writeAdvice adds a command line that would succeed to the error of a conflict.
 func writeAdvice(env *cli.Env, w backend.Write, isArgument bool, err error) error {
 	e, ok := errors.AsType[*kv.RevisionError](err)
@@ -133,9 +169,7 @@ func writeAdvice(env *cli.Env, w backend.Write, isArgument bool, err error) erro
 	if len(value) > longest || !ui.IsText(w.Value) || secret.Hide(value) != value {
 		value = "<value>"
 	}
-	line := func(command string, more ...string) string {
-		return env.CommandLine(slices.Concat([]string{command, env.Bucket, w.Key}, more, env.GivenFlags("ttl", "json"))...)
-	}
+	line := func(command string, more ...string) string { return writeLine(env, command, w.Key, more...) }
 	switch exists := errors.Is(err, kv.ErrKeyExists); {
 	case exists && isArgument:
 		return failure.Hint(err, "To replace the value: %s", line("put", value))

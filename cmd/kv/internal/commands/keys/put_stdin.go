@@ -46,6 +46,17 @@ func readValue(env *cli.Env, key string) ([]byte, error) {
 	return nil, &kv.KeyError{Op: "write", Bucket: env.Bucket, Key: key, Reason: reason, Err: kv.ErrValueTooLarge}
 }
 
+// hasInput reports whether standard input is a pipe or a file, unlike a terminal or the null device.
+// It reads nothing, because the input can be that of a loop around the command.
+func hasInput(screen *ui.Screen) bool {
+	file, ok := screen.In.(*os.File)
+	if !ok {
+		return !screen.InTerminal
+	}
+	info, err := file.Stat()
+	return err == nil && info.Mode()&os.ModeCharDevice == 0
+}
+
 // unreadBytes returns the remaining size of a regular file, and 0 for other readers.
 func unreadBytes(r io.Reader) int64 {
 	file, ok := r.(*os.File)
