@@ -2,6 +2,7 @@ package dispatch
 
 import (
 	"context"
+	"iter"
 	"strings"
 	"time"
 
@@ -15,7 +16,6 @@ import (
 // complete suggests values for the next argument. A user is waiting, so it limits the time and the
 // number of keys, and ignores errors.
 func complete(c *cli.Command, args []string, prefix string) (words []string, _ cobra.ShellCompDirective) {
-	const maxKeys = 200
 	env := c.Env
 	var cancel func()
 	env.Ctx, cancel = context.WithTimeout(env.Ctx, 5*time.Second)
@@ -32,16 +32,50 @@ func complete(c *cli.Command, args []string, prefix string) (words []string, _ c
 		env.Bucket = args[0]
 		_ = env.Read(func(b backend.Bucket) error {
 			pattern := prefix[:strings.LastIndexByte(prefix, '.')+1] + ">"
-			for e, err := range cli.WithPrefix(b.Entries(env.Ctx, pattern, env.LoadingOnly(prefix, kv.MetaOnly())...), prefix) {
-				if err != nil || len(words) == maxKeys {
-					break
-				}
-				if kv.CheckKey(e.Key) == nil { // others could contain shell syntax
-					words = append(words, e.Key)
-				}
-			}
+			words = keyOffers(b.Entries(env.Ctx, pattern, env.LoadingOnly(prefix, kv.MetaOnly())...), prefix)
 			return nil
 		})
 	}
 	return words, cobra.ShellCompDirectiveNoFileComp
+}
+
+// keyOffers returns the first keys with a prefix. A shell inserts the text with which all offers
+// begin, so it adds offers until that is no more than all keys have in common.
+func keyOffers(entries iter.Seq2[kv.Entry, error], prefix string) (words []string) {
+	const maxKeys = 200
+	var offered, all commonPrefix
+	for e, err := range cli.WithPrefix(entries, prefix) {
+		if err != nil { // the remaining keys are unknown
+			return nil
+		}
+		all.add(e.Key)
+		isNeeded := len(words) < maxKeys || !strings.HasPrefix(e.Key, offered.text)
+		if isNeeded && kv.CheckKey(e.Key) == nil { // others could contain shell syntax
+			words = append(words, e.Key)
+			offered.add(e.Key)
+		}
+		if len(words) >= maxKeys && offered.text == prefix {
+			break
+		}
+	}
+	if len(all.text) < len(offered.text) && all.text != "" { // it stands for keys that cannot be offered
+		words = append(words, all.text)
+	}
+	return words
+}
+
+// A commonPrefix is the text with which all added keys begin.
+type commonPrefix struct {
+	text   string
+	hasKey bool
+}
+
+func (c *commonPrefix) add(key string) {
+	if !c.hasKey {
+		c.text = key
+		c.hasKey = true
+	}
+	for !strings.HasPrefix(key, c.text) {
+		c.text = c.text[:len(c.text)-1]
+	}
 }

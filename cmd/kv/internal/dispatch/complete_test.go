@@ -1,0 +1,38 @@
+package dispatch
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+
+	"github.com/revkv/kv"
+)
+
+func TestOffersHaveNoLongerCommonPrefixThanTheKeys(t *testing.T) {
+	var sessions []string
+	for i := range 300 {
+		sessions = append(sessions, fmt.Sprintf("session.%03d", i))
+	}
+	offers := func(prefix string, end error, keys ...string) []string {
+		return keyOffers(func(yield func(kv.Entry, error) bool) {
+			for _, key := range keys {
+				if !yield(kv.Entry{Key: key}, nil) {
+					return
+				}
+			}
+			if end != nil {
+				yield(kv.Entry{}, end)
+			}
+		}, prefix)
+	}
+	all := slices.Concat(sessions, []string{"setup", "user.ann", "zone"})
+	assert.Equal(t, slices.Concat(sessions[:200], []string{"setup", "user.ann"}), offers("", nil, all...))
+	assert.Equal(t, slices.Concat(sessions[:200], []string{"setup"}), offers("s", nil, all...))
+	assert.Equal(t, sessions[:200], offers("session.", context.DeadlineExceeded, all...))
+	assert.Empty(t, offers("", context.DeadlineExceeded, sessions...))
+	assert.Equal(t, []string{"user.ann", "user"}, offers("u", nil, "user.ann", "user;1"))
+	assert.Empty(t, offers("u", nil, "user;1", "user;2"))
+}
