@@ -54,7 +54,7 @@ func TestMirrorThatChangesKeysIsNotWritten(t *testing.T) {
 	assert.Error(t, err)
 	assert.Contains(t, string(said), advice)
 	addMirror(p, "second", "M", 2)
-	p.Step("!del second price -f")
+	assert.Contains(t, p.Step("!del second price -f"), "is a mirror too")
 	assert.Contains(t, p.KV("history", "B", "--since", "4").Err, "No revisions found")
 	assert.Equal(t, "price\n", p.KV("ls", "M").Out)
 }
