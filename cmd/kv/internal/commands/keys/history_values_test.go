@@ -167,7 +167,7 @@ func TestWriteAfterAnExpiryOrAShortValueIsNotUnchanged(t *testing.T) {
 	}
 }
 
-// BenchmarkHistoryOfDocuments lists 6,000 revisions of JSON values in which two distant fields change.
+// BenchmarkHistoryOfDocuments lists 6,000 revisions of JSON in which two distant fields change.
 func BenchmarkHistoryOfDocuments(b *testing.B) {
 	for _, lines := range []int{1, 50} {
 		b.Run(fmt.Sprint("lines=", lines), func(b *testing.B) {
