@@ -18,25 +18,7 @@ func Canonical(value []byte) []byte {
 // IsStoredAs reports whether a stored value is that of the pair. A document can be spelled in
 // another way there, as Go writes the fields of a struct in their own order.
 func (p Pair) IsStoredAs(stored []byte) bool {
-	if bytes.Equal(p.Value, stored) {
-		return true
-	}
-	return p.IsDocument && mayBeRespelled(p.Value, stored) && bytes.Equal(p.Value, Canonical(stored))
-}
-
-// mayBeRespelled spares most changed values the parsing (BenchmarkLoadOfBulkEdits). Without escapes,
-// two spellings have the same bytes apart from white space.
-func mayBeRespelled(a, b []byte) bool {
-	return bytes.ContainsRune(a, '\\') || bytes.ContainsRune(b, '\\') || sumOfSquares(a) == sumOfSquares(b)
-}
-
-func sumOfSquares(text []byte) (sum uint64) {
-	for _, c := range text {
-		if c > ' ' {
-			sum += uint64(c) * uint64(c)
-		}
-	}
-	return sum
+	return bytes.Equal(p.Value, stored) || p.IsDocument && bytes.Equal(p.Value, Canonical(stored))
 }
 
 func isContainer(text []byte) bool { return len(text) > 0 && (text[0] == '{' || text[0] == '[') }
