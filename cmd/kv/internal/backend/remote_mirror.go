@@ -53,11 +53,31 @@ func changesKeys(t jetstream.SubjectTransformConfig) bool {
 
 // writeRoute returns the prefix that takes a write to the domain or the account of its stream.
 // Without that of its origin, the write to a mirror would reach a local bucket of the same name.
-func (s *Server) writeRoute(mirror *jetstream.StreamSource) string {
-	if mirror == nil || mirror.External == nil || mirror.External.APIPrefix == "" {
-		return s.apiPrefix
+func (b *Remote) writeRoute(ctx context.Context) string {
+	switch mirror := b.StreamConfig().Mirror; {
+	case mirror == nil || mirror.External == nil || mirror.External.APIPrefix == "":
+		return b.server.apiPrefix
+	case mirror.External.DeliverPrefix != "" && b.seesNoStream(ctx, mirror.Name):
+		return b.server.apiPrefix // an account can import the subjects of the origin as they are
+	default:
+		return mirror.External.APIPrefix + "."
 	}
-	return mirror.External.APIPrefix + "."
+}
+
+// seesNoStream reports whether the account has no stream of a name, or the user may not read it.
+func (b *Remote) seesNoStream(ctx context.Context, name string) bool {
+	ctx, cancel := context.WithTimeout(ctx, b.server.timeout)
+	defer cancel()
+	stream := b.onServer()
+	var response struct{ Error jetstream.APIError }
+	err := stream.UnlessDenied(ctx, func(ctx context.Context) error {
+		reply, err := stream.Conn.Call(ctx, stream.API+"STREAM.MSG.GET."+name, fmt.Appendf(nil, `{"seq":%d}`, int64(math.MaxInt64)))
+		if err != nil {
+			return err
+		}
+		return json.Unmarshal(reply.Data, &response)
+	})
+	return errors.Is(err, onserver.ErrReadDenied) || response.Error.ErrorCode == jetstream.JSErrCodeStreamNotFound
 }
 
 // checkListable returns an error if a listing or a watch would omit keys of a mirror.

@@ -5,9 +5,11 @@ import (
 	"net"
 	"os/exec"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -131,4 +133,33 @@ func TestListingOfAMirrorDoesNotDownloadOtherKeys(t *testing.T) {
 	addMirror(p, "M", "B", 4)
 	tapped := p.Tapped(nil, func(data []byte) { assert.NotContains(t, string(data), "eu.price") })
 	assert.Equal(t, "us.price\n", tapped.KV("ls", "M", "us.>").Out)
+}
+
+func TestMirrorOfAnotherAccountIsWrittenThroughAnImport(t *testing.T) {
+	t.Parallel()
+	server := clitest.StartNATS(t, `accounts {
+		A {jetstream: on, users: [{user: a, password: a}], exports: [{service: "$KV.B.>"}]}
+		C {jetstream: on, imports: [{service: {account: A, subject: "$KV.B.>"}}], users: [
+			{user: c, password: c}
+			{user: restricted, password: restricted, permissions: {publish: {deny: "$JS.API.STREAM.MSG.GET.KV_B"}}}
+		]}
+	}`)
+	as := func(user string) string { return strings.Replace(server.ClientURL(), "//", "//"+user+":"+user+"@", 1) }
+	clitest.MustRunOn(t, as("a"), "add B")
+	conn, err := nats.Connect(as("c"), nats.Timeout(clitest.Patience))
+	require.NoError(t, err)
+	defer conn.Close()
+	js, err := jetstream.New(conn, jetstream.WithDefaultTimeout(clitest.Patience))
+	require.NoError(t, err)
+	external := &jetstream.ExternalStream{APIPrefix: "JS.A.API", DeliverPrefix: "deliver"}
+	_, err = js.CreateKeyValue(t.Context(), jetstream.KeyValueConfig{Bucket: "M", Mirror: &jetstream.StreamSource{Name: "B", External: external}})
+	require.NoError(t, err)
+
+	clitest.MustRunOn(t, as("c"), "put M first 1")
+	clitest.MustRunOn(t, as("restricted"), "put M second 2")
+	assert.Equal(t, "first\nsecond\n", clitest.RunOn(t, as("a"), "", "ls", "B").Out)
+
+	clitest.MustRunOn(t, as("c"), "add B", "put B k local")
+	assert.NotZero(t, clitest.RunOn(t, as("c"), "", "put", "M", "other", "3").Status)
+	assert.Equal(t, "k\n", clitest.RunOn(t, as("c"), "", "ls", "B").Out)
 }
