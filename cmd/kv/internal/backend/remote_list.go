@@ -38,9 +38,9 @@ func (b *Remote) Entries(ctx context.Context, pattern string, opts ...kv.ListOpt
 // list is [onserver.Stream.List]. It includes hidden entries.
 func (b *Remote) list(ctx context.Context, q onserver.Query) iter.Seq2[kv.Entry, error] {
 	return func(yield func(kv.Entry, error) bool) {
-		// The check takes a server time for each key of a mirror, which is too much for a single key.
+		// The requests of the check are too dear for a single key.
 		if strings.ContainsAny(q.Pattern, "*>") || !subjectsOf(b.StreamConfig()).CanHoldKeys() {
-			if err := b.checkListable(ctx); err != nil {
+			if err := b.checkListable(ctx, q.Pattern); err != nil {
 				yield(kv.Entry{}, err)
 				return
 			}

@@ -80,14 +80,16 @@ func (b *Remote) seesNoStream(ctx context.Context, name string) bool {
 	return errors.Is(err, onserver.ErrReadDenied) || response.Error.ErrorCode == jetstream.JSErrCodeStreamNotFound
 }
 
-// checkListable returns an error if a listing or a watch would omit keys of a mirror.
-func (b *Remote) checkListable(ctx context.Context) error {
-	return b.server.checkSubjects(ctx, b.StreamConfig(), b.readPrefix)
+// checkListable returns an error if a listing or a watch would omit keys of a mirror that match a
+// pattern.
+func (b *Remote) checkListable(ctx context.Context, pattern string) error {
+	return b.server.checkSubjects(ctx, b.StreamConfig(), b.readPrefix, pattern)
 }
 
 // checkSubjects returns an error unless each subject of a mirror is a prefix and a key of its own.
-// The settings do not tell that, because the origin can be a mirror too.
-func (s *Server) checkSubjects(ctx context.Context, stream jetstream.StreamConfig, prefix string) error {
+// The settings do not tell that, because the origin can be a mirror too. The server's time grows
+// with the subjects, so a narrower pattern than ">" checks only those of its keys.
+func (s *Server) checkSubjects(ctx context.Context, stream jetstream.StreamConfig, prefix, pattern string) error {
 	if stream.Mirror == nil {
 		return nil
 	}
@@ -96,14 +98,17 @@ func (s *Server) checkSubjects(ctx context.Context, stream jetstream.StreamConfi
 		return fmt.Errorf("bucket %s is a mirror whose subjects are not keys: they must begin with $KV", bucket)
 	}
 	mayMergeKeys := prefix == onserver.AnyBucket && slices.ContainsFunc(stream.Mirror.SubjectTransforms, changesKeys)
-	if !mayMergeKeys && s.hasOnlySubjects(ctx, stream.Name, prefix+">") {
+	filter := pattern
+	if pattern != ">" {
+		filter = onserver.AnyBucket + pattern
+	} else if !mayMergeKeys && s.hasOnlySubjects(ctx, stream.Name, prefix+">") {
 		return nil
 	}
 	mirror, err := s.js.Stream(ctx, stream.Name)
 	if err != nil {
 		return s.bucketError("watch", bucket, err)
 	}
-	info, err := mirror.Info(ctx, jetstream.WithSubjectFilter(">"))
+	info, err := mirror.Info(ctx, jetstream.WithSubjectFilter(filter))
 	if err != nil {
 		return s.bucketError("watch", bucket, err)
 	}

@@ -112,6 +112,10 @@ func TestMirrorIsListedCompletelyOrNotAtAll(t *testing.T) {
 			assert.Contains(t, p.Step("!"+fmt.Sprintf(line, name)), "cannot all be listed or watched", line, name)
 		}
 	}
+	for _, name := range []string{"second", "moves"} {
+		assert.Equal(t, "eu.price\n", p.KV("ls", name, "eu.>").Out)
+	}
+	assert.Contains(t, p.Step("!ls second *.price"), "cannot all be listed or watched")
 	assert.Contains(t, p.Step("!export outside"), "cannot all be listed or watched")
 	assert.Contains(t, p.Step("!watch audit"), "subjects are not keys")
 }
