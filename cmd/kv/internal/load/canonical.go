@@ -3,6 +3,7 @@ package load
 import (
 	"bytes"
 	"encoding/json"
+	"strings"
 	"unicode/utf8"
 )
 
@@ -15,21 +16,38 @@ func Canonical(value []byte) []byte {
 	return textOf(parseShallow(string(value)))
 }
 
-// IsStoredAs reports whether a stored value is that of the pair. A document can be spelled in
-// another way there, as Go writes the fields of a struct in their own order.
+// IsStoredAs reports whether a stored value is that of the pair, or its text in the file. The file
+// can have white space that the stored value lacks.
 func (p Pair) IsStoredAs(stored []byte) bool {
-	return bytes.Equal(p.Value, stored) || p.IsDocument && bytes.Equal(p.Value, Canonical(stored))
+	switch {
+	case bytes.Equal(p.Value, stored):
+		return true
+	case p.Spelling == "" || len(p.Spelling) < len(stored):
+		return false
+	case len(p.Spelling) == len(stored):
+		return p.Spelling == string(stored)
+	}
+	var compact bytes.Buffer
+	return json.Compact(&compact, []byte(p.Spelling)) == nil && bytes.Equal(compact.Bytes(), stored)
 }
 
 func isContainer(text []byte) bool { return len(text) > 0 && (text[0] == '{' || text[0] == '[') }
 
-// isNested reports whether a parsed value is an object or a list.
-func isNested(value any) bool {
+// spellingOf returns the text of an object or a list in a JSON file, and "" for any other value.
+// plain is that text if the value is a result of a plainParser.
+func spellingOf(value any, plain []byte) string {
 	switch value := value.(type) {
+	case container:
+		if value.end-value.start == len(value.text) {
+			return value.text
+		}
+		return strings.Clone(value.text[value.start:value.end]) // it must not keep its record
 	case *node:
-		return value.kind != scalar
-	case container, map[string]any, []any:
-		return true
+		if value.kind != scalar {
+			return value.literal
+		}
+	case map[string]any, []any:
+		return string(bytes.TrimSpace(plain))
 	}
-	return false
+	return ""
 }

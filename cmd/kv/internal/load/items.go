@@ -29,6 +29,10 @@ type item struct {
 	whole  any
 	fields map[string]any // nil if it is not an object
 	first  string         // the name of its first field
+
+	// The texts of whole and of the nested fields, for spellingOf.
+	text   []byte
+	nested map[string][]byte
 }
 
 func (it item) names() []string { return slices.Sorted(maps.Keys(it.fields)) }
@@ -201,7 +205,7 @@ func (f *File) emitRecord(it item) error {
 		return err
 	}
 	if f.value == wholeRecord {
-		f.isNested = isNested(it.whole)
+		f.spelling = spellingOf(it.whole, it.text)
 		return f.emitValue(it.line, key, textOf(it.whole), isJSON(it.whole))
 	}
 	chosen, name, err := f.valueOf(it)
@@ -213,7 +217,7 @@ func (f *File) emitRecord(it item) error {
 			f.omit(other)
 		}
 	}
-	f.isNested = isNested(chosen)
+	f.spelling = spellingOf(chosen, it.nested[name])
 	return f.emitValue(it.line, key, textOf(chosen), isJSON(chosen))
 }
 

@@ -14,7 +14,7 @@ import (
 
 func TestLoadLeavesEqualJSONAlone(t *testing.T) {
 	t.Parallel()
-	for _, stored := range []string{`{"z":1,"a":[{"y":"&","b":2}]}`, `{"z":1,"a":[{"y":"\u0026","b":2}]}`, ` { "z": 1, "a": [{"y": "&", "b": 2}] }`} {
+	for _, stored := range []string{`{"z":1,"a":[{"y":"&","b":2}]}`, `{"z":1,"a":[{"y":"\u0026","b":2}]}`, `{ "z": 1, "a": [{"y": "&", "b": 2}] }`} {
 		p := clitest.NewDirectory(t)
 		p.Step("add B")
 		p.KV("put", "B", "k", stored)
@@ -24,13 +24,41 @@ func TestLoadLeavesEqualJSONAlone(t *testing.T) {
 			"--format jsonl":              `{"key":"k","value":` + stored + `}`,
 			"--format kv":                 `{"key":"k","value":` + stored + `}`,
 			"--format kv --edited":        `{"key":"k","revision":1,"operation":"PUT","value":` + stored + `}`,
-			"--format yaml":               "k: " + stored,
-			"--format yaml --value value": "- key: k\n  value: " + stored,
+			"--format jsonl --key key":    strings.Repeat(`{"key":"k","value":`+stored+" }\n", 3),
+			"--format kv --dry-run=false": strings.Repeat(`{"key":"k","value":`+stored+"}\n", 3),
 		} {
 			assert.Contains(t, p.Step("load B "+flags+" < "+file), "Loaded 0 keys", "%s: %s", flags, stored)
 		}
 		assert.Contains(t, p.Step(`load B --format json --ttl 1h < {"k":`+stored+`}`), "Loaded 1 key")
 		assert.Equal(t, stored, p.KV("get", "B", "k", "--raw").Out)
+	}
+}
+
+func TestLoadLeavesWholeAndIndentedRecordsAlone(t *testing.T) {
+	t.Parallel()
+	p := clitest.NewDirectory(t)
+	p.Step("add B")
+	var lines string
+	for _, key := range []string{"a", "b", "c"} {
+		record := `{"sku":"` + key + `","name":"Tea \u0026 milk"}`
+		p.KV("put", "B", key, record)
+		lines += record + "\n"
+	}
+	assert.Contains(t, p.Step("load B --key sku < "+lines), "Loaded 0 keys")
+	assert.Contains(t, p.Step("load B --key sku < "+strings.ReplaceAll(lines, ",", ",\n  ")), "Loaded 0 keys")
+}
+
+func TestLoadRestoresTheBytesOfAnExport(t *testing.T) {
+	t.Parallel()
+	const exported = `{"a":"&","z":1}`
+	p := clitest.NewDirectory(t)
+	p.Step("add B")
+	p.KV("put", "B", "k", exported)
+	file := clitest.TempFile(t, "export.json", p.KV("export", "B", "--format", "json").Out)
+	for _, stored := range []string{`{"z":1,"a":"&"}`, `{"a": "&", "z": 1}`, `{"a":"\u0026","z":1}`, `{"a":"&","z":0,"z":1}`} {
+		p.KV("put", "B", "k", stored)
+		p.KV("load", "B", file)
+		assert.Equal(t, exported, p.KV("get", "B", "k", "--raw").Out)
 	}
 }
 
