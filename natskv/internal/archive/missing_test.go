@@ -38,7 +38,7 @@ func TestStaleIndexRevealsALostBlock(t *testing.T) {
 					continue
 				}
 				require.Len(t, r.Damage(), 1)
-				require.Regexp(t, `the blocks \[\d\] are missing`, r.Damage()[0].Err)
+				require.Regexp(t, `the blocks \[\d\] are missing: lost, or just purged`, r.Damage()[0].Err)
 			}
 		})
 	}
