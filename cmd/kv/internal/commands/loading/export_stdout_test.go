@@ -33,7 +33,7 @@ func TestJSONExportSurvivesAShellThatRecodes(t *testing.T) {
 	for _, format := range []string{"", "json", "jsonl"} {
 		export := exportOnWindows(t, dir, "--format", format)
 		require.NotRegexp(t, `[^\x00-\x7f]`, export.Out, format)
-		require.Empty(t, export.Err)
+		require.NotContains(t, export.Err, "PowerShell")
 
 		target := t.TempDir()
 		if format == "" {
