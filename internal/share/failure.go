@@ -30,6 +30,7 @@ var sentinels = map[string]error{
 	"KeyNotFound":       kv.ErrKeyNotFound,
 	"NotWritten":        kv.ErrNotWritten,
 	"ReadOnly":          kv.ErrReadOnly,
+	"Rejected":          ErrRejected,
 	"Replica":           kv.ErrReplica,
 	"RevisionMismatch":  kv.ErrRevisionMismatch,
 	"Stopped":           ErrStopped,
