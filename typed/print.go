@@ -13,7 +13,7 @@ func (m *Map[T]) String() string {
 	if m == nil {
 		return "<nil>"
 	}
-	return fmt.Sprintf("typed.Map(%q)", m.bucket)
+	return fmt.Sprintf("typed.Map(%q)", m.name)
 }
 
 // GoString is [Map.String], for the verb %#v.
