@@ -73,7 +73,7 @@ func TestSharedHandleSparesSuccessor(t *testing.T) {
 		require.NoError(t, err)
 		recreate(t, s, "first", "second")
 
-		_, err = b.RevertChanges(ctx, changes)
+		_, err = b.RevertChanges(ctx, changes, &backend.Stamp{})
 		assert.ErrorIs(t, err, kv.ErrBucketDeleted)
 		_, err = b.Write(ctx, backend.Write{Method: backend.Put, Key: "a"})
 		assert.ErrorIs(t, err, kv.ErrBucketDeleted)

@@ -49,6 +49,12 @@ func IsReserved(name string) bool {
 	return strings.HasPrefix(name, "Nats-") || strings.HasPrefix(name, "Revkv-") || name == OperationHeader
 }
 
+// IsValidName reports whether the NATS client accepts the name of a header, which is a token of HTTP.
+func IsValidName(name string) bool {
+	isInvalid := func(r rune) bool { return r <= ' ' || r > '~' || strings.ContainsRune(`"(),/:;<=>?@[\]{}`, r) }
+	return name != "" && !strings.ContainsFunc(name, isInvalid)
+}
+
 // commitHeaders stay in a stored message, but describe its commit and not its entry.
 var commitHeaders = [...]string{
 	IDHeader, RollupHeader, BatchIDHeader, BatchSequenceHeader, BatchCommitHeader, DeadlineHeader, TurnHeader,

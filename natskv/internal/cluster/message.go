@@ -3,7 +3,6 @@ package cluster
 import (
 	"net/textproto"
 	"slices"
-	"strings"
 
 	"github.com/nats-io/nats.go"
 
@@ -59,7 +58,7 @@ func (p *plan) setValue(m *nats.Msg, w *mvcc.Write) error {
 		if onserver.IsReserved(name) {
 			return p.unsupported("the header %q is reserved on a cluster", name)
 		}
-		if strings.ContainsFunc(name, isInvalidInHeaderName) {
+		if !onserver.IsValidName(name) {
 			return p.unsupported("the name of the header %q has a character that the NATS client rejects", name)
 		}
 		if slices.ContainsFunc(values, func(v string) bool { return v != textproto.TrimString(v) }) {
@@ -68,11 +67,6 @@ func (p *plan) setValue(m *nats.Msg, w *mvcc.Write) error {
 		m.Header[name] = values
 	}
 	return nil
-}
-
-// isInvalidInHeaderName reports whether a character cannot be in a token of HTTP.
-func isInvalidInHeaderName(r rune) bool {
-	return r <= ' ' || r > '~' || strings.ContainsRune(`"(),/:;<=>?@[\]{}`, r)
 }
 
 func (p *plan) unsupported(format string, args ...any) error {

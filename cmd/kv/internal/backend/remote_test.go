@@ -63,7 +63,7 @@ func TestServerHasHeadersAndDeadlines(t *testing.T) {
 
 		changes, err := copied.ChangesSince(ctx, ">", 1)
 		require.NoError(t, err)
-		_, err = remote.RevertChanges(ctx, changes)
+		_, err = remote.RevertChanges(ctx, changes, &Stamp{})
 		require.NoError(t, err)
 		e, err := b.Get(ctx, "user:1")
 		require.NoError(t, err)

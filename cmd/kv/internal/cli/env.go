@@ -30,6 +30,7 @@ type Env struct {
 	server      string                 // --server
 	Connection  backend.ConnectOptions // the other flags for a server
 	Prefix      string                 // --prefix
+	Stamp       backend.Stamp          // --header
 	JSON, Force bool
 
 	tuning []kv.OpenOption // for reading and writing the directory: see BeginPass

@@ -12,12 +12,14 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/moment"
 )
 
-// AddFlags adds some of the flags that many commands share: json, force, prefix and ignore-ttl.
+// AddFlags adds some of the flags that many commands share: json, force, prefix, header and
+// ignore-ttl.
 func (c *Command) AddFlags(names ...string) {
 	var shared pflag.FlagSet
 	shared.BoolVar(&c.Env.JSON, "json", false, "write JSON")
 	shared.BoolVarP(&c.Env.Force, "force", "f", false, "do not ask for confirmation")
 	shared.Func("prefix", "only keys that begin with this `prefix`, such as user-", Parsed(&c.Env.Prefix, NotEmpty))
+	shared.Func("header", headerUsage, c.Env.addHeader)
 	shared.BoolVar(&c.Env.Copies.IgnoreTTL, "ignore-ttl", false, "in a backup or the store of a server, show expired values too")
 	for _, name := range names {
 		c.Flags().AddFlag(shared.Lookup(name))

@@ -57,7 +57,11 @@ func (env *Env) WithBucket(how Access, f func(backend.Backend, backend.Bucket) e
 			return env.MissingBucket(p, err)
 		}
 		defer env.NoteChangedWrites(b)
-		return env.missingKey(b, f(p, b))
+		if err := f(p, b); err != nil {
+			return env.missingKey(b, err)
+		}
+		env.noteHeaders(b)
+		return nil
 	}, opts...)
 }
 

@@ -153,7 +153,7 @@ func Trimmed(env *cli.Env) string {
 	if keys := cli.Argument(env.Words, 2, ""); keys != "" {
 		words = append(words, keys)
 	}
-	words = append(words, env.GivenFlags("prefix", "dry-run")...)
+	words = append(words, env.GivenFlags("prefix", "header", "dry-run")...)
 	return "To restore older values from a backup: " + env.CommandLine(append(words, "--from", "<backup>")...) +
 		"\nWith a repository, add --at and a time before the mistake. To find that, run \"kv history\" with the repository as --dir."
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
+	"github.com/revkv/kv/internal/share"
 	"github.com/revkv/kv/kvhttp"
 )
 
@@ -22,6 +23,7 @@ type request struct {
 	bucket backend.Local
 	status kv.Status
 	key    string
+	stamp  backend.Stamp
 
 	// Revisions from the query; 0 if absent.
 	at, newest         uint64 // of the bucket: the one to show, and the newest shown
@@ -33,6 +35,7 @@ type request struct {
 func (s *Server) parse(sent *http.Request) (r *request, err error) {
 	r = &request{Request: sent, Values: sent.URL.Query()}
 	r.key = r.Get("key")
+	r.stamp.Given = s.Headers
 	for _, p := range []struct {
 		name  string
 		value *uint64
@@ -121,6 +124,8 @@ func httpStatus(err error) int {
 		return http.StatusConflict
 	case errors.Is(err, kv.ErrLocked):
 		return http.StatusLocked
+	case errors.Is(err, share.ErrRejected):
+		return http.StatusUnprocessableEntity
 	}
 	return kvhttp.Status(err)
 }

@@ -2,6 +2,7 @@ package page
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"testing"
 	"time"
@@ -59,4 +60,27 @@ func TestBrowserBesideService(t *testing.T) {
 	require.Empty(t, changes)
 	stop()
 	require.ErrorIs(t, <-writer, context.Canceled)
+}
+
+func TestBrowserShowsAuthorsAndRejections(t *testing.T) {
+	t.Parallel()
+	browser := openBrowser(t)
+	s := newSite(t, func(*kv.DB) {})
+	db, err := kv.Open(s.source.Name, kv.SyncNever())
+	require.NoError(t, err)
+	defer db.Close()
+	flags := bucket(t, db, "flags", 5, "rollout", "many")
+	_, err = flags.PutString(t.Context(), "rollout", "75", kv.Headers(map[string][]string{"Author": {"<b>ann</b>"}}))
+	require.NoError(t, err)
+	reject := func(context.Context, natskv.Peer, kv.Entry) (map[string][]string, error) {
+		return nil, errors.New("<i>not</i> a number")
+	}
+	_, err = natskv.ShareWith(db, natskv.ShareOptions{BeforeWrite: reject})
+	require.NoError(t, err)
+
+	w := open(t, browser, s.URL()+"#bucket=flags")
+	w.shows("Recent changes")
+	w.shows("Author: <b>ann</b>")
+	w.press("Undo")
+	w.shows(`key "rollout": <i>not</i> a number`)
 }

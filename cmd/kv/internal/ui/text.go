@@ -31,6 +31,15 @@ func Quoted(args ...string) string {
 // Count returns a number with its noun.
 func Count(n int, noun string) string { return english.Plural(n, noun, noun+"s") }
 
+// Names lists the first few names, and counts the others.
+func Names(names []string) string {
+	const maxShown = 5
+	if len(names) <= maxShown {
+		return strings.Join(names, ", ")
+	}
+	return strings.Join(names[:maxShown], ", ") + ", and " + Count(len(names)-maxShown, "other")
+}
+
 // Size formats a number of bytes. A negative one is no limit.
 func Size(bytes int64) string {
 	if bytes < 0 {

@@ -22,7 +22,7 @@ A deleted key gets a delete marker and keeps its history. With --revision, it is
 deleted only if that is its newest revision.`
 	c.Example = "  kv del Bucket1 Key1\n  kv del Bucket1 'session.>'\n  kv del Bucket1 --prefix user-\n  kv del Bucket1 --force"
 	revision := cli.Option(c, "revision", "delete the key only if this is its newest `revision`", cli.ParseRevision)
-	c.AddFlags("prefix", "force")
+	c.AddFlags("prefix", "header", "force")
 	c.Run = func(args []string) error {
 		key := cli.Argument(args, 1, ">")
 		switch {
@@ -46,7 +46,7 @@ func purge(env *cli.Env, c *cli.Command) {
 remains.`
 	c.Example = "  kv purge Bucket1 Key1 --ttl 1h --force\n  kv purge Bucket1 'session.>'\n  kv purge Bucket1 --prefix user-"
 	ttl := cli.Option(c, "ttl", "expire the purge marker after this `duration`", cli.ParseDuration)
-	c.AddFlags("prefix", "force")
+	c.AddFlags("prefix", "header", "force")
 	c.Run = func(args []string) error {
 		key := cli.Argument(args, 1, ">")
 		switch {
@@ -62,6 +62,7 @@ remains.`
 // mark deletes or purges the key of w, or all keys that match it as a pattern, after confirmation.
 func mark(env *cli.Env, verb string, w backend.Write) error {
 	pattern := w.Key
+	w.Headers = env.Stamp.Given
 	if err := cli.CheckPattern(pattern); err != nil {
 		return err
 	}

@@ -130,7 +130,7 @@ func (h *historyValues) remember(e kv.Entry) {
 // indent has the width of the column Revision.
 const indent = "          "
 
-// printLine prints the columns of an entry in a listing, followed by its key and value.
+// printLine prints the columns of an entry in a listing, followed by its key, value and headers.
 func (h *historyValues) printLine(screen *ui.Screen, columns string, e kv.Entry) {
 	text := e.Key
 	if e.Operation == kv.Put {
@@ -141,7 +141,20 @@ func (h *historyValues) printLine(screen *ui.Screen, columns string, e kv.Entry)
 		width += len(columns) - len(indent)
 	}
 	text += strings.Join(h.describe(e, width), ", ")
-	printColumns(screen, columns, contrast.OneLine(text))
+	printColumns(screen, columns, contrast.OneLine(text+listedHeaders(e)))
+}
+
+// listedHeaders returns the headers of an entry for the end of its line, or "".
+func listedHeaders(e kv.Entry) string {
+	const maxWidth = 2 * ui.CellWidth
+	if len(e.Headers) == 0 {
+		return ""
+	}
+	var text strings.Builder
+	for _, line := range headerLines(backend.UserHeaders(e.Headers)) {
+		text.WriteString("  [" + runewidth.Truncate(line, maxWidth, "...") + "]")
+	}
+	return text.String()
 }
 
 // printColumns prints a text after some columns, or below them if the terminal is too narrow.

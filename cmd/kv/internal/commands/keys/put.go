@@ -23,7 +23,7 @@ func put(env *cli.Env, c *cli.Command) {
 	c.Use = "put <bucket> <key> [<value>]"
 	c.Short = "Put a value into a key"
 	c.Long = "Put a value into a key, and show the new revision." + valueHelp
-	c.Example = "  kv put Bucket1 Key1 Value1\n  kv put Bucket1 photo < photo.jpg"
+	c.Example = "  kv put Bucket1 Key1 Value1\n  kv put Bucket1 photo < photo.jpg\n  kv put Bucket1 Key1 Value2 --header 'Author: ann'"
 	addWrite(c, backend.Put)
 }
 
@@ -70,7 +70,7 @@ func isRevision(text string) bool {
 func addWrite(c *cli.Command, method backend.Method) *backend.Write {
 	w := &backend.Write{Method: method}
 	c.Flags().Func("ttl", "expire the key after this `duration`, such as 90s or 7d", cli.Parsed(&w.TTL, cli.ParseTTL))
-	c.AddFlags("json")
+	c.AddFlags("header", "json")
 	c.Run = func(args []string) error { return putValue(c.Env, args, *w, false) }
 	return w
 }
@@ -81,6 +81,7 @@ func addWrite(c *cli.Command, method backend.Method) *backend.Write {
 func putValue(env *cli.Env, args []string, w backend.Write, mayBeRevision bool) (err error) {
 	w.Key = args[1]
 	w.HasTTL = w.TTL > 0
+	w.Headers = env.Stamp.Given
 	// Check the key before waiting for input.
 	if invalid, ok := errors.AsType[*kv.KeyError](kv.CheckKey(w.Key)); ok {
 		if !keyExists(env, w.Key) {
@@ -154,7 +155,7 @@ func revisionAdvice(env *cli.Env, w backend.Write, hasInput bool, err error) err
 
 // writeLine returns a command line that writes a key, with the flags of this one.
 func writeLine(env *cli.Env, command, key string, more ...string) string {
-	return env.CommandLine(slices.Concat([]string{command, env.Bucket, key}, more, env.GivenFlags("ttl", "json"))...)
+	return env.CommandLine(slices.Concat([]string{command, env.Bucket, key}, more, env.GivenFlags("ttl", "header", "json"))...)
 }
 
 // writeAdvice adds a command line that would succeed to the error of a conflict.

@@ -42,6 +42,8 @@ of a NATS server, or a repository, in which --at selects the last point up to a
 time: see "kv help copies". A key whose value in the backup has expired is left
 alone, and named if it has a value now.
 
+A restored value keeps its headers, except those that --header replaces.
+
 "kv help times" describes the times of --at.`
 	c.Example = "  kv revert Bucket1 Key1 3\n  kv revert Bucket1 --at yesterday\n" +
 		"  kv revert Bucket1 'orders.>' --at '2026-12-22 14:18' --dry-run\n" +
@@ -51,7 +53,7 @@ alone, and named if it has a value now.
 	from := cli.Option(c, "from", "restore the state in this `backup`", cli.NotEmpty)
 	dryRun := c.Flags().Bool("dry-run", false, "show the changes, and write nothing")
 	partial := c.Flags().Bool("partial", false, "skip keys whose history does not reach back that far")
-	c.AddFlags("prefix", "force", "json")
+	c.AddFlags("prefix", "header", "force", "json")
 	c.Precheck = func(args []string) error {
 		if at.Given || from.Given && copies.KindOf(from.Value) != copies.Repository { // --at cannot be added
 			return nil
@@ -77,10 +79,15 @@ alone, and named if it has a value now.
 			return failure.Usagef("--dry-run, --partial and --prefix need --at")
 		case cli.HasWildcardToken(args[1]):
 			return fmt.Errorf("a pattern needs --at; to restore the matching keys to revision %s of the bucket: %s",
-				args[2], env.CommandLine("revert", env.Bucket, args[1], "--at", args[2]))
+				args[2], writingLine(env, "revert", env.Bucket, args[1], "--at", args[2]))
 		}
 		return revertKey(env, args[1], c.Revisions[0])
 	}
+}
+
+// writingLine is CommandLine for a command that writes, with the headers of this one.
+func writingLine(env *cli.Env, words ...string) string {
+	return env.CommandLine(slices.Concat(words, env.GivenFlags("header"))...)
 }
 
 // rejectTimeAsRevision says how revert takes a time, if one stands in place of the revision.
@@ -116,7 +123,8 @@ func revertKey(env *cli.Env, key string, revision uint64) error {
 		if err != nil {
 			return err
 		}
-		_, err = b.Write(env.Ctx, backend.Write{Method: backend.Put, Key: key, Value: e.Value, Headers: e.Headers, AnyKey: true, KeyExists: true})
+		headers := env.Stamp.Copy(e.Headers)
+		_, err = b.Write(env.Ctx, backend.Write{Method: backend.Put, Key: key, Value: e.Value, Headers: headers, AnyKey: true, KeyExists: true})
 		if err != nil {
 			return err
 		}
@@ -209,7 +217,7 @@ func applyRevert(env *cli.Env, plan revertPlan) error {
 	if env.Prefix != "" {
 		undo = append(undo, "--prefix", env.Prefix)
 	}
-	env.UI.Remarkf("Changed %s. To undo that: %s", keys, env.CommandLine(undo...))
+	env.UI.Remarkf("Changed %s. To undo that: %s", keys, writingLine(env, undo...))
 	return nil
 }
 
@@ -222,6 +230,7 @@ func planRevert(env *cli.Env, pattern string, at moment.Moment, partial bool) (p
 			return err
 		}
 		plan.changes, err = p.ChangesSince(env.Ctx, pattern, p.Revision, kv.Prefix(env.Prefix))
+		plan.changes = env.Stamp.WithoutReverted(plan.changes, plan.status.Config)
 		if len(plan.changes) == 0 && p.Revision < plan.status.Newest {
 			plan.mayHaveExpired = backend.MayHaveExpired(env.Ctx, p.Bucket)
 		}
@@ -289,7 +298,7 @@ func suggestDelete(env *cli.Env, err error) error {
 	if len(trimmed.Keys) == 1 {
 		key = trimmed.Keys[0]
 	}
-	return failure.Hint(err, "A server does not always record that a key was new. If it was: %s", env.CommandLine("del", env.Bucket, key))
+	return failure.Hint(err, "A server does not always record that a key was new. If it was: %s", writingLine(env, "del", env.Bucket, key))
 }
 
 // suggestHistory adds to an error how to keep more revisions, unless the bucket keeps that many.
@@ -302,7 +311,7 @@ func suggestHistory(env *cli.Env, err error, cfg kv.Config, history uint8) error
 
 // revertChanges reverts changes, unless a key has changed again.
 func revertChanges(env *cli.Env, b backend.Bucket, changes []kv.Change) error {
-	done, err := b.RevertChanges(env.Ctx, changes)
+	done, err := b.RevertChanges(env.Ctx, changes, &env.Stamp)
 	if errors.Is(err, kv.ErrRevisionMismatch) {
 		err = failure.Hint(err, "%s", busyKeyAdvice(env, err, changes))
 	}

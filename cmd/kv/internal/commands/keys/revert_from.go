@@ -152,6 +152,7 @@ func compareWith(ctx context.Context, env *cli.Env, p backend.Backend, target ba
 		return plan, err
 	}
 	keepOwnDeadlines(plan.changes, old.Config())
+	plan.changes = env.Stamp.WithoutReverted(plan.changes, target.Config())
 	if !env.OnServer() {
 		return plan, nil
 	}
@@ -192,16 +193,8 @@ func withOldBucket(env *cli.Env, source copies.Backup, f func(*kv.Bucket) error)
 // TTL of the present bucket replaces it.
 func keepOwnDeadlines(changes []kv.Change, old kv.Config) {
 	for i := range changes {
-		changes[i].Before.Expires = ownDeadline(changes[i].Before, old)
+		changes[i].Before.Expires = backend.OwnDeadline(changes[i].Before, old)
 	}
-}
-
-// ownDeadline returns when an entry of a bucket expires by a TTL of its own, or the zero time.
-func ownDeadline(e kv.Entry, cfg kv.Config) time.Time {
-	if cfg.TTL > 0 && !e.Expires.Before(e.Created.Add(cfg.TTL)) {
-		return time.Time{}
-	}
-	return e.Expires
 }
 
 // withoutRestored drops the changes whose keys are already as close to their earlier state as a
@@ -211,27 +204,20 @@ func withoutRestored(changes []kv.Change, b backend.Bucket) []kv.Change {
 	return slices.DeleteFunc(changes, func(c kv.Change) bool {
 		return c.Before.Operation == c.Now.Operation &&
 			bytes.Equal(c.Before.Value, c.Now.Value) &&
-			maps.EqualFunc(userHeaders(c.Before), userHeaders(c.Now), slices.Equal) &&
+			backend.SameHeaders(c.Before.Headers, c.Now.Headers) &&
 			hasRestoredDeadline(c, cfg, limits)
 	})
-}
-
-func userHeaders(e kv.Entry) map[string][]string {
-	headers := maps.Clone(e.Headers)
-	maps.DeleteFunc(headers, func(name string, _ []string) bool { return onserver.IsReserved(name) })
-	return headers
 }
 
 // hasRestoredDeadline reports whether restoring the earlier value could have given the present one
 // its deadline.
 func hasRestoredDeadline(c kv.Change, cfg kv.Config, limits backend.Limits) bool {
-	const tolerance = 2 * time.Second // a TTL in whole seconds, and the latency of a write
-	want, have := ownDeadline(c.Before, cfg), ownDeadline(c.Now, cfg)
+	want, have := backend.OwnDeadline(c.Before, cfg), backend.OwnDeadline(c.Now, cfg)
 	if want.IsZero() || have.IsZero() {
 		return want.IsZero() && have.IsZero()
 	}
 	want = c.Now.Created.Add(limits.EffectiveTTL(want.Sub(c.Now.Created)))
-	return have.Sub(want).Abs() <= tolerance
+	return have.Sub(want).Abs() <= backend.DeadlineTolerance
 }
 
 // withoutExpired drops the changes whose earlier values have expired, and returns those of their

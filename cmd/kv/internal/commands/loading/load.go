@@ -66,7 +66,7 @@ other keys are written, and the exit status is 4.
 		c.MarkFlagsMutuallyExclusive(flag, "keep")
 		c.MarkFlagsMutuallyExclusive(flag, "ttl")
 	}
-	c.AddFlags("json")
+	c.AddFlags("header", "json")
 	c.Run = func(args []string) error {
 		l.name = cli.Argument(args, 1, paths.Stdio)
 		if strings.Contains(env.Bucket, ".") && paths.Exists(env.Bucket) { // bucket names contain no dots

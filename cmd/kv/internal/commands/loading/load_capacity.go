@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/revkv/kv/cmd/kv/internal/backend"
+	"github.com/revkv/kv/internal/header"
 )
 
 // This file loads into a bucket that has a size limit, and does not evict.
@@ -76,6 +77,7 @@ func (l *loader) hasAmpleRoom(s *space) bool {
 		return false
 	}
 	overhead := backend.BareSize(s.bucket, "", 0) // of each revision
+	overhead += int64(len(header.Encode(l.env.Stamp.Given)))
 	if s.onNATS {
 		overhead += headerMargin
 	}

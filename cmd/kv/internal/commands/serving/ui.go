@@ -28,6 +28,8 @@ Other programs can use the directory concurrently, and the page follows their
 changes. While one has it open for writing, the page can write only if that is
 "kv serve", or a Go program that calls natskv.Share.
 
+An edit or a rollback copies headers, except those that --header replaces.
+
 The search covers keys and, in buckets of up to 16 MiB, values. The editor takes
 up to 8 MiB of text, and is slow above 500 kB: use "Save as file" and "Replace
 with a file" for such values. In a bucket of a directory with --history 1, the
@@ -38,11 +40,12 @@ With a backup or the store of a NATS server as --dir, the page only reads: see
 
 Only this computer can open the page, and only with the address that the command
 prints. Anyone who has that address can read and change all buckets.`
-	c.Example = "  kv ui --open\n  kv ui --listen 127.0.0.1:8080\n  kv ui --server 127.0.0.1:4222"
+	c.Example = "  kv ui --open\n  kv ui --open --header 'Author: ann'\n  kv ui --listen 127.0.0.1:8080\n  kv ui --server 127.0.0.1:4222"
 	c.ReadOnly = true // the page refuses writes to a backup
 	c.StaysConnected = true
 	address := c.Flags().String("listen", "127.0.0.1:0", "the `address`, which must be a loopback address; port 0 is any free one")
 	open := c.Flags().Bool("open", false, "open the page in the default browser")
+	c.AddFlags("header")
 	c.Run = func([]string) error {
 		l, err := listen(*address)
 		if err != nil {
@@ -83,6 +86,7 @@ func servePage(env *cli.Env, p backend.Backend, l net.Listener, open bool) error
 	}
 	s := page.NewServer(source, l)
 	s.Add = env.CommandLine("add", "Bucket1", "--history", "5")
+	s.Headers = env.Stamp.Given
 	if open {
 		if err := openBrowser(s.OneTimeURL()); err != nil {
 			env.UI.Remarkf("Cannot open a browser: %v", err)

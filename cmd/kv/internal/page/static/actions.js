@@ -155,8 +155,8 @@ async function showConflict({ keys, written }) {
  */
 const undoRollback = (parameters, plan) => attempt(async () => {
   try {
-    await api.applyPlan(parameters, plan)
-    set({ notice: null })
+    const { note } = await api.applyPlan(parameters, plan)
+    set({ notice: note ? { text: note } : null })
   } catch (error) {
     if (!(error instanceof api.Failure) || error.keys.length === 0 || error.written > 0) throw error
     const changed = new Set(error.keys)
@@ -183,9 +183,10 @@ function announceAll(text, bucket, run) {
  * @param {api.Parameters} inverse the rollback that does so
  */
 const undoDelete = inverse => attempt(async () => {
-  const { unknown } = await api.rollback(inverse)
-  const skipped = `Skipped ${count(unknown.length, 'key')} whose earlier state the bucket has not kept.`
-  set({ notice: unknown.length > 0 ? { text: skipped } : null })
+  const { unknown, note } = await api.rollback(inverse)
+  const skipped = unknown.length > 0 && `Skipped ${count(unknown.length, 'key')} whose earlier state the bucket has not kept.`
+  const text = [skipped, note].filter(Boolean).join(' ')
+  set({ notice: text ? { text } : null })
 })
 
 /** askToDelete asks for confirmation, and then deletes all keys of a folder. @param {string} prefix */

@@ -1,0 +1,97 @@
+package backend
+
+import (
+	"bytes"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/onserver"
+)
+
+// A Stamp has the headers that a user gives to all writes of a command, such as their author. It
+// records which other headers the writes copy. Its methods are safe for concurrent use.
+type Stamp struct {
+	Given  map[string][]string // nil if there are none
+	copied sync.Map            // a set of names
+}
+
+// Over returns headers, in which the given ones replace those of the same name.
+func (s *Stamp) Over(headers map[string][]string) map[string][]string {
+	if len(s.Given) == 0 {
+		return headers
+	}
+	merged := map[string][]string{}
+	maps.Copy(merged, headers)
+	maps.Copy(merged, s.Given)
+	return merged
+}
+
+// Copy is Over for a write that copies the headers of an earlier revision.
+func (s *Stamp) Copy(headers map[string][]string) map[string][]string {
+	for name := range headers {
+		if s.Given[name] == nil && !onserver.IsReserved(name) {
+			s.copied.LoadOrStore(name, true)
+		}
+	}
+	return s.Over(headers)
+}
+
+// Copied returns the names of the headers that the writes through b have copied.
+func (s *Stamp) Copied(b Bucket) []string {
+	var names []string
+	for key := range s.copied.Range {
+		if name := key.(string); !isReplaced(b, name) {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// Overruled returns the names of the given headers that the holder of a shared directory has
+// replaced in the writes through b.
+func (s *Stamp) Overruled(b Bucket) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(s.Given)), func(name string) bool { return !isReplaced(b, name) })
+}
+
+// revertOp returns the operation that reverts a change.
+func (s *Stamp) revertOp(c *kv.Change) kv.Op {
+	headers := s.Given
+	if c.Before.Operation == kv.Put {
+		headers = s.Copy(c.Before.Headers)
+	}
+	if len(s.Given) == 0 {
+		return c.Revert()
+	}
+	return c.Revert(kv.Headers(headers))
+}
+
+// WithoutReverted drops the changes that an earlier rollback with the same headers has reverted. They
+// differ from the earlier state only by those headers.
+func (s *Stamp) WithoutReverted(changes []kv.Change, cfg kv.Config) []kv.Change {
+	if len(s.Given) == 0 {
+		return changes
+	}
+	return slices.DeleteFunc(changes, func(c kv.Change) bool {
+		return c.Before.Operation == kv.Put && c.Now.Operation == kv.Put &&
+			bytes.Equal(c.Before.Value, c.Now.Value) &&
+			!SameHeaders(c.Before.Headers, c.Now.Headers) &&
+			SameHeaders(s.Over(c.Before.Headers), c.Now.Headers) &&
+			OwnDeadline(c.Before, cfg).Sub(OwnDeadline(c.Now, cfg)).Abs() <= DeadlineTolerance
+	})
+}
+
+// UserHeaders returns headers without those of the NATS protocol, which depend on how an entry was
+// read.
+func UserHeaders(headers map[string][]string) map[string][]string {
+	headers = maps.Clone(headers)
+	maps.DeleteFunc(headers, func(name string, _ []string) bool { return onserver.IsReserved(name) })
+	return headers
+}
+
+// SameHeaders compares the UserHeaders of two revisions.
+func SameHeaders(a, b map[string][]string) bool {
+	return maps.EqualFunc(UserHeaders(a), UserHeaders(b), slices.Equal)
+}
