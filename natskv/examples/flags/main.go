@@ -1,8 +1,11 @@
 // Flags is a complete small service: feature flags with a history, a readiness check, metrics,
-// continuous backups, and access for operators while it runs.
+// continuous backups, and access for operators while it runs. It checks the values of its gradual
+// rollouts, survives a bad one, and records the author of each write: see feature.go.
 //
 //	go run ./natskv/examples/flags -dir data -backups backups
 //	curl -X PUT localhost:8080/flags/checkout -d on
+//	curl -X PUT localhost:8080/flags/feature.search -d '{"rollout": 75}'
+//	curl localhost:8080/enabled/search/ann
 //	curl localhost:8080/ready localhost:8080/metrics
 //	kv revert flags --dir data --at 10m
 //	kv revert flags --dir data --at 10m --from backups
@@ -27,6 +30,7 @@ import (
 	"github.com/revkv/kv/kvbackup"
 	"github.com/revkv/kv/kvhttp"
 	"github.com/revkv/kv/natskv"
+	"github.com/revkv/kv/typed"
 )
 
 func main() {
@@ -66,21 +70,23 @@ func run(ctx context.Context, dir, backups string, l net.Listener) (err error) {
 	}
 	defer func() { err = errors.Join(err, backup.Close()) }()
 
-	shared, err := natskv.Share(db) // kv --dir and kv ui can now write
+	shared, err := natskv.ShareWith(db, natskv.ShareOptions{BeforeWrite: admitOperator}) // for kv and kv ui
 	if err != nil {
 		return err
 	}
 	defer shared.Close()
 
+	features := typed.With(flags, featureCodec).Map(featurePrefix + ">")
 	mux := http.NewServeMux()
+	mux.Handle("GET /enabled/{feature}/{user}", enabled(features))
 	mux.Handle("GET /ready", ready(db))
-	mux.Handle("GET /metrics", metrics(db, backup))
+	mux.Handle("GET /metrics", metrics(db, backup, features))
 	return serve(ctx, l, withFlags(flags, mux))
 }
 
 // withFlags serves the bucket ahead of mux, which would redirect a write of the key a//b to a/b.
 func withFlags(flags *kv.Bucket, mux *http.ServeMux) http.HandlerFunc {
-	handler := http.StripPrefix("/flags", &kvhttp.Handler{Bucket: flags})
+	handler := http.StripPrefix("/flags", &kvhttp.Handler{Bucket: flags, BeforeWrite: admitRequest})
 	mux.Handle("/flags/", handler) // redirects /flags
 	return func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasPrefix(r.URL.Path, "/flags/") {
@@ -107,14 +113,18 @@ type report struct {
 	Database    kv.Metrics `json:"database"`
 	BackedUp    time.Time  `json:"backed_up"` // the backups contain every earlier write
 	BackupError string     `json:"backup_error,omitempty"`
+	FlagError   string     `json:"flag_error,omitempty"` // a value is bad, so an earlier one is in use
 }
 
-func metrics(db *kv.DB, backup *kvbackup.Backup) http.HandlerFunc {
-	return func(w http.ResponseWriter, _ *http.Request) {
+func metrics(db *kv.DB, backup *kvbackup.Backup, features *typed.Map[Feature]) http.HandlerFunc {
+	return func(w http.ResponseWriter, request *http.Request) {
 		backedUp, err := backup.Status()
 		r := report{Database: db.Metrics(), BackedUp: backedUp}
 		if err != nil {
 			r.BackupError = err.Error()
+		}
+		if _, err := features.All(request.Context()); err != nil {
+			r.FlagError = err.Error()
 		}
 		w.Header().Set("Content-Type", "application/json")
 		_ = json.NewEncoder(w).Encode(r) // fails only if the client has disconnected

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -24,6 +25,7 @@ type service struct {
 	*testing.T
 	url, dir, backups string
 	command           string // the path of kv
+	stop              func()
 }
 
 func start(t *testing.T) *service {
@@ -31,8 +33,14 @@ func start(t *testing.T) *service {
 	s := &service{T: t, dir: filepath.Join(base, "data"), backups: filepath.Join(base, "backups"), command: filepath.Join(base, "kv.exe")}
 	out, err := exec.Command("go", "build", "-o", s.command, "github.com/revkv/kv/cmd/kv").CombinedOutput()
 	require.NoError(t, err, "%s", out)
+	s.launch()
+	return s
+}
+
+// launch runs the service until stop is called, or the test ends.
+func (s *service) launch() {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
+	require.NoError(s, err)
 	s.url = "http://" + l.Addr().String()
 	ctx, stop := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
@@ -40,12 +48,12 @@ func start(t *testing.T) *service {
 		defer l.Close()
 		ended <- run(ctx, s.dir, s.backups, l)
 	}()
-	t.Cleanup(func() {
+	s.stop = sync.OnceFunc(func() {
 		http.DefaultClient.CloseIdleConnections()
 		stop()
-		require.NoError(t, <-ended)
+		assert.NoError(s, <-ended)
 	})
-	return s
+	s.Cleanup(s.stop)
 }
 
 // request returns the body of a response, which must report success.
@@ -98,8 +106,12 @@ func (s *service) backedUp() time.Time {
 
 // revert runs the operator's command.
 func (s *service) revert(at time.Time, flags ...string) (string, error) {
-	args := []string{"revert", "flags", "shop.>", "--dir", s.dir, "--at", at.Format(time.RFC3339Nano), "--force"}
-	out, err := exec.Command(s.command, append(args, flags...)...).CombinedOutput()
+	args := []string{"revert", "flags", "shop.>", "--at", at.Format(time.RFC3339Nano), "--force"}
+	return s.kv(append(args, flags...)...)
+}
+
+func (s *service) kv(args ...string) (string, error) {
+	out, err := exec.Command(s.command, append(args, "--dir", s.dir)...).CombinedOutput()
 	return string(out), err
 }
 
@@ -164,6 +176,36 @@ func TestIncident(t *testing.T) {
 	require.NoError(t, err, out)
 	require.Contains(t, out, "Changed 55 keys")
 	require.Equal(t, map[string]int{"on": 100}, s.values())
+}
+
+// An operator saves a number as a string: first while the service runs, and then while it is stopped.
+func TestBadValue(t *testing.T) {
+	const key, bad = "feature.search", `{"rollout": "75"}`
+	s := start(t)
+	s.request("PUT", "/flags/"+key, `{"rollout": 100}`)
+	out, err := s.kv("put", "flags", key, bad)
+	require.Error(t, err)
+	require.Contains(t, out, `"feature.search": a feature is like`)
+
+	s.stop()
+	out, err = s.kv("put", "flags", key, bad, "--header", "Author: bob")
+	require.NoError(t, err, out)
+	s.launch()
+	require.Equal(t, "true\n", s.request("GET", "/enabled/search/ann", ""))
+	require.Equal(t, "false\n", s.request("GET", "/enabled/unknown/ann", ""))
+	require.Contains(t, s.request("GET", "/metrics", ""), "flag_error")
+
+	out, err = s.kv("undo", "flags", key)
+	require.NoError(t, err, out)
+	require.NotContains(t, out, "Note")
+	require.NotContains(t, s.request("GET", "/metrics", ""), "flag_error")
+	out, err = s.kv("history", "flags")
+	require.NoError(t, err, out)
+	authors := regexp.MustCompile(`\[Author: (.*)\]`).FindAllStringSubmatch(out, -1)
+	require.Len(t, authors, 3, out)
+	require.Equal(t, "anonymous", authors[0][1])
+	require.Equal(t, "bob", authors[1][1])
+	require.NotEqual(t, "anonymous", authors[2][1], "the repair has copied its author")
 }
 
 func TestKeysWithSlashesStayApart(t *testing.T) {
