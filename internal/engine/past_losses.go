@@ -144,7 +144,7 @@ func (e *Engine) completeLosses() {
 		return
 	}
 	g, now := e.currentGapsLocked(), e.clock.now()
-	if e.expiry.deadlines.Len() > 0 {
+	if e.expiry.hasDeadlines() {
 		var history []*Version
 		for newest := range e.index.All() {
 			if !newest.IsKept() {

@@ -1,0 +1,5 @@
+package holder
+
+import "github.com/google/btree"
+
+type Holder struct{ tree *btree.BTreeG[int] }
