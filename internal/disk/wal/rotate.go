@@ -123,7 +123,8 @@ func (a *appender) sealActive(next *segment) error {
 	if next != nil {
 		m.Segments = append(m.Segments, next.activeEntry())
 		next.startAfter(a.set.newest)
-		prerequisite = func() error { return fsutil.Concurrently(writeIndex, next.makeDurable) } // BenchmarkShort
+		// The two syncs overlap (BenchmarkShort).
+		prerequisite = func() error { return fsutil.Concurrently(writeIndex, next.makeDurable) }
 	}
 	if err := a.dir.writeManifest(&m, prerequisite); err != nil {
 		// Remove the index, so that appends can continue. After a fatal error the new manifest may

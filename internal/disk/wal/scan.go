@@ -76,7 +76,7 @@ func (r *readers) ReadValues(s filelog.Scan, revisions []uint64, values [][]byte
 		g.locate(batch, revisions)
 	}
 	if s.Ascending {
-		if s.Cold || r.hasFaulted() { // BenchmarkColdListing
+		if s.Cold || r.hasFaulted() { // loading ahead pays only on a cold cache (BenchmarkColdListing)
 			g.load(&s, batch)
 		}
 		readAscending(batch, values)

@@ -45,7 +45,7 @@ func originOf(names []string) Format {
 
 // origin is originOf for an item.
 func (it item) origin() Format {
-	if it.find("mod_revision", "lockindex", "flags", "revision") == "" { // BenchmarkEach
+	if it.find("mod_revision", "lockindex", "flags", "revision") == "" { // a quick test for most items (BenchmarkEach)
 		return ""
 	}
 	return originOf(slices.Collect(maps.Keys(it.fields)))
