@@ -19,6 +19,18 @@ func Example() {
 	expvar.Publish("kv_metrics", expvar.Func(func() any { return db.Metrics() }))
 }
 
+// Dashboards depend on these names.
+func TestNamesInJSON(t *testing.T) {
+	text, err := json.Marshal(kvexpvar.Stats{
+		Keys: 1, Markers: 2, Revisions: 3, Writes: 4, Bytes: 5, DiskBytes: 6, Watchers: 7, ConditionRejections: 8,
+		LimitRejections: 9, Retries: 10, Expired: 11, Evicted: 12, GarbageBytes: 13, AgeSeconds: 14,
+	})
+	require.NoError(t, err)
+	require.JSONEq(t, `{"keys": 1, "markers": 2, "revisions": 3, "writes": 4, "bytes": 5, "disk_bytes": 6, "watchers": 7,
+		"condition_rejections": 8, "limit_rejections": 9, "retries": 10, "expired": 11, "evicted": 12, "garbage_bytes": 13,
+		"age_seconds": 14}`, string(text))
+}
+
 func TestVar(t *testing.T) {
 	db := kv.New()
 	b, err := db.CreateBucket(t.Context(), kv.Config{Bucket: "settings", History: 3})

@@ -197,7 +197,7 @@ func (c *crash) checkEqual(disk *crashfs.FS, want string) error {
 	}
 	found := probe(p)
 	if found != want {
-		return fmt.Errorf("found\n%s\nwant\n%s", found, want)
+		return errors.New(difference(found, want))
 	}
 	return p.DB().Close()
 }
@@ -243,12 +243,15 @@ func (c *crash) afterOpen(m *Model) *Model {
 // checkAllowed returns an error if the crash cannot leave these contents.
 func (c *crash) checkAllowed(found string, powerCut bool) error {
 	found = c.normalize(found)
+	var allowed []string
 	for i := c.from; i <= c.to; i++ {
-		if found == c.contents(i) || powerCut && c.policy.weak && c.isLogPrefix(found, i) {
+		want := c.contents(i)
+		if found == want || powerCut && c.policy.weak && c.isLogPrefix(found, i) {
 			return nil
 		}
+		allowed = append(allowed, want)
 	}
-	return fmt.Errorf("found\n%s\nwant\n%s\nor\n%s", found, c.contents(c.from), c.contents(c.to))
+	return errors.New(difference(found, allowed...))
 }
 
 // isLogPrefix reports whether found is a state in which each bucket may have lost the end of its
