@@ -113,7 +113,8 @@ func send(w http.ResponseWriter, result any, err error) {
 	_ = json.NewEncoder(w).Encode(result) // fails only if the browser has disconnected
 }
 
-// httpStatus returns the status code of an error. The page reacts to conflicts and locks.
+// httpStatus returns the status code of an error. The page reacts to conflicts, locks and
+// rejections.
 func httpStatus(err error) int {
 	_, invalid := errors.AsType[requestError](err)
 	_, stale := errors.AsType[staleSettingError](err)

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/chromedp/chromedp"
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
@@ -83,4 +84,13 @@ func TestBrowserShowsAuthorsAndRejections(t *testing.T) {
 	w.shows("Author: <b>ann</b>")
 	w.press("Undo")
 	w.shows(`key "rollout": <i>not</i> a number`)
+
+	_, err = flags.PutString(t.Context(), "search", `{"rollout": 75}`)
+	require.NoError(t, err)
+	w = open(t, browser, s.URL()+"#bucket=flags&key=search")
+	w.shows(`"rollout": 75`)
+	w.press("Edit")
+	w.do(chromedp.SetValue(textField, ""), chromedp.SendKeys(textField, "{}"))
+	w.press("Save")
+	w.shows(`key "search": <i>not</i> a number Save Cancel`) // saving as text would be rejected too
 }

@@ -31,6 +31,7 @@
 /** @typedef {Record<string, string | number | string[] | undefined>} Parameters */
 
 export const statusConflict = 409
+export const statusRejected = 422
 export const statusLocked = 423
 
 /** A Failure is an error response. Its status is 0 if there was no response. */

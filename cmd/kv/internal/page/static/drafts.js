@@ -86,6 +86,7 @@ async function save(draft) {
   } catch (error) {
     if (!(error instanceof api.Failure)) throw error
     draft.problem = error.message
+    draft.rejected = error.status === api.statusRejected
     if (error.status === api.statusConflict) await loadConflict(draft)
     checkLock(error)
   } finally {
@@ -171,7 +172,7 @@ export function editor(draft) {
         oninput: /** @param {Event} event */ event => { draft.headers = valueOf(event) },
       }, draft.headers)),
     draft.problem && h('p', { class: 'problem', role: 'alert' }, visible(draft.problem), ' ',
-      draft.json && button('Save as text', () => saveAsText(draft), writeAttributes())),
+      draft.json && !draft.rejected && button('Save as text', () => saveAsText(draft), writeAttributes())),
     theirs ? conflict(draft, theirs) : h('div', { class: 'line' },
       h('button', { type: 'submit', class: 'primary', ...writeAttributes('Ctrl+Enter') }, isNew ? 'Create' : 'Save'),
       button('Cancel', () => discard(draft)),
