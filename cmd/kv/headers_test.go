@@ -181,3 +181,12 @@ func TestListingsShowHeadersAsText(t *testing.T) {
 		}
 	})
 }
+
+func TestImportIntoABucketNamesCopiedHeaders(t *testing.T) {
+	withAuthors(t, func(t *testing.T, fresh func() *clitest.Place) {
+		p := fresh()
+		said := p.Step("import --into B < " + p.KV("export", "B").Out)
+		require.Contains(t, said, "headers are copied from the export: Author, Ticket\n")
+		require.NotContains(t, p.Step(`import --into B < {"key": "b", "value": "1"}`), "copied")
+	})
+}

@@ -185,8 +185,12 @@ func importInto(env *cli.Env, name string) error {
 		return input.InFile(name, err)
 	}
 	return env.Write(func(b backend.Bucket) error {
-		if err := replayAndCount(env, b, in); err != nil {
+		var stamp backend.Stamp // not that of env, whose note suggests --header
+		if err := replayAndCount(env, b, in, &stamp); err != nil {
 			return err
+		}
+		if names := stamp.Copied(b); len(names) > 0 {
+			env.UI.Remarkf("Note: headers are copied from the export: %s", ui.Names(names))
 		}
 		return bucketinfo.Show(env, b)
 	})
@@ -227,7 +231,7 @@ func importToServer(env *cli.Env, as, name string, transactions bool) error {
 	}
 	err = server.Import(env.Ctx, cfg, replicas, func(b *backend.Remote) error {
 		defer env.NoteChangedWrites(b)
-		return replay(env, b, in)
+		return replay(env, b, in, &backend.Stamp{})
 	})
 	if err != nil {
 		return err
@@ -268,15 +272,18 @@ func checkImport(env *cli.Env, server *backend.Server, cfg kv.Config, in input.S
 		"For natskv.OpenCluster, add --transactions instead.", err, env.CommandLine(add...), cfg.Bucket)
 }
 
-// replay writes the lines of an export to a bucket.
-func replay(env *cli.Env, b backend.Bucket, in input.Source) error {
+// replay writes the lines of an export to a bucket. The stamp records their headers.
+func replay(env *cli.Env, b backend.Bucket, in input.Source, stamp *backend.Stamp) error {
 	written := 0
 	out := batch{write: func(writes []backend.Write) error {
 		n, err := b.WriteAll(env.Ctx, writes)
 		written += n
 		return err
 	}}
-	err := eachWrite(withoutBOM(in.Reader()), out.add)
+	err := eachWrite(withoutBOM(in.Reader()), func(w backend.Write) error {
+		w.Headers = stamp.Copy(w.Headers)
+		return out.add(w)
+	})
 	if err == nil {
 		err = out.flush()
 	}

@@ -235,15 +235,15 @@ func (l *loader) rewrite(b *evictingBucket, selects func(key string) bool) (err 
 }
 
 // replayAndCount is replay for a bucket that may evict.
-func replayAndCount(env *cli.Env, plain backend.Bucket, in input.Source) error {
+func replayAndCount(env *cli.Env, plain backend.Bucket, in input.Source, stamp *backend.Stamp) error {
 	b := asEvicting(plain)
 	if b == nil {
-		return replay(env, plain, in)
+		return replay(env, plain, in, stamp)
 	}
 	if err := b.expect(env.Ctx, nil); err != nil {
 		return err
 	}
-	if err := replay(env, b, in); err != nil {
+	if err := replay(env, b, in, stamp); err != nil {
 		return err
 	}
 	evicted, err := b.evicted(env.Ctx)
