@@ -71,7 +71,7 @@ func TestBrowserShowsAuthorsAndRejections(t *testing.T) {
 	require.NoError(t, err)
 	defer db.Close()
 	flags := bucket(t, db, "flags", 5, "rollout", "many")
-	_, err = flags.PutString(t.Context(), "rollout", "75", kv.Headers(map[string][]string{"Author": {"<b>ann</b>"}}))
+	_, err = flags.PutString(t.Context(), "rollout", "75", kv.Headers(map[string][]string{"Author": {"<b>ann</b>"}, "Nats-Msg-Id": {"7"}, "Ticket": {"8"}}))
 	require.NoError(t, err)
 	reject := func(context.Context, natskv.Peer, kv.Entry) (map[string][]string, error) {
 		return nil, errors.New("<i>not</i> a number")
@@ -81,7 +81,7 @@ func TestBrowserShowsAuthorsAndRejections(t *testing.T) {
 
 	w := open(t, browser, s.URL()+"#bucket=flags")
 	w.shows("Recent changes")
-	w.shows("Author: <b>ann</b>")
+	w.shows("Author: <b>ann</b> Ticket: 8") // without the header of the protocol
 	w.press("Undo")
 	w.shows(`key "rollout": <i>not</i> a number`)
 
