@@ -7,6 +7,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/revkv/kv/natskv/internal/advisory"
 	"github.com/revkv/kv/natskv/internal/jserr"
 	"github.com/revkv/kv/natskv/internal/message"
 )
@@ -123,6 +124,6 @@ func (c *Consumer) reachesMaxDeliver(count uint64) bool {
 // giveUp stops redelivering an entry. The entry is not acknowledged, so the floor does not move.
 func (c *Consumer) giveUp(d *delivery) {
 	c.ledger.markExceeded(d)
-	c.advise(maxDeliveriesAdvisory, Receipt{Revision: d.Revision, Count: d.Count}, "")
+	c.advise(advisory.MaxDeliveries, Receipt{Revision: d.Revision, Count: d.Count}, "")
 	c.markDirty()
 }

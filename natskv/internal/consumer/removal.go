@@ -8,6 +8,7 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/internal/rule"
+	"github.com/revkv/kv/natskv/internal/advisory"
 	"github.com/revkv/kv/natskv/internal/broker"
 	"github.com/revkv/kv/natskv/internal/jserr"
 	"github.com/revkv/kv/natskv/internal/message"
@@ -155,7 +156,7 @@ func (c *Consumer) forgetRemoved(d *delivery) {
 		c.ledger.remove(d)
 	} else {
 		c.settle(d)
-		c.advise(terminatedAdvisory, Receipt{Revision: d.Revision, Sequence: d.Sequence, Count: d.serverCount()}, removedReason)
+		c.advise(advisory.Terminated, Receipt{Revision: d.Revision, Sequence: d.Sequence, Count: d.serverCount()}, removedReason)
 	}
 	c.Floor.Last = new(time.Now().UTC())
 	c.markDirty()

@@ -19,7 +19,6 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/backend"
 	"github.com/revkv/kv/cmd/kv/internal/failure"
 	"github.com/revkv/kv/cmd/kv/internal/paths"
-	"github.com/revkv/kv/cmd/kv/internal/secret"
 )
 
 // Environment variables that stand for flags. They keep secrets out of the list of processes. The
@@ -165,7 +164,7 @@ func (env *Env) connectOptions() (backend.ConnectOptions, error) {
 	o.URL = env.serverAddress()
 	o.DefaultURL = os.Getenv(EnvServer)
 	o.Follow = env.traits.StaysConnected
-	if err := checkAddress(o.URL); err != nil {
+	if err := backend.CheckAddress(o.URL); err != nil {
 		return o, err
 	}
 	if strings.HasPrefix(strings.TrimSpace(o.Context), "{") { // other errors would quote its credentials
@@ -236,17 +235,6 @@ func CredentialsFromEnv(o *backend.ConnectOptions) error {
 	} else if o.User != "" || o.Password != "" {
 		return failure.Usagef("use either a token or a user with a password, in flags and in %s, %s and %s",
 			EnvToken, EnvUser, EnvPassword)
-	}
-	return nil
-}
-
-// checkAddress rejects addresses that the client accepts although no server can have them.
-func checkAddress(url string) error {
-	switch {
-	case strings.HasPrefix(url, "http://"), strings.HasPrefix(url, "https://"):
-		return failure.Usagef("%s is the address of a web page: that of a server looks like 127.0.0.1:4222", secret.Address(url))
-	case strings.HasSuffix(url, ":"): // the client would use its default port
-		return failure.Usagef("%s has no port", secret.Address(url))
 	}
 	return nil
 }

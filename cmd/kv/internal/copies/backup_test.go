@@ -1,4 +1,4 @@
-package copies
+package copies_test
 
 import (
 	"bytes"
@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/copies"
 	"github.com/revkv/kv/cmd/kv/internal/input"
 	"github.com/revkv/kv/cmd/kv/internal/task"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
@@ -39,7 +40,7 @@ func TestArchiveModifiedDuringAReadIsReported(t *testing.T) {
 		require.NoError(t, os.Chtimes(path, written, written))
 
 		run := &task.Task{Ctx: t.Context(), UI: ui.New(os.Stdin, os.Stdout, os.Stderr)}
-		err := NewReader(run, nil).ReadBackup(path, "", func(*kv.DB) error {
+		err := copies.NewReader(run, nil).ReadBackup(path, "", func(*kv.DB) error {
 			require.NoError(t, os.Truncate(path, after.size))
 			return os.Chtimes(path, written, after.modified)
 		})

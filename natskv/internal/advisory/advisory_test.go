@@ -1,4 +1,4 @@
-package consumer
+package advisory
 
 import (
 	"testing"
@@ -10,7 +10,6 @@ import (
 
 // recordingClients has subscribers of one subject, and records all messages.
 type recordingClients struct {
-	Clients
 	subscribed string
 	sent       []string
 }
@@ -24,9 +23,8 @@ func (r *recordingClients) Send(subject string, _ *broker.Message) int {
 
 func TestAdvisoryNeedsSubscriber(t *testing.T) {
 	clients := &recordingClients{subscribed: "$JS.EVENT.ADVISORY.CONSUMER.MSG_NAKED.KV_B.D"}
-	c := &Consumer{Name: "D", set: &Set{stream: "KV_B", registry: NewRegistry(clients)}}
-	for _, kind := range []advisoryKind{nakAdvisory, terminatedAdvisory, maxDeliveriesAdvisory} {
-		c.advise(kind, Receipt{Revision: 1}, "")
+	for _, kind := range []Kind{Nak, Terminated, MaxDeliveries} {
+		Publish(clients, kind, Delivery{Stream: "KV_B", Consumer: "D", Revision: 1})
 	}
 	require.Equal(t, []string{clients.subscribed}, clients.sent)
 }

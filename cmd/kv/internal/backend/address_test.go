@@ -1,4 +1,4 @@
-package cli
+package backend
 
 import (
 	"testing"
@@ -11,8 +11,8 @@ func TestCheckAddress(t *testing.T) {
 		"http://127.0.0.1:8080/token/": "the address of a web page",
 		"nats://user:secret@host:":     "nats://user:<password>@host: has no port",
 	} {
-		require.ErrorContains(t, checkAddress(url), want)
+		require.ErrorContains(t, CheckAddress(url), want)
 	}
-	require.NoError(t, checkAddress("127.0.0.1:4222"))
-	require.NoError(t, checkAddress("tls://a.example.com,tls://b.example.com"))
+	require.NoError(t, CheckAddress("127.0.0.1:4222"))
+	require.NoError(t, CheckAddress("tls://a.example.com,tls://b.example.com"))
 }
