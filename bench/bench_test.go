@@ -10,10 +10,6 @@ import (
 
 var reverse = flag.Bool("reverse", false, "measure the engines of each benchmark in reverse order")
 
-// BenchmarkService is in the first file so that it runs first. After other benchmarks, even its
-// control has a longer tail, probably because of objects that they leave in the heap.
-func BenchmarkService(b *testing.B) { benchmarkServices(b) }
-
 // size returns a number of keys, or fewer with -short.
 func size(keys int) int {
 	if testing.Short() {

@@ -23,6 +23,16 @@ type progress struct {
 	collected  bool          // a collection has ended during the last step, which was not the first
 }
 
+// update records the state of the heap after a step, given that before the first and the last step.
+// It returns that state.
+func (p *progress) update(first, last *runtime.MemStats) *runtime.MemStats {
+	now := memStats()
+	p.allocated = now.TotalAlloc - first.TotalAlloc
+	p.remaining = headroom(now)
+	p.collected = last != first && now.NumGC > last.NumGC
+	return now
+}
+
 // nextStep returns how long to continue, or 0. Steps are as long as they can be without passing a
 // collection by much, because all goroutines stop between them.
 func (s span) nextStep(p progress) time.Duration {

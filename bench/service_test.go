@@ -1,6 +1,8 @@
 package bench
 
 import (
+	"net"
+	"runtime/debug"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -11,85 +13,131 @@ import (
 )
 
 const (
-	serviceRate    = 20_000 // requests per second
-	serviceWriters = 1000   // the default size of a batch of bbolt
+	serviceRate        = 20_000 // requests per second
+	serviceConnections = 256
+	controlEngine      = "control"
 )
 
 // serviceSpan includes several rotations of revkv's log, and the collections that can affect p99.9.
 var serviceSpan = span{least: 8 * time.Second, negligible: 0.0005}
 
-// benchmarkServices reports the latencies of YCSB A at a fixed rate, in a directory. The control
-// does nothing, so it shows what the timer, the scheduler and the machine add.
-func benchmarkServices(b *testing.B) {
+// BenchmarkService reports the latencies of YCSB A at a fixed rate, over TCP to another process.
+func BenchmarkService(b *testing.B) {
 	for _, setup := range []struct {
+		name    string
+		keys    int
 		sync    syncPolicy
 		engines []string
 	}{
-		{syncAlways, []string{"control", "kv", "pebble", "pebble-default", "bbolt"}}, // the others cannot keep up: see BenchmarkFilePut
-		{syncNever, []string{"control", "kv", "kv-every", "pebble", "pebble-default", "bbolt", "buntdb", "badger"}},
+		// Other engines cannot keep up with fsyncs: see BenchmarkFilePut.
+		{"keys=200k/sync=always", 200_000, syncAlways, []string{controlEngine, "kv", "pebble", "pebble-default", "bbolt"}},
+		{"keys=200k/sync=never", 200_000, syncNever, []string{controlEngine, "kv", "kv-every", "pebble", "pebble-default", "bbolt", "buntdb", "badger"}},
+		{"keys=1M/sync=never", 1_000_000, syncNever, []string{controlEngine, "kv", "pebble", "pebble-default"}},
 	} {
-		b.Run("sync="+string(setup.sync), func(b *testing.B) {
+		b.Run(setup.name, func(b *testing.B) {
 			each(b, setup.engines, func(b *testing.B, engine string) {
-				benchmarkService(b, newService(b, engine, setup.sync))
+				var latencies []time.Duration
+				for b.Loop() {
+					settings := serviceSettings{Engine: engine, Dir: b.TempDir(), Sync: setup.sync, Short: testing.Short()}
+					latencies = append(latencies, measureService(b, settings, size(setup.keys), size(serviceRate/2))...)
+				}
+				reportPercentiles(b, latencies)
 			})
 		})
 	}
 }
 
-// A service answers a number of requests, and returns their latencies.
-type service func(requests int) ([]time.Duration, error)
-
-func newService(b *testing.B, engine string, sync syncPolicy) service {
-	if engine == "control" {
-		return func(n int) ([]time.Duration, error) {
-			return serve(serviceRate, n, func(int) error { return nil })
-		}
-	}
-	d := openDriver(b, engine, options{dir: b.TempDir(), sync: syncNever}, size(ycsbRecords))
-	require.NoError(b, d.trial.finish())
-	require.NoError(b, d.reopen(options{dir: d.options.dir, sync: sync, writers: serviceWriters}))
-	w := coreWorkloads[0]
-	return func(n int) ([]time.Duration, error) {
-		requests := d.prepare(w, n)
-		return serve(serviceRate, n, func(i int) error { return d.send(requests[i], w.latest) })
+func reportPercentiles(b *testing.B, latencies []time.Duration) {
+	slices.Sort(latencies)
+	b.ReportMetric(0, "ns/op")
+	for unit, n := range map[string]int{"p50-ns": 2, "p99-ns": 100, "p99.9-ns": 1000, "p99.99-ns": 10_000} {
+		b.ReportMetric(float64(exceededByOneIn(n, latencies)), unit)
 	}
 }
 
-func benchmarkService(b *testing.B, s service) {
-	_, err := s(size(serviceRate / 2)) // warms up
-	require.NoError(b, err)
-	var steps [][]time.Duration
-	measureWarm(b, serviceSpan, 1, serviceRate, func(requests int) func() error {
-		return func() error {
-			latencies, err := s(requests)
-			steps = append(steps, latencies)
-			return err
-		}
-	})
-	all := slices.Concat(steps...)
-	slices.Sort(all)
-	b.ReportMetric(0, "ns/op")
-	for unit, n := range map[string]int{"p50-ns": 2, "p99-ns": 100, "p99.9-ns": 1000, "p99.99-ns": 10_000} {
-		b.ReportMetric(float64(exceededByOneIn(n, all)), unit)
+// measureService fills a directory, sends requests to its service, and verifies it. It returns the
+// latencies after some requests of warm-up.
+func measureService(tb testing.TB, s serviceSettings, keys, warmUp int) []time.Duration {
+	filler := s.Engine
+	if filler == controlEngine { // which ignores the directory
+		filler = "kv"
 	}
+	d, err := newDriver(engines[filler], options{dir: s.Dir, sync: syncNever}, keys)
+	require.NoError(tb, err)
+	require.NoError(tb, d.trial.finish())
+	requests := d.prepare(coreWorkloads[0], size(drawnRequests))
+	debug.FreeOSMemory()
+	defer debug.SetGCPercent(debug.SetGCPercent(-1)) // a collection of the client would count as latency
+
+	service := startService(tb, s)
+	conns := make([]net.Conn, serviceConnections)
+	for i := range conns {
+		conns[i], err = net.Dial("tcp", service.address)
+		require.NoError(tb, err)
+		defer conns[i].Close()
+	}
+	latencies, err := sendAtRate(conns, serviceRate, func(i int, buffer []byte) []byte {
+		if i >= 2*warmUp && service.hasEnough.Load() {
+			return nil
+		}
+		return d.appendRequest(buffer, requests[i%len(requests)])
+	})
+	require.NoError(tb, err)
+	require.NoError(tb, service.stop())
+	require.NoError(tb, d.reopen(d.options))
+	require.NoError(tb, d.finish())
+	return latencies[warmUp:]
+}
+
+func (d *driver) appendRequest(buffer []byte, r request) []byte {
+	record := int(r.record)
+	if r.kind == readRequest {
+		return append(append(buffer, getOperation), d.keys[record]...)
+	}
+	buffer = append(append(buffer, putOperation), d.keys[record]...)
+	return append(buffer, d.data.value(record, uint32(r.version))...)
+}
+
+func TestServiceAnswersFromAnotherProcess(t *testing.T) {
+	const keys, warmUp = 100, 300
+	s := serviceSettings{Engine: "kv", Dir: t.TempDir(), Sync: syncNever, Short: true}
+	require.GreaterOrEqual(t, len(measureService(t, s, keys, warmUp)), warmUp)
+}
+
+// stalled is an engine that reads nothing before a time, and then fails with an error or not.
+type stalled struct {
+	control
+	until time.Time
+	err   error
+}
+
+func (s stalled) get(string) ([]byte, error) {
+	time.Sleep(time.Until(s.until))
+	return make([]byte, valueSize), s.err
 }
 
 // A closed loop would report one slow request.
 func TestStallCountsForEveryRequestThatWasDue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const rate, stall = 1000, 100 * time.Millisecond
-		resumed := time.Now().Add(stall)
-		latencies, err := serve(rate, rate, func(int) error {
-			time.Sleep(time.Until(resumed))
-			return nil
-		})
+		readForASecond := func(e engine) ([]time.Duration, error) {
+			client, service := net.Pipe()
+			go answer(e, service)
+			return sendAtRate([]net.Conn{client}, rate, func(i int, buffer []byte) []byte {
+				if i == rate {
+					return nil
+				}
+				return append(append(buffer, getOperation), recordKey(i)...)
+			})
+		}
+		latencies, err := readForASecond(stalled{until: time.Now().Add(stall)})
 		require.NoError(t, err)
 		slices.Sort(latencies)
 		assert.Zero(t, exceededByOneIn(2, latencies))
 		assert.Equal(t, 90*time.Millisecond, exceededByOneIn(100, latencies))
 		assert.Equal(t, stall, exceededByOneIn(10_000, latencies))
 
-		_, err = serve(rate, rate, func(int) error { return errNotFound })
-		assert.ErrorIs(t, err, errNotFound)
+		_, err = readForASecond(stalled{err: errNotFound})
+		assert.Error(t, err)
 	})
 }
