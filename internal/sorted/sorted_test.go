@@ -6,10 +6,13 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv/internal/testsize"
 )
 
 // compiledFunctions returns how many functions of package btree the compiler generates for a package.
 func compiledFunctions(t *testing.T, dir string) (n int) {
+	testsize.SkipIfShort(t, "compiles the library, with the caches of the go command")
 	if _, err := exec.LookPath("go"); err != nil {
 		t.Skip("needs the go command")
 	}
