@@ -28,17 +28,30 @@ func (d *delivery) isQueued() bool { return d.ticket != 0 }
 // less than Count, but at least 1.
 func (d *delivery) serverCount() uint64 { return max(d.Count, 2) - 1 }
 
+// A deliveryTree is a *btree.BTreeG. As the type of a field, that would be compiled again in every
+// package that uses a natskv.Server.
+type deliveryTree interface {
+	Len() int
+	Get(*delivery) (*delivery, bool)
+	Min() (*delivery, bool)
+	Max() (*delivery, bool)
+	ReplaceOrInsert(*delivery) (*delivery, bool)
+	Delete(*delivery) (*delivery, bool)
+	DeleteMin() (*delivery, bool)
+	Ascend(btree.ItemIteratorG[*delivery])
+}
+
 // A ledger indexes the deliveries of a consumer. Each one is either unacknowledged, and then in
 // timers or in queue, or has exceeded MaxDeliver.
 type ledger struct {
-	unacked  *btree.BTreeG[*delivery] // by revision
-	timers   *btree.BTreeG[*delivery] // by Due
-	queue    *btree.BTreeG[*delivery] // by ticket
-	exceeded map[uint64]*delivery     // by revision
+	unacked  deliveryTree         // by revision
+	timers   deliveryTree         // by Due
+	queue    deliveryTree         // by ticket
+	exceeded map[uint64]*delivery // by revision
 
 	// These contain the exceeded deliveries too.
-	byKey    map[string][]*delivery   // in order of revision
-	expiring *btree.BTreeG[*delivery] // by expires, if that is set
+	byKey    map[string][]*delivery // in order of revision
+	expiring deliveryTree           // by expires, if that is set
 
 	lastTicket uint64
 }
@@ -48,7 +61,7 @@ var freeNodes = btree.NewFreeListG[*delivery](btree.DefaultFreeListSize)
 
 func newLedger() ledger {
 	const degree = 16
-	orderedBy := func(less btree.LessFunc[*delivery]) *btree.BTreeG[*delivery] {
+	orderedBy := func(less btree.LessFunc[*delivery]) deliveryTree {
 		return btree.NewWithFreeListG(degree, less, freeNodes)
 	}
 	return ledger{
@@ -69,13 +82,13 @@ func isBefore(order int, a, b *delivery) bool {
 func compareRevisions(a, b *delivery) int { return cmp.Compare(a.Revision, b.Revision) }
 
 // items returns the contents of a tree in order, so that the caller can change the tree.
-func items(tree *btree.BTreeG[*delivery]) []*delivery {
+func items(tree deliveryTree) []*delivery {
 	return slices.Collect(func(yield func(*delivery) bool) { tree.Ascend(yield) })
 }
 
 // deleteFrom deletes a delivery from a tree. Most acknowledgements are for the oldest delivery,
 // which needs no search (BenchmarkConsumer).
-func deleteFrom(tree *btree.BTreeG[*delivery], d *delivery) {
+func deleteFrom(tree deliveryTree, d *delivery) {
 	if first, _ := tree.Min(); first == d {
 		tree.DeleteMin()
 		return
