@@ -52,6 +52,10 @@ var typedTable = deadlines.Table{
 		_, _, err := b.Map(key).Get(ctx, key)
 		return err
 	}),
+	"Map.LastGood": onNumbers(func(ctx ctx, b numbers) error {
+		_, _, err := b.Map(key).LastGood(ctx, key)
+		return err
+	}),
 
 	"Watcher.Events": onNumberWatcher(func(ctx ctx, w *typed.Watcher[int]) error { return drain(w.Events(ctx)) }),
 	"Watcher.Next":   onNumberWatcher(func(ctx ctx, w *typed.Watcher[int]) error { return errOf(w.Next(ctx)) }),

@@ -166,6 +166,6 @@ func TestSetTTL(t *testing.T) {
 
 		s.reconfigure(func(cfg *kv.Config) { cfg.TTL = 24 * time.Hour })
 		_, message = set(3, "7d")
-		require.Equal(t, "It expires after 1d, the TTL of the bucket.", message)
+		require.Contains(t, message, "It expires after 1d, the TTL of the bucket. Headers are copied from earlier revisions: Author.")
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -91,7 +92,7 @@ func TestClusterIsRevertedFromTheBackupOfAReplica(t *testing.T) {
 	require.EventuallyWithT(t, func(c *assert.CollectT) { // an election can interrupt it
 		r := p.Try(revert...)
 		require.Zero(c, r.Status, r.Err)
-		assert.NotContains(t, r.Err, "Note")
+		assert.NotContains(t, strings.Replace(r.Err, "Note: headers are copied from earlier revisions: Author.", "", 1), "Note")
 	}, clitest.ClusterPatience, time.Second)
 	require.Contains(t, p.KV(revert...).Err, "Nothing is different")
 
