@@ -1,7 +1,7 @@
 package index
 
-// A tree refers to a [logTree], and hides its type from the packages that import this one: see
-// package sorted. The interface of that package would move the callback of each walk to the heap.
+// A tree hides the type of a [logTree], so that importers do not compile its methods again: see
+// package sorted. It is no sorted.Set, because a callback that passes an interface escapes to the heap.
 type tree struct{ hidden any }
 
 func newTree() tree { return tree{newLogTree()} }

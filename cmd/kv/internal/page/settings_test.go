@@ -166,6 +166,7 @@ func TestSetTTL(t *testing.T) {
 
 		s.reconfigure(func(cfg *kv.Config) { cfg.TTL = 24 * time.Hour })
 		_, message = set(3, "7d")
-		require.Contains(t, message, "It expires after 1d, the TTL of the bucket. Headers are copied from earlier revisions: Author.")
+		require.Equal(t, "It expires after 1d, the TTL of the bucket. "+
+			"Headers are copied from earlier revisions: Author. The flag --header of kv ui replaces them.", message)
 	})
 }
