@@ -95,9 +95,10 @@ async function save(draft) {
 }
 
 /** @param {Draft} draft @param {number} last */
-function send({ bucket, key, text, headers, ttl, json, compact, crlf }, last) {
+function send({ bucket, key, text, headers, savedHeaders, ttl, json, compact, crlf }, last) {
   const parameters = {
-    bucket, key, last, headers, ttl: ttl || undefined, json: json ? '' : undefined, compact: json && compact ? '' : undefined,
+    bucket, key, last, headers, unedited: savedHeaders,
+    ttl: ttl || undefined, json: json ? '' : undefined, compact: json && compact ? '' : undefined,
   }
   return api.write(parameters, new Blob([crlf ? text.replaceAll('\n', '\r\n') : text]))
 }
