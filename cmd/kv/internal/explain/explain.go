@@ -67,12 +67,39 @@ func Error(env *cli.Env, err error) string {
 	case errors.Is(err, backend.ErrNoTTL):
 		return text + "\nTo allow --ttl on a server: " + env.CommandLine("edit", bucket, "--marker-ttl", cli.SuggestedMarkerTTL)
 	case errors.Is(err, kv.ErrBucketFull) && env.Name() != "lock" && env.Name() != "import":
-		return text + "\nTo raise the limit: " + env.CommandLine("edit", bucket, "--max-bucket-size", "<size>") +
+		return text + "\nTo raise the limit: " + env.CommandLine("edit", bucket, "--max-bucket-size", "<size>") + historyAdvice(env) +
 			"\nWith --evict, a full bucket drops its oldest revisions, and rejects only writes that exceed the limit by themselves."
 	case errors.Is(err, kv.ErrInvalidBucketName):
 		return text + "\nA name consists of a-z A-Z 0-9 - and _." + env.DirAdvice()
 	}
 	return text
+}
+
+// historyAdvice says how to free the space that older revisions take in a full bucket.
+func historyAdvice(env *cli.Env) string {
+	if env.Name() == "revert" || env.Name() == "undo" { // they need the history
+		return ""
+	}
+	var status kv.Status
+	err := env.WithBackend(cli.Reading, func(p backend.Backend) error {
+		b, err := p.Bucket(env.Ctx, env.Bucket)
+		if err != nil {
+			return err
+		}
+		status, err = b.Status(env.Ctx)
+		return err
+	})
+	keys := status.Keys + status.Markers
+	if err != nil || keys == 0 || status.Values <= keys {
+		return ""
+	}
+	halfOfAverage := max(1, status.Values/keys/2)
+	advice := fmt.Sprintf("\nThe history counts too, and has %s. To keep fewer: %s",
+		ui.Count(status.Values-keys, "older revision"), env.CommandLine("edit", env.Bucket, "--history", fmt.Sprint(halfOfAverage)))
+	if status.Markers > 0 {
+		advice += "\nTo remove the history of deleted keys: " + env.CommandLine("compact", env.Bucket)
+	}
+	return advice
 }
 
 // corruptionAdvice says how to check and repair a database directory.
@@ -153,7 +180,7 @@ func Trimmed(env *cli.Env) string {
 	if keys := cli.Argument(env.Words, 2, ""); keys != "" {
 		words = append(words, keys)
 	}
-	words = append(words, env.GivenFlags("prefix", "header", "dry-run")...)
+	words = append(words, env.GivenFlags("prefix", "except", "header", "dry-run")...)
 	return "To restore older values from a backup: " + env.CommandLine(append(words, "--from", "<backup>")...) +
 		"\nWith a repository, add --at and a time before the mistake. To find that, run \"kv history\" with the repository as --dir."
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/paths"
 	"github.com/revkv/kv/cmd/kv/internal/secret"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
+	"github.com/revkv/kv/internal/rule"
 )
 
 const valueHelp = `
@@ -69,7 +70,7 @@ func isRevision(text string) bool {
 // addWrite makes c a command that writes a value. It returns the write that the flags configure.
 func addWrite(c *cli.Command, method backend.Method) *backend.Write {
 	w := &backend.Write{Method: method}
-	c.Flags().Func("ttl", "expire the key after this `duration`, such as 90s or 7d", cli.Parsed(&w.TTL, cli.ParseTTL))
+	c.Flags().Func("ttl", "expire the key and its history after this `duration`, such as 90s or 7d", cli.Parsed(&w.TTL, cli.ParseTTL))
 	c.AddFlags("header", "json")
 	c.Run = func(args []string) error { return putValue(c.Env, args, *w, false) }
 	return w
@@ -104,12 +105,16 @@ func putValue(env *cli.Env, args []string, w backend.Write, mayBeRevision bool) 
 	}
 	ignoresInput := isArgument && (args[2] == paths.Stdio || mayBeRevision) && hasInput(env.UI)
 	return env.Write(func(b backend.Bucket) error {
+		dooms := w.HasTTL && w.Method != backend.Create && backend.WouldDoom(env.Ctx, b, w.Key)
 		revision, err := b.Write(env.Ctx, w)
 		if err != nil && mayBeRevision {
 			return revisionAdvice(env, w, ignoresInput, err)
 		}
 		if err != nil {
 			return writeAdvice(env, w, isArgument && !ignoresInput, err)
+		}
+		if dooms {
+			noteDoomed(env, w.Key, b.Config())
 		}
 		if ignoresInput {
 			env.UI.Remarkf("Note: the value is the argument %s, and standard input was ignored. To store the input, omit that argument.", args[2])
@@ -126,6 +131,14 @@ func putValue(env *cli.Env, args []string, w backend.Write, mayBeRevision bool) 
 		}
 		return nil
 	})
+}
+
+// noteDoomed says what a TTL means for a key whose value was permanent.
+func noteDoomed(env *cli.Env, key string, cfg kv.Config) {
+	env.UI.Remarkf("Note: %s had a permanent value, which will not return: when the key expires, it is removed with its history.", ui.Quoted(key))
+	if rule.KeepsHistory(int(cfg.History)) {
+		env.UI.Remarkf("To restore that value before then: %s", writingLine(env, "undo", env.Bucket, key))
+	}
 }
 
 // keyExists reports whether the bucket of the command keeps a revision of key.
