@@ -79,8 +79,6 @@ var hintCases = []struct{ name, setup, mistake, after, check, want string }{
 	{"short history", "points", "d undo B p.a", "from now on: ", "", "History Kept: 5"},
 	{"trimmed", "points; d put B p.a worse", "d revert B p.a --at 1 --dry-run", "a backup: ", "d get B p.a --raw", "bad.*worse$"},
 	{"trimmed in a point", "points", "kv get B p.a --revision 2 --dir 'my points'", "all points: ", "", "good.*bad"},
-	{"revision in --at", "points", "d revert B 'p.>' --from 'my points' --at 1 --dry-run", "revision 1: ", "d get B p.a --raw", "good.*bad$"},
-	{"revision of another key", "points", "d revert B --prefix p. --from 'my points' --at 2 -f", "revision 2: ", "d ls B --display-value", "other.*good|good.*other"},
 	{"diff of a deleted key", "points; d del B p.a -f; save", "kv diff B p.a 1 --dir 'my points'", "earlier one: ", "", "good"},
 	{"expired values", "expired", "kv export B --dir 'my points'", "expired values: ", "", "(?m)^k$"},
 	{"expired revision", "expired", "kv diff B k 1 --dir 'my points'", "its value: ", "", "old"},

@@ -6,7 +6,8 @@
 //	history.go  history; history_repository.go lists the writes in a backup repository
 //	diff.go     diff
 //	watch.go    watch
-//	revert.go   revert; revert_from.go has its --from, and revert_point.go finds the --at for it
+//	revert.go   revert; revert_from.go has its --from, and revert_point.go finds the --at for it;
+//	            revert_except.go leaves keys out, and revert_preview.go shows the changes
 //	undo.go     undo
 //	confirm.go  asks for confirmation, and then writes
 //	created.go  formats the time of a revision so that --at selects it

@@ -15,10 +15,10 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/explain"
 	"github.com/revkv/kv/cmd/kv/internal/failure"
 	"github.com/revkv/kv/cmd/kv/internal/moment"
+	"github.com/revkv/kv/cmd/kv/internal/rollback"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
 	"github.com/revkv/kv/internal/rule"
 	"github.com/revkv/kv/internal/share"
-	"github.com/revkv/kv/kvjson"
 )
 
 func revert(env *cli.Env, c *cli.Command) {
@@ -28,31 +28,36 @@ func revert(env *cli.Env, c *cli.Command) {
 As in NATS, this is a plain put: the value does not get its TTL back.
 
 With --at, restore all keys to their state at a time or at a revision of the
-bucket. A key, a pattern or --prefix selects some of them. A value that had a
-TTL keeps its original deadline, and is not restored once that has passed. The
-command shows the changes and asks for confirmation. It writes new revisions,
-so it can be reverted in the same way, unless the history of the bucket is 1.
+bucket. A key, a pattern or --prefix selects some of them, and --except leaves
+some out. A value that had a TTL keeps its original deadline, and is not
+restored once that has passed. The command shows the changes and asks for
+confirmation. It writes new revisions, so it can be reverted in the same way,
+unless the history of the bucket is 1.
 
 If the history of a key does not reach back that far, the command fails. With
 --partial it skips such keys, and succeeds even if no other key is left.
 
 With --from, take the state from a backup instead, whatever history the bucket
 keeps. The backup is an archive, a database directory, the backup or the store
-of a NATS server, or a repository, in which --at selects the last point up to a
-time: see "kv help copies". A key whose value in the backup has expired is left
-alone, and named if it has a value now.
+of a NATS server, or a repository: see "kv help copies". In a repository, --at
+selects the last point up to a time, or a point in which the keys have their
+state at a revision. A key whose value in the backup has expired is left alone,
+and named if it has a value now.
 
 A restored value keeps its headers, except those that --header replaces.
 
 "kv help times" describes the times of --at.`
 	c.Example = "  kv revert Bucket1 Key1 3\n  kv revert Bucket1 --at yesterday\n" +
 		"  kv revert Bucket1 'orders.>' --at '2026-12-22 14:18' --dry-run\n" +
+		"  kv revert Bucket1 'orders.>' --at 120 --except orders.7\n" +
 		"  kv revert Bucket1 'orders.>' --from monday.tar\n" +
 		"  kv revert Bucket1 'orders.>' --from /backups/app --at 10m"
 	at := cli.Option(c, "at", "restore the state at this `moment`: yesterday, 10m, or a revision", cli.ParseMoment)
 	from := cli.Option(c, "from", "restore the state in this `backup`", cli.NotEmpty)
 	dryRun := c.Flags().Bool("dry-run", false, "show the changes, and write nothing")
 	partial := c.Flags().Bool("partial", false, "skip keys whose history does not reach back that far")
+	var keys scope
+	c.Flags().Func("except", "leave out the keys that match this `pattern`; can be repeated", keys.addException)
 	c.AddFlags("prefix", "header", "force", "json")
 	c.Precheck = func(args []string) error {
 		if at.Given || from.Given && copies.KindOf(from.Value) != copies.Repository { // --at cannot be added
@@ -61,6 +66,7 @@ A restored value keeps its headers, except those that --header replaces.
 		return rejectTimeAsRevision(env, args)
 	}
 	c.Run = func(args []string) error {
+		keys.pattern = cli.Argument(args, 1, ">")
 		switch {
 		case at.Given && len(args) == 3:
 			return failure.Usagef("--at and a revision of the key cannot be used together")
@@ -68,15 +74,17 @@ A restored value keeps its headers, except those that --header replaces.
 			return failure.Usagef("--from needs no history, so --partial does not apply")
 		case from.Given && len(args) == 3:
 			usage := failure.Usagef("--from and a revision of the key cannot be used together")
-			return suggestPoint(env, usage, from.Value, c.Revisions[0])
+			return suggestPoint(env, usage, keys, from.Value, c.Revisions[0])
 		case from.Given:
-			return revertFrom(env, cli.Argument(args, 1, ">"), from.Value, at.OrNil(), *dryRun)
+			return revertFrom(env, keys, from.Value, at.OrNil(), *dryRun)
 		case at.Given:
-			return revertAll(env, cli.Argument(args, 1, ">"), at.Value, *partial, *dryRun)
+			return revertAll(env, keys, at.Value, *partial, *dryRun)
 		case len(args) < 3:
 			return failure.Usagef("<%s> is missing; to restore an earlier state of the bucket: --at yesterday", c.ArgumentName(len(args)))
 		case *partial || *dryRun || env.Prefix != "":
 			return failure.Usagef("--dry-run, --partial and --prefix need --at")
+		case len(keys.exceptions) > 0:
+			return failure.Usagef("--except needs --at or --from")
 		case cli.HasWildcardToken(args[1]):
 			return fmt.Errorf("a pattern needs --at; to restore the matching keys to revision %s of the bucket: %s",
 				args[2], writingLine(env, "revert", env.Bucket, args[1], "--at", args[2]))
@@ -117,6 +125,7 @@ func revertKey(env *cli.Env, key string, revision uint64) error {
 			return err
 		}
 		previewRevision(env, b, e)
+		noteCopiedHeaders(env, []kv.Change{{Before: e}})
 		return env.Confirm("Really revert to revision %d?", revision)
 	}, func(b backend.Bucket) error {
 		e, err := b.GetRevision(env.Ctx, key, revision) // it may have been purged during the prompt
@@ -146,13 +155,20 @@ func previewRevision(env *cli.Env, b backend.Bucket, e kv.Entry) {
 
 // A revertPlan lists the changes that restore an earlier state.
 type revertPlan struct {
-	bucket  share.Identity // see identify
-	changes []kv.Change
-	target  uint64    // the revision to restore, unless the state is that of a backup
-	status  kv.Status // of the bucket before the changes
+	rollback.Plan
+	target uint64   // the revision to restore, unless the state is that of a backup
+	spared []string // the keys that --except has left out, although they may differ
 
 	leftOut        bool // --partial has skipped keys whose state at the target is unknown
 	mayHaveExpired bool // there are no changes, but values may have expired since the target
+}
+
+// nothing begins the sentence that a plan has no changes.
+func (p *revertPlan) nothing() string {
+	if len(p.spared) > 0 {
+		return "Nothing else"
+	}
+	return "Nothing"
 }
 
 // identify is backend.Identify for the result of Engine, which on a server is a copy.
@@ -163,19 +179,19 @@ func identify(env *cli.Env, b *kv.Bucket) share.Identity {
 	return share.Identify(b)
 }
 
-// revertAll restores the keys that match a pattern to their state at a moment.
-func revertAll(env *cli.Env, pattern string, at moment.Moment, partial, dryRun bool) error {
-	if err := cli.CheckPattern(pattern); err != nil {
+// revertAll restores the keys of a scope to their state at a moment.
+func revertAll(env *cli.Env, keys scope, at moment.Moment, partial, dryRun bool) error {
+	if err := cli.CheckPattern(keys.pattern); err != nil {
 		return err
 	}
-	plan, err := planRevert(env, pattern, at, partial)
+	plan, err := planRevert(env, keys, at, partial)
 	if err != nil {
 		return err
 	}
-	if err := showChanges(env, plan.changes, fmt.Sprint("revision ", plan.target)); err != nil {
+	if err := showPlan(env, plan, fmt.Sprint("revision ", plan.target), dryRun); err != nil {
 		return err
 	}
-	if len(plan.changes) == 0 {
+	if len(plan.Changes) == 0 {
 		return explainNoChanges(env, plan)
 	}
 	if dryRun {
@@ -195,25 +211,25 @@ func explainNoChanges(env *cli.Env, plan revertPlan) error {
 	if plan.mayHaveExpired {
 		env.UI.Remarkf("Values that have expired are not compared, and cannot be restored.")
 	}
-	return failure.Unchangedf("Nothing is different since revision %d", plan.target)
+	return failure.Unchangedf("%s is different since revision %d", plan.nothing(), plan.target)
 }
 
 func confirmRevert(env *cli.Env, plan revertPlan) error {
-	return env.Confirm("Change %s in bucket %s?", ui.Count(len(plan.changes), "key"), env.Bucket)
+	return env.Confirm("Change %s in bucket %s?", ui.Count(len(plan.Changes), "key"), env.Bucket)
 }
 
 // applyRevert writes the changes of a plan, and says how to undo them.
 func applyRevert(env *cli.Env, plan revertPlan) error {
-	keys := ui.Count(len(plan.changes), "key")
-	err := writePlanned(env, plan.bucket, func(b backend.Bucket) error { return revertChanges(env, b, plan.changes) })
+	keys := ui.Count(len(plan.Changes), "key")
+	err := writePlanned(env, plan.Bucket, func(b backend.Bucket) error { return revertChanges(env, b, plan.Changes) })
 	if err != nil {
 		return err
 	}
-	if !rule.KeepsHistory(int(plan.status.Config.History)) { // the replaced revisions are trimmed, so there is no undo
+	if !rule.KeepsHistory(int(plan.Status.Config.History)) { // the replaced revisions are trimmed, so there is no undo
 		env.UI.Remarkf("Changed %s", keys)
 		return nil
 	}
-	undo := slices.Concat(env.Words, []string{"--at", fmt.Sprint(plan.status.Newest)})
+	undo := slices.Concat(env.Words, []string{"--at", fmt.Sprint(plan.Status.Newest)}, env.GivenFlags("except"))
 	if env.Prefix != "" {
 		undo = append(undo, "--prefix", env.Prefix)
 	}
@@ -222,16 +238,18 @@ func applyRevert(env *cli.Env, plan revertPlan) error {
 }
 
 // planRevert lists the changes since a moment. It fails if the state at that moment is unknown.
-func planRevert(env *cli.Env, pattern string, at moment.Moment, partial bool) (plan revertPlan, err error) {
+func planRevert(env *cli.Env, keys scope, at moment.Moment, partial bool) (plan revertPlan, err error) {
 	err = env.ReadAt(at, func(p cli.PastState) (err error) {
-		plan.bucket = identify(env, p.Bucket)
+		plan.Bucket = identify(env, p.Bucket)
 		plan.target = p.Revision
-		if plan.status, err = p.Status(env.Ctx); err != nil {
+		if plan.Status, err = p.Status(env.Ctx); err != nil {
 			return err
 		}
-		plan.changes, err = p.ChangesSince(env.Ctx, pattern, p.Revision, kv.Prefix(env.Prefix))
-		plan.changes = env.Stamp.WithoutReverted(plan.changes, plan.status.Config)
-		if len(plan.changes) == 0 && p.Revision < plan.status.Newest {
+		plan.Changes, err = p.ChangesSince(env.Ctx, keys.pattern, p.Revision, kv.Prefix(env.Prefix))
+		plan.Changes = env.Stamp.WithoutReverted(plan.Changes, plan.Status.Config)
+		plan.spare(keys)
+		err = plan.spareTrimmed(keys, err)
+		if len(plan.Changes) == 0 && p.Revision < plan.Status.Newest {
 			plan.mayHaveExpired = backend.MayHaveExpired(env.Ctx, p.Bucket)
 		}
 		return err
@@ -240,8 +258,8 @@ func planRevert(env *cli.Env, pattern string, at moment.Moment, partial bool) (p
 	if err != nil && !trimmed {
 		return plan, err
 	}
-	if !at.Time.IsZero() && (plan.target == 0 || at.Time.Before(plan.status.OldestCreated)) {
-		if err := checkExisted(env, at.Time, plan.status); err != nil {
+	if !at.Time.IsZero() && (plan.target == 0 || at.Time.Before(plan.Status.OldestCreated)) {
+		if err := checkExisted(env, at.Time, plan.Status); err != nil {
 			return plan, err
 		}
 	}
@@ -251,11 +269,11 @@ func planRevert(env *cli.Env, pattern string, at moment.Moment, partial bool) (p
 		env.UI.Remarkf("left out: %s", explain.Error(env, err))
 	case trimmed:
 		others := "To restore all other keys: --partial"
-		if len(plan.changes) == 0 {
+		if len(plan.Changes) == 0 {
 			others = "No other key differs, so --partial would restore nothing."
 		}
 		err = failure.Hint(suggestDelete(env, err), "Nothing was changed. %s", others)
-		return plan, suggestHistory(env, err, plan.status.Config, 20)
+		return plan, suggestHistory(env, err, plan.Status.Config, 20)
 	}
 	return plan, nil
 }
@@ -330,49 +348,7 @@ func busyKeyAdvice(env *cli.Env, err error, changes []kv.Change) string {
 	}
 	advice := fmt.Sprintf("Key %s was written while the command ran. Stop the program that writes it", ui.Quoted(key))
 	if len(changes) > 1 {
-		advice += ", or leave the key out with a narrower pattern or --prefix"
+		advice += ", or leave the key out with --except, a narrower pattern or --prefix"
 	}
 	return advice + ".\nTo see its writes: " + env.CommandLine("history", env.Bucket, key)
-}
-
-// A changeDocument is a change in the output of --json.
-type changeDocument struct {
-	Now     kvjson.Entry  `json:"now"`
-	Becomes *kvjson.Entry `json:"becomes"` // null if the key is deleted
-}
-
-func changeOf(c kv.Change) changeDocument {
-	if c.Before.Operation != kv.Put {
-		return changeDocument{Now: kvjson.New(c.Now)}
-	}
-	return changeDocument{Now: kvjson.New(c.Now), Becomes: new(kvjson.New(c.Before))}
-}
-
-// showChanges previews the changes that restore a state, such as "revision 5".
-func showChanges(env *cli.Env, changes []kv.Change, target string) error {
-	const maxShown = 100
-	if env.JSON {
-		return env.UI.JSON(ui.Converted(changes, changeOf))
-	}
-	shown := changes[:min(len(changes), maxShown)]
-	keyWidth := len("Key")
-	for _, c := range shown {
-		keyWidth = max(keyWidth, len(c.Now.Key))
-	}
-	width := env.UI.ShareWidth(2, keyWidth)
-	table := env.UI.NewTable("Back to "+target, "Key", "Now", "Becomes")
-	for _, c := range shown {
-		now, becomes := contrast.Cells(c.Now.Value, c.Before.Value, width)
-		table.Add(c.Now.Key, stateText(c.Now, now), stateText(c.Before, becomes))
-	}
-	table.ShowOf(len(changes))
-	return nil
-}
-
-// stateText returns the cell of an entry in a preview, given the text of its value.
-func stateText(e kv.Entry, value string) string {
-	if e.Operation != kv.Put {
-		return "(deleted)"
-	}
-	return value
 }

@@ -11,36 +11,46 @@ import (
 	repo "github.com/revkv/kv/internal/repository"
 )
 
-// suggestPoint adds to the error of "revert --from" with a revision the command that selects the
-// same state by its time. If no point is known to hold that state, it says why instead.
-func suggestPoint(env *cli.Env, usage error, dir string, revision uint64) error {
-	args := env.Words[1:]
-	pattern := cli.Argument(args, 1, ">")
-	if copies.KindOf(dir) != copies.Repository || cli.CheckPattern(pattern) != nil {
+// suggestPoint adds to the error of "revert --from" with a revision of a key the command that selects
+// the same state by its time. If no point is known to hold that state, it says why instead.
+func suggestPoint(env *cli.Env, usage error, keys scope, dir string, revision uint64) error {
+	if copies.KindOf(dir) != copies.Repository || cli.CheckPattern(keys.pattern) != nil {
 		return usage
 	}
-	env.SelectKeys(pattern)
-	search := pointSearch{revisionSearch: revisionSearch{revision: revision}, wants: env.Copies.WantsKey, overtaken: map[int64]bool{}}
+	env.SelectKeys(keys.pattern)
+	saved, err := findPoint(env, usage, keys, dir, revision)
+	if err != nil {
+		return err
+	}
+	line := env.CorrectedLine([]string{env.Bucket, keys.pattern}, "--at", ui.ExactTime(saved))
+	return failure.Hint(usage, "To restore revision %d: %s", revision, line)
+}
+
+// findPoint returns the time of a point in which the selected keys have their state at a revision.
+// If none is known, it returns usage with the reason.
+func findPoint(env *cli.Env, usage error, keys scope, dir string, revision uint64) (time.Time, error) {
+	wants := func(key string) bool { return env.Copies.WantsKey(key) && !keys.spares(key) }
+	search := pointSearch{revisionSearch: revisionSearch{revision: revision}, wants: wants, overtaken: map[int64]bool{}}
 	coverage, err := listSaved(env, dir, func(string) bool { return true }, search.add)
 	if err != nil {
-		return failure.Hint(usage, "The repository cannot be read: %v", err)
+		return time.Time{}, failure.Hint(usage, "The repository cannot be read: %v", err)
 	}
-	isOfKey := len(args) > 2 && !cli.HasWildcardToken(pattern)
+	args := env.Words[1:]
+	isOfKey := len(args) > 2 && !cli.HasWildcardToken(keys.pattern)
 	var reason string
 	switch {
 	case search.found == nil:
 		reason = "was not found in the backup"
 	case search.isAmbiguous(coverage):
 		reason = ambiguousRevision
-	case isOfKey && search.found.Key != pattern:
+	case isOfKey && search.found.Key != keys.pattern:
 		reason = fmt.Sprintf("belongs to key %s", ui.Quoted(search.found.Key))
 	case search.point(coverage).IsZero():
 		reason = "was saved together with later writes, so no point is known to restore it"
 	default:
-		line := env.CorrectedLine(args[:min(len(args), 2)], "--at", ui.ExactTime(search.point(coverage)))
-		return failure.Hint(usage, "To restore revision %d: %s", revision, line)
+		return search.point(coverage), nil
 	}
-	return failure.Hint(usage, "Revision %d %s.", revision, reason)
+	return time.Time{}, failure.Hint(usage, "Revision %d %s.", revision, reason)
 }
 
 // A pointSearch finds a point in which the wanted keys have their state at a revision of the bucket.

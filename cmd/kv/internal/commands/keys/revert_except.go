@@ -1,0 +1,62 @@
+package keys
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/cli"
+	"github.com/revkv/kv/internal/subject"
+)
+
+// A scope selects the keys of a rollback, together with --prefix.
+type scope struct {
+	pattern    string
+	exceptions []string // the patterns of --except
+}
+
+// addException parses a value of --except.
+func (s *scope) addException(pattern string) error {
+	if _, reason := subject.ParseForeign(pattern); reason != "" {
+		return errors.New(reason)
+	}
+	if err := cli.CheckPattern(pattern); err != nil {
+		return err
+	}
+	s.exceptions = append(s.exceptions, pattern)
+	return nil
+}
+
+// spares reports whether --except leaves a key out.
+func (s *scope) spares(key string) bool {
+	return slices.ContainsFunc(s.exceptions, func(pattern string) bool { return subject.Match(pattern, key) })
+}
+
+// spare removes the keys of --except from a plan.
+func (p *revertPlan) spare(keys scope) {
+	p.Renewed = slices.DeleteFunc(p.Renewed, keys.spares)
+	p.Changes = slices.DeleteFunc(p.Changes, func(c kv.Change) bool { return p.recordIfSpared(keys, c.Now.Key) })
+}
+
+// spareTrimmed removes the keys of --except from the error of ChangesSince. It returns nil if the
+// error concerns only those keys.
+func (p *revertPlan) spareTrimmed(keys scope, err error) error {
+	trimmed, ok := errors.AsType[*kv.TrimmedError](err)
+	if !ok || !slices.ContainsFunc(trimmed.Keys, keys.spares) {
+		return err
+	}
+	others := slices.DeleteFunc(trimmed.Keys, func(key string) bool { return p.recordIfSpared(keys, key) })
+	if len(others) == 0 && !trimmed.Gone {
+		return nil
+	}
+	// The details in the old error belong to its first keys.
+	return &kv.TrimmedError{Op: trimmed.Op, Bucket: trimmed.Bucket, Revision: trimmed.Revision, Keys: others, Gone: trimmed.Gone}
+}
+
+func (p *revertPlan) recordIfSpared(keys scope, key string) bool {
+	if !keys.spares(key) {
+		return false
+	}
+	p.spared = append(p.spared, key)
+	return true
+}
