@@ -60,6 +60,14 @@ func (r *Reader) FindBackup(name, bucket string, at *moment.Moment) (source Back
 	return source, err
 }
 
+// Saved returns the time of the point, or the zero time if the backup is no repository.
+func (s Backup) Saved() time.Time {
+	if s.point == nil {
+		return time.Time{}
+	}
+	return s.point.Time
+}
+
 func (s Backup) trackExpiry(r *store.Record, ttl time.Duration) {
 	if r.Operation.Kind() == store.Put && !expiry.Deadline(r, ttl).IsZero() {
 		s.expiring[r.Key] = true

@@ -22,7 +22,9 @@ func (s *Server) moment(r *request) (any, error) {
 	}
 	switch {
 	case m.Revision == 0 && r.status.Oldest > 1:
-		return nil, requestErrorf("The bucket has kept nothing from that time. To restore keys from a backup, use kv revert --from.")
+		return nil, s.notKept("The bucket has kept nothing from that time.", "keys")
+	case m.Revision == 0 && s.Backup != nil: // it may have been recreated
+		return nil, s.notKept("The bucket has nothing from that time.", "keys")
 	case m.Revision == 0:
 		return nil, requestErrorf("The bucket has nothing from that time.")
 	case m.Revision >= r.status.Newest:

@@ -16,17 +16,19 @@ import (
 type step struct {
 	Key string `json:"key"` // for the user; it identifies no change, because JSON replaces invalid UTF-8
 	// Fingerprint is unique in a bucket. It differs if the key was written again, if its earlier value
-	// has expired, or if its bucket was recreated. The page does not interpret it.
+	// has expired, or if its bucket or backup was replaced. The page does not interpret it.
 	Fingerprint string `json:"fingerprint"`
 }
 
 func stepOf(c kv.Change) step {
-	var restored uint64 // 0 for a delete
+	restored := "delete"
 	if c.Before.Operation == kv.Put {
-		restored = c.Before.Revision
+		restored = revisionID(c.Before)
 	}
-	return step{c.Now.Key, fmt.Sprintf("%d.%d.%x", c.Now.Revision, restored, c.Now.Created.UnixNano())}
+	return step{c.Now.Key, revisionID(c.Now) + "." + restored}
 }
+
+func revisionID(e kv.Entry) string { return fmt.Sprintf("%d.%x", e.Revision, e.Created.UnixNano()) }
 
 // planned returns the changes whose steps are in the request body. If a step is no longer among
 // the changes, it returns a conflict that names all such keys.

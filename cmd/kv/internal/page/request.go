@@ -77,6 +77,9 @@ func (s *Server) handle(f func(*request) (any, error)) http.HandlerFunc {
 		if err == nil {
 			result, err = f(r)
 		}
+		if errors.Is(err, kv.ErrBucketFull) && r.status.Values > r.status.Keys+r.status.Markers {
+			err = fmt.Errorf("%w. The history counts too. In Settings, raise the size limit or lower the history", err)
+		}
 		send(w, result, err)
 	}
 }
@@ -85,6 +88,8 @@ func (s *Server) handle(f func(*request) (any, error)) http.HandlerFunc {
 type failure struct {
 	Error  string `json:"error"`
 	Newest uint64 `json:"newest,omitempty"` // revision of the key, after a conflict
+	// NotKept means that the history does not reach far enough, so that the page offers the backup.
+	NotKept bool `json:"not_kept,omitempty"`
 
 	// See rollbackError.
 	Keys    []string `json:"keys,omitempty"`
@@ -107,6 +112,7 @@ func send(w http.ResponseWriter, result any, err error) {
 			f.Keys = e.keys
 			f.Written = e.written
 		}
+		_, f.NotKept = errors.AsType[notKeptError](err)
 		w.WriteHeader(httpStatus(err))
 		result = f
 	}
@@ -123,7 +129,7 @@ func httpStatus(err error) int {
 		return http.StatusBadRequest
 	case stale, errors.Is(err, kv.ErrRevisionMismatch):
 		return http.StatusConflict
-	case errors.Is(err, kv.ErrLocked):
+	case errors.Is(err, kv.ErrLocked), errors.Is(err, errServiceStopped): // the page reloads its state
 		return http.StatusLocked
 	case errors.Is(err, share.ErrRejected):
 		return http.StatusUnprocessableEntity

@@ -24,9 +24,14 @@ buckets and change their settings, edit, restore and delete values, set the TTL
 of a key, and undo a change with one click. It reverts a folder, the matches of
 a search or a whole bucket, after a preview in which keys can be left out.
 
+With --from, it also reverts keys to their state in a backup, whatever history
+the bucket keeps. The flag takes the backups of "kv revert --from". In a
+repository, select a point by its time, or in the saved history of a key.
+
 Other programs can use the directory concurrently, and the page follows their
 changes. While one has it open for writing, the page can write only if that is
-"kv serve", or a Go program that calls natskv.Share.
+"kv serve", or a Go program that calls natskv.Share. The page says if that
+program has stopped, because nothing then checks the writes.
 
 An edit or a rollback copies headers, except those that --header replaces.
 
@@ -40,13 +45,22 @@ With a backup or the store of a NATS server as --dir, the page only reads: see
 
 Only this computer can open the page, and only with the address that the command
 prints. Anyone who has that address can read and change all buckets.`
-	c.Example = "  kv ui --open\n  kv ui --open --header 'Author: ann'\n  kv ui --listen 127.0.0.1:8080\n  kv ui --server 127.0.0.1:4222"
+	c.Example = "  kv ui --open\n  kv ui --open --header 'Author: ann'\n  kv ui --open --from /backups/app\n" +
+		"  kv ui --listen 127.0.0.1:8080\n  kv ui --server 127.0.0.1:4222"
 	c.ReadOnly = true // the page refuses writes to a backup
 	c.StaysConnected = true
 	address := c.Flags().String("listen", "127.0.0.1:0", "the `address`, which must be a loopback address; port 0 is any free one")
 	open := c.Flags().Bool("open", false, "open the page in the default browser")
+	from := cli.Option(c, "from", "offer rollbacks to the states in this `backup`", cli.NotEmpty)
 	c.AddFlags("header")
-	c.Run = func([]string) error {
+	c.Run = func([]string) (err error) {
+		var backup *copies.Origin
+		if from.Given {
+			backup, err = env.Copies.NewOrigin(from.Value)
+		}
+		if err != nil {
+			return err
+		}
 		l, err := listen(*address)
 		if err != nil {
 			return err
@@ -56,7 +70,7 @@ prints. Anyone who has that address can read and change all buckets.`
 			return err
 		}
 		env.Copies.OnUnreadable = func(err error) { env.Copies.Notef("Warning: %v", err) }
-		return env.WithBackend(cli.Reading, func(p backend.Backend) error { return servePage(env, p, l, *open) })
+		return env.WithBackend(cli.Reading, func(p backend.Backend) error { return servePage(env, p, backup, l, *open) })
 	}
 }
 
@@ -78,7 +92,7 @@ func initDirectory(env *cli.Env) error {
 	return nil
 }
 
-func servePage(env *cli.Env, p backend.Backend, l net.Listener, open bool) error {
+func servePage(env *cli.Env, p backend.Backend, backup *copies.Origin, l net.Listener, open bool) error {
 	source := &page.Source{Backend: p, Name: env.Where(), IsDirectory: !env.OnServer()}
 	if kind := env.DirKind(); kind != copies.Database {
 		source.ReadOnly = fmt.Errorf("it is %v", kind)
@@ -87,6 +101,7 @@ func servePage(env *cli.Env, p backend.Backend, l net.Listener, open bool) error
 	s := page.NewServer(source, l)
 	s.Add = env.CommandLine("add", "Bucket1", "--history", "5")
 	s.Headers = env.Stamp.Given
+	s.Backup = backup
 	if open {
 		if err := openBrowser(s.OneTimeURL()); err != nil {
 			env.UI.Remarkf("Cannot open a browser: %v", err)

@@ -2,9 +2,9 @@
 // replaces, so it never overwrites a change that the page has not shown.
 
 import * as api from './api.js'
-import { keysIn } from './scope.js'
-import { defaultRows, link, load, newSelection, set, state } from './state.js'
-import { count, names } from './text.js'
+import { backupLink, keysIn } from './scope.js'
+import { defaultRows, link, load, newSelection, rollbackParameters, set, state } from './state.js'
+import { count, earlierState, exactTime, names } from './text.js'
 
 /** The number of keys that a notice names. */
 const maxNamed = 3
@@ -25,15 +25,16 @@ export function showMore(prefix) {
 /**
  * attempt runs an action, unless another one is running, and reports its failure in a notice.
  * @param {() => Promise<void>} action
+ * @param {{only?: string, time?: string}} [wanted] from the backup, if the history does not suffice
  */
-export async function attempt(action) {
+export async function attempt(action, wanted = {}) {
   if (state.writing) return
   set({ writing: true })
   try {
     await action()
   } catch (error) {
     if (!(error instanceof api.Failure)) throw error
-    set({ notice: { text: failureText(error) } })
+    set({ notice: { text: failureText(error), backup: error.notKept ? backupLink(wanted) : undefined } })
     checkLock(error)
   } finally {
     state.writing = false
@@ -80,7 +81,7 @@ export async function announce(bucket, key, verb, { revision, note = '' }) {
  */
 export const undo = (bucket, { key, revision: last }) => attempt(async () => {
   await announce(bucket, key, 'Undid the last change of', await api.revert({ bucket, key, last }))
-})
+}, { only: key })
 
 /** restore writes an older revision of the selected key again. @param {api.Revision} old @param {api.Revision} newest */
 export const restore = (old, newest) => attempt(async () => {
@@ -112,9 +113,10 @@ export const keepsHistory = bucket => (state.server?.buckets.find(b => b.name ==
 export const applyRollback = plan => attempt(async () => {
   const { route, preview } = state
   const { bucket, at, folder: prefix } = route
+  const saved = preview?.backup?.saved // the repository may have a later point by now
   let result
   try {
-    result = await api.applyPlan({ bucket, at, prefix }, plan)
+    result = await api.applyPlan(rollbackParameters(saved ? exactTime(saved) : ''), plan)
   } catch (error) {
     if (!(error instanceof api.Failure) || state.preview !== preview) throw error
     await showConflict(error)
@@ -127,7 +129,7 @@ export const applyRollback = plan => attempt(async () => {
   const leftOut = (preview?.count ?? 0) - plan.length
   const unknown = preview?.unknown.length ?? 0
   const text = [
-    `Reverted ${keysIn(result.count, route)} to revision ${at}.`,
+    `Reverted ${keysIn(result.count, route)} to ${earlierState(at, result)}.`,
     leftOut > 0 && `Left out ${count(leftOut, 'key')}.`,
     unknown > 0 && `Skipped ${count(unknown, 'key')} whose earlier state is unknown.`,
     result.note,
@@ -208,7 +210,7 @@ export const goTo = text => attempt(async () => {
   const { revision } = await api.readMoment(state.route.bucket, text)
   set({ notice: revision ? null : { text: 'Nothing was written since then.' } })
   location.hash = link({ at: revision })
-})
+}, { time: /^\s*\d+\s*$/.test(text) ? '' : text }) // a revision selects no point
 
 /** createBucket creates a bucket from the fields of its form. @param {FormData} fields */
 export const createBucket = fields => attempt(async () => {

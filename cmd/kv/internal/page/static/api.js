@@ -6,7 +6,8 @@
 /**
  * @typedef {{
  *   source: string, add: string, locked?: string, error?: string, buckets: Bucket[], unavailable?: string[],
- *   frozen?: boolean, notes?: string[],
+ *   frozen?: boolean, notes?: string[], service?: 'running' | 'stopped', headers?: string[],
+ *   backup?: {name: string, has_points: boolean},
  * }} State
  */
 /** @typedef {{name: string, key: string, revision?: number, created?: string, size: number, keys?: number, value?: string}} Row */
@@ -20,7 +21,12 @@
 /** @typedef {{key: string, fingerprint: string}} Step */
 /** @typedef {{changes: Change[], count: number, unknown: string[], gone: boolean, newest: number,
  *   note?: string, in_values?: boolean, unsearched?: number, plan?: Step[],
- *   undo?: {at: number, plan: Step[]}}} Preview */
+ *   undo?: {at: number, plan: Step[]}, copied?: string[],
+ *   backup?: {saved?: string, renewed?: string[], notes?: string[]}}} Preview */
+/** @typedef {{times: string[], count: number, first?: string, last?: string, earlier?: string,
+ *   later?: string}} Points */
+/** @typedef {Revision & {saved: string, expired?: boolean}} SavedRevision */
+/** @typedef {{revisions: SavedRevision[], earlier?: string, problem?: string}} SavedHistory */
 /** @typedef {{revision: number, note?: string}} Written */
 /** @typedef {{views: string[], view: string, text: string, size: number, cut: boolean, compact: boolean, editable: boolean,
  *   headers?: Record<string, string[]>}} Value */
@@ -39,9 +45,9 @@ export class Failure extends Error {
   /**
    * @param {string} message
    * @param {number} status
-   * @param {{newest?: number, keys?: string[], written?: number}} [details]
+   * @param {{newest?: number, keys?: string[], written?: number, not_kept?: boolean}} [details]
    */
-  constructor(message, status, { newest, keys = [], written = 0 } = {}) {
+  constructor(message, status, { newest, keys = [], written = 0, not_kept: notKept = false } = {}) {
     super(message)
     this.status = status
     /** The revision of the key, after a conflict. */
@@ -50,8 +56,13 @@ export class Failure extends Error {
     this.keys = keys
     /** The number of keys that a rollback has written before it failed. */
     this.written = written
+    /** The history does not reach far enough, and there is a backup. */
+    this.notKept = notKept
   }
 }
+
+/** While the page shows a running service, a write that would bypass its check fails. */
+export const service = { isRunning: false }
 
 /**
  * address returns the URL of a request. Undefined parameters are omitted.
@@ -73,9 +84,10 @@ export function address(path, parameters) {
  * @param {RequestInit} [options]
  */
 async function request(path, parameters, options) {
+  const checked = options?.method === 'POST' && service.isRunning ? '' : undefined
   let response
   try {
-    response = await fetch(address(path, parameters), options)
+    response = await fetch(address(path, { ...parameters, checked }), options)
   } catch {
     throw new Failure('kv ui does not respond.', 0)
   }
@@ -84,6 +96,9 @@ async function request(path, parameters, options) {
   if (!response.ok) throw new Failure(body.error, response.status, body)
   return body
 }
+
+/** timeZone returns the parameters with which the server reads a time that the user has typed. */
+export const timeZone = () => ({ zone: Intl.DateTimeFormat().resolvedOptions().timeZone, offset: -60 * new Date().getTimezoneOffset() })
 
 /** @type {(parameters: Parameters) => Promise<Listing>} */
 export const listKeys = parameters => request('keys', parameters)
@@ -100,9 +115,11 @@ export const write = (parameters, body) => request('write', parameters, { method
 /** @type {(parameters: Parameters) => Promise<Written>} restores revision "to", or undoes revision "last" */
 export const revert = parameters => request('revert', parameters, { method: 'POST' })
 /** @type {(bucket: string, text: string) => Promise<{revision: number}>} the revision at a time, or 0 for now */
-export const readMoment = (bucket, text) => request('moment', {
-  bucket, text, zone: Intl.DateTimeFormat().resolvedOptions().timeZone, offset: -60 * new Date().getTimezoneOffset(),
-})
+export const readMoment = (bucket, text) => request('moment', { bucket, text, ...timeZone() })
+/** @type {(bucket: string, until: string) => Promise<Points>} the last points of the backup up to a time */
+export const listPoints = (bucket, until) => request('points', { bucket, until, ...timeZone() })
+/** @type {(bucket: string, key: string, until: string) => Promise<SavedHistory>} */
+export const readSaved = (bucket, key, until) => request('saved', { bucket, key, until, ...timeZone() })
 /** @type {(parameters: Parameters) => Promise<Preview>} revision 0 has no keys */
 export const previewRollback = parameters => request('back', parameters)
 /** @type {(parameters: Parameters) => Promise<Preview>} fails if a key has changed after "newest" */

@@ -1,5 +1,6 @@
 // The entry point. It connects the page to its URL, the keyboard and the events of the server.
 
+import { service } from './api.js'
 import { fillTextAreas, focus, morph } from './dom.js'
 import { page } from './frame.js'
 import { bucket, defaultRows, isDirty, link, listener, load, readRoute, rollbackOf, set, state } from './state.js'
@@ -85,6 +86,7 @@ function showServer() {
   unshown = ''
   const before = JSON.stringify(bucket())
   const wasDisconnected = state.disconnected
+  service.isRunning = server.service === 'running'
   set({ server, disconnected: false })
   selectDefault()
   if (wasDisconnected || before !== JSON.stringify(bucket())) void refresh()

@@ -3,7 +3,7 @@
 import { announce, attempt, checkLock } from './actions.js'
 import * as api from './api.js'
 import { focus, h, onSubmit, textArea, valueOf } from './dom.js'
-import { button, when, writeAttributes } from './parts.js'
+import { button, copyNote, isCopied, when, writeAttributes } from './parts.js'
 import { isDirty, link, load, readOnly, set, state } from './state.js'
 import { direction, headerText, visible } from './text.js'
 
@@ -86,7 +86,7 @@ async function save(draft) {
   } catch (error) {
     if (!(error instanceof api.Failure)) throw error
     draft.problem = error.message
-    draft.rejected = error.status === api.statusRejected
+    draft.rejected = error.status === api.statusRejected || error.status === api.statusLocked
     if (error.status === api.statusConflict) await loadConflict(draft)
     checkLock(error)
   } finally {
@@ -170,14 +170,24 @@ export function editor(draft) {
       h('summary', {}, draft.headers ? `Headers: ${visible(draft.headers.replaceAll('\n', ', '))}` : 'Headers'),
       h('textarea', {
         'aria-label': 'Headers', spellcheck: 'false', rows: 3, placeholder: 'Author: ann',
-        oninput: /** @param {Event} event */ event => { draft.headers = valueOf(event) },
+        oninput: /** @param {Event} event */ event => {
+          draft.headers = valueOf(event)
+          set({}) // updates the note below
+        },
       }, draft.headers)),
+    copyNote('Saving copies', copiedHeaders(draft)),
     draft.problem && h('p', { class: 'problem', role: 'alert' }, visible(draft.problem), ' ',
       draft.json && !draft.rejected && button('Save as text', () => saveAsText(draft), writeAttributes())),
     theirs ? conflict(draft, theirs) : h('div', { class: 'line' },
       h('button', { type: 'submit', class: 'primary', ...writeAttributes('Ctrl+Enter') }, isNew ? 'Create' : 'Save'),
       button('Cancel', () => discard(draft)),
       readOnly() && h('span', { class: 'quiet' }, `${readOnly()} Your text stays here.`)))
+}
+
+/** copiedHeaders returns the lines of the headers that the user has not edited. @param {Draft} draft */
+function copiedHeaders({ headers, savedHeaders }) {
+  const typed = headers.split('\n').map(line => line.trim())
+  return savedHeaders.split('\n').filter(line => line && typed.includes(line.trim()) && isCopied(line.split(':')[0]))
 }
 
 /** valueField returns the text area for the value of a draft. @param {Draft} draft */

@@ -1,11 +1,12 @@
 // The preview of a rollback, in which the user selects the keys to revert.
 
 import { applyRollback, keepsHistory } from './actions.js'
+import { pointsLink } from './backup.js'
 import { h } from './dom.js'
-import { button, contrast, hasMore, keyLink, maxDifferences, writeAttributes } from './parts.js'
-import { isWholeBucket, keysIn, scopeLink, scopeName, subfolders } from './scope.js'
+import { backupOffer, button, contrast, copyNote, hasMore, keyLink, maxDifferences, writeAttributes } from './parts.js'
+import { isWholeBucket, keysIn, scopeLink, scopeName, subfolders, wholeBucket } from './scope.js'
 import { bucket, isSelected, link, load, maxRows, set, state } from './state.js'
-import { count, names, visible } from './text.js'
+import { count, earlierState, exactTime, names, visible } from './text.js'
 
 /** @typedef {import('./api.js').Change} Change */
 /** @typedef {import('./api.js').Preview} Preview */
@@ -17,16 +18,33 @@ export function rollbackPane(preview) {
   const plan = preview.plan ?? []
   const whole = isWholeBucket(route)
   return h('section', { class: 'rollback', 'data-id': 'rollback', 'aria-label': 'Revert', 'data-autofocus': true, tabindex: -1 },
-    h('h2', {}, `Revert ${scopeName(route)} to revision ${route.at}`),
+    h('h2', {}, `Revert ${scopeName(route)} to ${earlierState(route.at, preview)}`),
+    preview.backup && backupNotes(preview.backup),
     h('p', { class: whole && plan.length > 0 && 'caution', 'data-id': 'scope' }, scopeText(preview)),
     narrowerScopes(plan),
     unknownKeys(preview),
+    copyNote('This copies', preview.copied ?? []),
     plan.length === 0 ? nothingToRevert(preview) : [toolbar(plan, preview.changes.length), list(preview)])
+}
+
+/** backupNotes describes the backup of a rollback. @param {NonNullable<Preview['backup']>} backup */
+function backupNotes({ saved, renewed = [], notes = [] }) {
+  const maxNamed = 20
+  const lines = [...notes]
+  if (renewed.length > 0) lines.push(`Left alone, because the value in the backup has expired: ${names(renewed, maxNamed)}`)
+  return [
+    h('p', { class: 'line quiet', 'data-id': 'point' },
+      h('span', {}, visible(state.server?.backup?.name ?? '')),
+      saved && h('time', { class: 'exact' }, exactTime(saved)),
+      pointsLink()),
+    lines.length > 0 && h('div', { class: 'conflict', 'data-id': 'notes' }, lines.map(line => h('p', {}, visible(line)))),
+  ]
 }
 
 /** scopeText says which keys the rollback covers. @param {Preview} preview */
 function scopeText({ in_values: inValues }) {
-  const { bucket: name, folder, search } = state.route
+  const { bucket: name, folder, search, only } = state.route
+  if (only) return ['Other keys stay as they are. ', h('a', { href: scopeLink(wholeBucket) }, 'Revert the whole bucket instead…')]
   if (search) {
     const match = inValues ? 'name, current value or earlier value contains' : 'name matches'
     return visible(`This covers the keys whose ${match} “${search}”. Other keys stay as they are.`)
@@ -53,7 +71,8 @@ function unknownKeys({ unknown, gone, unsearched = 0 }) {
   const maxNamed = 20
   const history = count(bucket()?.history ?? 1, 'revision')
   const [their, stay] = unknown.length === 1 ? ['its', 'It stays as it is.'] : ['their', 'They stay as they are.']
-  const fromBackup = ['To restore keys from a backup, use ', h('code', {}, 'kv revert --from'), '.']
+  const only = state.server?.backup?.has_points ? unknown[0] : '' // its saved history shows the last good point
+  const fromBackup = backupOffer({ only, folder: state.route.folder })
   return [
     unknown.length > 0 && h('div', { class: 'conflict', 'data-id': 'unknown' },
       h('p', {},

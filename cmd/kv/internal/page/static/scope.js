@@ -1,33 +1,50 @@
-// The scope of a rollback: a folder, the keys that a search finds, or the whole bucket.
+// The scope of a rollback: a folder, the keys that a search finds, or the whole bucket. One from the
+// backup can also cover only one key.
 
 import { h } from './dom.js'
-import { bucket, link, state } from './state.js'
+import { bucket, isFromBackup, link, state } from './state.js'
 import { count, visible } from './text.js'
 
 /**
- * A Scope without a folder and a search is the whole bucket.
- * @typedef {{folder: string, search: string}} Scope
+ * A Scope without a folder, a search and a key is the whole bucket.
+ * @typedef {{folder: string, search: string, only?: string}} Scope
  */
 
 /** @type {Scope} */
-const wholeBucket = { folder: '', search: '' }
+export const wholeBucket = { folder: '', search: '' }
 
 /** @param {Scope} scope */
-export const isWholeBucket = ({ folder, search }) => !folder && !search
+export const isWholeBucket = ({ folder, search, only }) => !folder && !search && !only
 
 /** scopeName names a scope after "Revert". @param {Scope} scope */
-export function scopeName({ folder, search }) {
+export function scopeName({ folder, search, only }) {
+  if (only) return visible(`the key “${only}”`)
   if (folder && search) return visible(`the matches of “${search}” in “${folder}”`)
   if (search) return visible(`the matches of “${search}”`)
   return folder ? visible(`the folder “${folder}”`) : 'the whole bucket'
 }
 
 /** keysIn names a number of keys of a scope. @param {number} n @param {Scope} scope */
-export const keysIn = (n, scope) =>
-  `${count(n, 'key')} ${scope.search ? visible(`matching “${scope.search}”`) : `in ${scopeName(scope)}`}`
+export function keysIn(n, scope) {
+  if (scope.only) return count(n, 'key')
+  return `${count(n, 'key')} ${scope.search ? visible(`matching “${scope.search}”`) : `in ${scopeName(scope)}`}`
+}
 
 /** scopeLink returns the URL of the preview of a rollback. @param {Scope} scope */
-export const scopeLink = scope => link({ key: '', pane: 'back', ...scope })
+export const scopeLink = scope => isFromBackup() ? restoreLink(state.route.time, scope) : link({ key: '', pane: 'back', ...scope })
+
+/** restoreLink is scopeLink for the backup. @param {string} time of its point @param {Scope} scope */
+export const restoreLink = (time, { folder, search, only = '' }) => link({ key: '', at: 0, pane: 'restore', time, folder, search, only })
+
+/**
+ * backupLink returns the URL at which a rollback from the backup begins: the points of a repository,
+ * or else the preview.
+ * @param {{only?: string, folder?: string, time?: string}} wanted
+ */
+export function backupLink({ only = '', folder = '', time = '' }) {
+  if (state.server?.backup?.has_points) return link({ key: '', at: 0, pane: 'backup', only, folder, time })
+  return restoreLink('', only ? { ...wholeBucket, only } : { folder, search: state.route.search })
+}
 
 /**
  * canRevert reports whether the page shows an earlier revision of a bucket that can be reverted.

@@ -44,6 +44,16 @@ export function exactTime(time) {
   return `${local}.${nanoseconds}${minutesEast < 0 ? '-' : '+'}${offset}`
 }
 
+/**
+ * earlierState names the state that a rollback restores.
+ * @param {number} revision
+ * @param {{backup?: {saved?: string}}} preview
+ */
+export function earlierState(revision, { backup }) {
+  if (!backup) return `revision ${revision}`
+  return backup.saved ? `the backup of ${fullTime(backup.saved)}` : 'the backup'
+}
+
 /** ago returns how long ago a time was. @param {string} time */
 export function ago(time) {
   const seconds = (Date.now() - Date.parse(time)) / 1000
@@ -82,6 +92,9 @@ export const visible = text => text.replace(
 export const headerText = headers => Object.entries(headers ?? {})
   .flatMap(([name, values]) => values.map(value => `${name}: ${value}`))
   .join('\n')
+
+/** isProtocolHeader reports whether a header belongs to the NATS protocol. @param {string} name */
+export const isProtocolHeader = name => /^(Nats-|Revkv-|KV-Operation$)/.test(name)
 
 /**
  * direction returns the writing direction of a text from its first letter. It replaces dir=auto,

@@ -1,0 +1,226 @@
+package page
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"sort"
+	"strings"
+	"time"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/copies"
+	"github.com/revkv/kv/cmd/kv/internal/expiry"
+	"github.com/revkv/kv/cmd/kv/internal/moment"
+	"github.com/revkv/kv/cmd/kv/internal/rollback"
+	repo "github.com/revkv/kv/internal/repository"
+)
+
+// The command line names the backup, and a request selects at most a time in it. Each request reads
+// it again, so a repository can grow and be pruned.
+
+// A notKeptError says that the history of a bucket does not reach far enough.
+type notKeptError struct{ error }
+
+func (e notKeptError) Unwrap() error { return e.error }
+
+// notKept returns a notKeptError. Without a backup, it says how to restore an object from one.
+func (s *Server) notKept(reason, object string) error {
+	if s.Backup == nil {
+		return requestErrorf("%s To restore %s from a backup, use kv revert --from, or restart kv ui with --from.", reason, object)
+	}
+	return notKeptError{requestErrorf("%s", reason)}
+}
+
+// backupTime returns the time in a parameter, or nil if that is empty. It fails without a backup.
+func (s *Server) backupTime(r *request, parameter string) (*moment.Moment, error) {
+	if s.Backup == nil {
+		return nil, requestErrorf("This page has no backup. Restart kv ui with --from.")
+	}
+	text := strings.TrimSpace(r.Get(parameter))
+	if text == "" {
+		return nil, nil
+	}
+	m, err := moment.Parse(text, r.browserTime())
+	if err != nil {
+		return nil, requestErrorf("%v", err)
+	}
+	if m.Time.IsZero() {
+		return nil, requestErrorf("Type a time such as 14:02 or 10m. To select a revision, show the saved history of its key.")
+	}
+	return &m, nil
+}
+
+// restored describes the state in a backup that a rollback restores.
+type restored struct {
+	Saved   time.Time `json:"saved,omitzero"`    // of the point of a repository
+	Renewed []string  `json:"renewed,omitempty"` // see rollback.Plan
+	Notes   []string  `json:"notes,omitempty"`
+}
+
+// changesFromBackup returns the keys that differ from the backup, or from its last point up to the
+// time "backup". They have "prefix", or are only "key".
+func (s *Server) changesFromBackup(r *request) ([]kv.Change, *restored, error) {
+	at, err := s.backupTime(r, "backup")
+	if err != nil {
+		return nil, nil, err
+	}
+	target, err := s.source.Bucket(r.Context(), r.bucket.Name())
+	if err != nil {
+		return nil, nil, err
+	}
+	var plan rollback.Plan
+	var from restored
+	from.Notes, err = s.Backup.Read(r.Context(), target.Name(), at, func(reader *copies.Reader, source copies.Backup) (err error) {
+		from.Saved = source.Saved()
+		request := rollback.Request{
+			Copies: reader, Source: source, Pattern: cmp.Or(r.key, ">"),
+			Options: []kv.ListOption{kv.Prefix(r.Get("prefix")), kv.AnyKey()}, Stamp: &r.stamp,
+		}
+		plan, err = request.Plan(r.Context(), s.source.Backend, target)
+		return err
+	})
+	from.Renewed = plan.Renewed
+	return plan.Changes, &from, err
+}
+
+// listedPoints is how many points or saved revisions a response lists.
+const listedPoints = 20
+
+// A pointList is a part of the points of a repository.
+type pointList struct {
+	Times   []time.Time `json:"times"` // newest first
+	Count   int         `json:"count"` // of all points
+	First   time.Time   `json:"first,omitzero"`
+	Last    time.Time   `json:"last,omitzero"`
+	Earlier time.Time   `json:"earlier,omitzero"` // lists the adjacent points as "until", if there are any
+	Later   time.Time   `json:"later,omitzero"`
+}
+
+// points lists the last points up to the time "until".
+func (s *Server) points(r *request) (any, error) {
+	until, err := s.backupTime(r, "until")
+	if err != nil {
+		return nil, err
+	}
+	times, err := repo.Times(r.Context(), s.Backup.Name)
+	if err != nil {
+		return nil, copies.RepositoryError(s.Backup.Name, err)
+	}
+	return pointsUpTo(times, until), nil
+}
+
+// pointsUpTo selects the last of some ascending times. The limit can be nil.
+func pointsUpTo(times []time.Time, until *moment.Moment) pointList {
+	list := pointList{Times: []time.Time{}, Count: len(times)}
+	if len(times) == 0 {
+		return list
+	}
+	list.First = times[0]
+	list.Last = times[len(times)-1]
+	end := sort.Search(len(times), func(i int) bool { return until != nil && times[i].After(until.Time) })
+	start := max(0, end-listedPoints)
+	list.Times = append(list.Times, times[start:end]...)
+	slices.Reverse(list.Times)
+	if start > 0 {
+		list.Earlier = times[start-1]
+	}
+	if end < len(times) {
+		list.Later = times[min(end+listedPoints, len(times))-1]
+	}
+	return list
+}
+
+// A savedRevision is the state of a key in a point. Omitted counts the writes since the previous
+// state, which were superseded before they were saved.
+type savedRevision struct {
+	revision
+	Saved   time.Time `json:"saved"`
+	Expired bool      `json:"expired,omitempty"` // so its value is not shown
+}
+
+// A savedList is a part of the history of a key in a repository.
+type savedList struct {
+	Revisions []savedRevision `json:"revisions"`         // newest first
+	Earlier   time.Time       `json:"earlier,omitzero"`  // as in pointList
+	Problem   string          `json:"problem,omitempty"` // why revisions may be missing
+}
+
+// savedHistory lists the last states of a key in the points up to the time "until".
+func (s *Server) savedHistory(r *request) (any, error) {
+	until, err := s.backupTime(r, "until")
+	if err != nil {
+		return nil, err
+	}
+	collected := savedWrites{until: until}
+	query := repo.Query{Bucket: r.bucket.Name(), Wants: func(key string) bool { return key == r.key }}
+	coverage, err := repo.ListWrites(r.Context(), s.Backup.Name, query, collected.add)
+	if err != nil {
+		return nil, copies.ExplainAccess(s.Backup.Name, err)
+	}
+	list := collected.list()
+	switch {
+	case len(coverage.Damage) > 0:
+		list.Problem = fmt.Sprintf("The writes of some points are missing: %v", coverage.Damage[0])
+	case coverage.Stale != nil:
+		list.Problem = "The latest writes are missing, because the bucket was unreadable: " + coverage.Stale.Reason
+	case len(coverage.Missing) > 0:
+		list.Problem = "The repository lacks " + copies.GapText(coverage.Missing[0])
+	}
+	return list, nil
+}
+
+// savedWrites keeps the last states of a key, and the one before them.
+type savedWrites struct {
+	until      *moment.Moment // or nil
+	last       []savedWrite
+	superseded int // since the last state
+}
+
+type savedWrite struct {
+	savedRevision
+	value []byte // nil for a marker, and if it is too large for a summary or has expired
+}
+
+func (c *savedWrites) add(w *repo.Write) error {
+	if c.until != nil && w.Saved.After(c.until.Time) {
+		return nil
+	}
+	if w.Superseded {
+		c.superseded++
+		return nil
+	}
+	operation := kv.Operation(w.Operation.Kind())
+	headers, value := w.Split()
+	next := savedWrite{savedRevision: savedRevision{
+		revision: revision{
+			Key: strings.Clone(w.Key), Revision: w.Revision, Operation: operation.String(), Created: time.Unix(0, w.Created),
+			Size: len(value), Changes: []difference{}, Headers: headers, Omitted: c.superseded,
+		},
+		Saved: w.Saved, Expired: expiry.IsExpiredValue(&w.Record, w.TTL),
+	}}
+	if operation == kv.Put && !next.Expired && len(value) <= summarySize {
+		next.value = append([]byte{}, value...)
+	}
+	c.superseded = 0
+	c.last = append(c.last[max(0, len(c.last)-listedPoints):], next)
+	return nil
+}
+
+func (c *savedWrites) list() savedList {
+	list := savedList{Revisions: []savedRevision{}}
+	var previous []byte
+	for _, w := range c.last {
+		if w.value != nil {
+			w.Changes = append(w.Changes, differences(previous, w.value)...)
+		}
+		previous = w.value
+		list.Revisions = append(list.Revisions, w.savedRevision)
+	}
+	slices.Reverse(list.Revisions)
+	if len(list.Revisions) > listedPoints {
+		list.Earlier = list.Revisions[listedPoints].Saved
+		list.Revisions = list.Revisions[:listedPoints]
+	}
+	return list
+}
