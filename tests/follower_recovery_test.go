@@ -287,3 +287,44 @@ func TestWatcherContinuesAfterCorruptValuesAreReplaced(t *testing.T) {
 		require.Equal(t, []string{"corrupt", "last", "a", "b", "caught up"}, read(5))
 	}
 }
+
+// The error of a missing key counts as success only if the view may lack the key.
+func TestCopyAcceptsAMissingKeyOnlyAfterAFailure(t *testing.T) {
+	for _, missing := range []error{os.ErrNotExist, kv.ErrKeyNotFound} {
+		ctx := t.Context()
+		b := apitest.NewBucket(t, kv.New(), kv.Config{})
+		var outcome error
+		c := b.Copy(">", func(kv.Entry) error { return outcome }, func(key string) error { return fmt.Errorf("%s: %w", key, missing) })
+		assign(t, b, "held=1")
+		require.NoError(t, c.Update(ctx))
+
+		outcome = errRejected
+		assign(t, b, "rejected=1")
+		require.ErrorIs(t, c.Update(ctx), errRejected)
+		require.NoError(t, errOf(b.Delete(ctx, "rejected")))
+		require.NoError(t, c.Update(ctx))
+
+		require.NoError(t, errOf(b.Delete(ctx, "held")))
+		for range 2 {
+			require.ErrorIs(t, c.Update(ctx), missing)
+		}
+	}
+}
+
+func TestResumedCopyDropsOtherKeysAfterAFailure(t *testing.T) {
+	ctx := t.Context()
+	b := apitest.NewBucket(t, kv.New(), kv.Config{})
+	assign(t, b, "eu.1=a", "us.1=a")
+	view := currentValues(t, b)
+	outcome := errRejected
+	gone := func(key string) error {
+		delete(view, key)
+		return nil
+	}
+	c := b.Copy("eu.>", func(kv.Entry) error { return outcome }, gone)
+	c.Resume(b.Position(2), maps.Keys(view))
+	require.ErrorIs(t, c.Update(ctx), errRejected)
+	outcome = nil
+	require.NoError(t, c.Update(ctx))
+	require.Equal(t, map[string]string{"eu.1": "a"}, view)
+}
