@@ -2,6 +2,8 @@ package consumer
 
 import (
 	"context"
+	"errors"
+	"log/slog"
 	"slices"
 	"time"
 
@@ -41,6 +43,8 @@ type cursor struct {
 	// It is reset whenever the next delivery depends on a client, which expects it to include
 	// the client's earlier writes.
 	burst int
+
+	corruption string // the last error that was logged; it names the key and the revision
 }
 
 // maxBurst is how many consecutive deliveries share one Status call (BenchmarkConsumer).
@@ -281,6 +285,11 @@ func (c *Consumer) readAhead() error {
 	if ok && !event.CaughtUp {
 		cur.ahead = append(cur.ahead, event.Entry)
 	}
+	if errors.Is(err, kv.ErrCorrupt) && err.Error() != cur.corruption {
+		cur.corruption = err.Error()
+		slog.Error("natskv: a consumer cannot deliver a corrupt revision, and may skip it once its key has changed",
+			"consumer", c.Name, "error", err)
+	}
 	c.CaughtUp = c.CaughtUp || cur.watch.CaughtUp
 	return err
 }
@@ -295,10 +304,11 @@ func (c *Consumer) pendingAfter(e *kv.Entry) uint64 {
 		}
 		return max(e.Delta, 1)
 	}
+	cur := &c.cursor
 	if found, err := c.hasEntry(); err == nil && !found {
+		cur.pending = 0 // the count includes corrupt revisions that were skipped
 		return 0
 	}
-	cur := &c.cursor
 	if cur.burst > 0 && cur.pending > 0 {
 		cur.burst--
 		return cur.pending
