@@ -28,6 +28,7 @@ type historyValues struct {
 	size     int                   // of previous, in bytes
 	isFull   bool                  // previous lacks a listed key
 	compared int                   // bytes
+	parsed   int                   // pairs of values
 }
 
 // lastValues are the values of a key with which its next one is compared.
@@ -45,8 +46,8 @@ const (
 	maxShort = ui.CellWidth / 2
 	// maxRemembered limits the memory of historyValues.
 	maxRemembered = 16 << 20
-	// maxCompared is where a listing of many keys stops parsing, which takes ten times as long as the
-	// listing itself (BenchmarkHistoryOfDocuments).
+	// maxCompared is where a listing stops parsing, which takes ten times as long as the listing
+	// itself (BenchmarkHistoryOfDocuments). A bucket's history of one key is parsed completely.
 	maxCompared = 128 << 10
 )
 
@@ -86,10 +87,11 @@ func (h *historyValues) changes(before, after []byte, width int) []string {
 	switch {
 	case bytes.Equal(before, after):
 		return []string{"(unchanged)"}
-	case h.compared > maxCompared && len(h.previous) > 1:
+	case h.compared > maxCompared && (len(h.previous) > 1 || h.parsed >= kv.MaxHistory):
 		return contrast.QuickChanges(before, after, width)
 	}
 	h.compared += len(after)
+	h.parsed++
 	return contrast.Changes(before, after, width)
 }
 

@@ -73,6 +73,21 @@ func TestChangedFieldIsVisibleInARepository(t *testing.T) {
 	assert.Regexp(t, "newest point.*kv history.*--at", p.Step("GET events?"))
 }
 
+func TestHistoryOfOneKeyStopsParsingOnlyBeyondABucketsDepth(t *testing.T) {
+	var values historyValues
+	describe := func(n int) []string {
+		value := fmt.Appendf(nil, `{"text":%q,"count":%d}`, strings.Repeat("x", 4000), n)
+		return values.describe(kv.Entry{Key: "k", Operation: kv.Put, Value: value}, ui.CellWidth)
+	}
+	describe(0)
+	for n := 1; n <= kv.MaxHistory; n++ {
+		assert.Equal(t, []string{fmt.Sprintf("count: %d → %d", n-1, n)}, describe(n))
+	}
+	parsed := values.compared
+	assert.Contains(t, strings.Join(describe(777), ""), "777")
+	assert.Equal(t, parsed, values.compared)
+}
+
 func TestValuesWithoutAComparisonStayDistinct(t *testing.T) {
 	var h historyValues
 	describe := func(key, value string) []string {
