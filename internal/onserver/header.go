@@ -1,6 +1,7 @@
 package onserver
 
 import (
+	"errors"
 	"strconv"
 	"strings"
 
@@ -54,6 +55,16 @@ func IsValidName(name string) bool {
 	isInvalid := func(r rune) bool { return r <= ' ' || r > '~' || strings.ContainsRune(`"(),/:;<=>?@[\]{}`, r) }
 	return name != "" && !strings.ContainsFunc(name, isInvalid)
 }
+
+// LooksLikeStatus reports whether NATS clients would take a message for a status of the server. They
+// do if it has no data. Their watchers of keys get no data, and take the status 100 for a heartbeat.
+func (h Header) LooksLikeStatus(data []byte) bool {
+	status := h.get(statusHeader)
+	return status != "" && len(data) == 0 || status == statusControl
+}
+
+// ErrLooksLikeStatus is the reason for rejecting such a message.
+var ErrLooksLikeStatus = errors.New(`NATS clients cannot read a key with the header "Status" if it has no value, or if the header is 100`)
 
 // commitHeaders stay in a stored message, but describe its commit and not its entry.
 var commitHeaders = [...]string{

@@ -43,6 +43,7 @@ type info struct {
 		Subjects  map[string]int
 	}
 	Cluster placement
+	Total   uint64 // the subjects that match the filter of the request
 }
 
 // A placement says which servers have a stream or a consumer. It is zero without a cluster.

@@ -60,9 +60,8 @@ func (s Subjects) Readable(ctx context.Context, stream *Stream, getLast func(ctx
 	if err == nil {
 		return prefix, nil
 	}
-	// This request needs no further permission, but its response lists the matching subjects.
-	i, err := stream.infoWithSubjects(ctx, filter)
-	if err == nil && i.State.Messages > 0 && len(i.State.Subjects) == 0 {
+	i, err := stream.countSubjects(ctx, filter) // it needs no further permission
+	if err == nil && i.State.Messages > 0 && i.Total == 0 {
 		return AnyBucket, nil
 	}
 	return prefix, err

@@ -153,3 +153,19 @@ func TestCopyDropsHeadersThatDoNotFit(t *testing.T) {
 		requireCopy(t, source, target)
 	}
 }
+
+func TestCopyDropsAHeaderThatLooksLikeAStatus(t *testing.T) {
+	db := kv.New()
+	b, err := db.CreateBucket(t.Context(), kv.Config{Bucket: "B"})
+	require.NoError(t, err)
+	for key, value := range map[string]string{"empty": "", "full": "v"} {
+		_, err = b.PutString(t.Context(), key, value, kv.Headers(map[string][]string{"Status": {"draft"}}))
+		require.NoError(t, err)
+	}
+	target := createB(t, connect(t), jetstream.KeyValueConfig{})
+	p, err := natskv.Copy(t.Context(), target, bucketB(t, natskv.New(db)))
+	require.NoError(t, err)
+	assert.Equal(t, natskv.CopyLosses{Headers: 1}, p.Lost)
+	_, err = target.Get(t.Context(), "empty")
+	assert.NoError(t, err)
+}

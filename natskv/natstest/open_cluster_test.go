@@ -148,6 +148,7 @@ func TestClusterRefusesByName(t *testing.T) {
 			"1001 writes":    errOf(b.Apply(c.ctx, many...)),
 			"Nats-Rollup":    errOf(b.Put(c.ctx, "k", nil, kv.Headers(map[string][]string{"Nats-Rollup": {"all"}}))),
 			"white space":    errOf(b.Put(c.ctx, "k", nil, kv.Headers(map[string][]string{"A": {" x "}}))),
+			`"Status"`:       errOf(b.Delete(c.ctx, "k", kv.Headers(map[string][]string{"Status": {"obsolete"}}))),
 			"after another":  errOf(b.Apply(c.ctx, kv.PutOp("k", nil), kv.PurgeOp("k"))),
 			"LimitMarkerTTL": errOf(b.Put(c.ctx, "k", nil, kv.KeyTTL(time.Second))),
 			"4000 bytes":     errOf(b.Put(c.ctx, strings.Repeat("k", kv.MaxKeyLength), nil)),

@@ -54,6 +54,9 @@ func (p *plan) setValue(m *nats.Msg, w *mvcc.Write) error {
 	record := store.Record{Operation: w.Flags, Value: w.Value}
 	headers, value := record.Split()
 	m.Data = value
+	if onserver.Header(headers).LooksLikeStatus(value) {
+		return p.unsupported("%v", onserver.ErrLooksLikeStatus)
+	}
 	for name, values := range headers {
 		if onserver.IsReserved(name) {
 			return p.unsupported("the header %q is reserved on a cluster", name)

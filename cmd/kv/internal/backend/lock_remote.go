@@ -189,7 +189,7 @@ func (r *remoteLock) publish(ctx context.Context, w Write, header nats.Header) (
 	}
 	guardKey(msg, w.Revision)
 	sent := time.Now()
-	ack, err := r.remote.server.js.PublishMsg(ctx, msg)
+	ack, err := r.remote.send(ctx, msg)
 	if err == nil {
 		err = r.remote.verifyRollup(ctx, w, msg, sent)
 	}

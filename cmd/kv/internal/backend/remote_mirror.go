@@ -6,11 +6,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"math"
 	"slices"
 	"strings"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv/internal/onserver"
@@ -51,17 +51,44 @@ func changesKeys(t jetstream.SubjectTransformConfig) bool {
 	return !wasKey || !isKey || from != to
 }
 
-// writeRoute returns the prefix that takes a write to the domain or the account of its stream.
-// Without that of its origin, the write to a mirror would reach a local bucket of the same name.
-func (b *Remote) writeRoute(ctx context.Context) string {
-	switch mirror := b.StreamConfig().Mirror; {
-	case mirror == nil || mirror.External == nil || mirror.External.APIPrefix == "":
-		return b.server.apiPrefix
-	case mirror.External.DeliverPrefix != "" && b.seesNoStream(ctx, mirror.Name):
-		return b.server.apiPrefix // an account can import the subjects of the origin as they are
-	default:
-		return mirror.External.APIPrefix + "."
+// writeRoutes returns the prefix that takes a write to the domain or the account of its stream, and
+// another one to try if nothing listens there, or "". Without the prefix of its origin, the write to
+// a mirror would reach a local bucket of the same name.
+func (b *Remote) writeRoutes(ctx context.Context) (first, second string) {
+	mirror := b.StreamConfig().Mirror
+	if mirror == nil || mirror.External == nil || mirror.External.APIPrefix == "" {
+		return b.server.apiPrefix, ""
 	}
+	external := mirror.External.APIPrefix + "."
+	if mirror.External.DeliverPrefix == "" || b.acceptsWrites(ctx, mirror.Name) {
+		return external, ""
+	}
+	return b.server.apiPrefix, external // an account can import the subjects of the origin either way
+}
+
+// send publishes a message of messageOf.
+func (b *Remote) send(ctx context.Context, msg *nats.Msg) (*jetstream.PubAck, error) {
+	if b.secondRoute == "" {
+		return b.server.js.PublishMsg(ctx, msg)
+	}
+	second := b.secondRoute + strings.TrimPrefix(msg.Subject, b.server.apiPrefix)
+	for _, subject := range []string{msg.Subject, second} {
+		routed := &nats.Msg{Subject: subject, Header: msg.Header, Data: msg.Data}
+		ack, err := b.server.js.PublishMsg(ctx, routed, jetstream.WithRetryAttempts(0))
+		if !errors.Is(err, jetstream.ErrNoStreamResponse) {
+			return ack, err
+		}
+	}
+	return b.server.js.PublishMsg(ctx, msg) // with retries
+}
+
+// acceptsWrites reports whether the account has a stream of a name that is no mirror.
+func (b *Remote) acceptsWrites(ctx context.Context, name string) bool {
+	if name == streamName(b.Name()) || b.seesNoStream(ctx, name) {
+		return false
+	}
+	stream, err := b.server.js.Stream(ctx, name)
+	return err != nil || stream.CachedInfo().Config.Mirror == nil
 }
 
 // seesNoStream reports whether the account has no stream of a name, or the user may not read it.
@@ -86,9 +113,9 @@ func (b *Remote) checkListable(ctx context.Context, pattern string) error {
 	return b.server.checkSubjects(ctx, b.StreamConfig(), b.readPrefix, pattern)
 }
 
-// checkSubjects returns an error unless each subject of a mirror is a prefix and a key of its own.
-// The settings do not tell that, because the origin can be a mirror too. The server's time grows
-// with the subjects, so a narrower pattern than ">" checks only those of its keys.
+// checkSubjects returns an error unless each subject of a mirror that a pattern concerns is a prefix
+// and a key of its own. The settings do not tell that, because the origin can be a mirror too. If the
+// server does not tell it either, checkSubjects calls OnDoubt.
 func (s *Server) checkSubjects(ctx context.Context, stream jetstream.StreamConfig, prefix, pattern string) error {
 	if stream.Mirror == nil {
 		return nil
@@ -97,45 +124,21 @@ func (s *Server) checkSubjects(ctx context.Context, stream jetstream.StreamConfi
 	if !subjectsOf(stream).CanHoldKeys() {
 		return fmt.Errorf("bucket %s is a mirror whose subjects are not keys: they must begin with $KV", bucket)
 	}
+	coverage, err := s.onServer(bucket, prefix).Covers(ctx, pattern)
 	mayMergeKeys := prefix == onserver.AnyBucket && slices.ContainsFunc(stream.Mirror.SubjectTransforms, changesKeys)
-	filter := pattern
-	if pattern != ">" {
-		filter = onserver.AnyBucket + pattern
-	} else if !mayMergeKeys && s.hasOnlySubjects(ctx, stream.Name, prefix+">") {
-		return nil
+	if mayMergeKeys && coverage == onserver.Complete { // only the subjects of one bucket are distinct keys
+		coverage, err = s.onServer(bucket, onserver.Subjects{Stream: stream.Name}.Written()).Covers(ctx, pattern)
+		coverage = min(coverage, onserver.Doubtful)
 	}
-	mirror, err := s.js.Stream(ctx, stream.Name)
-	if err != nil {
+	switch {
+	case err != nil:
 		return s.bucketError("watch", bucket, err)
-	}
-	info, err := mirror.Info(ctx, jetstream.WithSubjectFilter(filter))
-	if err != nil {
-		return s.bucketError("watch", bucket, err)
-	}
-	subjectOf := map[string]string{} // by key
-	for _, subject := range slices.Sorted(maps.Keys(info.State.Subjects)) {
-		key, isKey := onserver.CutKey(subject, prefix)
-		if !isKey {
-			return fmt.Errorf("bucket %s %w: its subject %q does not begin with %q; use its origin", bucket, errPartialMirror, subject, prefix)
+	case coverage == onserver.Partial:
+		return fmt.Errorf("bucket %s %w: it has subjects that do not begin with %q; use its origin", bucket, errPartialMirror, prefix)
+	case coverage == onserver.Doubtful:
+		if _, isKnown := s.doubted.LoadOrStore(bucket, true); !isKnown && s.OnDoubt != nil {
+			s.OnDoubt(bucket)
 		}
-		if other, found := subjectOf[key]; found {
-			return fmt.Errorf("bucket %s %w: its subjects %q and %q are the same key; use its origin", bucket, errPartialMirror, other, subject)
-		}
-		subjectOf[key] = subject
 	}
 	return nil
-}
-
-// hasOnlySubjects reports whether all subjects of a stream match a filter, without downloading them.
-// It can be false in error, because a server takes the two counts one after the other.
-func (s *Server) hasOnlySubjects(ctx context.Context, stream, filter string) bool {
-	ctx, cancel := context.WithTimeout(ctx, s.timeout)
-	defer cancel()
-	query, _ := json.Marshal(map[string]any{"subjects_filter": filter, "offset": math.MaxInt32}) // it cannot fail
-	reply, err := s.conn.RequestWithContext(ctx, cmp.Or(s.apiPrefix, jetstream.DefaultAPIPrefix)+"STREAM.INFO."+stream, query)
-	var info struct {
-		Total uint64 // of the matching subjects
-		State *jetstream.StreamState
-	}
-	return err == nil && json.Unmarshal(reply.Data, &info) == nil && info.State != nil && info.Total >= info.State.NumSubjects
 }

@@ -2,6 +2,7 @@ package backend
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -37,6 +38,9 @@ func (b *Remote) PurgeDeletes(ctx context.Context, olderThan time.Duration) erro
 		if e.Operation != kv.Put && (hasHistory || !m.Stays) {
 			markers[e.Key] = m
 		}
+	}
+	if _, isDoubted := b.server.doubted.Load(b.Name()); isDoubted { // a marker could stand for another key
+		return fmt.Errorf("bucket %s %w; use its origin", b.Name(), errPartialMirror)
 	}
 	_, err = purger.PurgeAll(ctx, slices.Collect(maps.Values(markers)))
 	return b.streamError(op, err)

@@ -15,12 +15,13 @@ import (
 const listPatience = 20 * time.Second
 
 // onServer returns the stream of the bucket, for listings and purges.
-func (b *Remote) onServer() *onserver.Stream {
-	s := b.server
+func (b *Remote) onServer() *onserver.Stream { return b.server.onServer(b.Name(), b.readPrefix) }
+
+func (s *Server) onServer(bucket, prefix string) *onserver.Stream {
 	return &onserver.Stream{
 		Conn: conn{s.conn}, API: cmp.Or(s.apiPrefix, jetstream.DefaultAPIPrefix),
 		Timeout: s.timeout, Patience: max(s.timeout, listPatience),
-		Name: streamName(b.Name()), Prefix: b.readPrefix,
+		Name: streamName(bucket), Prefix: prefix,
 	}
 }
 

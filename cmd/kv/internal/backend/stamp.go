@@ -2,11 +2,13 @@ package backend
 
 import (
 	"bytes"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/header"
 	"github.com/revkv/kv/internal/onserver"
 )
 
@@ -54,6 +56,33 @@ func (s *Stamp) Copied(b Bucket) []string {
 // replaced in the writes through b.
 func (s *Stamp) Overruled(b Bucket) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(s.Given)), func(name string) bool { return !isReplaced(b, name) })
+}
+
+// CheckHeaders returns an error if b would reject a write because of its headers.
+func CheckHeaders(b Bucket, w Write) error {
+	if len(w.Headers) == 0 {
+		return nil
+	}
+	size := len(w.Value) + len(header.Encode(w.Headers))
+	if remote, ok := b.(*Remote); ok {
+		if err := w.checkStatus(); err != nil {
+			return err
+		}
+		msg, err := remote.messageOf(w)
+		if err != nil {
+			return err
+		}
+		if w.isConditional() {
+			guardKey(msg, w.Revision)
+		}
+		if !remote.isDatabase || remote.config.MaxValueSize <= 0 { // otherwise the stream has a higher limit
+			size = msg.Size() - len(msg.Subject)
+		}
+	}
+	if limit := b.Limits().Value; int64(size) > limit {
+		return fmt.Errorf("the value of %s has %d bytes with its headers, and the limit of the bucket is %d", w.Key, size, limit)
+	}
+	return nil
 }
 
 // revertOp returns the operation that reverts a change.

@@ -140,6 +140,9 @@ func (env *Env) Dial() (*backend.Server, error) {
 	}
 	if err == nil {
 		env.noteIgnoredAddress(options, server)
+		server.OnDoubt = func(bucket string) {
+			env.UI.Remarkf("Note: keys can be missing, because bucket %s is a mirror whose subjects may not all be distinct keys. Its origin has them all.", bucket)
+		}
 		return server, nil
 	}
 	err = fmt.Errorf("cannot connect to %s: %w", env.Where(), err)

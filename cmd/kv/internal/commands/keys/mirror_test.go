@@ -1,6 +1,8 @@
 package keys
 
 import (
+	"bytes"
+	"crypto/rand"
 	"fmt"
 	"net"
 	"os/exec"
@@ -107,14 +109,18 @@ func TestMirrorIsListedCompletelyOrNotAtAll(t *testing.T) {
 	addMirror(p, "outside", "audit", 4)
 
 	assert.Equal(t, "eu.price\nus.price\n", p.KV("ls", "renames").Out)
-	for _, name := range []string{"second", "moves", "merges", "outside"} {
+	for _, name := range []string{"second", "moves", "outside"} {
 		for _, line := range []string{"ls %s", "history %s", "watch %s", "export %s --format csv", "compact %s -f"} {
 			assert.Contains(t, p.Step("!"+fmt.Sprintf(line, name)), "cannot all be listed or watched", line, name)
 		}
 	}
 	for _, name := range []string{"second", "moves"} {
-		assert.Equal(t, "eu.price\n", p.KV("ls", name, "eu.>").Out)
+		assert.Equal(t, clitest.Result{Out: "eu.price\n"}, p.KV("ls", name, "eu.>"))
 	}
+	for _, line := range []string{"ls merges", "ls merges *", "history merges", "export merges --format csv"} {
+		assert.Equal(t, 1, strings.Count(p.Step(line), "keys can be missing"), line)
+	}
+	assert.Contains(t, p.Step("!compact merges -f"), "cannot all be listed or watched")
 	assert.Contains(t, p.Step("!ls second *.price"), "cannot all be listed or watched")
 	assert.Contains(t, p.Step("!export outside"), "cannot all be listed or watched")
 	assert.Contains(t, p.Step("!watch audit"), "subjects are not keys")
@@ -131,12 +137,62 @@ func TestWatchOfAnEmptyMirrorFailsOnceItMissesKeys(t *testing.T) {
 	assert.Equal(t, "k\n", p.KV("ls", "second").Out)
 }
 
-func TestListingOfAMirrorDoesNotDownloadOtherKeys(t *testing.T) {
+func TestListingOfAMirrorDoesNotDownloadItsSubjects(t *testing.T) {
 	t.Parallel()
 	p := newOrigin(t)
 	addMirror(p, "M", "B", 4)
-	tapped := p.Tapped(nil, func(data []byte) { assert.NotContains(t, string(data), "eu.price") })
-	assert.Equal(t, "us.price\n", tapped.KV("ls", "M", "us.>").Out)
+	tapped := p.Tapped(nil, func(data []byte) { assert.NotContains(t, string(data), `price":`) })
+	assert.Equal(t, clitest.Result{Out: "us.price\n"}, tapped.KV("ls", "M", "us.>"))
+	assert.Equal(t, clitest.Result{Out: "eu.price\nprice\nus.price\n"}, tapped.KV("ls", "M"))
+}
+
+// Each count of the subjects follows the write of a new key.
+func TestListingOfABusyMirror(t *testing.T) {
+	t.Parallel()
+	p := newOrigin(t)
+	addMirror(p, "plain", "B", 4)
+	addMirror(p, "renames", "B", 3, "$KV.B.eu.>", "$KV.renames.eu.>", "$KV.B.us.>", "")
+	addMirror(p, "partial", "renames", 3)
+	js := p.JetStream()
+	busy := p.Tapped(func(data []byte) {
+		if !bytes.Contains(data, []byte("subjects_filter")) {
+			return
+		}
+		ack, err := js.Publish(t.Context(), "$KV.B.us."+rand.Text(), nil)
+		assert.NoError(t, err)
+		for _, name := range []string{"KV_plain", "KV_partial"} {
+			assert.Eventually(t, func() bool {
+				s, err := js.Stream(t.Context(), name)
+				return err == nil && s.CachedInfo().State.LastSeq == ack.Sequence
+			}, clitest.Patience, time.Millisecond)
+		}
+	}, nil)
+	assert.Empty(t, busy.Step("ls plain us.>"))
+	assert.Contains(t, busy.Step("ls partial"), "keys can be missing")
+}
+
+func TestMirrorWithTheNameOfItsOriginIsWritten(t *testing.T) {
+	t.Parallel()
+	for _, imported := range []string{"$KV.B.>", "JS.A.API.$KV.B.>"} {
+		server := clitest.StartNATS(t, fmt.Sprintf(`accounts {
+			A {jetstream: on, users: [{user: a, password: a}], exports: [{service: "$KV.B.>"}]}
+			C {jetstream: on, users: [{user: c, password: c}], imports: [{service: {account: A, subject: "$KV.B.>"}, to: %q}]}
+		}`, imported))
+		as := func(user string) string { return strings.Replace(server.ClientURL(), "//", "//"+user+":"+user+"@", 1) }
+		clitest.MustRunOn(t, as("a"), "add B")
+		conn, err := nats.Connect(as("c"), nats.Timeout(clitest.Patience))
+		require.NoError(t, err)
+		defer conn.Close()
+		js, err := jetstream.New(conn, jetstream.WithDefaultTimeout(clitest.Patience))
+		require.NoError(t, err)
+		external := &jetstream.ExternalStream{APIPrefix: "JS.A.API", DeliverPrefix: "deliver"}
+		for _, name := range []string{"B", "M"} { // the mirror B does not catch the write to M
+			_, err = js.CreateKeyValue(t.Context(), jetstream.KeyValueConfig{Bucket: name, Mirror: &jetstream.StreamSource{Name: "B", External: external}})
+			require.NoError(t, err)
+			clitest.MustRunOn(t, as("c"), "put "+name+" from"+name+" 1")
+		}
+		assert.Equal(t, "fromB\nfromM\n", clitest.RunOn(t, as("a"), "", "ls", "B").Out, imported)
+	}
 }
 
 func TestMirrorOfAnotherAccountIsWrittenThroughAnImport(t *testing.T) {

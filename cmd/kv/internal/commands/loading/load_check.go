@@ -11,6 +11,7 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/failure"
 	"github.com/revkv/kv/cmd/kv/internal/load"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
+	"github.com/revkv/kv/internal/header"
 	"github.com/revkv/kv/internal/subject"
 )
 
@@ -24,6 +25,7 @@ type checkResult struct {
 	pairs          int
 	keys           int
 	bytes          int64 // of the keys and values of all pairs
+	largest        int   // the size of a value with its own headers
 	duplicates     int
 	firstDuplicate string
 	invalid        int     // the number of invalid keys
@@ -84,7 +86,9 @@ func (l *loader) invalidKeysError() error {
 // checkPair rejects a pair that the bucket would reject, and records the position of its key.
 func (l *loader) checkPair(p load.Pair) error {
 	l.checkKey(p)
-	if err := l.limits.Check(l.writeOf(p)); err != nil {
+	w := l.writeOf(p)
+	w.Headers = nil // see checkHeaders
+	if err := l.limits.Check(w); err != nil {
 		return &load.LineError{Line: p.Line, Reason: err.Error()}
 	}
 	if r := p.Revision; r != nil && p.Value != nil && !r.Deadline.IsZero() && !l.limits.TTL {
@@ -102,6 +106,11 @@ func (l *loader) checkPair(p load.Pair) error {
 	}
 	l.pairs++
 	l.bytes += int64(len(p.Key) + len(p.Value))
+	size := len(p.Value)
+	if p.Revision != nil {
+		size += len(header.Encode(p.Revision.Headers))
+	}
+	l.largest = max(l.largest, size)
 	if l.edited != nil {
 		l.edited.add(p)
 	}

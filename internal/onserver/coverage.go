@@ -1,0 +1,67 @@
+package onserver
+
+import (
+	"context"
+	"math"
+)
+
+// A Coverage says whether the prefix of a stream finds all keys of a mirror.
+type Coverage int
+
+// The coverages, from the best to the worst.
+const (
+	Complete Coverage = iota
+	Doubtful
+	Partial
+)
+
+// Covers reports whether all subjects that a pattern concerns begin with s.Prefix: those of any
+// bucket that match it, or for ">" all subjects. It only compares counts, because a list of subjects
+// can exceed max_payload, for which the servers drop a leaf connection.
+//
+// A server does not take two counts at the same instant. So a difference proves nothing unless the
+// stream has not changed.
+func (s *Stream) Covers(ctx context.Context, pattern string) (Coverage, error) {
+	const maxAttempts = 4
+	var previous *info
+	for range maxAttempts {
+		own, all, err := s.countBoth(ctx, pattern)
+		switch {
+		case err != nil:
+			return Doubtful, err
+		case own.Total == all:
+			return Complete, nil
+		case previous != nil && own.isUnwrittenSince(previous) && !own.hasLostSince(previous):
+			return Partial, nil
+		}
+		previous = own
+	}
+	if pattern == ">" {
+		return Doubtful, nil
+	}
+	whole, err := s.Covers(ctx, ">") // its counts are in one response, and rarely race
+	return min(whole, Doubtful), err
+}
+
+// countBoth returns the two counts that Covers compares. The time of the server grows with the
+// matching subjects, so a narrow pattern counts only those.
+func (s *Stream) countBoth(ctx context.Context, pattern string) (own *info, all uint64, err error) {
+	own, err = s.countSubjects(ctx, s.Prefix+pattern)
+	switch {
+	case err != nil:
+		return nil, 0, err
+	case pattern == ">":
+		return own, max(own.State.Keys, own.Total), nil // Total is the later count
+	case s.Prefix == AnyBucket:
+		return own, own.Total, nil
+	}
+	wide, err := s.countSubjects(ctx, AnyBucket+pattern)
+	return own, wide.Total, err
+}
+
+// countSubjects returns an info whose Total is the number of subjects that match a filter.
+func (s *Stream) countSubjects(ctx context.Context, filter string) (*info, error) {
+	i := new(info)
+	request := map[string]any{"subjects_filter": filter, "offset": math.MaxInt32} // past the last subject
+	return i, s.call(ctx, "STREAM.INFO."+s.Name, request, i)
+}
