@@ -56,6 +56,33 @@ func (it item) find(names ...string) string {
 	return ""
 }
 
+// nestedField returns the value at a path of field names that dots separate. A name may itself contain
+// dots, and the longest one takes precedence.
+func nestedField(fields map[string]any, path string) (value any, found bool) {
+	if value, found = fields[path]; found {
+		return value, true
+	}
+	for end := strings.LastIndexByte(path, '.'); end > 0 && !found; end = strings.LastIndexByte(path[:end], '.') {
+		inner, _ := fieldsOf(fields[path[:end]])
+		if n, ok := fields[path[:end]].(*node); ok {
+			inner = n.asItem().fields
+		}
+		if inner != nil {
+			value, found = nestedField(inner, path[end+1:])
+		}
+	}
+	return value, found
+}
+
+// fieldOfKey returns a field of the key. Only --key can name a nested one.
+func (f *File) fieldOfKey(it item, name string) (value any, found bool) {
+	if f.Key != "" {
+		return nestedField(it.fields, name)
+	}
+	value, found = it.fields[name]
+	return value, found
+}
+
 // emitItem yields the pair of an item.
 func (f *File) emitItem(it item) error {
 	var err error
@@ -94,6 +121,12 @@ func (f *File) chooseFields(it item) error {
 	names := slices.Concat(f.firstFields, others)
 	if f.allowsEmptyValues() && nameIndex(names, keyField) >= 0 && nameIndex(names, valueField) < 0 {
 		names = append(names, valueField)
+	}
+	for path := range strings.SplitSeq(f.Key, ",") {
+		path = trimName(path)
+		if _, found := nestedField(it.fields, path); found && nameIndex(names, path) < 0 {
+			names = append(names, path)
+		}
 	}
 	f.firstObject = it.withoutValues()
 	f.firstIsOrdinary = len(it.fields) > 0 && it.origin() == ""
@@ -146,7 +179,7 @@ func (f *File) checkAgreement(it item) error {
 func (f *File) checkKeyFields(it item) error {
 	for _, i := range f.key {
 		name := f.names[i]
-		switch _, found := it.fields[name]; {
+		switch _, found := f.fieldOfKey(it, name); {
 		case found:
 		case f.Key == "":
 			return f.mixedKeysError(name, it, f.firstObject)
@@ -200,7 +233,10 @@ func (f *File) mixedValuesError(name string, without, with item) error {
 
 // emitRecord yields the pair of an item, once the fields are chosen.
 func (f *File) emitRecord(it item) error {
-	key, err := f.nextKey(it.line, func(i int) string { return keyText(it.fields[f.names[i]]) })
+	key, err := f.nextKey(it.line, func(i int) string {
+		part, _ := f.fieldOfKey(it, f.names[i])
+		return keyText(part)
+	})
 	if err != nil {
 		return err
 	}

@@ -41,7 +41,7 @@ other keys are written, and the exit status is 4.
   consul kv export | kv load Bucket1`
 	l := &loader{env: env, parseFlags: c.Flags().Parse}
 	flags := c.Flags()
-	flags.StringVar(&l.Key, "key", "", "the `column` or field with the key, or several: year,month")
+	flags.StringVar(&l.Key, "key", "", "the `column` or field with the key, such as metadata.name, or several: year,month")
 	flags.BoolVar(&l.Number, "number-rows", false, "use the row numbers as keys: 1, 2, 3")
 	flags.StringVar(&l.Value, "value", "", "the `column` or field with the value")
 	flags.BoolVar(&l.Flatten, "flatten", false, "turn nested objects into keys such as limits.cpu")

@@ -2,8 +2,10 @@ package loading
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/revkv/kv/cmd/kv/internal/cli"
@@ -25,36 +27,90 @@ var errTrialLimit = errors.New("the trial has read enough")
 
 // An adviser searches for flags with which a rejected file loads. It tries the flags that the error
 // suggests, and recursively those of any further error, so it recommends only what it has tried.
+// It replaces no flag of the user.
 type adviser struct {
 	loader  *loader
-	found   [][]string
+	found   []offer
 	partial bool // a trial read only part of the file
+}
+
+// An offer is a set of flags with which a file loads.
+type offer struct {
+	flags       []string
+	first, last int  // of --lines among the flags, or 0
+	mayLoseData bool // it ends the table at a row that data may follow
+}
+
+// omission names the lines that an offer leaves out, or returns "".
+func (o offer) omission() string {
+	var parts []string
+	if o.first > 1 {
+		parts = append(parts, fmt.Sprint("before line ", o.first))
+	}
+	if o.last > 0 {
+		parts = append(parts, fmt.Sprint("after line ", o.last))
+	}
+	return strings.Join(parts, " and ")
+}
+
+// with returns the offer with a suggestion of an error added.
+func (o offer) with(suggestion []string, e *load.LineError) offer {
+	o.flags = slices.Concat(o.flags, suggestion)
+	if suggestion[0] != "--lines" {
+		return o
+	}
+	first, last, _ := strings.Cut(suggestion[1], "-")
+	o.first, _ = strconv.Atoi(first)
+	o.last, _ = strconv.Atoi(last) // 0 if it is missing
+	o.mayLoseData = o.last > 0 && !e.IsLastRow
+	return o
 }
 
 // advice returns command lines that avoid an error of check, as the continuation of a message.
 func (l *loader) advice(err error) string {
 	v := adviser{loader: l}
-	v.search(err, nil)
-	if len(v.found) == 0 {
-		return ""
+	v.search(err, offer{})
+	var works string
+	var remarks []string
+	for _, o := range v.found {
+		if o.mayLoseData {
+			remarks = append(remarks, fmt.Sprintf("\nTo leave out all rows %s: %s", o.omission(), l.lineWith(o.flags)))
+			continue
+		}
+		works += "\n  " + l.lineWith(o.flags)
+		if omitted := o.omission(); omitted != "" {
+			lines := o.flags[slices.Index(o.flags, "--lines")+1]
+			remarks = append(remarks, fmt.Sprintf("\nWith --lines %s, the rows %s are left out.", lines, omitted))
+		}
 	}
-	text := " This works:"
-	if v.partial {
-		text = " This may work:"
+	switch {
+	case works == "":
+	case v.partial:
+		works = " This may work:" + works
+	default:
+		works = " This works:" + works
 	}
+	return works + strings.Join(slices.Compact(remarks), "")
+}
+
+// lineWith returns the command line with additional flags.
+func (l *loader) lineWith(flags []string) string {
 	line := cli.Redacted(l.env.Line)
 	end := slices.Index(line, "--")
 	if end < 0 {
 		end = len(line)
 	}
-	for _, flags := range v.found {
-		text += "\n  kv " + ui.Quoted(slices.Concat(line[:end], flags, line[end:])...)
-	}
-	return text
+	return "kv " + ui.Quoted(slices.Concat(line[:end], flags, line[end:])...)
 }
 
-// search tries the suggestions of an error that occurred with the flags in applied.
-func (v *adviser) search(err error, applied []string) {
+// isGiven reports whether the user has set a long flag. An empty value stands for its absence.
+func (l *loader) isGiven(flag string) bool {
+	words := l.env.GivenFlags(strings.TrimPrefix(flag, "--"))
+	return len(words) > 0 && words[len(words)-1] != ""
+}
+
+// search tries the suggestions of an error that occurred with the flags of an offer.
+func (v *adviser) search(err error, applied offer) {
 	e, ok := errors.AsType[*load.LineError](err)
 	if !ok {
 		return
@@ -62,10 +118,13 @@ func (v *adviser) search(err error, applied []string) {
 	var uniqueColumns []string // they are keys on their own, so combining them adds nothing
 	for _, suggestion := range e.Try {
 		isKey := suggestion[0] == "--key"
+		next := applied.with(suggestion, e)
 		switch {
 		case len(v.found) >= maxRecommendations:
 			return
-		case slices.Contains(applied, suggestion[0]):
+		case slices.Contains(applied.flags, suggestion[0]), v.loader.isGiven(suggestion[0]):
+			continue
+		case next.mayLoseData && v.loader.deleteOthers: // it would delete the keys of those rows
 			continue
 		case isKey && len(v.found) == maxRecommendations-1: // the last place is for --number-rows
 			continue
@@ -73,11 +132,10 @@ func (v *adviser) search(err error, applied []string) {
 			continue
 		}
 		before := len(v.found)
-		flags := slices.Concat(applied, suggestion)
-		if err := v.try(flags); err != nil {
-			v.search(err, flags)
+		if err := v.try(next.flags); err != nil {
+			v.search(err, next)
 		} else {
-			v.found = append(v.found, flags)
+			v.found = append(v.found, next)
 		}
 		if isKey && len(v.found) > before {
 			uniqueColumns = append(uniqueColumns, suggestion[1])
