@@ -63,6 +63,9 @@ var hintCases = []struct{ name, setup, mistake, after, check, want string }{
 	{"wrong revision of input", "shop; printf new >file", "d update B p.a <file", "replace it: ", "d get B p.a --raw", "new$"},
 	{"changed before del", "shop", "d del B p.a --revision 1 -f", "To see it: ", "", "good.*bad"},
 	{"full bucket", "d add B --max-bucket-size 100", "d put B k $(printf %0200d 0)", "the limit: ", "", "1.0 MiB"},
+	{"full of history", "d add B --history 9 --max-bucket-size 500; for n in 1 2 3 4; do d put B k $(printf %0120d 0); done",
+		"d put B k $(printf %0120d 0)", "To keep fewer: ", "d put B k $(printf %0120d 0)", "revision 5"},
+	{"doomed value", "shop", "d put B p.a brief --ttl 1h", "before then: ", "d get B p.a --raw", "bad$"},
 	{"pattern in get", "shop", "d get B 'p.*' --at 1", "purge: ", "", "good"},
 	{"keys below a dot", "shop", "d ls B p --at 1 --display-value", "below it: ", "", "good"},
 	{"keys below a slash", "shop; d put B a/b 1", "d ls B a/", "below it: ", "", "^a/b\n$"},
@@ -154,7 +157,7 @@ func TestSuggestedCommandsRunWhenPasted(t *testing.T) {
 			match := regexp.MustCompile(regexp.QuoteMeta(c.after) + `(kv [^"\n]*)`).FindStringSubmatch(message)
 			require.NotNil(t, match, message)
 			line := placeholders.Replace(match[1])
-			if strings.HasPrefix(line, "kv revert ") || strings.HasPrefix(line, "kv del ") {
+			if strings.HasPrefix(line, "kv revert ") || strings.HasPrefix(line, "kv del ") || c.name == "full of history" {
 				line += " --force" // there is no terminal to confirm on
 			}
 			if strings.HasPrefix(line, "kv verify ") {

@@ -74,5 +74,6 @@ func (o *Origin) find(r *Reader, bucket string, at *moment.Moment) (Backup, erro
 	}
 	source := *o.piped
 	source.bucket = bucket
+	source.Archive = io.NewSectionReader(source.Archive.Outer()) // at its start again
 	return source, nil
 }

@@ -33,3 +33,23 @@ func TestBrowserNamesTheGivenAuthorAfterAConflict(t *testing.T) {
 	w.shows("Saved color.")
 	assert.Equal(t, author("ann"), s.revisions("flags", "color")[0].Headers)
 }
+
+func TestBrowserSaysBeforeSavingWhatItCopies(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, putAs(t, "bob"))
+	s.change(putAs(t, "cy"))
+	browser := openBrowser(t)
+	open(t, browser, s.URL()+"#bucket=flags&at=1&pane=back").shows("This copies headers from earlier revisions: Author.")
+	w := open(t, browser, s.URL()+"#bucket=flags&key=color")
+	w.shows("changes of this key copy headers from earlier revisions: Author.")
+	w.press("Edit")
+	w.shows("Saving copies headers from earlier revisions: Author: cy.")
+
+	s.stop()
+	s.Headers = author("ann")
+	s.serve(s.source, s.hosts[0])
+	w = open(t, browser, s.URL()+"#bucket=flags&key=color")
+	w.press("Edit")
+	w.shows("New value")
+	w.lacks("from earlier revisions")
+}

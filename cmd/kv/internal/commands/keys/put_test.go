@@ -69,3 +69,18 @@ func TestValueAtTheLimit(t *testing.T) {
 	require.Zero(t, p.Pipe(strings.NewReader(export), "import --into B").Status)
 	require.Equal(t, value, p.KV("get", "B", "k", "--raw").Out)
 }
+
+func TestTTLOnAPermanentValueGetsANote(t *testing.T) {
+	t.Parallel()
+	inAllPlaces(t, func(t *testing.T, p *clitest.Place) {
+		p.Step("add B --history 5 --marker-ttl 1s")
+		p.Step("put B a 1")
+		p.Step("put B b 1")
+		for _, line := range []string{"put B a 2 --ttl 1h", "update B b 2 2 --ttl 1h"} {
+			assert.Regexp(t, "Note: .*(removed with its history|an older value of the key can return)", p.KV(strings.Fields(line)...).Err)
+		}
+		for _, line := range []string{"put B a 3 --ttl 1h", "put B new 1 --ttl 1h", "put B b 3", "put B b 4"} {
+			assert.NotContains(t, p.KV(strings.Fields(line)...).Err, "permanent", line)
+		}
+	})
+}

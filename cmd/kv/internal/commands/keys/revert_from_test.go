@@ -15,7 +15,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/cmd/kv/internal/backend"
 	"github.com/revkv/kv/cmd/kv/internal/cli"
 	"github.com/revkv/kv/cmd/kv/internal/clitest"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
@@ -168,15 +167,4 @@ func TestPartialReplicaRestoresOnlyItsKeys(t *testing.T) {
 	p.KV("put", "B", "price.new", "bad")
 	p.KV("revert", "B", "--from", archive, "--force")
 	require.Equal(t, []string{"price.tea", "visits"}, strings.Fields(p.KV("ls", "B").Out))
-}
-
-func TestDeadlinesThatAServerCannotTellApart(t *testing.T) {
-	written := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
-	for offset, want := range map[time.Duration]bool{0: true, -time.Second: true, time.Second: true, time.Minute: false, -time.Minute: false} {
-		c := kv.Change{
-			Before: kv.Entry{Expires: written.Add(time.Hour)},
-			Now:    kv.Entry{Created: written, Expires: written.Add(time.Hour + offset)},
-		}
-		require.Equal(t, want, hasRestoredDeadline(c, kv.Config{}, backend.Limits{}), offset)
-	}
 }

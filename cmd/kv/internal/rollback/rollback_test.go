@@ -1,0 +1,22 @@
+package rollback
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/backend"
+)
+
+func TestDeadlinesThatAServerCannotTellApart(t *testing.T) {
+	written := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+	for offset, want := range map[time.Duration]bool{0: true, -time.Second: true, time.Second: true, time.Minute: false, -time.Minute: false} {
+		c := kv.Change{
+			Before: kv.Entry{Expires: written.Add(time.Hour)},
+			Now:    kv.Entry{Created: written, Expires: written.Add(time.Hour + offset)},
+		}
+		require.Equal(t, want, hasRestoredDeadline(c, kv.Config{}, backend.Limits{}), offset)
+	}
+}
