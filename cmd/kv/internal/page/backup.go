@@ -1,6 +1,7 @@
 package page
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/backend"
 	"github.com/revkv/kv/cmd/kv/internal/copies"
 	"github.com/revkv/kv/cmd/kv/internal/expiry"
 	"github.com/revkv/kv/cmd/kv/internal/moment"
@@ -131,11 +133,12 @@ func pointsUpTo(times []time.Time, until *moment.Moment) pointList {
 	return list
 }
 
-// A savedRevision is the state of a key in a point. Omitted counts the writes since the previous
-// state, which were superseded before they were saved.
+// A savedRevision is a state of a key in some points. Omitted counts the writes until the next state,
+// which repeat this one or were superseded before they were saved.
 type savedRevision struct {
 	revision
-	Saved   time.Time `json:"saved"`
+	Saved   time.Time `json:"saved"`             // of the first such point
+	Until   time.Time `json:"until,omitzero"`    // selects the last one, unless that is the newest
 	Expired bool      `json:"expired,omitempty"` // so its value is not shown
 }
 
@@ -172,9 +175,8 @@ func (s *Server) savedHistory(r *request) (any, error) {
 
 // savedWrites keeps the last states of a key, and the one before them.
 type savedWrites struct {
-	until      *moment.Moment // or nil
-	last       []savedWrite
-	superseded int // since the last state
+	until *moment.Moment // or nil
+	last  []savedWrite
 }
 
 type savedWrite struct {
@@ -183,28 +185,43 @@ type savedWrite struct {
 }
 
 func (c *savedWrites) add(w *repo.Write) error {
-	if c.until != nil && w.Saved.After(c.until.Time) {
+	next := savedWriteOf(w)
+	if n := len(c.last); n > 0 && c.last[n-1].Until.IsZero() {
+		current := &c.last[n-1]
+		if w.Superseded || current.isRepeatedBy(next) {
+			current.Omitted++
+			return nil
+		}
+		current.Until = w.Saved.Add(-time.Nanosecond)
+	}
+	if w.Superseded || c.until != nil && w.Saved.After(c.until.Time) {
 		return nil
 	}
-	if w.Superseded {
-		c.superseded++
-		return nil
-	}
+	next.Key = strings.Clone(next.Key)
+	next.value = bytes.Clone(next.value)
+	c.last = append(c.last[max(0, len(c.last)-listedPoints):], next)
+	return nil
+}
+
+// savedWriteOf converts a write, with which the result shares its key and value.
+func savedWriteOf(w *repo.Write) savedWrite {
 	operation := kv.Operation(w.Operation.Kind())
 	headers, value := w.Split()
-	next := savedWrite{savedRevision: savedRevision{
+	saved := savedWrite{savedRevision: savedRevision{
 		revision: revision{
-			Key: strings.Clone(w.Key), Revision: w.Revision, Operation: operation.String(), Created: time.Unix(0, w.Created),
-			Size: len(value), Changes: []difference{}, Headers: headers, Omitted: c.superseded,
+			Key: w.Key, Revision: w.Revision, Operation: operation.String(), Created: time.Unix(0, w.Created),
+			Size: len(value), Changes: []difference{}, Headers: headers,
 		},
 		Saved: w.Saved, Expired: expiry.IsExpiredValue(&w.Record, w.TTL),
 	}}
-	if operation == kv.Put && !next.Expired && len(value) <= summarySize {
-		next.value = append([]byte{}, value...)
+	if operation == kv.Put && !saved.Expired && len(value) <= summarySize {
+		saved.value = value
 	}
-	c.superseded = 0
-	c.last = append(c.last[max(0, len(c.last)-listedPoints):], next)
-	return nil
+	return saved
+}
+
+func (w *savedWrite) isRepeatedBy(next savedWrite) bool {
+	return w.value != nil && next.value != nil && bytes.Equal(w.value, next.value) && backend.SameHeaders(w.Headers, next.Headers)
 }
 
 func (c *savedWrites) list() savedList {

@@ -170,6 +170,8 @@ func TestSavedHistoryListsTheStatesOfPoints(t *testing.T) {
 		for i := range listedPoints + 2 {
 			bucket(t, db, "shop", 5, "a", "brief", "a", fmt.Sprint(i), "other", "x")
 			savePoint(t, db, dir)
+			bucket(t, db, "shop", 5, "a", fmt.Sprint(i), "other", fmt.Sprint("after ", i))
+			savePoint(t, db, dir)
 		}
 	})
 	s.useBackup(dir, nil)
@@ -177,10 +179,16 @@ func TestSavedHistoryListsTheStatesOfPoints(t *testing.T) {
 	s.ask("GET", "saved", "", &newer, "bucket", "shop", "key", "a")
 	require.Len(t, newer.Revisions, listedPoints)
 	assert.Equal(t, "1 -> 2", text(newer.Revisions[listedPoints-1].Changes))
-	assert.Equal(t, 1, newer.Revisions[0].Omitted)
+	assert.Equal(t, 2, newer.Revisions[1].Omitted)
 	s.ask("GET", "saved", "", &older, "bucket", "shop", "key", "a", "until", newer.Earlier.Format(repo.TimeLayout))
 	require.Len(t, older.Revisions, 2)
 	assert.Zero(t, older.Earlier)
+
+	var p preview // other keys keep their writes until the key changes
+	s.ask("GET", "back", "", &p, "bucket", "shop", "backup", older.Revisions[0].Until.Format(repo.TimeLayout))
+	require.Len(t, p.Changes, 2)
+	assert.Equal(t, "21 -> 1", text(p.Changes[0].Changes))
+	assert.Equal(t, "after 21 -> after 1", text(p.Changes[1].Changes))
 }
 
 // A job has overwritten all keys beyond their history, in a service that checks its values.
@@ -215,7 +223,7 @@ func TestBrowserRepairsFromARepository(t *testing.T) {
 	w.shows("3 keys cannot be reverted")
 	w.press("Revert from the backup…")
 	w.shows("old→bad")
-	w.press("Revert the whole bucket to the point of revision 2")
+	w.press("Revert the whole bucket to a point with revision 2")
 	w.shows("legacy worse old milk worse 1 tea worse 3")
 	savePoint(t, db, dir) // the repository grows
 	w.press("Revert 3 keys in the whole bucket")
@@ -233,7 +241,7 @@ func TestBrowserRepairsFromARepository(t *testing.T) {
 	w.press("Revert from the backup…")
 	w.shows("The repository has 4 points")
 	w.do(chromedp.SendKeys(chromedp.CSS("input[name=only]"), "milk\r"))
-	w.press("Revert this key to the point of revision 1")
+	w.press("Revert this key to a point with revision 1")
 	w.press("Revert 1 key")
 	w.shows("Reverted 1 key to the backup of ")
 	assert.Equal(t, "worse -> 1", s.lastChange("milk"))

@@ -25,7 +25,7 @@
  *   backup?: {saved?: string, renewed?: string[], notes?: string[]}}} Preview */
 /** @typedef {{times: string[], count: number, first?: string, last?: string, earlier?: string,
  *   later?: string}} Points */
-/** @typedef {Revision & {saved: string, expired?: boolean}} SavedRevision */
+/** @typedef {Revision & {saved: string, until?: string, expired?: boolean}} SavedRevision */
 /** @typedef {{revisions: SavedRevision[], earlier?: string, problem?: string}} SavedHistory */
 /** @typedef {{revision: number, note?: string}} Written */
 /** @typedef {{views: string[], view: string, text: string, size: number, cut: boolean, compact: boolean, editable: boolean,

@@ -69,12 +69,17 @@ const savedHistory = ({ revisions, earlier, problem }) => [
   h('div', { class: 'line' }, pageLink('Earlier revisions', earlier)),
 ]
 
-/** @param {import('./api.js').SavedRevision} r */
+/**
+ * savedRow offers a state of the key. Other keys go back only to the last point with that state, so
+ * that they keep their good writes until then.
+ * @param {import('./api.js').SavedRevision} r
+ */
 function savedRow(r) {
   const { folder, search } = state.route
-  /** @param {string} name @param {import('./scope.js').Scope} scope */
-  const revert = (name, scope) => h('a', {
-    href: restoreLink(exactTime(r.saved), scope), class: 'button scoped', 'aria-label': `Revert ${name} to the point of revision ${r.revision}`,
+  /** @param {string} name @param {string | undefined} time @param {import('./scope.js').Scope} scope */
+  const revert = (name, time, scope) => h('a', {
+    href: restoreLink(time ? exactTime(time) : '', scope), class: 'button scoped',
+    'aria-label': `Revert ${name} to a point with revision ${r.revision}`,
   }, `Revert ${name}…`)
   return h('li', { 'data-id': `${r.saved} ${r.revision}` },
     h('div', { class: 'line' },
@@ -82,9 +87,11 @@ function savedRow(r) {
       h('time', { class: 'quiet', title: exactTime(r.saved) }, `saved ${fullTime(r.saved)}`)),
     r.changes.length > 0 ? differences(r.changes) : h('p', { class: 'quiet' }, savedText(r)),
     r.headers && h('p', { class: 'quiet headers' }, visible(headerText(r.headers))),
-    h('div', { class: 'line' }, revert('this key', { ...wholeBucket, only: r.key }), revert(scopeName({ folder, search }), { folder, search })),
     r.omitted !== undefined && h('p', { class: 'quiet' },
-      `Before it: ${count(r.omitted, 'write')} that no point restores, because the key had changed again.`))
+      `Not listed: ${count(r.omitted, 'later write')} with the same value, or overwritten before the next point.`),
+    h('div', { class: 'line' },
+      revert('this key', r.saved, { ...wholeBucket, only: r.key }),
+      revert(scopeName({ folder, search }), r.until, { folder, search })))
 }
 
 /** savedText stands for a value that the list does not show. @param {import('./api.js').SavedRevision} r */

@@ -4,7 +4,7 @@ import { applyRollback, keepsHistory } from './actions.js'
 import { pointsLink } from './backup.js'
 import { h } from './dom.js'
 import { backupOffer, button, contrast, copyNote, hasMore, keyLink, maxDifferences, writeAttributes } from './parts.js'
-import { isWholeBucket, keysIn, scopeLink, scopeName, subfolders, wholeBucket } from './scope.js'
+import { isWholeBucket, keysIn, scopeLink, scopeName, subfolders } from './scope.js'
 import { bucket, isSelected, link, load, maxRows, set, state } from './state.js'
 import { count, earlierState, exactTime, names, visible } from './text.js'
 
@@ -44,7 +44,7 @@ function backupNotes({ saved, renewed = [], notes = [] }) {
 /** scopeText says which keys the rollback covers. @param {Preview} preview */
 function scopeText({ in_values: inValues }) {
   const { bucket: name, folder, search, only } = state.route
-  if (only) return ['Other keys stay as they are. ', h('a', { href: scopeLink(wholeBucket) }, 'Revert the whole bucket instead…')]
+  if (only) return 'Other keys stay as they are.'
   if (search) {
     const match = inValues ? 'name, current value or earlier value contains' : 'name matches'
     return visible(`This covers the keys whose ${match} “${search}”. Other keys stay as they are.`)
