@@ -328,3 +328,28 @@ func TestResumedCopyDropsOtherKeysAfterAFailure(t *testing.T) {
 	require.NoError(t, c.Update(ctx))
 	require.Equal(t, map[string]string{"eu.1": "a"}, view)
 }
+
+func TestCopyTakesNoOutageForAMissingKey(t *testing.T) {
+	noSocket := &os.SyscallError{Syscall: "connect", Err: os.ErrNotExist}
+	for name, test := range map[string]struct {
+		key    string
+		outage error
+	}{
+		"missing socket":    {"new", noSocket},
+		"missing directory": {"held", os.ErrNotExist},
+	} {
+		ctx := t.Context()
+		b := apitest.NewBucket(t, kv.New(), kv.Config{})
+		var outcome error
+		c := b.Copy(">", func(kv.Entry) error { return outcome }, func(string) error { return outcome })
+		assign(t, b, "held=1")
+		require.NoError(t, c.Update(ctx))
+		outcome = test.outage
+		assign(t, b, test.key+"=2")
+		require.Error(t, c.Update(ctx), name)
+		require.NoError(t, errOf(b.Delete(ctx, test.key)))
+		for range 2 {
+			require.Error(t, c.Update(ctx), name)
+		}
+	}
+}

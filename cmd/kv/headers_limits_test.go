@@ -26,26 +26,29 @@ func TestStatusHeaderIsRejectedWhereItWouldBreakAKey(t *testing.T) {
 		"revert B --at 1 -f --header Status:old",
 		"load B --format env --header Status:old < a=3\nb=",
 		"load B --format env --header Status:old --delete < a=3",
-		`import --into B < {"key":"a","operation":"PUT","value":"3"}` + "\n" + `{"key":"a","operation":"DELETE","headers":{"Status":["old"]}}`,
 	} {
 		assert.Contains(t, p.Step("!"+step), `the header "Status"`, step)
 		assert.Equal(t, "a,2 b,1", p.Values(), step)
 	}
 	p.Step("load B --format env --header Status:final --delete < a=3\nb=1")
 	assert.Equal(t, "a,3 b,1", p.Values())
+
+	said := p.Step(`import --into B < {"key":"a","operation":"DELETE","headers":{"Status":["old"]}}`)
+	assert.Contains(t, said, "the header Status is left out")
+	assert.Contains(t, p.Step("!get B a"), "not found")
 }
 
 func TestStatusHeaderOfADirectoryIsServed(t *testing.T) {
 	t.Parallel()
 	dir := clitest.NewDirectory(t)
-	for _, step := range []string{"add B --history 5", "put B a 1", "del B a -f --header Status:old", "put B b 1 --header Status:100"} {
+	for _, step := range []string{"add B --history 5", "put B a 1", "del B a -f --header Status:old", "put B c 1", "del B c -f --header Status:100", "put B b 1 --header Status:100"} {
 		dir.Step(step)
 	}
 	url, _ := clitest.Serve(t, dir.Dir)
 	p := &clitest.Place{T: t, Flags: []string{"--server", url, "--timeout", "1m"}}
 	assert.Contains(t, p.Step("!get B a"), "not found")
 	assert.Len(t, p.History("a"), 2)
-	assert.Contains(t, p.KV("export", "B").Out, `"Status":["old"]`)
+	assert.Equal(t, 3, strings.Count(p.KV("export", "B").Out, `"Status":[`))
 
 	conn, err := nats.Connect(url, nats.Timeout(clitest.Patience))
 	require.NoError(t, err)
@@ -57,9 +60,9 @@ func TestStatusHeaderOfADirectoryIsServed(t *testing.T) {
 	keys, err := b.Keys(t.Context())
 	require.NoError(t, err)
 	assert.Equal(t, []string{"b"}, keys)
-	c, err := js.CreateConsumer(t.Context(), "KV_B", jetstream.ConsumerConfig{})
+	c, err := js.CreateConsumer(t.Context(), "KV_B", jetstream.ConsumerConfig{AckPolicy: jetstream.AckNonePolicy})
 	require.NoError(t, err)
-	for range 3 {
+	for range 5 {
 		_, err := c.Next(jetstream.FetchMaxWait(clitest.Patience))
 		require.NoError(t, err)
 	}
@@ -105,4 +108,14 @@ func TestLoadWithAHeaderAcceptsALargeValueThatItDoesNotWrite(t *testing.T) {
 	said := p.Step("load B --format env --header Author:ann < a=1\nlong=" + long)
 	assert.Contains(t, said, "Loaded 1 key into bucket B, and 1 had their value already")
 	assert.Equal(t, "a,1 long,"+long, p.Values())
+}
+
+func TestRollbackCountsItsHeaderBeforeItWrites(t *testing.T) {
+	t.Parallel()
+	p := clitest.NewServer(t)
+	for _, step := range []string{"add B --history 5 --max-value-size 100", "put B a 1", "put B z " + strings.Repeat("x", 30), "put B a 2", "put B z 2"} {
+		p.Step(step)
+	}
+	assert.Contains(t, p.Step("!revert B --at 2 -f --header Author:annabelle"), "with its headers")
+	assert.Equal(t, "a,2 z,2", p.Values())
 }

@@ -10,7 +10,6 @@ import (
 
 // Headers of the control messages of a push consumer.
 const (
-	statusHeader       = "Status"
 	lastConsumerHeader = "Nats-Last-Consumer"
 	lastStreamHeader   = "Nats-Last-Stream"
 	stalledHeader      = "Nats-Consumer-Stalled"
@@ -194,7 +193,7 @@ func (c *consumer) await(ctx context.Context) (*Message, error) {
 // heartbeat.
 func (c *consumer) control(m *Message) (delivery, error) {
 	switch {
-	case m.Header.get(statusHeader) != statusControl:
+	case m.Header.get(StatusHeader) != statusControl:
 		return delivery{}, errBroken
 	case m.Reply != "":
 		_ = c.stream.Conn.Publish(m.Reply, nil)

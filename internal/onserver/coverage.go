@@ -8,15 +8,15 @@ import (
 // A Coverage says whether the prefix of a stream finds all keys of a mirror.
 type Coverage int
 
-// The coverages, from the best to the worst.
+// The results of [Stream.Covers].
 const (
 	Complete Coverage = iota
-	Doubtful
 	Partial
+	Doubtful // the stream keeps changing
 )
 
-// Covers reports whether all subjects that a pattern concerns begin with s.Prefix: those of any
-// bucket that match it, or for ">" all subjects. It only compares counts, because a list of subjects
+// Covers reports whether the subjects that match a pattern in any bucket all begin with s.Prefix.
+// With ">", all subjects of the stream must do so. It only compares counts, because a list of subjects
 // can exceed max_payload, for which the servers drop a leaf connection.
 //
 // A server does not take two counts at the same instant. So a difference proves nothing unless the
@@ -33,14 +33,15 @@ func (s *Stream) Covers(ctx context.Context, pattern string) (Coverage, error) {
 			return Complete, nil
 		case previous != nil && own.isUnwrittenSince(previous) && !own.hasLostSince(previous):
 			return Partial, nil
+		case previous == nil && pattern != ">":
+			whole, err := s.Covers(ctx, ">") // its counts are in one response, and rarely race
+			if whole == Complete || err != nil {
+				return whole, err
+			}
 		}
 		previous = own
 	}
-	if pattern == ">" {
-		return Doubtful, nil
-	}
-	whole, err := s.Covers(ctx, ">") // its counts are in one response, and rarely race
-	return min(whole, Doubtful), err
+	return Doubtful, nil
 }
 
 // countBoth returns the two counts that Covers compares. The time of the server grows with the

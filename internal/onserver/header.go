@@ -1,7 +1,6 @@
 package onserver
 
 import (
-	"errors"
 	"strconv"
 	"strings"
 
@@ -18,6 +17,7 @@ const (
 	TTLHeader       = "Nats-TTL"
 	RollupHeader    = "Nats-Rollup"
 	IDHeader        = "Nats-Msg-Id"
+	StatusHeader    = "Status" // of errors and heartbeats
 
 	BatchIDHeader       = "Nats-Batch-Id"
 	BatchSequenceHeader = "Nats-Batch-Sequence"
@@ -56,15 +56,12 @@ func IsValidName(name string) bool {
 	return name != "" && !strings.ContainsFunc(name, isInvalid)
 }
 
-// LooksLikeStatus reports whether NATS clients would take a message for a status of the server. They
-// do if it has no data. Their watchers of keys get no data, and take the status 100 for a heartbeat.
-func (h Header) LooksLikeStatus(data []byte) bool {
-	status := h.get(statusHeader)
-	return status != "" && len(data) == 0 || status == statusControl
-}
+// LooksLikeStatus reports whether NATS clients take a message for an error of the server, because it
+// has StatusHeader and no data.
+func (h Header) LooksLikeStatus(data []byte) bool { return len(data) == 0 && h.get(StatusHeader) != "" }
 
-// ErrLooksLikeStatus is the reason for rejecting such a message.
-var ErrLooksLikeStatus = errors.New(`NATS clients cannot read a key with the header "Status" if it has no value, or if the header is 100`)
+// HasHeartbeatStatus reports whether even the watchers of clients drop a message that has no data.
+func (h Header) HasHeartbeatStatus() bool { return h.get(StatusHeader) == statusControl }
 
 // commitHeaders stay in a stored message, but describe its commit and not its entry.
 var commitHeaders = [...]string{

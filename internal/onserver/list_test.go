@@ -65,7 +65,7 @@ func (s *sender) wait(d time.Duration) bool {
 func (s *sender) idle(position uint64) {
 	for s.wait(ListHeartbeat) {
 		s.receive(&Message{Header: Header{
-			statusHeader: {statusControl}, lastConsumerHeader: {fmt.Sprint(s.delivered)}, lastStreamHeader: {fmt.Sprint(position)},
+			StatusHeader: {statusControl}, lastConsumerHeader: {fmt.Sprint(s.delivered)}, lastStreamHeader: {fmt.Sprint(position)},
 		}})
 	}
 }

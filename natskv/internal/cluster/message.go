@@ -55,7 +55,7 @@ func (p *plan) setValue(m *nats.Msg, w *mvcc.Write) error {
 	headers, value := record.Split()
 	m.Data = value
 	if onserver.Header(headers).LooksLikeStatus(value) {
-		return p.unsupported("%v", onserver.ErrLooksLikeStatus)
+		return p.unsupported("NATS clients take the header %q on a marker or an empty value for an error", onserver.StatusHeader)
 	}
 	for name, values := range headers {
 		if onserver.IsReserved(name) {

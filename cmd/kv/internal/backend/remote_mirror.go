@@ -51,44 +51,39 @@ func changesKeys(t jetstream.SubjectTransformConfig) bool {
 	return !wasKey || !isKey || from != to
 }
 
-// writeRoutes returns the prefix that takes a write to the domain or the account of its stream, and
-// another one to try if nothing listens there, or "". Without the prefix of its origin, the write to
-// a mirror would reach a local bucket of the same name.
-func (b *Remote) writeRoutes(ctx context.Context) (first, second string) {
+// writeRoute returns the prefix that takes a write to the domain or the account of its stream.
+// Without that of its origin, the write to a mirror would reach a local bucket of the same name.
+// isOptional says that the account may import the subjects of the origin without the prefix.
+func (b *Remote) writeRoute(ctx context.Context) (route string, isOptional bool) {
 	mirror := b.StreamConfig().Mirror
 	if mirror == nil || mirror.External == nil || mirror.External.APIPrefix == "" {
-		return b.server.apiPrefix, ""
+		return b.server.apiPrefix, false
 	}
-	external := mirror.External.APIPrefix + "."
-	if mirror.External.DeliverPrefix == "" || b.acceptsWrites(ctx, mirror.Name) {
-		return external, ""
+	route = mirror.External.APIPrefix + "."
+	if mirror.External.DeliverPrefix == "" { // another domain
+		return route, false
 	}
-	return b.server.apiPrefix, external // an account can import the subjects of the origin either way
+	if b.seesNoStream(ctx, mirror.Name) {
+		return b.server.apiPrefix, false // an account can import the subjects of the origin as they are
+	}
+	namesake, err := b.server.js.Stream(ctx, mirror.Name)
+	return route, err == nil && namesake.CachedInfo().Config.Mirror != nil // which catches no write
 }
 
-// send publishes a message of messageOf.
+// send publishes a message. If nothing listens behind an optional route, it tries the plain subject,
+// before the client's retries wait for a leader.
 func (b *Remote) send(ctx context.Context, msg *nats.Msg) (*jetstream.PubAck, error) {
-	if b.secondRoute == "" {
+	if b.optionalRoute == "" {
 		return b.server.js.PublishMsg(ctx, msg)
 	}
-	second := b.secondRoute + strings.TrimPrefix(msg.Subject, b.server.apiPrefix)
-	for _, subject := range []string{msg.Subject, second} {
-		routed := &nats.Msg{Subject: subject, Header: msg.Header, Data: msg.Data}
-		ack, err := b.server.js.PublishMsg(ctx, routed, jetstream.WithRetryAttempts(0))
+	plain := &nats.Msg{Subject: b.server.apiPrefix + strings.TrimPrefix(msg.Subject, b.optionalRoute), Header: msg.Header, Data: msg.Data}
+	for _, m := range []*nats.Msg{msg, plain} {
+		ack, err := b.server.js.PublishMsg(ctx, m, jetstream.WithRetryAttempts(0))
 		if !errors.Is(err, jetstream.ErrNoStreamResponse) {
 			return ack, err
 		}
 	}
-	return b.server.js.PublishMsg(ctx, msg) // with retries
-}
-
-// acceptsWrites reports whether the account has a stream of a name that is no mirror.
-func (b *Remote) acceptsWrites(ctx context.Context, name string) bool {
-	if name == streamName(b.Name()) || b.seesNoStream(ctx, name) {
-		return false
-	}
-	stream, err := b.server.js.Stream(ctx, name)
-	return err != nil || stream.CachedInfo().Config.Mirror == nil
+	return b.server.js.PublishMsg(ctx, msg)
 }
 
 // seesNoStream reports whether the account has no stream of a name, or the user may not read it.
@@ -108,14 +103,40 @@ func (b *Remote) seesNoStream(ctx context.Context, name string) bool {
 }
 
 // checkListable returns an error if a listing or a watch would omit keys of a mirror that match a
-// pattern.
+// pattern. If that is unknown, it calls Server.OnDoubt.
 func (b *Remote) checkListable(ctx context.Context, pattern string) error {
-	return b.server.checkSubjects(ctx, b.StreamConfig(), b.readPrefix, pattern)
+	if err := b.server.checkSubjects(ctx, b.StreamConfig(), b.readPrefix, pattern); err != nil {
+		return err
+	}
+	if b.mayMergeKeys() {
+		b.server.doubt(b.Name())
+	}
+	return nil
 }
 
-// checkSubjects returns an error unless each subject of a mirror that a pattern concerns is a prefix
-// and a key of its own. The settings do not tell that, because the origin can be a mirror too. If the
-// server does not tell it either, checkSubjects calls OnDoubt.
+// mayMergeKeys reports whether a mirror can have the same key in the subjects of two buckets. It
+// cannot if the keys of each transform begin with a token of their own.
+func (b *Remote) mayMergeKeys() bool {
+	if b.readPrefix != onserver.AnyBucket || !slices.ContainsFunc(b.StreamConfig().Mirror.SubjectTransforms, changesKeys) {
+		return false
+	}
+	seen := map[string]bool{}
+	for _, t := range b.StreamConfig().Mirror.SubjectTransforms {
+		key, isKey := onserver.CutKey(cmp.Or(t.Destination, t.Source), onserver.AnyBucket)
+		if !isKey {
+			continue
+		}
+		token, _, _ := strings.Cut(key, ".")
+		if seen[token] || strings.ContainsAny(token, "*>${") { // a wildcard
+			return true
+		}
+		seen[token] = true
+	}
+	return false
+}
+
+// checkSubjects returns an error if a mirror has subjects without a prefix. The settings do not tell
+// that, because the origin can be a mirror too.
 func (s *Server) checkSubjects(ctx context.Context, stream jetstream.StreamConfig, prefix, pattern string) error {
 	if stream.Mirror == nil {
 		return nil
@@ -124,21 +145,19 @@ func (s *Server) checkSubjects(ctx context.Context, stream jetstream.StreamConfi
 	if !subjectsOf(stream).CanHoldKeys() {
 		return fmt.Errorf("bucket %s is a mirror whose subjects are not keys: they must begin with $KV", bucket)
 	}
-	coverage, err := s.onServer(bucket, prefix).Covers(ctx, pattern)
-	mayMergeKeys := prefix == onserver.AnyBucket && slices.ContainsFunc(stream.Mirror.SubjectTransforms, changesKeys)
-	if mayMergeKeys && coverage == onserver.Complete { // only the subjects of one bucket are distinct keys
-		coverage, err = s.onServer(bucket, onserver.Subjects{Stream: stream.Name}.Written()).Covers(ctx, pattern)
-		coverage = min(coverage, onserver.Doubtful)
-	}
-	switch {
+	switch coverage, err := s.onServer(bucket, prefix).Covers(ctx, pattern); {
 	case err != nil:
 		return s.bucketError("watch", bucket, err)
 	case coverage == onserver.Partial:
 		return fmt.Errorf("bucket %s %w: it has subjects that do not begin with %q; use its origin", bucket, errPartialMirror, prefix)
 	case coverage == onserver.Doubtful:
-		if _, isKnown := s.doubted.LoadOrStore(bucket, true); !isKnown && s.OnDoubt != nil {
-			s.OnDoubt(bucket)
-		}
+		s.doubt(bucket)
 	}
 	return nil
+}
+
+func (s *Server) doubt(bucket string) {
+	if _, isKnown := s.doubted.LoadOrStore(bucket, true); !isKnown && s.OnDoubt != nil {
+		s.OnDoubt(bucket)
+	}
 }

@@ -39,7 +39,7 @@ func (b *Remote) PurgeDeletes(ctx context.Context, olderThan time.Duration) erro
 			markers[e.Key] = m
 		}
 	}
-	if _, isDoubted := b.server.doubted.Load(b.Name()); isDoubted { // a marker could stand for another key
+	if b.mayMergeKeys() { // the purge of a deleted key would remove the value of its namesake
 		return fmt.Errorf("bucket %s %w; use its origin", b.Name(), errPartialMirror)
 	}
 	_, err = purger.PurgeAll(ctx, slices.Collect(maps.Values(markers)))

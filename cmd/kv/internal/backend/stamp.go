@@ -65,9 +65,6 @@ func CheckHeaders(b Bucket, w Write) error {
 	}
 	size := len(w.Value) + len(header.Encode(w.Headers))
 	if remote, ok := b.(*Remote); ok {
-		if err := w.checkStatus(); err != nil {
-			return err
-		}
 		msg, err := remote.messageOf(w)
 		if err != nil {
 			return err

@@ -19,6 +19,7 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/backend"
 	"github.com/revkv/kv/cmd/kv/internal/failure"
 	"github.com/revkv/kv/cmd/kv/internal/paths"
+	"github.com/revkv/kv/internal/onserver"
 )
 
 // Environment variables that stand for flags. They keep secrets out of the list of processes. The
@@ -140,6 +141,7 @@ func (env *Env) Dial() (*backend.Server, error) {
 	}
 	if err == nil {
 		env.noteIgnoredAddress(options, server)
+		server.HasOwnStatus = env.Stamp.Given[onserver.StatusHeader] != nil
 		server.OnDoubt = func(bucket string) {
 			env.UI.Remarkf("Note: keys can be missing, because bucket %s is a mirror whose subjects may not all be distinct keys. Its origin has them all.", bucket)
 		}

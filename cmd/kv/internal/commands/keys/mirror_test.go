@@ -120,6 +120,9 @@ func TestMirrorIsListedCompletelyOrNotAtAll(t *testing.T) {
 	for _, line := range []string{"ls merges", "ls merges *", "history merges", "export merges --format csv"} {
 		assert.Equal(t, 1, strings.Count(p.Step(line), "keys can be missing"), line)
 	}
+	addMirror(p, "disjoint", "B", 3, "$KV.B.eu.>", "$KV.disjoint.europe.>", "$KV.B.us.>", "")
+	assert.Empty(t, p.Step("ls disjoint"))
+	p.Step("compact disjoint -f")
 	assert.Contains(t, p.Step("!compact merges -f"), "cannot all be listed or watched")
 	assert.Contains(t, p.Step("!ls second *.price"), "cannot all be listed or watched")
 	assert.Contains(t, p.Step("!export outside"), "cannot all be listed or watched")
@@ -185,6 +188,10 @@ func TestMirrorWithTheNameOfItsOriginIsWritten(t *testing.T) {
 		defer conn.Close()
 		js, err := jetstream.New(conn, jetstream.WithDefaultTimeout(clitest.Patience))
 		require.NoError(t, err)
+		if imported != "$KV.B.>" { // the prefix takes precedence over a local stream
+			_, err = js.CreateStream(t.Context(), jetstream.StreamConfig{Name: "audit", Subjects: []string{"$KV.B.>"}})
+			require.NoError(t, err)
+		}
 		external := &jetstream.ExternalStream{APIPrefix: "JS.A.API", DeliverPrefix: "deliver"}
 		for _, name := range []string{"B", "M"} { // the mirror B does not catch the write to M
 			_, err = js.CreateKeyValue(t.Context(), jetstream.KeyValueConfig{Bucket: name, Mirror: &jetstream.StreamSource{Name: "B", External: external}})

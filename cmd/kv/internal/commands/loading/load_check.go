@@ -25,7 +25,7 @@ type checkResult struct {
 	pairs          int
 	keys           int
 	bytes          int64 // of the keys and values of all pairs
-	largest        int   // the size of a value with its own headers
+	largest        int   // the size of the largest value, with the headers of its line
 	duplicates     int
 	firstDuplicate string
 	invalid        int     // the number of invalid keys
@@ -86,9 +86,7 @@ func (l *loader) invalidKeysError() error {
 // checkPair rejects a pair that the bucket would reject, and records the position of its key.
 func (l *loader) checkPair(p load.Pair) error {
 	l.checkKey(p)
-	w := l.writeOf(p)
-	w.Headers = nil // see checkHeaders
-	if err := l.limits.Check(w); err != nil {
+	if err := l.limits.Check(l.writeOf(p)); err != nil {
 		return &load.LineError{Line: p.Line, Reason: err.Error()}
 	}
 	if r := p.Revision; r != nil && p.Value != nil && !r.Deadline.IsZero() && !l.limits.TTL {

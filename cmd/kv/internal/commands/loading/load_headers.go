@@ -3,19 +3,13 @@ package loading
 import (
 	"github.com/revkv/kv/cmd/kv/internal/backend"
 	"github.com/revkv/kv/internal/header"
+	"github.com/revkv/kv/internal/onserver"
 )
 
 // checkHeaders returns an error if a bucket would reject a write because of --header. The first pass
 // can only suspect that, because unchanged keys are not written. A dry run then decides.
 func (l *loader) checkHeaders(b backend.Bucket, apply applyFunc) error {
-	const maxProtocolBytes = 128 // of the operation, the TTL and the condition of a message
-	given := l.env.Stamp.Given
-	size := l.largest + len(header.Encode(given))
-	if l.env.OnServer() {
-		size += maxProtocolBytes
-	}
-	mayBeRejected := int64(size) > l.limits.Value || l.limits.Check(backend.Write{Headers: given}) != nil
-	if len(given) == 0 || l.dryRun || !mayBeRejected {
+	if l.dryRun || !l.mayRejectHeaders() {
 		return nil
 	}
 	before := *l
@@ -23,4 +17,24 @@ func (l *loader) checkHeaders(b backend.Bucket, apply applyFunc) error {
 	err := apply(b)
 	*l = before
 	return err
+}
+
+func (l *loader) mayRejectHeaders() bool {
+	// What a message to a server adds to the headers, in bytes.
+	const (
+		maxFraming    = 32 // with the operation of a marker
+		maxConditions = 96 // the expected revision and the TTL
+	)
+	given := l.env.Stamp.Given
+	if len(given) == 0 {
+		return false
+	}
+	size := int64(l.largest + len(header.Encode(given)))
+	if !l.env.OnServer() {
+		return size > l.limits.Value
+	}
+	if l.ttl > 0 || l.keep || l.Revisions {
+		size += maxConditions
+	}
+	return size+maxFraming > l.limits.Value || given[onserver.StatusHeader] != nil
 }
