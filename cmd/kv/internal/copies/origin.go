@@ -23,7 +23,8 @@ type Origin struct {
 	turn   chan struct{} // is full during a reading, because a copy is not safe for concurrent use
 }
 
-// NewOrigin checks that a backup exists. If that is standard input or a pipe, it copies and verifies it.
+// NewOrigin checks that a backup exists. If that is standard input or a pipe, it copies and
+// verifies it.
 func (r *Reader) NewOrigin(name string) (*Origin, error) {
 	o := &Origin{Name: name, target: r.target, turn: make(chan struct{}, 1)}
 	if _, err := IsRepository(name); err != nil {

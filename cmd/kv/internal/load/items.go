@@ -56,8 +56,8 @@ func (it item) find(names ...string) string {
 	return ""
 }
 
-// nestedField returns the value at a path of field names that dots separate. A name may itself contain
-// dots, and the longest one takes precedence.
+// nestedField returns the value at a path of field names that dots separate. A name may itself
+// contain dots, and the longest one takes precedence.
 func nestedField(fields map[string]any, path string) (value any, found bool) {
 	if value, found = fields[path]; found {
 		return value, true

@@ -133,8 +133,8 @@ func pointsUpTo(times []time.Time, until *moment.Moment) pointList {
 	return list
 }
 
-// A savedRevision is a state of a key in some points. Omitted counts the writes until the next state,
-// which repeat this one or were superseded before they were saved.
+// A savedRevision is a state of a key in some points. Omitted counts the writes until the next
+// state, which repeat this one or were superseded before they were saved.
 type savedRevision struct {
 	revision
 	Saved   time.Time `json:"saved"`             // of the first such point

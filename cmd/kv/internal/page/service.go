@@ -51,8 +51,8 @@ func (m *serviceMonitor) cached() (state serviceState, isFresh bool) {
 	return m.state, time.Since(m.probed) < probeInterval
 }
 
-// probeService returns the state of the service. It avoids the lock of the directory, which a service
-// needs to start.
+// probeService returns the state of the service. It avoids the lock of the directory, which a
+// service needs to start.
 func (s *Source) probeService(ctx context.Context) serviceState {
 	state, isFresh := s.service.cached()
 	if isFresh || !s.IsDirectory || s.ReadOnly != nil {

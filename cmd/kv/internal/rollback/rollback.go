@@ -1,5 +1,5 @@
-// Package rollback plans the rollback of a bucket to its state in a backup, for "kv revert --from" and
-// the page of "kv ui".
+// Package rollback plans the rollback of a bucket to its state in a backup, for "kv revert --from"
+// and the page of "kv ui".
 package rollback
 
 import (

@@ -11,8 +11,8 @@ import (
 	repo "github.com/revkv/kv/internal/repository"
 )
 
-// suggestPoint adds to the error of "revert --from" with a revision of a key the command that selects
-// the same state by its time. If no point is known to hold that state, it says why instead.
+// suggestPoint adds to the error of "revert --from" with a revision of a key the command that
+// selects the same state by its time. If no point is known to hold that state, it says why instead.
 func suggestPoint(env *cli.Env, usage error, keys scope, dir string, revision uint64) error {
 	if copies.KindOf(dir) != copies.Repository || cli.CheckPattern(keys.pattern) != nil {
 		return usage

@@ -1,5 +1,5 @@
-// The pane in which the user selects a point of a repository: by its time, or in the saved history of
-// a key. rollback.js previews the rollback to it.
+// The pane in which the user selects a point of a repository: by its time, or in the saved history
+// of a key. rollback.js previews the rollback to it.
 
 import { h, onSubmit } from './dom.js'
 import { differences, when } from './parts.js'
@@ -42,7 +42,11 @@ function form() {
     h('div', { class: 'line' }, h('button', { type: 'submit' }, 'Show points')))
 }
 
-/** pageLink lists the points up to another time. @param {string} label @param {string | undefined} time */
+/**
+ * pageLink lists the points up to another time.
+ * @param {string} label
+ * @param {string | undefined} time
+ */
 function pageLink(label, time) {
   const { only, folder } = state.route
   return time && h('a', { href: backupLink({ only, folder, time: exactTime(time) }), class: 'button' }, label)
@@ -76,7 +80,11 @@ const savedHistory = ({ revisions, earlier, problem }) => [
  */
 function savedRow(r) {
   const { folder, search } = state.route
-  /** @param {string} name @param {string | undefined} time @param {import('./scope.js').Scope} scope */
+  /**
+   * @param {string} name
+   * @param {string | undefined} time
+   * @param {import('./scope.js').Scope} scope
+   */
   const revert = (name, time, scope) => h('a', {
     href: restoreLink(time ? exactTime(time) : '', scope), class: 'button scoped',
     'aria-label': `Revert ${name} to a point with revision ${r.revision}`,
@@ -94,7 +102,10 @@ function savedRow(r) {
       revert(scopeName({ folder, search }), r.until, { folder, search })))
 }
 
-/** savedText stands for a value that the list does not show. @param {import('./api.js').SavedRevision} r */
+/**
+ * savedText stands for a value that the list does not show.
+ * @param {import('./api.js').SavedRevision} r
+ */
 function savedText({ operation, expired, size: bytes }) {
   if (operation !== 'PUT') return 'The key had no value.'
   return expired ? 'The value has expired.' : `The value has ${size(bytes)}.`

@@ -184,7 +184,10 @@ export function editor(draft) {
       readOnly() && h('span', { class: 'quiet' }, `${readOnly()} Your text stays here.`)))
 }
 
-/** copiedHeaders returns the lines of the headers that the user has not edited. @param {Draft} draft */
+/**
+ * copiedHeaders returns the lines of the headers that the user has not edited.
+ * @param {Draft} draft
+ */
 function copiedHeaders({ headers, savedHeaders }) {
   const typed = headers.split('\n').map(line => line.trim())
   return savedHeaders.split('\n').filter(line => line && typed.includes(line.trim()) && isCopied(line.split(':')[0]))

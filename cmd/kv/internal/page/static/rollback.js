@@ -27,7 +27,10 @@ export function rollbackPane(preview) {
     plan.length === 0 ? nothingToRevert(preview) : [toolbar(plan, preview.changes.length), list(preview)])
 }
 
-/** backupNotes describes the backup of a rollback. @param {NonNullable<Preview['backup']>} backup */
+/**
+ * backupNotes describes the backup of a rollback.
+ * @param {NonNullable<Preview['backup']>} backup
+ */
 function backupNotes({ saved, renewed = [], notes = [] }) {
   const maxNamed = 20
   const lines = [...notes]

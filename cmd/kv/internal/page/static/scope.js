@@ -1,5 +1,5 @@
-// The scope of a rollback: a folder, the keys that a search finds, or the whole bucket. One from the
-// backup can also cover only one key.
+// The scope of a rollback: a folder, the keys that a search finds, or the whole bucket. One from
+// the backup can also cover only one key.
 
 import { h } from './dom.js'
 import { bucket, isFromBackup, link, state } from './state.js'
@@ -33,7 +33,11 @@ export function keysIn(n, scope) {
 /** scopeLink returns the URL of the preview of a rollback. @param {Scope} scope */
 export const scopeLink = scope => isFromBackup() ? restoreLink(state.route.time, scope) : link({ key: '', pane: 'back', ...scope })
 
-/** restoreLink is scopeLink for the backup. @param {string} time of its point @param {Scope} scope */
+/**
+ * restoreLink is scopeLink for the backup.
+ * @param {string} time of its point
+ * @param {Scope} scope
+ */
 export const restoreLink = (time, { folder, search, only = '' }) => link({ key: '', at: 0, pane: 'restore', time, folder, search, only })
 
 /**
