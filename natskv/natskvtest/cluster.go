@@ -2,17 +2,24 @@ package natskvtest
 
 import (
 	"context"
+	"log/slog"
 	"testing"
 
+	"github.com/nats-io/nats.go"
+
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/natskv"
 	"github.com/revkv/kv/natskv/faults"
+	"github.com/revkv/kv/natskv/internal/cluster"
+	"github.com/revkv/kv/natskv/internal/natsgo"
 )
 
-// Cluster returns an empty database of [natskv.OpenCluster], without a server, and injects faults
+// Cluster returns an empty database of natskv.OpenCluster, without a server, and injects faults
 // into the calls of its buckets. [faults.JetStream] lists the names of those calls.
 //
 //	db := natskvtest.Cluster(t, faults.Nth(1, "Create order.*", faults.LoseAnswer))
+//
+// In a testing/synctest bubble, idle time costs no CPU time, unlike with natskv.OpenCluster on a
+// [JetStream] or a [Link].
 //
 // The database is closed when the test finishes. If a rule of [faults.Nth] or [faults.Each] has
 // selected no call of this database by then, the test fails. A shared Nth counts the calls of all its
@@ -22,8 +29,10 @@ import (
 // context that it receives, or one derived from it, or the rules after it seem to select nothing.
 func Cluster(t testing.TB, rules ...faults.Fault) *kv.DB {
 	t.Helper()
-	js := faults.JetStream(JetStream(t), faults.Expect(t, rules...))
-	db, err := natskv.OpenCluster(context.Background(), js)
+	noPings := nats.PingInterval(0)
+	js := faults.JetStream(Options{}.jetStream(t, noPings), faults.Expect(t, rules...))
+	options := cluster.Options{Log: slog.New(slog.DiscardHandler), MayRest: natsgo.InBubble()}
+	db, err := cluster.Open(context.Background(), js, options)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -4,6 +4,7 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/revkv/kv/internal/engine"
 	"github.com/revkv/kv/internal/index"
 )
 
@@ -91,6 +92,28 @@ func (r *Replica) ExpiredBy(at int64) (versions []*index.Version) {
 		}
 	}
 	return versions
+}
+
+// NextDeadline returns the earliest time from the given one on at which a version expires, by its own
+// TTL or that of the bucket, or [engine.Never].
+func (r *Replica) NextDeadline(from int64) int64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	next := int64(engine.Never)
+	for v := range r.feed.Deadlines(from, engine.Never) {
+		next = v.Deadline
+		break
+	}
+	config := r.feed.Config()
+	if config.TTL == 0 {
+		return next
+	}
+	for v := range r.aged(next) {
+		if at := config.Expires(v.Created, 0); at >= from {
+			return at
+		}
+	}
+	return next
 }
 
 // CreatedAt returns when a kept version was created, or 0 if none has the revision.

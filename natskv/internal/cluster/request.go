@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -119,6 +120,7 @@ func request[T any](
 	defer context.AfterFunc(r.life, cancel)()
 	known := r.nc.LastError()
 	result, err = send(short)
+	r.stir(api)
 	if err == nil || short.Err() == nil && !errors.Is(err, nats.ErrReconnectBufExceeded) {
 		return result, err
 	}
@@ -129,6 +131,17 @@ func request[T any](
 		return result, replica.ErrNoSubscription
 	}
 	return result, errNoResponse
+}
+
+// stir ends the rest of the cache whose stream a request has named, and may have changed.
+func (r *remote) stir(api string) {
+	if !r.MayRest {
+		return
+	}
+	_, name, _ := strings.Cut(api, "."+streamcfg.StreamPrefix)
+	if b := r.opened(name); b != nil {
+		b.replicator.Stir()
+	}
 }
 
 // interruption returns why a call must stop waiting, or nil.

@@ -18,6 +18,7 @@ type EventHook func(ctx context.Context, e kv.Entry, own bool, do func(context.C
 // receiveThroughHook passes a message to the applier, through Options.AroundEvent if it is an
 // event. The applier ignores the message when it receives it again.
 func (a *applier) receiveThroughHook(d delivery) error {
+	a.replicator.Stir() // before the hook, which can delay the message
 	e, isEvent := a.eventOf(d)
 	if !isEvent {
 		_, err := a.receive([]delivery{d})
