@@ -73,29 +73,39 @@ type Test interface {
 }
 
 // Start records the events of a bucket, or of all buckets for "", until the test finishes. If it
-// has failed by then, Start logs them and calls logState. Overlapping calls share a timeline, which
-// each test logs once.
+// has failed by then or panics, Start logs them and calls logState. Overlapping calls share a
+// timeline, which each test logs once.
 func Start(test Test, h Holder, bucket string, logState func()) {
 	test.Helper()
-	s := h.slot()
-	t, source := s.join(bucket)
-	if source != nil { // nil in a zero kv.DB, which has no buckets yet
-		source.Record(h)
-	}
+	t := begin(h, bucket)
 	test.Cleanup(func() {
 		test.Helper()
-		s.leave(t)
-		if !test.Failed() {
+		h.slot().leave(t)
+		defer ignoreMissingMethod()
+		if !isPanicking() && !test.Failed() {
 			return
 		}
-		if _, isLogged := t.loggedBy.LoadOrStore(test.Name(), nil); isLogged {
+		if _, isLogged := t.loggedBy.LoadOrStore(nameOf(test), nil); isLogged {
 			return
 		}
-		if text := t.text(); text != "" {
+		if text := t.text(); text != "" && !PrintIfLogIsLost(text) {
 			test.Log(text)
 		}
 		logState()
 	})
+}
+
+// Listen passes each later event of a database to f, in place of an earlier listener. The engine
+// can hold its lock during the call.
+func Listen(db Holder, f func(Event)) { begin(db, "").listener.Store(&f) }
+
+// begin returns the timeline of a bucket, or of all buckets for "", and makes them report to it.
+func begin(h Holder, bucket string) *timeline {
+	t, source := h.slot().join(bucket)
+	if source != nil { // nil in a zero kv.DB, which has no buckets yet
+		source.Record(h)
+	}
+	return t
 }
 
 func (s *Slot) join(bucket string) (*timeline, Source) {

@@ -53,11 +53,17 @@ func (t *timeline) text() string {
 	return s.String()
 }
 
-func (e *Event) describe() string {
+// Entry returns the key with the start of its value, as "key=value".
+func (e *Event) Entry() string {
 	entry := Abbreviate(e.Key, maxText)
 	if e.Op == store.Put || e.size > 0 {
 		entry += "=" + printable(string(e.value[:min(e.size, maxValue)]), e.size)
 	}
+	return entry
+}
+
+func (e *Event) describe() string {
+	entry := e.Entry()
 	write := verbs[e.Op] + " " + entry
 	switch e.Kind {
 	case Written:
