@@ -1,6 +1,7 @@
 package explore
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"regexp"
@@ -8,6 +9,15 @@ import (
 	"strings"
 	"time"
 )
+
+// A storyLine is a line of the story, or the place of a fault among them.
+type storyLine struct {
+	at      time.Duration
+	text    string
+	isFault bool
+}
+
+func (l storyLine) String() string { return fmt.Sprintf("%8.3fs  %s", l.at.Seconds(), l.text) }
 
 // addLine adds a line to the story, unless the same line was added since the last successful write.
 func (r *run) addLine(line string, write bool) { r.addLineOf("", line, write) }
@@ -23,28 +33,49 @@ func (r *run) addLineOf(caller, line string, write bool) {
 		return
 	}
 	r.printed[caller+line] = true
-	r.lines = append(r.lines, fmt.Sprintf("%8.3fs  %s", time.Since(r.start).Seconds(), line))
+	l := storyLine{at: time.Since(r.start), text: line}
+	r.lines = append(r.lines, l)
 	if r.live {
-		fmt.Fprintln(os.Stderr, r.lines[len(r.lines)-1])
+		fmt.Fprintln(os.Stderr, l)
 	}
 }
 
-// story returns the lines and the failure. Of similar lines in a long story, it shows the first and
-// the last before and after each fault.
+// story returns the lines, the expiries and the failure.
 func (r *run) story() string {
-	const long = 20
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	lines := slices.Clone(r.lines)
-	if len(lines) > long {
-		lines = nil
-		next := 0
-		for _, end := range append(slices.Clone(r.faultLines), len(r.lines)) {
-			lines = append(lines, elide(r.lines[next:end])...)
-			next = end
+	lines := append(r.lifetimes.expiryLines(), r.lines...) // no call of the same instant sees an expired key
+	slices.SortStableFunc(lines, func(a, b storyLine) int { return cmp.Compare(a.at, b.at) })
+	return r.format(lines)
+}
+
+// length returns the number of lines by which the shortest story is chosen. Expiries do not count.
+func (r *run) length() int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return strings.Count(r.format(r.lines), "\n")
+}
+
+// format joins lines and the failure. Of similar lines in a long story, it shows the first and the
+// last before and after each fault. The caller holds mu.
+func (r *run) format(lines []storyLine) string {
+	const long = 20
+	var all, short, section []string
+	for _, l := range lines {
+		switch {
+		case r.failure != "" && l.at > r.endedAt:
+		case l.isFault:
+			short = append(short, elide(section)...)
+			section = nil
+		default:
+			all = append(all, l.String())
+			section = append(section, all[len(all)-1])
 		}
 	}
-	return strings.Join(append(lines, "FAILED: "+r.failure), "\n")
+	if len(all) > long {
+		all = append(short, elide(section)...)
+	}
+	return strings.Join(append(all, "FAILED: "+r.failure), "\n")
 }
 
 var digits = regexp.MustCompile(`[0-9]+`)

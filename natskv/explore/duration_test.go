@@ -1,0 +1,92 @@
+package explore_test
+
+import (
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv/natskv"
+	"github.com/revkv/kv/natskv/explore"
+)
+
+const day = 24 * time.Hour
+
+var patient = explore.Options{Limit: time.Hour}
+
+func TestLongWaitIsAccepted(t *testing.T) {
+	for _, wait := range []time.Duration{day, 30 * day} {
+		o := explore.Options{Bucket: jetstream.KeyValueConfig{TTL: wait}, Limit: time.Hour}
+		explore.Explore(t, o, func(t *explore.T) {
+			b := t.Client("ann")
+			_, err := b.Put(t.Context(), "a", nil)
+			require.NoError(t, err)
+			time.Sleep(wait)
+			_, err = b.Create(t.Context(), "a", nil)
+			require.NoError(t, err)
+		})
+	}
+}
+
+func TestLongWaitAfterAFaultIsAccepted(t *testing.T) {
+	explore.Explore(t, patient, func(t *explore.T) {
+		if _, err := t.Client("ann").Put(t.Context(), "a", nil); err != nil {
+			time.Sleep(day)
+		}
+	})
+}
+
+func TestFailureAfterALongWaitRepeats(t *testing.T) {
+	story := explore.Story(t, patient, func(t *explore.T) {
+		time.Sleep(day)
+		t.Log("awake")
+		t.Error("late")
+	})
+	require.Contains(t, story, "86400.000s  awake\nFAILED: late\nTo repeat")
+}
+
+func TestEndlessTestIsReportedWithItsFirstHour(t *testing.T) {
+	for name, wait := range map[string]func(*explore.T){
+		"blocked": func(t *explore.T) { <-t.Context().Done() },
+		"polling": func(t *explore.T) {
+			for t.Context().Err() == nil {
+				_, _ = t.Client("ann").Put(t.Context(), "a", nil)
+				time.Sleep(7 * time.Minute)
+			}
+		},
+	} {
+		var overtimes atomic.Int32
+		story := explore.Story(t, patient, func(t *explore.T) {
+			timer := time.AfterFunc(2*time.Hour, func() {
+				overtimes.Add(1)
+				t.Log("overtime")
+			})
+			defer timer.Stop()
+			wait(t)
+		})
+		assert.Contains(t, story, "FAILED: the test does not end\n"+
+			"The story ends after 1h0m0s of fake time. If the test needs longer, set Options.Duration.\nTo repeat", name)
+		assert.NotContains(t, story, "overtime", name)
+		assert.EqualValues(t, 1, overtimes.Load(), name)
+	}
+}
+
+func TestDurationIsStrict(t *testing.T) {
+	o := explore.Options{Duration: time.Minute}
+	story := explore.Story(t, o, func(*explore.T) { time.Sleep(time.Minute + time.Second) })
+	require.Contains(t, story, "FAILED: the test does not end\nThe story ends after 1m0s")
+}
+
+func TestLongWaitOnAClusterNeedsDuration(t *testing.T) {
+	test := func(t *explore.T) {
+		db, err := natskv.OpenCluster(t.Context(), t.JetStream("ann"))
+		require.NoError(t, err)
+		defer db.Close()
+		time.Sleep(time.Hour + time.Second)
+	}
+	require.Contains(t, explore.Story(t, explore.Options{Only: "no fault"}, test), "Options.Duration")
+	require.Empty(t, explore.Story(t, explore.Options{Only: "no fault", Duration: 2 * time.Hour}, test))
+}
