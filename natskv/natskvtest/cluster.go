@@ -29,10 +29,13 @@ import (
 // context that it receives, or one derived from it, or the rules after it seem to select nothing.
 func Cluster(t testing.TB, rules ...faults.Fault) *kv.DB {
 	t.Helper()
-	noPings := nats.PingInterval(0)
+	noPings := nats.PingInterval(0) // the connection cannot fail
 	js := faults.JetStream(Options{}.jetStream(t, noPings), faults.Expect(t, rules...))
-	options := cluster.Options{Log: slog.New(slog.DiscardHandler), MayRest: natsgo.InBubble()}
-	db, err := cluster.Open(context.Background(), js, options)
+	db, err := cluster.Open(context.Background(), js, cluster.Options{
+		Replicas: 1, // saves the attempt with three, which the server rejects
+		Log:      slog.New(slog.DiscardHandler),
+		MayRest:  natsgo.InBubble(),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -93,7 +93,12 @@ func encodeResponse(kind string, result any, err error) []byte {
 	if err != nil {
 		result = fields{"error": jserr.From(err)}
 	}
-	encoded, err := joined{fields{"type": "io.nats.jetstream.api.v1." + kind + "_response"}, result}.MarshalJSON()
+	parts, ok := result.(joined) // package json would scan a nested result again (BenchmarkTest)
+	if !ok {
+		parts = joined{result}
+	}
+	header := fields{"type": "io.nats.jetstream.api.v1." + kind + "_response"}
+	encoded, err := append(joined{header}, parts...).MarshalJSON()
 	if err != nil {
 		return encodeResponse(kind, nil, err)
 	}
