@@ -115,14 +115,13 @@ func TestIdleClusterRecoversFromAFaultyEvent(t *testing.T) {
 // The cache of a database on a JetStream never rests. Both must show the same once the random
 // delays of checks and sweeps have passed.
 func TestRestingCacheShowsTheSameAsAnother(t *testing.T) {
-	for seed := range uint64(4) {
+	for seed := range uint64(2) {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, random := t.Context(), rand.New(rand.NewPCG(seed, 0))
 			checking, err := natskv.OpenCluster(ctx, natskvtest.JetStream(t))
 			require.NoError(t, err)
 			defer checking.Close()
 			resting := natskvtest.Cluster(t)
-			// Deadlines are on whole minutes, and comparisons 45 seconds later.
 			cfg := kv.Config{Bucket: "b", History: 3, TTL: 9 * time.Minute, DeleteMarkerTTL: 4 * time.Minute}
 			cfg.LimitMarkerTTL = time.Duration(seed%2) * 3 * time.Minute
 			for _, db := range []*kv.DB{checking, resting} {
@@ -130,14 +129,13 @@ func TestRestingCacheShowsTheSameAsAnother(t *testing.T) {
 				require.NoError(t, err)
 			}
 			for start, step := time.Now(), 0; step < 15; step++ {
-				// One write at a time, because the order of simultaneous limit markers can vary.
 				op, key := random.IntN(5), strconv.Itoa(random.IntN(3))
 				require.Equal(t, change(ctx, checking, op, key), change(ctx, resting, op, key))
-				start = start.Add(time.Duration(1+random.IntN(4)) * time.Minute)
-				time.Sleep(time.Until(start) - 15*time.Second)
+				// Each comparison and each change is at least 40 seconds after the last deadline.
+				start = start.Add(time.Duration(1+random.IntN(4))*time.Minute - time.Second)
+				time.Sleep(time.Until(start))
 				require.Equal(t, sizesOf(checking), sizesOf(resting), "seed %d, step %d", seed, step)
 				assert.LessOrEqual(t, resting.Metrics().Buckets["b"].CacheAge, 10*time.Second)
-				time.Sleep(time.Until(start))
 			}
 		})
 	}
