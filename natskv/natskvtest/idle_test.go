@@ -82,6 +82,18 @@ func TestIdleMonthIsFree(t *testing.T) {
 	}
 }
 
+func TestDelayOfAMonthIsFree(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := shopOf(t, faults.Nth(1, "Event", faults.Delay(30*day)))
+		_, err := b.Put(t.Context(), "a", nil)
+		require.NoError(t, err)
+		before := memStats().Mallocs
+		_, err = b.Get(t.Context(), "a") // waits for the cache
+		require.NoError(t, err)
+		require.Less(t, memStats().Mallocs-before, uint64(20_000))
+	})
+}
+
 // The limit marker is the one event that no call waits for.
 func TestIdleClusterRecoversFromAFaultyEvent(t *testing.T) {
 	for name, c := range map[string]struct {
@@ -110,6 +122,25 @@ func TestIdleClusterRecoversFromAFaultyEvent(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Status counts the bytes of a key until it is swept.
+func TestIdleClusterSweeps(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx := t.Context()
+		b, err := natskvtest.Cluster(t).CreateBucket(ctx, kv.Config{Bucket: "b", History: 2, MaxBytes: 1 << 20, DeleteMarkerTTL: day})
+		require.NoError(t, err)
+		_, err = b.Delete(ctx, "a")
+		require.NoError(t, err)
+		bytesAfter := func(d time.Duration) int64 {
+			time.Sleep(d)
+			status, err := b.Status(ctx)
+			require.NoError(t, err)
+			return status.Bytes
+		}
+		require.NotZero(t, bytesAfter(day))
+		require.Zero(t, bytesAfter(2*time.Second))
+	})
 }
 
 // The cache of a database on a JetStream never rests. Both must show the same once the random

@@ -3,6 +3,8 @@ package replica
 import (
 	"context"
 	"time"
+
+	"github.com/revkv/kv/internal/seam"
 )
 
 // Heartbeats and checks make a simulated day cost seconds (BenchmarkTest in module bench). With
@@ -22,23 +24,42 @@ const (
 // Stir ends a rest, and prevents the next one until a check has followed.
 func (r *Replicator) Stir() { signal(r.stirred) }
 
-// AwaitActivity waits while the cache rests.
+// AwaitActivity waits until the cache may have changed or a deadline is near. Without
+// Options.MayRest, it returns at once.
 func (r *Replicator) AwaitActivity() {
-	_ = r.wait(r.life, func(s status) bool { return !s.resting }) // fails if the replicator has stopped
+	if !r.opts.MayRest || r.Local() == nil {
+		return
+	}
+	r.mu.Lock()
+	changed := r.changed
+	r.mu.Unlock()
+	select {
+	case <-time.After(r.longestRest()):
+	case <-changed:
+	case <-r.done:
+	}
+}
+
+// longestRest returns the time until the next deadline of the served cache. It is not positive if one
+// has just passed.
+func (r *Replicator) longestRest() time.Duration {
+	engine := seam.EngineOf(r.Local().replica)
+	now := engine.Now()
+	next := engine.NextDeadline(now - int64(restAfterDeadline))
+	return min(time.Duration(next-now), restingHeartbeat)
 }
 
 // restIfQuiet follows idle. If the check that is due could find nothing, it rests, and then waits for
 // the time at which a check would be due without the rest.
 func (s *session) restIfQuiet(ctx context.Context, checked uint64) error {
-	if !s.opts.MayRest || !s.isUnchangedSince(checked) {
+	if !s.opts.MayRest || !s.isServed() || !s.isUnchangedSince(checked) {
 		return nil
 	}
-	now := s.engine().Now()
-	untilDeadline := time.Duration(s.engine().NextDeadline(now-int64(restAfterDeadline)) - now)
-	if untilDeadline <= 0 {
+	longest := s.longestRest()
+	if longest <= 0 {
 		return nil
 	}
-	return s.idle(ctx, checked, s.rest(ctx, min(untilDeadline, restingHeartbeat)))
+	return s.idle(ctx, checked, s.rest(ctx, longest))
 }
 
 // isUnchangedSince reports whether nothing has happened since a check that began at a revision.
