@@ -63,13 +63,14 @@ func TestLock(t *testing.T) {
 // Without the fence, a client that was paused writes to the file of another one.
 func TestMistake(t *testing.T) {
 	require.Contains(t, explore.Story(t, options, testFile(false)), `
-   0.001s  ann creates lock=ann: revision 1
+   0.001s  ann creates lock=ann: revision 1, TTL 10s
    0.002s  bob creates lock=bob: rejected, the key exists
    0.003s  ann is paused until another client writes last
-  10.012s  bob creates lock=bob: revision 2
-  10.013s  bob puts last=bob: revision 3
+  10.001s  lock=ann expires: it was revision 1
+  10.012s  bob creates lock=bob: revision 2, TTL 10s
+  10.013s  bob puts last=bob: revision 3, TTL 10s
   10.013s  bob writes to the file
-  10.013s  ann puts last=ann: revision 4
+  10.013s  ann puts last=ann: revision 4, TTL 10s
   10.013s  ann writes to the file
 FAILED: ann writes after bob, who has the lock`)
 }
