@@ -63,10 +63,7 @@ func (r *run) await(done <-chan struct{}) bool {
 	defer func() { r.limit.took = r.elapsed() }()
 	for {
 		elapsed := r.elapsed()
-		nextLook := max(elapsed, 0) + lookInterval
-		if elapsed < r.limit.duration {
-			nextLook = min(nextLook, r.limit.duration)
-		} else if !r.extend() {
+		if elapsed >= r.limit.duration && !r.extend() {
 			return false
 		}
 		select {
@@ -74,10 +71,20 @@ func (r *run) await(done <-chan struct{}) bool {
 			return true
 		case <-r.failed:
 			return false
-		case <-time.After(nextLook - elapsed):
+		case <-time.After(r.limit.nextLook(elapsed) - elapsed):
 		}
 		r.limit.hours.Store(int64(r.elapsed() / time.Hour))
 	}
+}
+
+// nextLook returns when await continues. In the overtime the intervals grow, so that a blocked test
+// takes few of them.
+func (l *timeLimit) nextLook(elapsed time.Duration) time.Duration {
+	const growthDivisor = 8
+	if elapsed < l.duration {
+		return min(max(elapsed, 0)+lookInterval, l.duration)
+	}
+	return elapsed + max(lookInterval, elapsed/growthDivisor)
 }
 
 // elapsed returns the fake time of the run, without its injected pauses. It can be negative during one.
