@@ -95,8 +95,19 @@ func restrictToWriters(dir string) error {
 		return err
 	}
 	defer root.Close()
-	_ = root.Lchown(socketName, w.owner, -1) // only root may do this
-	groupErr := root.Lchown(socketName, -1, w.group)
+	socket, err := root.Lstat(socketName)
+	if err != nil {
+		return err
+	}
+	// A seccomp filter can kill the process even for a chown that changes nothing.
+	owner, group := ownership(socket)
+	if owner != w.owner {
+		_ = root.Lchown(socketName, w.owner, -1) // only root may do this
+	}
+	var groupErr error
+	if group != w.group {
+		groupErr = root.Lchown(socketName, -1, w.group)
+	}
 	mode := fs.FileMode(ownerOnly)
 	if w.hasGroup && groupErr == nil {
 		mode = ownerAndGroup
@@ -104,7 +115,7 @@ func restrictToWriters(dir string) error {
 	if err := root.Chmod(socketName, mode); err != nil {
 		return err
 	}
-	socket, err := root.Lstat(socketName)
+	socket, err = root.Lstat(socketName)
 	if err != nil {
 		return err
 	}

@@ -35,7 +35,9 @@ func ShareLikeDatabase(env *cli.Env, names ...string) error {
 		if info.IsDir() {
 			mode |= groupSearch
 		}
-		err = os.Lchown(path, -1, group)
+		if current, _ := paths.GroupOf(info); current != group { // a seccomp filter can forbid any chown
+			err = os.Lchown(path, -1, group)
+		}
 		if err == nil {
 			err = os.Chmod(path, mode)
 		}
