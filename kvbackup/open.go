@@ -9,9 +9,11 @@ import (
 	"time"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/disk"
 	"github.com/revkv/kv/internal/repository"
 	"github.com/revkv/kv/internal/seam"
 	"github.com/revkv/kv/store"
+	"github.com/revkv/kv/store/filestore/vfs"
 )
 
 const opOpen = "open backup"
@@ -36,6 +38,7 @@ func Open(ctx context.Context, path string, at time.Time) (*kv.DB, time.Time, er
 	if err := checkContext(ctx, opOpen); err != nil {
 		return nil, time.Time{}, err
 	}
+	path = disk.Locate(vfs.OS{}, path, nil)
 	isRepository, err := repository.Detect(path)
 	switch {
 	case err != nil:

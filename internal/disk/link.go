@@ -22,7 +22,11 @@ type givenPath struct {
 // newGivenPath returns a path that has just led to dir.
 func newGivenPath(path, dir string) *givenPath {
 	p := &givenPath{path: path, workingDir: workingDirOf(path), route: route{}}
-	if absolute := joinUncleaned(p.workingDir, path); filepath.Clean(absolute) != dir {
+	absolute := joinUncleaned(p.workingDir, path)
+	if isPartlyAbsolute(path) {
+		absolute, _ = filepath.Abs(path) // Resolve has just succeeded
+	}
+	if filepath.Clean(absolute) != dir {
 		p.route.follow(absolute)
 	}
 	return p

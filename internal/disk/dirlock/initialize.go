@@ -74,6 +74,12 @@ func checkDatabase(fsys vfs.FS, dir, advice string) error {
 	return err
 }
 
+// HasData reports whether a directory looks like a database or a repository, intact or not.
+func HasData(fsys vfs.FS, dir string) bool {
+	names, _ := fsutil.List(fsys, dir, format.MarkerName) // empty after an error
+	return slices.Contains(names, format.MarkerName) || slices.ContainsFunc(names, isOfRepository)
+}
+
 // readMarker returns the contents of the lock file, and an error unless they are valid.
 func readMarker(fsys vfs.FS, dir string) ([]byte, error) {
 	contents, err := readLockFile(fsys, dir)

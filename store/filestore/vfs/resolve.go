@@ -14,17 +14,28 @@ const maxLinks = 63
 
 // Resolve implements FS.
 func (OS) Resolve(path string) (string, error) {
-	if !filepath.IsAbs(path) {
-		dir, err := os.Getwd()
-		if err != nil {
-			return "", err
-		}
-		path = dir + string(filepath.Separator) + path // Join would remove a/.. even if a is a link
+	path, err := absolute(path)
+	if err != nil {
+		return "", err
 	}
 	if runtime.GOOS == "windows" {
 		return resolveWithJunctions(path)
 	}
 	return resolve(path)
+}
+
+// absolute is filepath.Abs, but does not clean a relative path. That would remove a/.. even if a is
+// a link.
+func absolute(path string) (string, error) {
+	if filepath.IsAbs(path) {
+		return path, nil
+	}
+	// On Windows, /data and C:data are not absolute, but do not begin at the working directory.
+	if filepath.VolumeName(path) != "" || path != "" && os.IsPathSeparator(path[0]) {
+		return filepath.Abs(path)
+	}
+	dir, err := os.Getwd()
+	return dir + string(filepath.Separator) + path, err
 }
 
 // resolveWithJunctions is resolve, and then follows junctions. In that order, junction\.. is the
