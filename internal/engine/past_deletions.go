@@ -65,7 +65,7 @@ func (e *Engine) currentDeletions() gap.List {
 		return e.gaps.Deletions()
 	case g == nil && e.followedLog.Seen().MarkersLinger: // markers have only expired before the log was copied
 		copiedAt := e.followedLog.Seen().CopiedAt
-		_, copied := e.revisionsAround(time.Unix(0, copiedAt), e.index.Published())
+		_, copied := e.revisionsAround(time.Unix(0, copiedAt), 0, e.index.Published())
 		return e.assumedDeletions(copied, copiedAt)
 	case g == nil:
 		return e.unrecordedDeletions()

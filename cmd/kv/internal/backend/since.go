@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/revkv/kv"
 )
 
 // FirstSince returns a revision from which a watch delivers every entry that was created at or after
@@ -18,6 +20,9 @@ func FirstSince(ctx context.Context, b Bucket, t time.Time) (uint64, error) {
 		RevisionAt(context.Context, time.Time) (uint64, error)
 	}:
 		before, err := b.RevisionAt(ctx, t.Add(-time.Nanosecond))
+		if errors.Is(err, kv.ErrHistoryTrimmed) { // the clock was set back
+			return 1, nil
+		}
 		return max(before, 1), err
 	}
 	return 1, nil

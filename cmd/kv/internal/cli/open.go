@@ -2,11 +2,13 @@ package cli
 
 import (
 	"errors"
+	"fmt"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
 	"github.com/revkv/kv/cmd/kv/internal/moment"
 	"github.com/revkv/kv/cmd/kv/internal/secret"
+	"github.com/revkv/kv/cmd/kv/internal/ui"
 )
 
 // Commands open buckets through the functions in this file, in a directory and on a server alike.
@@ -88,6 +90,10 @@ func (env *Env) ReadAt(at moment.Moment, f func(PastState) error) error {
 		then.Bucket, err = p.Engine(env.Ctx, env.Bucket)
 		if err == nil && !at.Time.IsZero() {
 			then.Revision, err = then.RevisionAt(env.Ctx, at.Time)
+			if errors.Is(err, kv.ErrHistoryTrimmed) { // not wrapped, because --partial must not accept it
+				return fmt.Errorf("the state of bucket %q at %s is unknown, because the clock was set back\n"+
+					"Give --at a revision instead. To find it: %s", env.Bucket, ui.Time(at.Time), env.CommandLine("history", env.Bucket))
+			}
 		}
 		if err != nil {
 			return err
