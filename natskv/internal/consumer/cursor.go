@@ -131,7 +131,7 @@ func (c *Consumer) revisionBeforeStart(ctx context.Context, patterns []string, s
 		}
 		return max(c.config.OptStartSeq-1, beforeOldest), nil
 	case jetstream.DeliverByStartTimePolicy:
-		revision, err := c.set.bucket.RevisionAt(ctx, c.config.OptStartTime.Add(-time.Nanosecond))
+		revision, err := message.RevisionAt(ctx, c.set.bucket, c.config.OptStartTime.Add(-time.Nanosecond))
 		return max(revision, beforeOldest), err
 	case jetstream.DeliverLastPolicy:
 		before := status.Newest

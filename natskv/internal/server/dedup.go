@@ -80,7 +80,7 @@ func (ids *messageIDs) release(last uint64, messages ...*message.Message) {
 
 // load reads the IDs that earlier servers have written from the headers of the entries.
 func (ids *messageIDs) load(ctx context.Context, b *kv.Bucket, windowStart time.Time) error {
-	before, err := b.RevisionAt(ctx, windowStart)
+	before, err := message.RevisionAt(ctx, b, windowStart)
 	if err != nil {
 		return err
 	}
