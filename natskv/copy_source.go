@@ -25,14 +25,15 @@ type copySource struct {
 	handle *natsgo.Handle // nil unless the bucket is one of the client
 
 	// Only KeepTTLs needs these.
-	isDatabase bool // the bucket of handle is one of OpenCluster
-	clock      serverClock
+	isDatabase  bool // the bucket of handle is one of OpenCluster
+	clock       serverClock
+	ignoredTTLs uint64 // see onserver.Traits.IgnoredTTLs
 
 	ttl      *time.Duration       // of the bucket; nil until it is needed
 	expiring map[string]*kv.Entry // by key; nil until it is needed
 }
 
-// inspect sets isDatabase and clock.
+// inspect sets isDatabase, clock and ignoredTTLs.
 func (s *copySource) inspect(ctx context.Context) error {
 	if s.handle == nil {
 		return nil
@@ -41,8 +42,10 @@ func (s *copySource) inspect(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.isDatabase = streamcfg.IsDatabase(&stream.CachedInfo().Config)
-	s.clock = clockOf(stream.CachedInfo())
+	info := stream.CachedInfo()
+	s.isDatabase = streamcfg.IsDatabase(&info.Config)
+	s.clock = clockOf(info)
+	s.ignoredTTLs = onserver.TraitsOf(info.Config).IgnoredTTLs(s.handle.JetStream.Conn(), info.State.LastSeq)
 	return nil
 }
 
@@ -109,6 +112,9 @@ func (s *copySource) entryOf(m *onserver.Message, prefix string) (jetstream.KeyV
 	stored := archive.Message{Subject: m.Subject, Sequence: m.Revision, Time: m.Created.UnixNano(), Data: m.Data}
 	if !s.isDatabase {
 		m.Header.RemoveOwn()
+	}
+	if m.Revision <= s.ignoredTTLs {
+		m.Header.IgnoreTTL()
 	}
 	r, _, err := message.ExactRecordOf(prefix, &stored, broker.Headers(m.Header), s.isDatabase)
 	if err != nil {

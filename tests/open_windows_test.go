@@ -18,7 +18,7 @@ import (
 // directory proper by it, and earlier releases have meant former.
 func rootedPath(t *testing.T) (path, proper, former string) {
 	proper = filepath.Join(t.TempDir(), "d")
-	path = filepath.ToSlash(proper[len(filepath.VolumeName(proper)):])
+	path = proper[len(filepath.VolumeName(proper)):] // not with slashes, which Wine takes for a path of Unix
 	work := t.TempDir()
 	t.Chdir(work)
 	return path, proper, filepath.Join(work, path)

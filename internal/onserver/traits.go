@@ -13,6 +13,7 @@ type Traits struct {
 	AllowsBatches  bool              `json:"allow_atomic"`
 	RePublish      *struct{}         `json:"republish"`
 	Mirror         *struct{}         `json:"mirror"`
+	Sources        []struct{}        `json:"sources"`
 	Metadata       map[string]string `json:"metadata"`
 }
 

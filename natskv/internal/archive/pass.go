@@ -15,6 +15,7 @@ type streamConfig struct {
 	MaxAge      time.Duration `json:"max_age"`
 	DenyDelete  bool          `json:"deny_delete"`
 	AllowAtomic bool          `json:"allow_atomic"`
+	AllowMsgTTL bool          `json:"allow_msg_ttl"`
 	Discard     string        `json:"discard"`
 	MaxBytes    int64         `json:"max_bytes"`
 }

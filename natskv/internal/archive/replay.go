@@ -49,7 +49,7 @@ type history struct {
 }
 
 func (h *history) add(m *record) {
-	if m.header("Nats-TTL") != "" {
+	if h.config.AllowMsgTTL && m.header("Nats-TTL") != "" {
 		h.expiring.add(m.Sequence)
 	}
 	kept := h.withoutDeleted(h.kept[m.Subject])

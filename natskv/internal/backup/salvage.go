@@ -84,6 +84,9 @@ func (s *salvage) source(dir string) (*Source, error) {
 	if len(stream.Subjects) == 0 { // lost settings can be those of a mirror
 		source.Subjects = onserver.AnyBucket
 	}
+	if s.assumesName { // the settings are lost, and few streams store TTLs that they do not allow
+		source.IgnoresTTLs = false
+	}
 	source.Name = dir
 	source.salvage = s
 	source.meta, err = json.Marshal(stream)

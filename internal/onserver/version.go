@@ -1,0 +1,62 @@
+package onserver
+
+import (
+	"fmt"
+	"math"
+	"strings"
+)
+
+// OwnServerName is the name of every server of natskv.
+const OwnServerName = "revkv"
+
+// levelKey is in the metadata of each stream that a server reports, from version 2.11 on.
+const levelKey = ServerPrefix + "level"
+
+// A Greeting is what a server has told a client about itself. It is empty without a connection. On a
+// leaf node, the streams can be on a server of another version.
+type Greeting interface {
+	ConnectedServerName() string
+	ConnectedServerVersion() string
+}
+
+// IsBefore reports whether a server has a version before 2.minor.
+func IsBefore(server Greeting, minor int) bool {
+	var actual int
+	_, err := fmt.Sscanf(server.ConnectedServerVersion(), "2.%d", &actual)
+	return err == nil && actual < minor
+}
+
+// MinorOfTTLs is the version of nats-server, after "2.", that has introduced the TTLHeader.
+const MinorOfTTLs = 11
+
+// MayPredateTTLs reports whether the server that has reported a stream may not know the TTLHeader.
+func (t Traits) MayPredateTTLs(server Greeting) bool {
+	return t.Metadata[levelKey] == "" || IsBefore(server, MinorOfTTLs)
+}
+
+// AllRevisions is greater than each revision.
+const AllRevisions = math.MaxUint64
+
+// IgnoredTTLs returns the revision up to which a server ignores the TTLHeader, given the last
+// revision of the stream when it had these traits.
+//
+// A stream that does not allow TTLs still stores the header if its server is old, or if the message
+// comes from a mirror's origin or from a source. Otherwise a later message with the header proves
+// that TTLs have been allowed since. A server of natskv expires the keys of any bucket.
+func (t Traits) IgnoredTTLs(server Greeting, last uint64) uint64 {
+	switch name := server.ConnectedServerName(); {
+	case t.AllowsTTLs, name == OwnServerName, name == "":
+		return 0
+	case t.Mirror != nil, len(t.Sources) > 0, t.MayPredateTTLs(server):
+		return AllRevisions
+	}
+	return last
+}
+
+// IgnoreTTL removes the TTL of a message in a stream that does not allow TTLs. "never" stays,
+// because a server exempts such a message from the TTL of any stream.
+func (h Header) IgnoreTTL() {
+	if !strings.EqualFold(h.get(TTLHeader), never) {
+		delete(h, TTLHeader)
+	}
+}
