@@ -226,6 +226,11 @@ func importToServer(env *cli.Env, as, name string, transactions bool) error {
 		return err
 	}
 	env.AtEnd(server.Close)
+	if transactions {
+		if err := server.CheckVersion(env.Ctx, jetstream.StreamConfig{}, jetstream.StreamConfig{AllowAtomicPublish: true}); err != nil {
+			return err
+		}
+	}
 	if err := checkImport(env, server, cfg, in); err != nil {
 		return err
 	}
@@ -261,7 +266,7 @@ func checkImport(env *cli.Env, server *backend.Server, cfg kv.Config, in input.S
 	if !errors.Is(err, kv.ErrBucketNotFound) {
 		return err
 	}
-	err = checkWrites(in, server.Limits(cfg))
+	err = checkWrites(in, server.LimitsOfNew(env.Ctx, cfg))
 	if !errors.Is(err, backend.ErrNoTTL) {
 		return err
 	}
