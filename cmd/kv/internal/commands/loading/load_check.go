@@ -6,7 +6,6 @@ import (
 	"hash/maphash"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/cmd/kv/internal/backend"
 	"github.com/revkv/kv/cmd/kv/internal/explain"
 	"github.com/revkv/kv/cmd/kv/internal/failure"
 	"github.com/revkv/kv/cmd/kv/internal/load"
@@ -88,7 +87,7 @@ func (l *loader) checkPair(p load.Pair) error {
 		return &load.LineError{Line: p.Line, Reason: err.Error()}
 	}
 	if r := p.Revision; r != nil && p.Value != nil && !r.Deadline.IsZero() && !l.limits.TTL {
-		return fmt.Errorf("line %d has a deadline: %w", p.Line, backend.ErrNoTTL)
+		return fmt.Errorf("line %d has a deadline: %w", p.Line, l.limits.CheckTTL())
 	}
 	hash := hashKey(p.Key)
 	if earlier, seen := l.last[hash]; seen && l.file.Format != load.KV { // whose files contain histories
