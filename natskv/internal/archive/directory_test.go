@@ -243,16 +243,17 @@ func TestStaleIndexStillSuppliesItsDeletions(t *testing.T) {
 
 func TestPurgedMessageProvesThatOlderOnesOfItsKeyAreGone(t *testing.T) {
 	for name, c := range map[string]struct {
-		denyDelete bool
-		second     record
-		live       []uint64
+		denyDelete, allowTTL bool
+		second               record
+		live                 []uint64
 	}{
-		"purged":               {true, put(2, "a"), []uint64{3}},
-		"may have expired":     {true, put(2, "a", "Nats-TTL: 1s"), []uint64{1, 3}},
-		"may be deleted alone": {false, put(2, "a"), []uint64{1, 3}},
+		"purged":               {true, true, put(2, "a"), []uint64{3}},
+		"may have expired":     {true, true, put(2, "a", "Nats-TTL: 1s"), []uint64{1, 3}},
+		"TTL is ignored":       {true, false, put(2, "a", "Nats-TTL: 1s"), []uint64{3}},
+		"may be deleted alone": {false, true, put(2, "a"), []uint64{1, 3}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := sample{config: streamConfig{Depth: 5, DenyDelete: c.denyDelete}}
+			s := sample{config: streamConfig{Depth: 5, DenyDelete: c.denyDelete, AllowMsgTTL: c.allowTTL}}
 			s.blocks = [][]record{{put(1, "a"), c.second, removal(2), put(3, "a")}}
 			s.files().readAsDir(t, Options{}).require(t, s.messages(c.live...), 3, noCleanStop)
 		})
