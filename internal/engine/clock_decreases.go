@@ -78,7 +78,12 @@ func (v *View) WasAhead(shown int64) bool {
 // IsInDoubt reports whether a wrong clock makes the result of RevisionAt unreliable.
 func (v *View) IsInDoubt(t time.Time) bool {
 	e, now := v.engine, time.Unix(0, v.openedAt)
-	list := e.currentDecreases()
+	e.mu.Lock()
+	list, lastCreated := e.clock.decreases, e.lastCreated
+	e.mu.Unlock()
+	if len(list) == 0 && lastCreated <= v.openedAt { // saves a correct clock the search
+		return false
+	}
 	if slices.ContainsFunc(list, func(d decrease) bool { return d.repeats(t, now) }) {
 		return true
 	}
