@@ -1,6 +1,7 @@
 package tests_test
 
 import (
+	"bytes"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -66,8 +67,12 @@ func TestRevisionAtAfterTheClockWasSetBack(t *testing.T) {
 		"first write is wrong":          {[]int{150, 40, 50}, 60, map[int]int{-5: 0, 30: inDoubt, 45: 2}},
 		"two corrections": {
 			[]int{10, 50, 20, 60, 70, 120, 90, 130}, 140,
-			map[int]int{5: 0, 15: inDoubt, 30: inDoubt, 55: 3, 65: 4, 80: inDoubt, 100: inDoubt, 125: 7},
+			map[int]int{5: 0, 15: inDoubt, 30: inDoubt, 55: inDoubt, 80: inDoubt, 100: inDoubt, 125: 7},
 		},
+		"ahead for longer than the offset": {
+			[]int{1, 2, 30, 32, 34, 36, 38, 40, 42, 37, 45}, 50, map[int]int{1: 1, 28: inDoubt, 31: inDoubt, 44: 10},
+		},
+		"ahead from the start": {[]int{5, 7, 9, 11, 13, 15, 10, 20}, 30, map[int]int{6: inDoubt, 16: 7}},
 	} {
 		for place, open := range openers {
 			t.Run(name+"/"+place, func(t *testing.T) {
@@ -113,4 +118,21 @@ func TestCorrectedTimeStaysInDoubt(t *testing.T) {
 			require.NoError(t, db.Close())
 		}
 	})
+}
+
+func TestExportWithDecreasingTimesIsImported(t *testing.T) {
+	db, err := kv.OpenReadOnly(writeAtMinutes(t, 10, 150, 40))
+	require.NoError(t, err)
+	defer db.Close()
+	b, err := db.Bucket(t.Context(), "b")
+	require.NoError(t, err)
+	var export bytes.Buffer
+	require.NoError(t, b.Export(t.Context(), &export))
+
+	imported, err := kv.New().Import(t.Context(), &export)
+	require.NoError(t, err)
+	require.ErrorIs(t, errOf(imported.RevisionAt(t.Context(), minute(45))), kv.ErrHistoryTrimmed)
+	revision, err := imported.RevisionAt(t.Context(), minute(200))
+	require.NoError(t, err)
+	require.EqualValues(t, 3, revision)
 }

@@ -11,8 +11,8 @@ import (
 // maxSkew is how far the writer of a followed log can be ahead of Engine.Now with a correct clock.
 const maxSkew = time.Minute
 
-// A decrease says that the clock showed the time from for a revision up to last, and the time to
-// after that revision. The versions up to last that were created at to or later have no reliable time.
+// A decrease is a place at which the clock was set back. The revisions up to last were written before
+// it. The field from is the last known time before it, and the field to is the first one after it.
 type decrease struct {
 	last     uint64
 	from, to int64
@@ -28,22 +28,23 @@ func (s *decreases) note(revision uint64, created, previous int64) {
 	}
 }
 
-// noteCorrections adds the corrections that Engine.Read has applied to the revisions up to newest.
-func (s *decreases) noteCorrections(list corrections, newest uint64) {
+// noteCorrections adds the corrections that Engine.Read has applied.
+func (s *decreases) noteCorrections(list corrections) {
 	for _, c := range list {
 		if !c.used {
 			continue
 		}
 		for i, noted := range *s {
-			if noted.from == c.OpenedAt { // note has seen the corrected time
+			if noted.from == c.OpenedAt { // that decrease began at a corrected time
 				(*s)[i].from = c.latest
 			}
 		}
-		*s = append(*s, decrease{last: min(c.Through, newest), from: c.latest, to: c.OpenedAt})
+		*s = append(*s, decrease{last: c.last, from: c.latest, to: c.OpenedAt})
 	}
 }
 
-// passed returns a revision that was written by a time, whatever the versions up to it say, or 0.
+// passed returns the last revision before a decrease that had happened by a time, or 0. A search for
+// that time skips the revisions up to it, whose times can be too late.
 func (s decreases) passed(t time.Time) (revision uint64) {
 	for _, d := range s {
 		if !t.Before(time.Unix(0, d.to)) {
@@ -101,5 +102,36 @@ func (v *View) IsInDoubt(t time.Time) bool {
 	if created > after(v.openedAt, tolerance) && !t.After(now) {
 		return true
 	}
-	return slices.ContainsFunc(list, func(d decrease) bool { return next.Revision <= d.last && created >= d.to })
+	return slices.ContainsFunc(list, func(d decrease) bool {
+		if next.Revision > d.last {
+			return false
+		}
+		ahead := d.from - d.to // at least
+		mayPrecede := ahead > int64(maxSkew) && !time.Unix(0, created-ahead).After(t)
+		return created >= d.to || mayPrecede && next.Revision >= e.firstSuspect(d, list)
+	})
+}
+
+// firstSuspect returns the first revision that can have the wrong times of a decrease. A clock that
+// goes ahead leaves a gap of at least that much. Without a gap, it was wrong from the start.
+func (e *Engine) firstSuspect(d decrease, all decreases) uint64 {
+	previous := e.index.Next(0, d.last)
+	for previous != nil {
+		v := e.index.Next(previous.Revision, d.last)
+		if v != nil && all.uncorrected(v.Revision, e.Created(v))-e.Created(previous) >= d.from-d.to {
+			return v.Revision
+		}
+		previous = v
+	}
+	return 0
+}
+
+// uncorrected returns the latest time that a correction can have replaced by that of a revision.
+func (s decreases) uncorrected(revision uint64, created int64) int64 {
+	for _, d := range s {
+		if revision <= d.last && created == d.to {
+			return d.from
+		}
+	}
+	return created
 }

@@ -193,7 +193,6 @@ func TestRejected(t *testing.T) {
 		{`,"value":"v"`, ``, `line 2: a put without a value`},
 		{`PUT`, `PURGE`, `line 2: a marker with a value`},
 		{put, put + put, `line 3: revision 3 does not come after 3`},
-		{last, strings.NewReplacer(`:3`, `:4`, `2026`, `2025`).Replace(put), `line 3: it was created before the revision before it`},
 		{put, `{"key":"a","value":"1"}` + "\n" + put, `line 3: revision 3 comes after a line without a revision: move that to the end`},
 		{`2026-01-02T15:04:05Z`, `02.01.2026`, `line 2: field "created": "02.01.2026" is not a time such as 2026-12-22 14:18:03`},
 		{last, "", `line 3: the input ends without the line that counts the records`},

@@ -31,7 +31,6 @@ func TestUnencodedIsReadLikeText(t *testing.T) {
 		"large value":         {func(r *store.Record) { r.Value = make([]byte, maxValue+1) }, 0},
 		"negative deadline":   {func(r *store.Record) { r.Deadline = -1 }, 0},
 		"end of time":         {func(r *store.Record) { r.Created = math.MaxInt64 }, 0},
-		"earlier time":        {func(r *store.Record) { r.Created = 1 }, 0},
 		"repeated revision":   {func(r *store.Record) { r.Revision = 1 }, 0},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -41,8 +41,8 @@ const AllRevisions = math.MaxUint64
 // revision of the stream when it had these traits.
 //
 // A stream that does not allow TTLs still stores the header if its server is old, or if the message
-// comes from a mirror's origin or from a source. Otherwise a later message with the header proves
-// that TTLs have been allowed since. A server of natskv expires the keys of any bucket.
+// comes from a mirror's origin or from a source. Any other server rejects the header, so it accepts
+// one after last only if TTLs have been allowed since. A server of natskv obeys it in any bucket.
 func (t Traits) IgnoredTTLs(server Greeting, last uint64) uint64 {
 	switch name := server.ConnectedServerName(); {
 	case t.AllowsTTLs, name == OwnServerName, name == "":

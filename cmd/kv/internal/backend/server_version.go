@@ -30,7 +30,7 @@ var newerSettings = []struct {
 	err   error
 	isSet func(jetstream.StreamConfig) bool
 }{
-	// Version 2.11 applies the TTLs that come with transactions, and the command reports the rest.
+	// Transactions need 2.12. But 2.11 is accepted with a note, because the flag also allows TTLs.
 	{onserver.MinorOfTTLs, needsVersion("a bucket with transactions", "2.12"),
 		func(s jetstream.StreamConfig) bool { return s.AllowAtomicPublish }},
 	{onserver.MinorOfTTLs, needsVersion("a marker TTL", "2.11"),
