@@ -96,7 +96,7 @@ func (r *run) extend() bool {
 	defer r.mu.Unlock()
 	l := &r.limit
 	l.exceededAt.CompareAndSwap(0, int64(time.Since(r.start)))
-	if l.mayExceed && len(r.gaveUp) == 0 && l.spent.Load() < overtimeTicks && r.elapsed() < l.duration+maxOvertime {
+	if l.mayExceed && (len(r.gaveUp) == 0 || r.live) && l.spent.Load() < overtimeTicks && r.elapsed() < l.duration+maxOvertime {
 		return true
 	}
 	r.endless(doesNotEnd)

@@ -1,6 +1,8 @@
 package explore_test
 
 import (
+	"errors"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -89,4 +91,43 @@ func TestLongWaitOnAClusterNeedsDuration(t *testing.T) {
 	}
 	require.Contains(t, explore.Story(t, explore.Options{Only: "no fault"}, test), "Options.Duration")
 	require.Empty(t, explore.Story(t, explore.Options{Only: "no fault", Duration: 2 * time.Hour}, test))
+}
+
+// The overtime must not turn a hang into a run that is cut short because of its pause.
+func TestEndlessPollingAfterALongPauseFails(t *testing.T) {
+	story := explore.Story(t, patient, func(t *explore.T) {
+		ctx := t.Context()
+		b, err := t.Manager("ann").CreateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: "claims", TTL: 15 * time.Minute})
+		require.NoError(t, err)
+		_, err = b.Create(ctx, "claim", nil)
+		require.NoError(t, err)
+		for ctx.Err() == nil {
+			if _, err := b.Get(ctx, "claim"); !errors.Is(err, jetstream.ErrKeyNotFound) {
+				return
+			}
+			time.Sleep(5 * time.Second)
+		}
+	})
+	require.Contains(t, story, "FAILED: the test does not end")
+}
+
+func TestOnlyRepeatsALateFailureAfterGiveUp(t *testing.T) {
+	test := func(t *explore.T) {
+		var isPaid bool
+		var client sync.WaitGroup
+		client.Go(func() {
+			if _, err := t.Client("ann").Create(t.Context(), "paid", nil); err != nil {
+				t.GiveUp(err)
+			}
+			isPaid = true
+		})
+		client.Wait()
+		time.Sleep(day)
+		if _, err := t.Bucket().Get(t.Context(), "paid"); err == nil && !isPaid {
+			t.Error("paid in secret")
+		}
+	}
+	const fault = "answer lost: ann Create paid #1"
+	require.Contains(t, explore.Story(t, patient, test), fault)
+	require.Contains(t, explore.Story(t, explore.Options{Only: fault}, test), "paid in secret")
 }

@@ -196,3 +196,20 @@ func sizesOf(db *kv.DB) string {
 	m := db.Metrics().Buckets["b"]
 	return fmt.Sprintf("%d keys, %d markers, %d revisions", m.Keys, m.Markers, m.Values)
 }
+
+func TestKeyExpiresAfterTheTTLOfItsBucketWasRaised(t *testing.T) {
+	for _, raised := range []time.Duration{time.Hour, 0} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, db := t.Context(), natskvtest.Cluster(t)
+			b, err := db.CreateBucket(ctx, kv.Config{Bucket: "b", TTL: time.Minute})
+			require.NoError(t, err)
+			_, err = b.Put(ctx, "k", nil, kv.KeyTTL(5*time.Minute))
+			require.NoError(t, err)
+			_, err = db.UpdateBucket(ctx, kv.Config{Bucket: "b", TTL: raised})
+			require.NoError(t, err)
+			time.Sleep(6 * time.Minute)
+			_, err = b.Get(ctx, "k")
+			require.ErrorIs(t, err, kv.ErrKeyNotFound)
+		})
+	}
+}

@@ -52,7 +52,7 @@ func (r *Replicator) longestRest() time.Duration {
 // restIfQuiet follows idle. If the check that is due could find nothing, it rests, and then waits for
 // the time at which a check would be due without the rest.
 func (s *session) restIfQuiet(ctx context.Context, checked uint64) error {
-	if !s.opts.MayRest || !s.isServed() || !s.isUnchangedSince(checked) {
+	if !s.opts.MayRest || s.mayLackDeadlines || !s.isServed() || !s.isUnchangedSince(checked) {
 		return nil
 	}
 	longest := s.longestRest()
@@ -60,6 +60,14 @@ func (s *session) restIfQuiet(ctx context.Context, checked uint64) error {
 		return nil
 	}
 	return s.idle(ctx, checked, s.rest(ctx, longest))
+}
+
+// noteTTL follows a check. A cache does not learn a TTL that is longer than that of its bucket, so
+// once the bucket's has been raised, only checks find those expiries.
+func (s *session) noteTTL() {
+	ttl := s.info.Config.MaxAge
+	s.mayLackDeadlines = s.mayLackDeadlines || s.checkedTTL != 0 && (ttl == 0 || ttl > s.checkedTTL)
+	s.checkedTTL = ttl
 }
 
 // isUnchangedSince reports whether nothing has happened since a check that began at a revision.
