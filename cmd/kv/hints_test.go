@@ -65,7 +65,7 @@ var hintCases = []struct{ name, setup, mistake, after, check, want string }{
 	{"full bucket", "d add B --max-bucket-size 100", "d put B k $(printf %0200d 0)", "the limit: ", "", "1.0 MiB"},
 	{"full of history", "d add B --history 9 --max-bucket-size 500; for n in 1 2 3 4; do d put B k $(printf %0120d 0); done",
 		"d put B k $(printf %0120d 0)", "To keep fewer: ", "d put B k $(printf %0120d 0)", "revision 5"},
-	{"doomed value", "shop", "d put B p.a brief --ttl 1h", "before then: ", "d get B p.a --raw", "bad$"},
+	{"doomed value", "shop", "d put B p.a brief --ttl 1h", "the key expires: ", "d get B p.a --raw", "bad$"},
 	{"pattern in get", "shop", "d get B 'p.*' --at 1", "purge: ", "", "good"},
 	{"keys below a dot", "shop", "d ls B p --at 1 --display-value", "below it: ", "", "good"},
 	{"keys below a slash", "shop; d put B a/b 1", "d ls B a/", "below it: ", "", "^a/b\n$"},
@@ -112,7 +112,7 @@ var hintCases = []struct{ name, setup, mistake, after, check, want string }{
 }
 
 // placeholders are the values that only the user can choose.
-var placeholders = strings.NewReplacer("<bucket>", "B", "<value>", "filled", "<size>", "1MiB", "<duration>", "1h",
+var placeholders = strings.NewReplacer("<bucket>", "B", "<value>", "filled", "<size>", "1MiB", "<n>", "2", "<duration>", "1h",
 	"<time>", "2100-01-01 00:02:11", "<directory>", "my data", // the hint has the quotes
 	"<backup>", "'my points'", "<new-directory>", "'my copy'", "<new directory>", "'my copy'")
 

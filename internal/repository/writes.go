@@ -21,6 +21,8 @@ type Write struct {
 	TTL   time.Duration // of the bucket: see ttlHistory.longestFrom
 	Saved time.Time     // of the first point with the write
 
+	Newest uint64 // the revision of the bucket at that point
+
 	// Superseded means that the key has changed again before that point, so no point has the write as
 	// the state of its key.
 	Superseded bool
@@ -299,7 +301,7 @@ func (w *writeLister) yieldAll(ctx context.Context, p *pointFile, b *storedBucke
 	if err != nil {
 		return err
 	}
-	write := Write{TTL: ttl, Saved: p.time()}
+	write := Write{TTL: ttl, Saved: p.time(), Newest: b.newest}
 	for _, at := range found.inOrder() {
 		write.Record, err = w.records.read(found.pieces[at.piece], at)
 		if err != nil {

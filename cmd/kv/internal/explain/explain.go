@@ -90,12 +90,11 @@ func historyAdvice(env *cli.Env) string {
 		return err
 	})
 	keys := status.Keys + status.Markers
-	if err != nil || keys == 0 || status.Values <= keys {
+	if err != nil || status.Values <= keys {
 		return ""
 	}
-	halfOfAverage := max(1, status.Values/keys/2)
 	advice := fmt.Sprintf("\nThe history counts too, and has %s. To keep fewer: %s",
-		ui.Count(status.Values-keys, "older revision"), env.CommandLine("edit", env.Bucket, "--history", fmt.Sprint(halfOfAverage)))
+		ui.Count(status.Values-keys, "older revision"), env.CommandLine("edit", env.Bucket, "--history", "<n>"))
 	if status.Markers > 0 {
 		advice += "\nTo remove the history of deleted keys: " + env.CommandLine("compact", env.Bucket)
 	}

@@ -138,7 +138,7 @@ func pointsUpTo(times []time.Time, until *moment.Moment) pointList {
 type savedRevision struct {
 	revision
 	Saved   time.Time `json:"saved"`             // of the first such point
-	Until   time.Time `json:"until,omitzero"`    // selects the last one, unless that is the newest
+	Until   time.Time `json:"until,omitzero"`    // selects the last one
 	Expired bool      `json:"expired,omitempty"` // so its value is not shown
 }
 
@@ -162,6 +162,9 @@ func (s *Server) savedHistory(r *request) (any, error) {
 		return nil, copies.ExplainAccess(s.Backup.Name, err)
 	}
 	list := collected.list()
+	if len(list.Revisions) > 0 && list.Revisions[0].Until.IsZero() {
+		list.Revisions[0].Until = coverage.Last // a later point can have another state
+	}
 	switch {
 	case len(coverage.Damage) > 0:
 		list.Problem = fmt.Sprintf("The writes of some points are missing: %v", coverage.Damage[0])

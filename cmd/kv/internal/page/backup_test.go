@@ -222,6 +222,8 @@ func TestBrowserRepairsFromARepository(t *testing.T) {
 	w = open(t, browser, s.URL()+"#bucket=shop&at=3&pane=back")
 	w.shows("3 keys cannot be reverted")
 	w.press("Revert from the backup…")
+	w.shows("The repository has 3 points")
+	w.do(chromedp.SendKeys(chromedp.CSS("input[name=only]"), "legacy\r"))
 	w.shows("old→bad")
 	w.press("Revert the whole bucket to a point with revision 2")
 	w.shows("legacy worse old milk worse 1 tea worse 3")

@@ -135,9 +135,9 @@ func putValue(env *cli.Env, args []string, w backend.Write, mayBeRevision bool) 
 
 // noteDoomed says what a TTL means for a key whose value was permanent.
 func noteDoomed(env *cli.Env, key string, cfg kv.Config) {
-	env.UI.Remarkf("Note: %s had a permanent value, which will not return: when the key expires, it is removed with its history.", ui.Quoted(key))
+	env.UI.Remarkf("Note: %s had a permanent value. When the key expires, it is removed with its history, so that value is lost too.", ui.Quoted(key))
 	if rule.KeepsHistory(int(cfg.History)) {
-		env.UI.Remarkf("To restore that value before then: %s", writingLine(env, "undo", env.Bucket, key))
+		env.UI.Remarkf("To restore it before the key expires: %s", writingLine(env, "undo", env.Bucket, key))
 	}
 }
 

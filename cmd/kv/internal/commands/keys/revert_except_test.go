@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -65,4 +66,37 @@ func TestRevertNamesCopiedHeadersBeforeItsQuestion(t *testing.T) {
 			})
 		}
 	})
+}
+
+func TestRevertSparesATrimmedKey(t *testing.T) {
+	t.Parallel()
+	inAllPlaces(t, func(t *testing.T, p *clitest.Place) {
+		for _, step := range []string{"add B --history 2", "put B beat 1", "put B price good", "put B price bad", "put B beat 2", "put B beat 3"} {
+			p.Step(step)
+		}
+		assert.Contains(t, p.Step("!revert B --at 2 -f"), "beat")
+		p.Step("revert B --at 2 -f --except beat")
+		assert.Equal(t, "beat,3 price,good", p.Values())
+	})
+}
+
+// The repository lacks the write that has removed the key after the revision.
+func TestRevisionSelectsNoPointThatLacksALaterWrite(t *testing.T) {
+	t.Parallel()
+	p := clitest.NewDirectory(t)
+	backups := filepath.Join(t.TempDir(), "backups")
+	for _, step := range []string{"add B --history 5", "put B a keep"} {
+		p.Step(step)
+	}
+	p.KV("backup", backups, "--keep", "1h")
+	for _, step := range []string{"put B other 1", "put B a off --ttl 1ms"} {
+		p.Step(step)
+	}
+	require.Eventually(t, func() bool { return p.Try("get", "B", "a").Status != 0 }, clitest.Patience, time.Millisecond)
+	p.Step("put B other 2")
+	p.KV("backup", backups, "--keep", "1h")
+	p.Step("put B a bad")
+	r := p.Try("revert", "B", "a", "--from", backups, "--at", "2", "--force")
+	assert.Contains(t, r.Err, "no point is known")
+	assert.Equal(t, "a,bad other,2", p.Values())
 }

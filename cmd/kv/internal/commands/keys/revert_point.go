@@ -30,7 +30,8 @@ func suggestPoint(env *cli.Env, usage error, keys scope, dir string, revision ui
 // If none is known, it returns usage with the reason.
 func findPoint(env *cli.Env, usage error, keys scope, dir string, revision uint64) (time.Time, error) {
 	wants := func(key string) bool { return env.Copies.WantsKey(key) && !keys.spares(key) }
-	search := pointSearch{revisionSearch: revisionSearch{revision: revision}, wants: wants, overtaken: map[int64]bool{}}
+	search := pointSearch{pattern: keys.pattern, wants: wants, overtaken: map[int64]bool{}}
+	search.revision = revision
 	coverage, err := listSaved(env, dir, func(string) bool { return true }, search.add)
 	if err != nil {
 		return time.Time{}, failure.Hint(usage, "The repository cannot be read: %v", err)
@@ -56,12 +57,17 @@ func findPoint(env *cli.Env, usage error, keys scope, dir string, revision uint6
 // A pointSearch finds a point in which the wanted keys have their state at a revision of the bucket.
 type pointSearch struct {
 	revisionSearch
+	pattern   string
+	following uint64 // the listed writes after the revision in its point
 	wants     func(key string) bool
 	lastSaved time.Time      // of the last wanted write up to the revision
 	overtaken map[int64]bool // the points that add a later wanted write, by their Unix nanoseconds
 }
 
 func (s *pointSearch) add(w *repo.Write) error {
+	if s.found != nil && w.Revision > s.revision && w.Saved.Equal(s.found.Saved) {
+		s.following++
+	}
 	switch {
 	case !s.wants(w.Key):
 	case w.Revision > s.revision:
@@ -74,7 +80,9 @@ func (s *pointSearch) add(w *repo.Write) error {
 
 // point returns the time of the point, or the zero time. The revision must have been found.
 func (s *pointSearch) point(c *repo.Coverage) time.Time {
-	if !s.overtaken[s.found.Saved.UnixNano()] {
+	// A later write that the point lacks can have removed another key.
+	isKnown := s.pattern == s.found.Key || s.revision+s.following == s.found.Newest
+	if isKnown && !s.overtaken[s.found.Saved.UnixNano()] {
 		return s.found.Saved
 	}
 	// An earlier point has the same state, unless the listing lacks a write in between.

@@ -36,9 +36,10 @@ type adviser struct {
 
 // An offer is a set of flags with which a file loads.
 type offer struct {
-	flags       []string
-	first, last int  // of --lines among the flags, or 0
-	mayLoseData bool // it ends the table at a row that data may follow
+	flags         []string
+	first, last   int // of --lines among the flags, or 0
+	isOneDocument bool
+	mayLoseData   bool // it ends the table at a row that data may follow
 }
 
 // omission names the lines that an offer leaves out, or returns "".
@@ -56,6 +57,7 @@ func (o offer) omission() string {
 // with returns the offer with a suggestion of an error added.
 func (o offer) with(suggestion []string, e *load.LineError) offer {
 	o.flags = slices.Concat(o.flags, suggestion)
+	o.isOneDocument = o.isOneDocument || suggestion[0] == "--document"
 	if suggestion[0] != "--lines" {
 		return o
 	}
@@ -74,13 +76,19 @@ func (l *loader) advice(err error) string {
 	var remarks []string
 	for _, o := range v.found {
 		if o.mayLoseData {
-			remarks = append(remarks, fmt.Sprintf("\nTo leave out all rows %s: %s", o.omission(), l.lineWith(o.flags)))
+			remarks = append(remarks, fmt.Sprintf("\nIf that line is no data, remove it. To leave out all rows %s: %s", o.omission(), l.lineWith(o.flags)))
 			continue
 		}
 		works += "\n  " + l.lineWith(o.flags)
+		if o.isOneDocument {
+			remarks = append(remarks, "\nWith --document, the other documents are left out.")
+		}
 		if omitted := o.omission(); omitted != "" {
 			lines := o.flags[slices.Index(o.flags, "--lines")+1]
 			remarks = append(remarks, fmt.Sprintf("\nWith --lines %s, the rows %s are left out.", lines, omitted))
+			if l.deleteOthers {
+				remarks = append(remarks, " If they have keys, --delete deletes those.")
+			}
 		}
 	}
 	switch {
@@ -124,7 +132,7 @@ func (v *adviser) search(err error, applied offer) {
 			return
 		case slices.Contains(applied.flags, suggestion[0]), v.loader.isGiven(suggestion[0]):
 			continue
-		case next.mayLoseData && v.loader.deleteOthers: // it would delete the keys of those rows
+		case v.loader.deleteOthers && (next.mayLoseData || next.isOneDocument): // it would delete the keys that it omits
 			continue
 		case isKey && len(v.found) == maxRecommendations-1: // the last place is for --number-rows
 			continue

@@ -65,10 +65,13 @@ function pointList({ times, count: all, first, last, earlier, later }) {
   ]
 }
 
+const selectRevision = 'Select the last good revision, to see a preview. Other keys go back to the last point with that revision, ' +
+  'so choose an earlier point if the mistake reached them first.'
+
 /** @param {import('./api.js').SavedHistory} history */
 const savedHistory = ({ revisions, earlier, problem }) => [
   problem && h('p', { class: 'problem', role: 'alert' }, visible(problem)),
-  h('p', {}, revisions.length > 0 ? 'Select the last good revision, to see a preview.' : 'These points have no revision of this key.'),
+  h('p', {}, revisions.length > 0 ? selectRevision : 'These points have no revision of this key.'),
   h('ol', { class: 'points', 'data-id': 'saved' }, revisions.map(savedRow)),
   h('div', { class: 'line' }, pageLink('Earlier revisions', earlier)),
 ]

@@ -74,7 +74,7 @@ function unknownKeys({ unknown, gone, unsearched = 0 }) {
   const maxNamed = 20
   const history = count(bucket()?.history ?? 1, 'revision')
   const [their, stay] = unknown.length === 1 ? ['its', 'It stays as it is.'] : ['their', 'They stay as they are.']
-  const only = state.server?.backup?.has_points ? unknown[0] : '' // its saved history shows the last good point
+  const only = state.server?.backup?.has_points && unknown.length === 1 ? unknown[0] : '' // its saved history shows the last good point
   const fromBackup = backupOffer({ only, folder: state.route.folder })
   return [
     unknown.length > 0 && h('div', { class: 'conflict', 'data-id': 'unknown' },
