@@ -72,7 +72,8 @@ func TestRevisionAtAfterTheClockWasSetBack(t *testing.T) {
 		"ahead for longer than the offset": {
 			[]int{1, 2, 30, 32, 34, 36, 38, 40, 42, 37, 45}, 50, map[int]int{1: 1, 28: inDoubt, 31: inDoubt, 44: 10},
 		},
-		"ahead from the start": {[]int{5, 7, 9, 11, 13, 15, 10, 20}, 30, map[int]int{6: inDoubt, 16: 7}},
+		"late write after the correction": {[]int{1, 130, 160, 190, 300, 290}, 400, map[int]int{45: inDoubt, 310: 6}},
+		"ahead from the start":            {[]int{5, 7, 9, 11, 13, 15, 10, 20}, 30, map[int]int{6: inDoubt, 16: 7}},
 	} {
 		for place, open := range openers {
 			t.Run(name+"/"+place, func(t *testing.T) {

@@ -106,14 +106,13 @@ func (v *View) IsInDoubt(t time.Time) bool {
 		if next.Revision > d.last {
 			return false
 		}
-		ahead := d.from - d.to // at least
-		mayPrecede := ahead > int64(maxSkew) && !time.Unix(0, created-ahead).After(t)
-		return created >= d.to || mayPrecede && next.Revision >= e.firstSuspect(d, list)
+		isLarge := d.from-d.to > int64(maxSkew) // the clock was ahead by at least that much
+		return created >= d.to || isLarge && next.Revision >= e.firstSuspect(d, list)
 	})
 }
 
-// firstSuspect returns the first revision that can have the wrong times of a decrease. A clock that
-// goes ahead leaves a gap of at least that much. Without a gap, it was wrong from the start.
+// firstSuspect returns the revision at which the clock went ahead, at the earliest: that leaves a gap
+// at least as long as the decrease. Only without a gap does the clock count as wrong from the start.
 func (e *Engine) firstSuspect(d decrease, all decreases) uint64 {
 	previous := e.index.Next(0, d.last)
 	for previous != nil {

@@ -193,6 +193,7 @@ func TestRejected(t *testing.T) {
 		{`,"value":"v"`, ``, `line 2: a put without a value`},
 		{`PUT`, `PURGE`, `line 2: a marker with a value`},
 		{put, put + put, `line 3: revision 3 does not come after 3`},
+		{put, strings.Replace(put, `2026`, `2200`, 1) + strings.Replace(put, `:3`, `:4`, 1), `line 3: it was created before an earlier revision, whose time is in the future`},
 		{put, `{"key":"a","value":"1"}` + "\n" + put, `line 3: revision 3 comes after a line without a revision: move that to the end`},
 		{`2026-01-02T15:04:05Z`, `02.01.2026`, `line 2: field "created": "02.01.2026" is not a time such as 2026-12-22 14:18:03`},
 		{last, "", `line 3: the input ends without the line that counts the records`},

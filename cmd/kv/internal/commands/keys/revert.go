@@ -248,7 +248,7 @@ func planRevert(env *cli.Env, keys scope, at moment.Moment, partial bool) (plan 
 		plan.Changes, err = p.ChangesSince(env.Ctx, keys.pattern, p.Revision, kv.Prefix(env.Prefix))
 		plan.Changes = env.Stamp.WithoutReverted(plan.Changes, plan.Status.Config)
 		plan.spare(keys)
-		err = plan.spareTrimmed(env, keys, err)
+		err = plan.spareTrimmed(keys, err)
 		if len(plan.Changes) == 0 && p.Revision < plan.Status.Newest {
 			plan.mayHaveExpired = backend.MayHaveExpired(env.Ctx, p.Bucket)
 		}

@@ -40,17 +40,13 @@ func (p *revertPlan) spare(keys scope) {
 
 // spareTrimmed removes the keys of --except from the error of ChangesSince. It returns nil if the
 // error concerns only those keys.
-func (p *revertPlan) spareTrimmed(env *cli.Env, keys scope, err error) error {
+func (p *revertPlan) spareTrimmed(keys scope, err error) error {
 	trimmed, ok := errors.AsType[*kv.TrimmedError](err)
 	if !ok || !slices.ContainsFunc(trimmed.Keys, keys.spares) {
 		return err
 	}
 	others := slices.DeleteFunc(trimmed.Keys, func(key string) bool { return p.recordIfSpared(keys, key) })
 	if len(others) == 0 && !trimmed.Gone {
-		return nil
-	}
-	if len(others) == 0 && env.OnServer() { // there, each trimmed revision sets Gone
-		env.UI.Remarkf("Note: a server does not record the keys that were removed without a marker, so none of them is restored.")
 		return nil
 	}
 	// The details in the old error belong to its first keys.

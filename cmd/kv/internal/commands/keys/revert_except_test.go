@@ -71,11 +71,16 @@ func TestRevertNamesCopiedHeadersBeforeItsQuestion(t *testing.T) {
 func TestRevertSparesATrimmedKey(t *testing.T) {
 	t.Parallel()
 	inAllPlaces(t, func(t *testing.T, p *clitest.Place) {
-		for _, step := range []string{"add B --history 2", "put B beat 1", "put B price good", "put B price bad", "put B beat 2", "put B beat 3"} {
+		for _, step := range []string{"add B --history 2", "put B beat 1", "put B price good", "put B price bad", "put B beat 2", "put B beat 2", "put B beat 3"} {
 			p.Step(step)
 		}
 		assert.Contains(t, p.Step("!revert B --at 2 -f"), "beat")
-		p.Step("revert B --at 2 -f --except beat")
+		step := "revert B --at 2 -f --except beat"
+		if p.Conn != nil { // nats-server does not record which key a missing revision had
+			assert.Contains(t, p.Step("!"+step), "--partial")
+			step += " --partial"
+		}
+		p.Step(step)
 		assert.Equal(t, "beat,3 price,good", p.Values())
 	})
 }
