@@ -248,7 +248,7 @@ func importToServer(env *cli.Env, as, name string, transactions bool) error {
 	imported := b.(*backend.Remote).StreamConfig()
 	settings.NoteDifferences(env.UI, "the import changes", exported.Differences(backend.SettingsOf(imported)))
 	if !imported.AllowAtomicPublish && !transactions {
-		env.UI.Remarkf("Note: the bucket rejects the transactions of natskv.OpenCluster. To allow them from nats-server 2.12 on: %s", env.CommandLine("edit", cfg.Bucket, "--transactions"))
+		env.UI.Remarkf("Note: the bucket rejects the transactions of natskv.OpenCluster, which need nats-server 2.12. To allow them: %s", env.CommandLine("edit", cfg.Bucket, "--transactions"))
 	}
 	env.UI.Remarkf("Note: the server has assigned new revisions and times; \"kv export --nats\" and --from-dir preserve them")
 	if err := noteEvicted(env, b); err != nil {
