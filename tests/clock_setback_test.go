@@ -67,13 +67,13 @@ func TestRevisionAtAfterTheClockWasSetBack(t *testing.T) {
 		"first write is wrong":          {[]int{150, 40, 50}, 60, map[int]int{-5: 0, 30: inDoubt, 45: 2}},
 		"two corrections": {
 			[]int{10, 50, 20, 60, 70, 120, 90, 130}, 140,
-			map[int]int{5: 0, 15: inDoubt, 30: inDoubt, 55: inDoubt, 80: inDoubt, 100: inDoubt, 125: 7},
+			map[int]int{5: 0, 15: inDoubt, 30: inDoubt, 55: 3, 80: inDoubt, 100: inDoubt, 125: 7},
 		},
 		"ahead for longer than the offset": {
-			[]int{1, 2, 30, 32, 34, 36, 38, 40, 42, 37, 45}, 50, map[int]int{1: 1, 28: inDoubt, 31: inDoubt, 44: 10},
+			[]int{1, 2, 30, 32, 34, 36, 38, 40, 42, 37, 45}, 50, map[int]int{1: 1, 28: 2, 31: 3, 35: 5, 37: inDoubt, 44: 10},
 		},
-		"late write after the correction": {[]int{1, 130, 160, 190, 300, 290}, 400, map[int]int{45: inDoubt, 310: 6}},
-		"ahead from the start":            {[]int{5, 7, 9, 11, 13, 15, 10, 20}, 30, map[int]int{6: inDoubt, 16: 7}},
+		"late write after the correction": {[]int{1, 130, 160, 190, 300, 290}, 400, map[int]int{45: 1, 200: inDoubt, 310: 6}},
+		"ahead from the start":            {[]int{5, 7, 9, 11, 13, 15, 10, 20}, 30, map[int]int{6: 1, 12: inDoubt, 16: 7}},
 	} {
 		for place, open := range openers {
 			t.Run(name+"/"+place, func(t *testing.T) {
@@ -99,6 +99,24 @@ func TestRevisionAtAfterTheClockWasSetBack(t *testing.T) {
 				})
 			})
 		}
+	}
+}
+
+// A consumer with a start time begins after Wanted, so it would skip the revisions up to a later one.
+func TestTimeThatWasShownTwiceHasItsFirstRevision(t *testing.T) {
+	for name, written := range map[string][]int{
+		"one boot in the past":  {100, 110, 120, 1, 2, 3, 4, 5, 6, 130},
+		"two boots in the past": {100, 110, 120, 1, 2, 3, 1, 2, 3, 130},
+	} {
+		dir := writeAtMinutes(t, written...)
+		db, err := kv.OpenReadOnly(dir)
+		require.NoError(t, err)
+		defer db.Close()
+		b, err := db.Bucket(t.Context(), "b")
+		require.NoError(t, err)
+		var doubt *kv.RevisionError
+		require.ErrorAs(t, errOf(b.RevisionAt(t.Context(), minute(105))), &doubt, name)
+		require.EqualValues(t, 1, doubt.Wanted, name)
 	}
 }
 
