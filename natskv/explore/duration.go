@@ -7,7 +7,9 @@ import (
 )
 
 // This file limits the fake time of a run. A test that waits for a day looks like one that hangs. So
-// without Options.Duration, a run that reaches its limit gets overtime, for as long as that is cheap.
+// without Options.Duration, the run without faults gets overtime, for as long as that is cheap, and
+// its duration sets the limit of the others. They get none, because a fault that stalls a program for
+// a day is a finding.
 
 const (
 	defaultDuration = time.Hour
@@ -28,7 +30,7 @@ const (
 type timeLimit struct {
 	duration  time.Duration
 	mayExceed bool          // the run can get overtime; guarded by run.mu
-	took      time.Duration // of a run that has ended in its overtime, without its pauses
+	took      time.Duration // of a run that has ended, without its pauses
 
 	exceededAt atomic.Int64 // when the overtime began, as a time.Duration; 0 without overtime
 	spent      atomic.Int32 // ticks of real time since then
@@ -96,7 +98,7 @@ func (r *run) extend() bool {
 	defer r.mu.Unlock()
 	l := &r.limit
 	l.exceededAt.CompareAndSwap(0, int64(time.Since(r.start)))
-	if l.mayExceed && (len(r.gaveUp) == 0 || r.live) && l.spent.Load() < overtimeTicks && r.elapsed() < l.duration+maxOvertime {
+	if l.mayExceed && l.spent.Load() < overtimeTicks && r.elapsed() < l.duration+maxOvertime {
 		return true
 	}
 	r.endless(doesNotEnd)
@@ -125,15 +127,14 @@ func (r *run) endless(text string) {
 	r.endedAt = exceededAt
 }
 
-// learnDuration spares later runs the overtime, if a run has ended in it or has used it in vain.
+func (e *explorer) lacksLimit() bool { return e.options.Duration == 0 && e.duration == 0 }
+
+// learnDuration sets the limit of later runs from the first run without faults.
 func (e *explorer) learnDuration(r *run) {
 	const margin = 2 // a fault can make the test wait once more
-	switch {
-	case r.limit.exceededAt.Load() == 0:
-	case r.failure == doesNotEnd:
-		e.foundEndless = true
-	case len(r.gaveUp) == 0:
-		e.duration = margin * r.limit.took
+	e.duration = defaultDuration
+	if r.failure != doesNotEnd {
+		e.duration = max(defaultDuration, margin*r.limit.took)
 	}
 }
 

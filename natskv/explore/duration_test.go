@@ -33,12 +33,29 @@ func TestLongWaitIsAccepted(t *testing.T) {
 	}
 }
 
-func TestLongWaitAfterAFaultIsAccepted(t *testing.T) {
-	explore.Explore(t, patient, func(t *explore.T) {
+func TestLongWaitAfterAFaultNeedsDuration(t *testing.T) {
+	test := func(t *explore.T) {
 		if _, err := t.Client("ann").Put(t.Context(), "a", nil); err != nil {
 			time.Sleep(day)
 		}
-	})
+	}
+	const report = "FAILED: the test does not end\nThe story ends after 1h0m0s"
+	require.Contains(t, explore.Story(t, patient, test), report)
+	require.Contains(t, explore.Story(t, explore.Options{Only: "answer lost: ann Put a #1"}, test), report)
+	explore.Explore(t, explore.Options{Limit: time.Hour, Duration: 2 * day}, test)
+}
+
+func TestFaultMayRepeatTheWaitOfATest(t *testing.T) {
+	for _, wait := range []time.Duration{50 * time.Minute, day} {
+		test := func(t *explore.T) {
+			time.Sleep(wait)
+			if _, err := t.Client("ann").Put(t.Context(), "a", nil); err != nil {
+				time.Sleep(wait / 2)
+			}
+		}
+		explore.Explore(t, patient, test)
+		explore.Explore(t, explore.Options{Only: "answer lost: ann Put a #1"}, test)
+	}
 }
 
 func TestFailureAfterALongWaitRepeats(t *testing.T) {
