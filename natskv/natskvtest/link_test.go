@@ -2,13 +2,18 @@ package natskvtest_test
 
 import (
 	"context"
+	"strconv"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/testsize"
+	"github.com/revkv/kv/natskv"
 	"github.com/revkv/kv/natskv/natskvtest"
 )
 
@@ -42,4 +47,69 @@ func TestLink(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestLinkSurvivesAWeekWithAnOutageEachDay(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, server := t.Context(), kv.New()
+		defer server.Close()
+		var links [2]*natskvtest.Link
+		var buckets [2]*kv.Bucket
+		for i := range links {
+			links[i] = natskvtest.NewLink(t, server, nats.PingInterval(5*time.Second))
+			db, err := natskv.OpenCluster(ctx, links[i].JetStream())
+			require.NoError(t, err)
+			defer db.Close()
+			buckets[i], err = db.CreateBucket(ctx, kv.Config{Bucket: "jobs"})
+			require.NoError(t, err)
+		}
+		length := testsize.Pick(time.Hour, day) // a day takes seconds, for its heartbeats
+		for n := range 7 {
+			cut, other := n%2, 1-n%2
+			if n%3 == 0 {
+				links[cut].LoseRequests()
+			} else {
+				links[cut].LoseResponses()
+			}
+			time.Sleep(length / 2)
+			_, err := buckets[other].PutString(ctx, "day", strconv.Itoa(n))
+			require.NoError(t, err)
+			links[cut].Restore()
+			time.Sleep(length / 2)
+
+			e, err := buckets[cut].Get(ctx, "day")
+			require.NoError(t, err)
+			require.Equal(t, strconv.Itoa(n), string(e.Value))
+			_, err = buckets[cut].Update(ctx, "day", nil, e.Revision)
+			require.NoError(t, err)
+		}
+	})
+}
+
+// Each outage begins at the moment of the reconnect that ends the previous one.
+func TestLinkCanFailDuringItsHandshake(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		link := natskvtest.NewLink(t, nil, nats.ReconnectWait(time.Second))
+		nc := link.JetStream().Conn()
+		for range 20 {
+			link.LoseResponses()
+			time.Sleep(time.Millisecond)
+			require.NoError(t, nc.Publish("subject", nil)) // takes the mutex of the client
+			link.Restore()
+			time.Sleep(time.Second)
+		}
+		synctest.Wait()
+		require.True(t, nc.IsConnected())
+	})
+}
+
+func TestLinkCountsFailedReconnects(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		link := natskvtest.NewLink(t, nil, nats.PingInterval(time.Second), nats.Timeout(2*time.Second), nats.MaxReconnects(10))
+		link.LoseResponses()
+		time.Sleep(15 * time.Second)
+		require.True(t, link.JetStream().Conn().IsReconnecting())
+		time.Sleep(15 * time.Second)
+		require.True(t, link.JetStream().Conn().IsClosed())
+	})
 }
