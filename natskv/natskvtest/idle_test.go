@@ -10,7 +10,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/nats-io/nats.go"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -28,10 +27,6 @@ func memStats() (m runtime.MemStats) {
 }
 
 func TestFakesForceNoCollection(t *testing.T) {
-	if nats.Version != "1.56.0" {
-		t.Log("this client may always force collections")
-		return
-	}
 	synctest.Test(t, func(t *testing.T) { natskvtest.JetStream(t) }) // an earlier test may have used the timers
 	before := memStats().NumForcedGC
 	synctest.Test(t, func(t *testing.T) {

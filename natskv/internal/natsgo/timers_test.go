@@ -3,7 +3,6 @@ package natsgo
 import (
 	"bufio"
 	"net"
-	"os"
 	"runtime"
 	"runtime/debug"
 	"sync"
@@ -17,25 +16,18 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// With any other client, each test of a user forces garbage collections.
-func TestRequiredClientIsReviewed(t *testing.T) {
-	module, err := os.ReadFile("../../go.mod")
-	require.NoError(t, err)
-	require.Contains(t, string(module), "github.com/nats-io/nats.go v"+reviewedClient)
-}
-
-func TestOtherClientsAreNotTrusted(t *testing.T) {
-	const module = "github.com/nats-io/nats.go"
-	assert.True(t, isReviewed(reviewedClient, "/go/pkg/mod/"+module+"@v"+reviewedClient))
-	assert.True(t, isReviewed(reviewedClient, "/shop/vendor/"+module))
-	assert.False(t, isReviewed("1.999.0", "/shop/vendor/"+module))
-	assert.False(t, isReviewed(reviewedClient, module+"@v1.999.1-0.20270101000000-0123456789ab"))
-	assert.False(t, isReviewed(reviewedClient, "/src/fork"))
+// A later client may keep its timers elsewhere, and the linked variable is then something else.
+func TestProbeTrustsOnlyThePoolOfTheClient(t *testing.T) {
+	var unused sync.Pool
+	assert.False(t, showsUse(unsafe.Pointer(&unused)))
+	other := [8]uintptr{1, 1, 1, 1, 1, 1, 1, 1}
+	assert.False(t, showsUse(unsafe.Pointer(&other)))
+	assert.False(t, showsUse(unsafe.Add(unsafe.Pointer(new([8]uintptr)), 1)))
+	assert.True(t, showsUse(unsafe.Pointer(&timerPool)), "with this client, each test of a user forces collections")
 }
 
 func TestPoolMayHoldItemsUntilTheSecondCollection(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))
-	require.True(t, showsItsUse())
 	var pool sync.Pool
 	pool.Get()
 	runtime.GC()
@@ -61,10 +53,6 @@ func (greeter) InProcessConn() (net.Conn, error) {
 }
 
 func TestOnlyAUsedPoolForcesCollections(t *testing.T) {
-	if nats.Version != reviewedClient {
-		t.Log("this client always forces collections")
-		return
-	}
 	defer debug.SetGCPercent(debug.SetGCPercent(-1))
 	collections := func() uint32 {
 		var before, after runtime.MemStats
@@ -77,6 +65,7 @@ func TestOnlyAUsedPoolForcesCollections(t *testing.T) {
 		nc, err := nats.Connect("nats://127.0.0.1:0", nats.InProcessServer(greeter{}))
 		require.NoError(t, err)
 		defer nc.Close()
+		EmptyTimerPool() // the first call in a process runs the probe
 		require.Zero(t, collections())
 		require.NoError(t, nc.FlushTimeout(time.Second))
 		require.EqualValues(t, 2, collections())
