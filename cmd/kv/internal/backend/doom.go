@@ -6,6 +6,13 @@ import (
 	"github.com/revkv/kv"
 )
 
+// ExpiresWithHistory reports whether the older values of a key are gone once it has expired. In a
+// plain bucket, nats-server expires only the newest revision.
+func ExpiresWithHistory(b Bucket) bool {
+	remote, isRemote := b.(*Remote)
+	return !isRemote || !remote.keepsHistory() || remote.isServed() || remote.isDatabase
+}
+
 // WouldDoom reports whether a key has a permanent value, which a write with a TTL would remove with
 // its history when it expires. On a server it reads the key only if the bucket has a history, and
 // [Remote.HistoryNote] would be silent about it.

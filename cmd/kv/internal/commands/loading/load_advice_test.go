@@ -17,6 +17,17 @@ func TestOfferSaysWhatItLeavesOut(t *testing.T) {
 	assert.NotContains(t, p.Step("!load B --format yaml --delete"+documents), "This works")
 }
 
+func TestLoadWithATTLSaysThatAServerKeepsTheOlderValue(t *testing.T) {
+	t.Parallel()
+	p := clitest.NewServer(t)
+	for _, step := range []string{"add B --history 5 --marker-ttl 1s", "put B permanent 1"} {
+		p.Step(step)
+	}
+	said := p.Step("load B --format env --ttl 1h < permanent=2")
+	assert.Contains(t, said, "an older value of the key can return")
+	assert.NotContains(t, said, "the history expires")
+}
+
 func TestLoadWithATTLNamesThePermanentValues(t *testing.T) {
 	t.Parallel()
 	p := clitest.NewDirectory(t)
