@@ -7,7 +7,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"strings"
 	"testing"
 	"time"
 
@@ -152,26 +151,33 @@ func TestOnVersion210(t *testing.T) {
 		p, store, stop := startOldServer(t)
 		p.Step("add B")
 		p.PublishAll(1, nats.Header{jetstream.MsgTTLHeader: {"1h"}})
-		requireNoDeadline(t, p)
+		requireDeadline(t, p, false)
 		stop()
 		requirePermanent(t, clitest.RunIn(t, store, "", "export", "B"))
 	})
 }
 
+var deadlineField = regexp.MustCompile(`"deadline"|"expires"`)
+
 // requirePermanent requires that a command has printed the key k0 as JSON, without a deadline.
 func requirePermanent(t *testing.T, r clitest.Result) {
 	t.Helper()
 	require.Contains(t, r.Out, `"k0"`, r.Err)
-	require.NotRegexp(t, `"deadline"|"expires"`, r.Out)
+	require.NotRegexp(t, deadlineField, r.Out)
 }
 
-// requireNoDeadline requires that no route out of the bucket B gives its key k0 a deadline.
-func requireNoDeadline(t *testing.T, p *clitest.Place) {
+// requireDeadline requires that all routes out of the bucket B give its key k0 a deadline, or none does.
+func requireDeadline(t *testing.T, p *clitest.Place, want bool) {
 	t.Helper()
-	requirePermanent(t, p.KV("get", "B", "k0", "--json"))
-	requirePermanent(t, p.KV("export", "B")) // from a replica
 	backup, _ := p.BackUp("B")
-	requirePermanent(t, clitest.RunIn(t, backup, "", "export", "B"))
+	for route, r := range map[string]clitest.Result{
+		"get":     p.KV("get", "B", "k0", "--json"),
+		"replica": p.KV("export", "B"),
+		"backup":  clitest.RunIn(t, backup, "", "export", "B"),
+	} {
+		require.Contains(t, r.Out, `"k0"`, r.Err)
+		require.Equal(t, want, deadlineField.MatchString(r.Out), route)
+	}
 
 	local := kv.New()
 	copyWithTTLs(t, p, local)
@@ -179,7 +185,7 @@ func requireNoDeadline(t *testing.T, p *clitest.Place) {
 	require.NoError(t, err)
 	e, err := b.Get(t.Context(), "k0")
 	require.NoError(t, err)
-	require.Zero(t, e.Expires)
+	require.Equal(t, want, !e.Expires.IsZero())
 }
 
 func copyWithTTLs(t *testing.T, p *clitest.Place, to *kv.DB) {
@@ -191,33 +197,57 @@ func copyWithTTLs(t *testing.T, p *clitest.Place, to *kv.DB) {
 	require.NoError(t, err)
 }
 
-// A mirror and a bucket with sources store the TTLs of their origin, but obey them only if they allow
-// TTLs themselves.
-func TestTTLThatAStreamDoesNotAllowIsIgnored(t *testing.T) {
-	t.Parallel()
-	for _, kind := range []string{"mirror", "source", "former source"} {
-		t.Run(kind, func(t *testing.T) {
-			t.Parallel()
-			p := clitest.NewServer(t)
-			p.Step("add origin --marker-ttl 1s")
-			p.Step("put origin k0 1 --ttl 1h")
-			p.Step("add B --" + strings.TrimPrefix(kind, "former ") + " origin")
-			require.Eventually(t, func() bool { return p.Try("get", "B", "k0").Status == 0 }, clitest.Patience, time.Millisecond)
-			config := p.Stream().CachedInfo().Config
-			if kind == "former source" { // like a bucket of version 2.10 after an upgrade
-				config.Sources = nil
-				p.Request("UPDATE", "B", config)
-				moved := clitest.NewDirectory(t)
-				p.KV("export", "B", "--to-dir", moved.Dir)
-				requirePermanent(t, moved.KV("export", "B"))
-			}
-			requireNoDeadline(t, p)
+// withExpiringKeyOfOrigin returns a server whose bucket B has received the key k0 with a TTL. The
+// flag makes B a mirror, or gives it a source.
+func withExpiringKeyOfOrigin(t *testing.T, flag string) *clitest.Place {
+	p := clitest.NewServer(t)
+	p.Step("add origin --history 5 --marker-ttl 1s")
+	p.Step("put origin k0 1 --ttl 1h")
+	p.Step("add B --history 5 " + flag + " origin")
+	awaitValue(t, p, "1")
+	return p
+}
 
-			config.AllowMsgTTL = true
-			p.Request("UPDATE", "B", config)
-			require.Contains(t, p.KV("export", "B").Out, `"deadline"`)
+func awaitValue(t *testing.T, p *clitest.Place, want string) {
+	require.Eventually(t, func() bool { return p.Try("get", "B", "k0", "--raw").Out == want }, clitest.Patience, time.Millisecond)
+}
+
+// The limit marker of the origin removes such a key, although the stream does not allow TTLs.
+func TestKeyOfAnOriginKeepsItsDeadline(t *testing.T) {
+	t.Parallel()
+	for _, flag := range []string{"--mirror", "--source"} {
+		t.Run(flag, func(t *testing.T) {
+			t.Parallel()
+			requireDeadline(t, withExpiringKeyOfOrigin(t, flag), true)
 		})
 	}
+}
+
+func TestUndoThroughAMirrorMakesNoKeyPermanent(t *testing.T) {
+	t.Parallel()
+	p := withExpiringKeyOfOrigin(t, "--mirror")
+	p.Step("put origin k0 2 --ttl 1h")
+	awaitValue(t, p, "2")
+	p.Step("undo B k0")
+	require.Equal(t, "1", p.KV("get", "origin", "k0", "--raw").Out)
+	require.Regexp(t, deadlineField, p.KV("get", "origin", "k0", "--json").Out)
+}
+
+// A bucket that has lost its source is like one of version 2.10 after an upgrade.
+func TestTTLThatAStreamDoesNotAllowIsIgnored(t *testing.T) {
+	t.Parallel()
+	p := withExpiringKeyOfOrigin(t, "--source")
+	config := p.Stream().CachedInfo().Config
+	config.Sources = nil
+	p.Request("UPDATE", "B", config)
+	moved := clitest.NewDirectory(t)
+	p.KV("export", "B", "--to-dir", moved.Dir)
+	requirePermanent(t, moved.KV("export", "B"))
+	requireDeadline(t, p, false)
+
+	config.AllowMsgTTL = true
+	p.Request("UPDATE", "B", config)
+	require.Contains(t, p.KV("export", "B").Out, `"deadline"`)
 }
 
 func TestReplicaObeysTTLsOnceTheyAreAllowed(t *testing.T) {

@@ -37,23 +37,26 @@ func (t Traits) MayPredateTTLs(server Greeting) bool {
 // AllRevisions is greater than each revision.
 const AllRevisions = math.MaxUint64
 
-// IgnoredTTLs returns the revision up to which a server ignores the TTLHeader, given the last
-// revision of the stream when it had these traits.
+// ExpiresKeys reports whether a key ends at the deadline in its TTLHeader. In a mirror and in a
+// stream with sources it does so without that setting, because the origin's limit marker arrives.
+func (t Traits) ExpiresKeys() bool { return t.AllowsTTLs || t.Mirror != nil || len(t.Sources) > 0 }
+
+// IgnoredTTLs returns the revision up to which the TTLHeader has no effect, given the last revision
+// of the stream when it had these traits.
 //
-// A stream that does not allow TTLs still stores the header if its server is old, or if the message
-// comes from a mirror's origin or from a source. Any other server rejects the header, so it accepts
-// one after last only if TTLs have been allowed since. A server of natskv obeys it in any bucket.
+// An old server stores the header in a stream that does not allow TTLs. A newer one rejects it, so it
+// accepts one after last only if TTLs have been allowed since. A server of natskv always obeys it.
 func (t Traits) IgnoredTTLs(server Greeting, last uint64) uint64 {
 	switch name := server.ConnectedServerName(); {
-	case t.AllowsTTLs, name == OwnServerName, name == "":
+	case t.ExpiresKeys(), name == OwnServerName, name == "":
 		return 0
-	case t.Mirror != nil, len(t.Sources) > 0, t.MayPredateTTLs(server):
+	case t.MayPredateTTLs(server):
 		return AllRevisions
 	}
 	return last
 }
 
-// IgnoreTTL removes the TTL of a message in a stream that does not allow TTLs. "never" stays,
+// IgnoreTTL removes the TTL of a message in a stream that does not expire keys. "never" stays,
 // because a server exempts such a message from the TTL of any stream.
 func (h Header) IgnoreTTL() {
 	if !strings.EqualFold(h.get(TTLHeader), never) {
