@@ -37,8 +37,8 @@ func (t Traits) MayPredateTTLs(server Greeting) bool {
 // AllRevisions is greater than each revision.
 const AllRevisions = math.MaxUint64
 
-// ExpiresKeys reports whether a key ends at the deadline in its TTLHeader. In a mirror and in a
-// stream with sources it does so without that setting, because the origin's limit marker arrives.
+// ExpiresKeys reports whether a key ends at the deadline in its TTLHeader. A mirror or a stream
+// with sources need not allow TTLs for that, because it receives the limit marker of its origin.
 func (t Traits) ExpiresKeys() bool { return t.AllowsTTLs || t.Mirror != nil || len(t.Sources) > 0 }
 
 // IgnoredTTLs returns the revision up to which the TTLHeader has no effect, given the last revision

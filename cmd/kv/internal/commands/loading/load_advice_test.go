@@ -23,6 +23,7 @@ func TestLoadWithATTLSaysThatAServerKeepsTheOlderValue(t *testing.T) {
 	for _, step := range []string{"add B --history 5 --marker-ttl 1s", "put B permanent 1"} {
 		p.Step(step)
 	}
+	assert.Contains(t, p.Step("load B --format env --ttl 1h --dry-run < permanent=2"), "the permanent value of 1 key")
 	said := p.Step("load B --format env --ttl 1h < permanent=2")
 	assert.Contains(t, said, "an older value of the key can return")
 	assert.NotContains(t, said, "the history expires")
@@ -35,5 +36,5 @@ func TestLoadWithATTLNamesThePermanentValues(t *testing.T) {
 		p.Step(step)
 	}
 	said := p.Step("load B --format env --ttl 1h < permanent=2\nexpiring=2\nnew=2")
-	assert.Contains(t, said, "the permanent value of 1 key (permanent)")
+	assert.Contains(t, said, "the permanent value of 1 key (permanent), and the history expires")
 }
