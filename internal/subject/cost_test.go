@@ -3,6 +3,7 @@ package subject
 import (
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -78,5 +79,50 @@ func TestBagFollowsItsValues(t *testing.T) {
 		}
 		require.ElementsMatch(t, want, b.list)
 		require.LessOrEqual(t, cap(b.list), max(8*length, 128))
+	}
+}
+
+func TestNarrowedPatternHasTheSharedTokens(t *testing.T) {
+	deep := strings.Repeat("a.", maxNarrowed)
+	for _, test := range []struct{ pattern, from, until, want string }{
+		{">", "a.b.", "a.b/", "a.b.>"},
+		{">", "a.b", "a.c", "a.>"},
+		{">", "a.b", "c", ">"},
+		{">", "a.b.", "", ">"},
+		{">", "", "a.b", ">"},
+		{"*.x", "a.", "a/", "a.x"},
+		{"a.*.>", "a.b.c.", "a.b.c/", "a.b.c.>"},
+		{"a.*", "a.>.", "a.>/", "a.*"},
+		{">", "a.*.b.", "a.*.b/", "a.>"},
+		{">", deep + "a.", deep + "a/", deep + ">"},
+	} {
+		require.Equal(t, test.want, parse(t, test.pattern).Within(test.from, test.until).Narrowed().String(), test)
+	}
+}
+
+func TestNarrowedPatternMatchesTheSameKeys(t *testing.T) {
+	keys := paths(3, "a", "a-", "b", "a*", "\xff")
+	bounds := []string{""}
+	for _, path := range paths(2, "a", "b", "*", ">", "", "\xff") {
+		bounds = append(bounds, path, path+".", path+"/")
+	}
+	rng := rand.New(rand.NewPCG(1, 2))
+	texts := append(paths(3, "a", "b", "*"), ">", "a.>", "*.>", "*.a.>")
+	for range 5000 {
+		from, until := bounds[rng.IntN(len(bounds))], bounds[rng.IntN(len(bounds))]
+		if rng.IntN(2) == 0 {
+			until = AfterPrefix(from)
+		}
+		p := parse(t, texts[rng.IntN(len(texts))]).Within(from, until)
+		narrowed := p.Narrowed()
+		var tree Tree[bool]
+		tree.Add(narrowed, true)
+		for _, key := range keys {
+			found := false
+			tree.Match(key, func(bool) { found = true })
+			if want := p.Match(key); narrowed.Match(key) != want || (found && inRange(key, from, until)) != want {
+				t.Fatalf("%s in [%q %q) and %s differ for %q", p, from, until, narrowed, key)
+			}
+		}
 	}
 }
