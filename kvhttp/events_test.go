@@ -4,9 +4,11 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -149,5 +151,41 @@ func TestStreamContinuesAfterCorruptValuesAreReplaced(t *testing.T) {
 		readUntil(t, r, "id: "+b.Position(4))
 		readUntil(t, r, "id: "+b.Position(5))
 		readUntil(t, r, "event: ready")
+	})
+}
+
+// A flushRecorder notes how many entries each flush has sent.
+type flushRecorder struct {
+	*httptest.ResponseRecorder
+	entries []int
+}
+
+func (r *flushRecorder) Flush() {
+	r.entries = append(r.entries, strings.Count(r.Body.String(), `"operation"`))
+	r.Body.Reset()
+}
+
+func TestWaitingEventsShareAFlush(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, b := t.Context(), newBucket(t, kv.New(), kv.Config{})
+		r := httptest.NewRequestWithContext(ctx, "GET", "/?prefix=price.", nil)
+		r.Header.Set("Accept", "text/event-stream")
+		w := &flushRecorder{ResponseRecorder: httptest.NewRecorder()}
+		go (&kvhttp.Handler{Bucket: b}).ServeHTTP(w, r)
+		flushesOf := func(prefix string, keys int) []int {
+			synctest.Wait()
+			w.entries = nil
+			var ops []kv.Op
+			for i := range keys {
+				ops = append(ops, kv.PutOp(fmt.Sprint(prefix, i), nil))
+			}
+			_, err := b.Apply(ctx, ops...)
+			require.NoError(t, err)
+			synctest.Wait() // no time passes
+			return w.entries
+		}
+		require.Equal(t, []int{500}, flushesOf("price.", 500))
+		require.Equal(t, []int{1}, flushesOf("price.", 1))
+		require.Empty(t, flushesOf("stock.", 1))
 	})
 }
