@@ -11,6 +11,9 @@ const (
 	// the server, which limits the whole response.
 	writeTimeout = time.Minute
 
+	// extendInterval is how often a busy stream moves its deadline (BenchmarkStreams).
+	extendInterval = time.Second
+
 	// shutdownTimeout is how long a client may take to read the end of its stream at a shutdown.
 	shutdownTimeout = time.Second
 )
@@ -20,13 +23,18 @@ const (
 type writeDeadline struct {
 	mu         sync.Mutex
 	controller *http.ResponseController // nil once the deadline is final
+	extended   time.Time                // only extend uses it, without mu
 }
 
 // extend allows for the next event.
 func (d *writeDeadline) extend() {
+	if time.Since(d.extended) < extendInterval {
+		return
+	}
+	d.extended = time.Now()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.set(heartbeatInterval + writeTimeout)
+	d.set(extendInterval + heartbeatInterval + writeTimeout)
 }
 
 // shorten sets the final deadline at a shutdown. It also applies to a write in progress.
