@@ -116,6 +116,7 @@ func (a *app) changes(w http.ResponseWriter, r *http.Request) {
 	}
 	defer func() { _ = watcher.Stop() }()
 	w.Header().Set("Content-Type", "text/event-stream")
+	w.Header().Set("X-Accel-Buffering", "no") // otherwise nginx holds events back
 	var value []byte
 	for caughtUp := false; ; {
 		select {

@@ -75,14 +75,31 @@ list.addEventListener('keydown', event => {
 
 /** @type {EventSource | undefined} */
 let stream
+/** @type {number | undefined} */
+let retry
+const retryDelay = 3000
+const disconnected = 'The server does not answer. The list will return when it does.'
 
 // Hidden pages do not listen, because browsers allow only a few streams. The first event of a
 // stream is the current list, so nothing is missed.
 function listen() {
   stream?.close()
+  clearTimeout(retry)
   if (document.hidden) return
   stream = new EventSource('/changes')
-  stream.onmessage = event => show(JSON.parse(event.data))
+  stream.onmessage = event => {
+    list.hidden = false
+    if (problem.textContent === disconnected) problem.textContent = ''
+    show(JSON.parse(event.data))
+  }
+  // The browser reconnects by itself, except after a status other than 200, such as the 502 of a
+  // proxy during a restart. The stale list is hidden instead of removed, to keep unsent text.
+  stream.onerror = () => {
+    if (stream?.readyState !== EventSource.CLOSED) return
+    list.hidden = true
+    problem.textContent = disconnected
+    retry = setTimeout(listen, retryDelay)
+  }
 }
 document.addEventListener('visibilitychange', listen)
 listen()
