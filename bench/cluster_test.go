@@ -2,10 +2,12 @@ package bench
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"net/url"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -15,11 +17,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/proxy"
 	"github.com/revkv/kv/natskv"
 )
 
 // In these benchmarks, "kv" is natskv.OpenCluster, and "nats-server" is the plain client. Each has a
 // bucket of its own on the same three servers, and is connected to the bucket's leader over TCP.
+// ClusterTransact also runs on a single server.
 
 const (
 	clusterSize = 3
@@ -39,29 +43,56 @@ func startCluster(b *testing.B) *cluster {
 	b.Cleanup(func() { _ = nowhere.Close() })
 	c := new(cluster)
 	for route := nowhere.Addr(); len(c.servers) < clusterSize; route = c.servers[0].ClusterAddr() {
-		s, err := server.NewServer(&server.Options{
-			ServerName: fmt.Sprint("n", len(c.servers)), Host: "127.0.0.1", Port: server.RANDOM_PORT,
-			JetStream: true, StoreDir: b.TempDir(), NoLog: true, NoSigs: true,
+		c.addServer(b, &server.Options{
 			Cluster: server.ClusterOpts{Name: "bench", Host: "127.0.0.1", Port: server.RANDOM_PORT},
 			Routes:  []*url.URL{{Scheme: "nats", Host: route.String()}},
 		})
-		require.NoError(b, err)
-		s.Start()
-		b.Cleanup(func() {
-			s.Shutdown()
-			s.WaitForShutdown()
-		})
-		require.True(b, s.ReadyForConnections(serverTimeout), "nats-server does not start")
-		c.servers = append(c.servers, s)
 	}
 	leadsAll := func(s *server.Server) bool { return len(s.JetStreamClusterPeers()) == clusterSize }
 	awaitCluster(b, "the servers form a cluster", func() bool { return slices.ContainsFunc(c.servers, leadsAll) })
-	conn, err := nats.Connect(c.servers[0].ClientURL(), nats.Timeout(serverTimeout))
+	c.connect(b, c.servers[0].ClientURL())
+	return c
+}
+
+// startSingleServer starts a server without peers, and connects to it with an added round-trip time.
+func startSingleServer(b *testing.B, latency time.Duration) *cluster {
+	c := new(cluster)
+	c.addServer(b, &server.Options{})
+	if latency == 0 {
+		c.connect(b, c.servers[0].ClientURL())
+		return c
+	}
+	link, err := proxy.Listen(c.servers[0].Addr().String)
+	require.NoError(b, err)
+	b.Cleanup(link.Close)
+	link.Delay(latency / 2)
+	c.connect(b, link.URL())
+	return c
+}
+
+// addServer completes the options of a server, and starts it.
+func (c *cluster) addServer(b *testing.B, o *server.Options) {
+	o.ServerName = fmt.Sprint("n", len(c.servers))
+	o.Host, o.Port = "127.0.0.1", server.RANDOM_PORT
+	o.JetStream, o.StoreDir = true, b.TempDir()
+	o.NoLog, o.NoSigs = true, true
+	s, err := server.NewServer(o)
+	require.NoError(b, err)
+	s.Start()
+	b.Cleanup(func() {
+		s.Shutdown()
+		s.WaitForShutdown()
+	})
+	require.True(b, s.ReadyForConnections(serverTimeout), "nats-server does not start")
+	c.servers = append(c.servers, s)
+}
+
+func (c *cluster) connect(b *testing.B, url string) {
+	conn, err := nats.Connect(url, nats.Timeout(serverTimeout))
 	require.NoError(b, err)
 	b.Cleanup(conn.Close)
 	c.js, err = jetstream.New(conn, jetstream.WithDefaultTimeout(serverTimeout))
 	require.NoError(b, err)
-	return c
 }
 
 func awaitCluster(b *testing.B, what string, holds func() bool) {
@@ -82,7 +113,7 @@ func (c *cluster) create(b *testing.B, name string, data *dataset) {
 	loadBucket(b, bucket, data)
 	require.NoError(b, db.Close())
 	awaitCluster(b, "the first server leads", func() bool {
-		if c.servers[0].JetStreamIsStreamLeader(server.DEFAULT_GLOBAL_ACCOUNT, "KV_"+name) {
+		if len(c.servers) == 1 || c.servers[0].JetStreamIsStreamLeader(server.DEFAULT_GLOBAL_ACCOUNT, "KV_"+name) {
 			return true
 		}
 		request := []byte(`{"placement":{"preferred":"n0"}}`)
@@ -214,15 +245,21 @@ func requireValues(b *testing.B, calls clusterCalls, keys []string, values [][]b
 	}
 }
 
+// firstValues returns version 0 of each key.
+func firstValues(data *dataset) [][]byte {
+	values := make([][]byte, len(data.keys))
+	for i := range values {
+		values[i] = data.value(i, 0)
+	}
+	return values
+}
+
 // benchmarkCluster measures an operation, which keeps the expected values up to date.
 func benchmarkCluster(b *testing.B, engines []string, op func(calls clusterCalls, data *dataset, values [][]byte, n int) error) {
 	c, data := startCluster(b), newDataset(clusterKeys)
 	each(b, engines, func(b *testing.B, engine string) {
 		calls := c.calls(b, engine, data)
-		values := make([][]byte, clusterKeys)
-		for i := range values {
-			values[i] = data.value(i, 0)
-		}
+		values := firstValues(data)
 		requireValues(b, calls, data.keys, values)
 		repeat(b, func(n int) error { return op(calls, data, values, n) })
 		requireValues(b, calls, data.keys, values)
@@ -245,11 +282,59 @@ func BenchmarkClusterPut(b *testing.B) {
 }
 
 func BenchmarkClusterTransact(b *testing.B) {
-	benchmarkCluster(b, []string{"kv", "nats-server"}, func(calls clusterCalls, data *dataset, values [][]byte, n int) error {
-		i := 2 * n % clusterKeys
-		values[i], values[i+1] = values[i+1], values[i]
-		return calls.swap(data.keys[i], data.keys[i+1])
+	b.Run("servers=3", func(b *testing.B) {
+		benchmarkCluster(b, []string{"kv", "nats-server"}, func(calls clusterCalls, data *dataset, values [][]byte, n int) error {
+			return swapPair(calls, data, values, n%(clusterKeys/2))
+		})
 	})
+	b.Run("servers=1", func(b *testing.B) {
+		for _, latency := range []time.Duration{0, 2 * time.Millisecond} {
+			b.Run(fmt.Sprintf("latency=%dms", latency.Milliseconds()), func(b *testing.B) { swapOnSingleServer(b, latency) })
+		}
+	})
+}
+
+// swapPair exchanges the values of two adjacent keys, in the bucket and in the expected values.
+func swapPair(calls clusterCalls, data *dataset, values [][]byte, pair int) error {
+	i := 2 * pair
+	values[i], values[i+1] = values[i+1], values[i]
+	return calls.swap(data.keys[i], data.keys[i+1])
+}
+
+// swapOnSingleServer measures goroutines that each swap a pair of their own. Many of them gain by
+// sharing a batch, and a few could lose by waiting for each other.
+func swapOnSingleServer(b *testing.B, latency time.Duration) {
+	c, data := startSingleServer(b, latency), newDataset(clusterKeys)
+	each(b, []string{"kv", "nats-server"}, func(b *testing.B, engine string) {
+		calls, values := c.calls(b, engine, data), firstValues(data)
+		for _, goroutines := range []int{1, 2, 4, 8, 16} {
+			b.Run(fmt.Sprint("goroutines=", goroutines), func(b *testing.B) {
+				measure(b, usualSpan, goroutines, divided(goroutines, func(pair int) error {
+					return swapPair(calls, data, values, pair)
+				}))
+			})
+		}
+		requireValues(b, calls, data.keys, values)
+	})
+}
+
+// divided is the job that divides its operations among goroutines. op gets the index of its goroutine.
+func divided(goroutines int, op func(goroutine int) error) job {
+	return func(ops int) func() error {
+		return func() error {
+			errs := make([]error, goroutines)
+			var running sync.WaitGroup
+			for g := range goroutines {
+				running.Go(func() {
+					for i := 0; i < ops/goroutines && errs[g] == nil; i++ {
+						errs[g] = op(g)
+					}
+				})
+			}
+			running.Wait()
+			return errors.Join(errs...)
+		}
+	}
 }
 
 func BenchmarkClusterOpen(b *testing.B) {

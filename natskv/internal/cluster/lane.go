@@ -7,7 +7,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/nats-io/nats.go/jetstream"
+
 	"github.com/revkv/kv/internal/mvcc"
+	"github.com/revkv/kv/internal/onserver"
 )
 
 // A server accepts one stream guard per round trip, and one guard of a key at a time. So the
@@ -22,6 +25,11 @@ const (
 	// maxGroups is how many groups a transaction joins in one attempt. It then commits alone, so the
 	// conflicts and cancellations of others cannot starve it.
 	maxGroups = 3
+
+	// A bucket with one replica uses a lane once it has more than maxLoneBatches concurrent batches.
+	// It continues for crowdedFor, because their number drops briefly whenever a group returns.
+	maxLoneBatches = 3
+	crowdedFor     = 100 * time.Millisecond
 
 	// expiryHorizon outlasts an election. A commit is not sent again once a value that it has read has
 	// expired, so a transaction with an earlier deadline could make the outcome of others unknown.
@@ -38,8 +46,10 @@ var (
 type lanes struct {
 	stream, keys lane
 
-	mu      sync.Mutex
-	readers map[string]int // how many attempts guard each key without writing it
+	mu        sync.Mutex
+	readers   map[string]int // how many attempts guard each key without writing it
+	batches   int            // the attempts in commitToOneReplica
+	crowdedAt time.Time      // when these were last more than maxLoneBatches
 }
 
 // A lane has one leader at a time.
@@ -82,6 +92,23 @@ func (l *lanes) removeReader(keys []string) {
 	}
 }
 
+// addBatch counts a batch for one replica, and reports whether it should use a lane.
+func (l *lanes) addBatch() (crowded bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.batches++
+	if l.batches > maxLoneBatches {
+		l.crowdedAt = time.Now()
+	}
+	return time.Since(l.crowdedAt) < crowdedFor
+}
+
+func (l *lanes) removeBatch() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.batches--
+}
+
 // canShare reports whether a proposal may be in a group. With evictions, a write could remove what
 // the next member has read.
 func (b *bucket) canShare(p *mvcc.Proposal) bool {
@@ -101,7 +128,10 @@ func (c *commit) commitAttempt(ctx context.Context) (last uint64, err error) {
 	if ranges || len(read) > len(p.Writes) {
 		return c.commitThrough(ctx, &b.lanes.stream)
 	}
-	if len(read) == 0 || b.settings.Load().stream.Replicas <= 1 { // on one server, no guard is in flight
+	if b.settings.Load().stream.Replicas <= 1 {
+		return c.commitToOneReplica(ctx)
+	}
+	if len(read) == 0 {
 		return c.commitAlone(ctx)
 	}
 	written := p.Written()
@@ -112,6 +142,29 @@ func (c *commit) commitAttempt(ctx context.Context) (last uint64, err error) {
 		return c.commitThrough(ctx, &b.lanes.keys)
 	}
 	return c.commitAlone(ctx)
+}
+
+// commitToOneReplica commits an attempt with key guards to a bucket with one replica, where no guard
+// is in flight.
+//
+// If such a bucket is in files, nats-server creates and syncs files for each atomic batch, one batch
+// at a time. That takes milliseconds, so many concurrent batches are faster as one group. A few are
+// not: a lane has one commit in flight, so the server would be idle during each round trip
+// (BenchmarkClusterTransact). Nor does a group help our own server, which has group commit.
+func (c *commit) commitToOneReplica(ctx context.Context) (last uint64, err error) {
+	b, p := c.bucket, c.proposal
+	if len(p.Writes) <= 1 || b.settings.Load().stream.Storage != jetstream.FileStorage {
+		return c.commitAlone(ctx)
+	}
+	crowded := b.lanes.addBatch()
+	defer b.lanes.removeBatch()
+	if !crowded || b.remote.nc.ConnectedServerName() == onserver.OwnServerName {
+		return c.commitAlone(ctx)
+	}
+	if b.turns.running(p.Written()) != nil { // as the leader, it would make all others wait for that turn
+		return c.commitAlone(ctx)
+	}
+	return c.commitThrough(ctx, &b.lanes.keys)
 }
 
 // commitThrough tries the groups of a lane, and finally commits alone.

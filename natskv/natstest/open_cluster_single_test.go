@@ -1,0 +1,85 @@
+package natstest
+
+import (
+	"errors"
+	"fmt"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/natskv"
+)
+
+// saveConcurrently starts a transaction with two writes for each address, a millisecond apart. It
+// returns their errors, and how many batches the server has stored.
+func (c *clusterTest) saveConcurrently(b *kv.Bucket, addresses ...int) (errs []error, batches int) {
+	errs = make([]error, len(addresses))
+	revisions := make([]uint64, len(addresses))
+	var saves sync.WaitGroup
+	for i, address := range addresses {
+		saves.Go(func() {
+			revisions[i], errs[i] = b.Transact(c.ctx, func(tx *kv.Tx) error {
+				return errors.Join(tx.Create(fmt.Sprint("address.", address), nil), tx.Put(fmt.Sprint("person.", i), nil))
+			})
+		})
+		time.Sleep(time.Millisecond)
+	}
+	saves.Wait()
+	ids := map[string]bool{}
+	for i, revision := range revisions {
+		if errs[i] != nil {
+			continue
+		}
+		stored, err := c.stream().GetMsg(c.ctx, revision)
+		require.NoError(c, err)
+		assert.Equal(c, fmt.Sprint("$KV.b.person.", i), stored.Subject)
+		ids[stored.Header.Get("Nats-Batch-Id")] = true
+	}
+	return errs, len(ids)
+}
+
+// Three transactions are sent at once, and the fourth as the leader of a lane. The others wait for it.
+func TestClusterSharesBatchesOnASingleServerWithFiles(t *testing.T) {
+	for _, test := range []struct {
+		storage               jetstream.StorageType
+		transactions, batches int
+	}{
+		{jetstream.FileStorage, 4, 4},
+		{jetstream.FileStorage, 12, 5},
+		{jetstream.MemoryStorage, 12, 12},
+	} {
+		onCluster(t, func(c *clusterTest) {
+			_, err := c.plain.CreateKeyValue(c.ctx, jetstream.KeyValueConfig{Bucket: "b", Storage: test.storage})
+			require.NoError(c, err)
+			b := c.distant(kv.Config{}, natskv.UpgradeBuckets())
+			_, err = b.Apply(c.ctx, twoPuts()...) // allows batches
+			require.NoError(c, err)
+			addresses := make([]int, test.transactions)
+			for i := range addresses {
+				addresses[i] = i
+			}
+			errs, batches := c.saveConcurrently(b, addresses...)
+			require.NoError(c, errors.Join(errs...))
+			assert.Equal(c, test.batches, batches, test)
+		})
+	}
+}
+
+func TestClusterKeepsAnIndexUniqueInSharedBatches(t *testing.T) {
+	onCluster(t, func(c *clusterTest) {
+		errs, _ := c.saveConcurrently(c.distant(kv.Config{}), 0, 1, 2, 3, 4, 5, 6, 5, 7, 0)
+		for i, err := range errs {
+			if isSecond := i == 7 || i == 9; isSecond {
+				assert.ErrorIs(c, err, kv.ErrKeyExists, i)
+			} else {
+				assert.NoError(c, err, i)
+			}
+		}
+		assert.EqualValues(c, 2*8, c.lastRevision())
+	})
+}
