@@ -3,6 +3,7 @@ package manual
 import (
 	"context"
 	"errors"
+	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -26,11 +27,19 @@ type job struct {
 var errIdle = errors.New("no job is waiting")
 
 // take leases the oldest job that has no lease. If the worker crashes, the lease expires after a
-// minute, and another worker takes the job.
+// minute, and another worker takes the job. A job that does not decode moves to invalid.KEY.
 func (q queue) take(ctx context.Context) (taken typed.Entry[job], err error) {
+	var setAside bool
 	revision, err := q.Transact(ctx, func(tx *typed.Tx[job]) error {
-		taken = typed.Entry[job]{} // reset, because the transaction may be retried
+		taken, setAside = typed.Entry[job]{}, false // reset, because the transaction may be retried
 		for e, err := range tx.Entries("job.*") {
+			if errors.Is(err, typed.ErrInvalidValue) {
+				setAside = true
+				if err := tx.Tx.Put("invalid."+e.Key, e.Entry.Value, kv.Headers(e.Headers)); err != nil {
+					return err
+				}
+				return tx.Purge(e.Key, kv.KeyTTL(time.Minute))
+			}
 			if err != nil {
 				return err
 			}
@@ -47,6 +56,9 @@ func (q queue) take(ctx context.Context) (taken typed.Entry[job], err error) {
 		}
 		return nil
 	})
+	if err == nil && setAside {
+		return q.take(ctx) // a transaction for each, because a cluster limits the writes of a commit
+	}
 	if err == nil && taken.Key == "" {
 		err = errIdle
 	}
@@ -65,6 +77,33 @@ func (q queue) done(ctx context.Context, j typed.Entry[job]) error {
 func TestQueueRetriesAbandonedJobs(t *testing.T) {
 	everywhere(t, func(t *testing.T, db *kv.DB) {
 		testQueue(t, func() *kv.DB { return db })
+	})
+}
+
+func TestQueueSetsAsideJobsThatDoNotDecode(t *testing.T) {
+	everywhere(t, func(t *testing.T, db *kv.DB) {
+		ctx, b := t.Context(), bucket(t, db, kv.Config{})
+		q := queue{typed.New[job](b)}
+		for i, value := range []string{"not JSON", `{"Tries":"many"}`, `{"Task":"mail"}`, ""} {
+			put(t, b, fmt.Sprint("job.", i), value, by("ann"))
+		}
+		j, err := q.take(ctx)
+		require.NoError(t, err)
+		require.Equal(t, job{Task: "mail", Tries: 1}, j.Value)
+		require.NoError(t, q.done(ctx, j))
+		require.ErrorIs(t, errOf(q.take(ctx)), errIdle)
+		require.Empty(t, values(t, b, "job.*"))
+		require.Equal(t, []string{"not JSON", `{"Tries":"many"}`, ""}, values(t, b, "invalid.job.*"))
+		invalid, err := b.Get(ctx, "invalid.job.0")
+		require.NoError(t, err)
+		require.Equal(t, []string{"ann"}, invalid.Headers["Author"])
+
+		put(t, b, "invalid.job.0", `{"Task":"repaired"}`)
+		require.NoError(t, rename(ctx, b, "invalid.job.0", "job.0"))
+		time.Sleep(2 * time.Minute) // the marker of job.0 would have expired
+		j, err = q.take(ctx)
+		require.NoError(t, err)
+		require.Equal(t, "repaired", j.Value.Task)
 	})
 }
 

@@ -7,8 +7,10 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/nats-io/nats.go/jetstream"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -26,7 +28,12 @@ func createCounters(t *testing.T, db *kv.DB) *kv.Bucket {
 }
 
 func admit(ctx context.Context, b *kv.Bucket, user string, perMinute int) error {
-	_, err := b.Edit(ctx, textkey.Join("requests", user), func(old kv.Entry) ([]byte, error) {
+	key := textkey.Join("requests", user)
+	cached, _ := b.Get(ctx, key) // after an error, Edit decides
+	if n, _ := strconv.Atoi(string(cached.Value)); n >= perMinute {
+		return errTooManyRequests
+	}
+	_, err := b.Edit(ctx, key, func(old kv.Entry) ([]byte, error) {
 		n, _ := strconv.Atoi(string(old.Value)) // 0 in a new window
 		if n >= perMinute {
 			return nil, errTooManyRequests // Edit writes nothing, and returns this error
@@ -79,5 +86,18 @@ func TestRateLimitCountsConcurrentRequests(t *testing.T) {
 		}
 		requests.Wait()
 		require.EqualValues(t, 3, admitted.Load())
+	})
+}
+
+func TestRateLimitRejectsAFloodFromTheCache(t *testing.T) {
+	onBothServers(t, func(t *testing.T, js jetstream.JetStream) {
+		b := createCounters(t, openCluster(t, js))
+		require.NoError(t, admit(t.Context(), b, "user", 1))
+		synctest.Wait()
+		sent := js.Conn().Stats().OutMsgs
+		for range 200 {
+			require.ErrorIs(t, admit(t.Context(), b, "user", 1), errTooManyRequests)
+		}
+		require.Equal(t, sent, js.Conn().Stats().OutMsgs)
 	})
 }
