@@ -28,12 +28,16 @@ type serviceSettings struct {
 }
 
 func TestMain(m *testing.M) {
-	settings := os.Getenv(serviceVariable)
-	if settings == "" {
+	var err error
+	switch {
+	case os.Getenv(serviceVariable) != "":
+		err = runService(os.Getenv(serviceVariable))
+	case os.Getenv(browsersVariable) != "":
+		err = runBrowsers(os.Getenv(browsersVariable))
+	default:
 		m.Run()
-		return
 	}
-	if err := runService(settings); err != nil {
+	if err != nil {
 		log.Fatal(err)
 	}
 }
