@@ -1,5 +1,9 @@
-// Package rollback plans the rollback of a bucket to its state in a backup, for "kv revert --from"
-// and the page of "kv ui".
+// Package rollback has the parts of a rollback that "kv revert" shares with the page of "kv ui".
+//
+//	rollback.go  plans the rollback of a bucket to its state in a backup
+//	until.go     spares the keys that were written after the mistake; apply.go writes the others
+//	kinds.go     orders and counts the changes of a preview
+//	headers.go   names the headers that a rollback copies
 package rollback
 
 import (
@@ -9,10 +13,12 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
 	"github.com/revkv/kv/cmd/kv/internal/copies"
+	"github.com/revkv/kv/cmd/kv/internal/moment"
 	"github.com/revkv/kv/internal/onserver"
 	"github.com/revkv/kv/internal/rule"
 	"github.com/revkv/kv/internal/seam"
@@ -27,6 +33,12 @@ type Request struct {
 	Options []kv.ListOption
 	Stamp   *backend.Stamp // of the writes
 
+	// Until is the end of the rollback, or nil: see Spared.
+	Until *moment.Moment
+	// After is the time that has selected the point of Source, or zero. The point can be older. With
+	// Until, the keys that were last written in between are left alone.
+	After time.Time
+
 	OnVerified func() // is called before the comparison, unless it is nil
 }
 
@@ -34,6 +46,7 @@ type Request struct {
 type Plan struct {
 	Changes []kv.Change
 	Renewed []string       // keys that keep their values, because those in the backup have expired
+	Spared  *Spared        // nil if the rollback has no end
 	Bucket  share.Identity // zero on a server
 	Status  kv.Status      // before the changes; without a history, it can have only the Config
 }
@@ -93,13 +106,16 @@ func (r Request) compare(ctx context.Context, p backend.Backend, target backend.
 	plan.Changes = r.Stamp.WithoutReverted(plan.Changes, target.Config())
 	if _, isDirectory := p.(backend.Files); isDirectory {
 		plan.Bucket = share.Identify(b)
-		return plan, nil
+	} else {
+		if old.IsReplica() {
+			removeInstructions(plan.Changes, target)
+		}
+		plan.Changes = withoutRestored(plan.Changes, target)
 	}
-	if old.IsReplica() {
-		removeInstructions(plan.Changes, target)
+	if r.Until != nil {
+		err = r.spare(ctx, &plan, target, b, old)
 	}
-	plan.Changes = withoutRestored(plan.Changes, target)
-	return plan, nil
+	return plan, err
 }
 
 // removeInstructions removes the headers of the protocol that a replica stores with its values, and
