@@ -11,7 +11,7 @@ import (
 )
 
 // timeFlags are the names of the flags that take a moment.
-var timeFlags = []string{"at", "since"}
+var timeFlags = []string{"at", "since", "until"}
 
 // capitalM matches the unit that is a minute in a moment, but 30 days in a duration.
 var capitalM = regexp.MustCompile(`[\d.] *M(\d|\b)`)

@@ -179,9 +179,9 @@ func Trimmed(env *cli.Env) string {
 	if keys := cli.Argument(env.Words, 2, ""); keys != "" {
 		words = append(words, keys)
 	}
-	words = append(words, env.GivenFlags("prefix", "except", "header", "dry-run")...)
+	words = append(words, env.GivenFlags("prefix", "except", "until", "header", "dry-run")...)
 	return "To restore older values from a backup: " + env.CommandLine(append(words, "--from", "<backup>")...) +
-		"\nWith a repository, add --at and a time before the mistake. To find that, run \"kv history\" with the repository as --dir."
+		"\nWith a repository, add --at and a revision or a time before the mistake. To find that, run \"kv history\" with the repository as --dir."
 }
 
 // isTrimmed reports whether err can mean that the bucket has not kept an older revision.

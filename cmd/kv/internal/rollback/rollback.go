@@ -39,7 +39,10 @@ type Request struct {
 	// Until, the keys that were last written in between are left alone.
 	After time.Time
 
+	OnlyLists  bool   // the plan will not be applied, so errors do not speak of a rollback
 	OnVerified func() // is called before the comparison, unless it is nil
+	// OnCompared can edit the plan while both buckets are open, unless it is nil.
+	OnCompared func(plan *Plan, now, old *kv.Bucket) error
 }
 
 // A Plan lists the changes that restore an earlier state.
@@ -76,6 +79,9 @@ func (r Request) withOldBucket(ctx context.Context, name string, f func(*kv.Buck
 	}
 	defer db.Close() // it is only read
 	old, err := db.Bucket(ctx, name)
+	if errors.Is(err, kv.ErrBucketNotFound) && r.OnlyLists {
+		return fmt.Errorf("%s has no bucket %s", r.Source.Title, name)
+	}
 	if errors.Is(err, kv.ErrBucketNotFound) {
 		return fmt.Errorf("%s has no bucket %s\nReverting to it would delete every key, so nothing was changed.", r.Source.Title, name)
 	}
@@ -114,6 +120,9 @@ func (r Request) compare(ctx context.Context, p backend.Backend, target backend.
 	}
 	if r.Until != nil {
 		err = r.spare(ctx, &plan, target, b, old)
+	}
+	if err == nil && r.OnCompared != nil {
+		err = r.OnCompared(&plan, b, old)
 	}
 	return plan, err
 }

@@ -17,19 +17,47 @@ import (
 	"github.com/revkv/kv/kvjson"
 )
 
-func diffRevisions(env *cli.Env, c *cli.Command) {
-	c.Use = "diff <bucket> <key> <revision> [<revision>]"
-	c.Short = "Compare two revisions of a key"
+func compare(env *cli.Env, c *cli.Command) {
+	c.Use = "diff <bucket> [<key>] [<revision>] [<revision>]"
+	c.Short = "Compare two revisions of a key, or two states of a bucket"
 	c.Long = `Compare two revisions of a key line by line, or one revision with the newest.
 
 There is no output if they are equal. Of binary values only the lengths are
 shown.
 
-With a backup repository as --dir, the revisions can be in any of its points.`
-	c.Example = "  kv diff Bucket1 Key1 3 5"
+With a backup repository as --dir, the revisions can be in any of its points.
+
+With --at, list all keys that differ between that moment and --until, or now. A
+key or a pattern selects some of them. If the history of a key does not reach
+back that far, the command lists the others, and fails. In the output of --json,
+"from" or "to" is null if the key has no value in that state.
+
+With --from, the first state is that of a backup or of another directory, as in
+"kv revert". If --from or --dir is a repository, --at and --until select states
+in it: the last point up to a time, or the exact state at a revision. A key whose
+value in the first state has expired is not compared.
+
+"kv help times" describes the times of --at and --until.`
+	c.Example = "  kv diff Bucket1 Key1 3 5\n  kv diff Bucket1 --at yesterday\n" +
+		"  kv diff Bucket1 'orders.>' --at 120 --until 450 --dir /backups/app\n" +
+		"  kv diff Bucket1 --from /srv/staging"
+	at := cli.Option(c, "at", "compare the state at this `moment`: yesterday, 10m, or a revision", cli.ParseMoment)
+	until := cli.Option(c, "until", "compare with the state at this `moment`, not the present one", cli.ParseMoment)
+	from := cli.Option(c, "from", "compare the state in this `backup` or directory", cli.NotEmpty)
 	c.ReadOnly = true
 	c.AddFlags("json")
 	c.Run = func(args []string) error {
+		if err := checkUntil(at.OrNil(), until.OrNil(), from.Given); err != nil {
+			return err
+		}
+		switch ofStates := at.Given || from.Given; {
+		case ofStates && len(args) > 2:
+			return failure.Usagef("--at and --from cannot be used together with a revision of the key")
+		case ofStates:
+			return diffStates(env, cli.Argument(args, 1, ">"), from.Value, at.OrNil(), until.OrNil())
+		case len(args) < 3:
+			return failure.Usagef("<%s> is missing; to compare with an earlier state of the bucket: --at yesterday", c.ArgumentName(len(args)))
+		}
 		key := args[1]
 		env.SelectKeys(key)
 		err := env.Read(func(b backend.Bucket) error { return diffInBucket(env, b, key, c.Revisions) })

@@ -4,10 +4,11 @@
 //	get.go      get; saved_revision.go finds a revision in a backup repository
 //	del.go      del, also of a whole bucket, and purge
 //	history.go  history; history_repository.go lists the writes in a backup repository
-//	diff.go     diff
+//	diff.go     diff; diff_states.go compares two states of a bucket
 //	watch.go    watch
 //	revert.go   revert; revert_from.go has its --from, and revert_point.go finds the --at for it;
-//	            revert_except.go leaves keys out, and revert_preview.go shows the changes
+//	            revert_except.go and revert_until.go leave keys out, and revert_preview.go shows
+//	            the changes
 //	undo.go     undo
 //	confirm.go  asks for confirmation, and then writes
 //	created.go  formats the time of a revision so that --at selects it
@@ -21,7 +22,7 @@ import (
 
 // Subject is what this package adds to the program.
 var Subject = cli.Subject{
-	Commands: []cli.Definition{put, get, create, update, del, purge, history, revert, undo, diffRevisions, watch},
+	Commands: []cli.Definition{put, get, create, update, del, purge, history, revert, undo, compare, watch},
 	Topics:   map[string]string{"times": timesHelp},
 }
 

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
@@ -34,25 +33,33 @@ restored once that has passed. The command shows the changes and asks for
 confirmation. It writes new revisions, so it can be reverted in the same way,
 unless the history of the bucket is 1.
 
+With --until, undo only the writes up to that moment. A key that was written or
+deleted later is left alone and named, even if that happens while the command
+runs. A deleted key whose marker is gone stays deleted, because the time of its
+deletion is unknown.
+
 If the history of a key does not reach back that far, the command fails. With
 --partial it skips such keys, and succeeds even if no other key is left.
 
 With --from, take the state from a backup instead, whatever history the bucket
 keeps. The backup is an archive, a database directory, the backup or the store
 of a NATS server, or a repository: see "kv help copies". In a repository, --at
-selects the last point up to a time, or a point in which the keys have their
-state at a revision. A key whose value in the backup has expired is left alone,
-and named if it has a value now.
+selects the last point up to a time, or the exact state at a revision, even
+between two points. That fails if the repository lacks a write that it needs. A
+key whose value in the backup has expired is left alone, and named if it has a
+value now. If the bucket was recreated or moved since, --until must be a time.
 
 A restored value keeps its headers, except those that --header replaces.
 
-"kv help times" describes the times of --at.`
+"kv help times" describes the times of --at and --until.`
 	c.Example = "  kv revert Bucket1 Key1 3\n  kv revert Bucket1 --at yesterday\n" +
 		"  kv revert Bucket1 'orders.>' --at '2026-12-22 14:18' --dry-run\n" +
 		"  kv revert Bucket1 'orders.>' --at 120 --except orders.7\n" +
+		"  kv revert Bucket1 'orders.>' --at 120 --until 450\n" +
 		"  kv revert Bucket1 'orders.>' --from monday.tar\n" +
 		"  kv revert Bucket1 'orders.>' --from /backups/app --at 10m"
 	at := cli.Option(c, "at", "restore the state at this `moment`: yesterday, 10m, or a revision", cli.ParseMoment)
+	until := cli.Option(c, "until", "spare the keys that were written after this `moment`", cli.ParseMoment)
 	from := cli.Option(c, "from", "restore the state in this `backup`", cli.NotEmpty)
 	dryRun := c.Flags().Bool("dry-run", false, "show the changes, and write nothing")
 	partial := c.Flags().Bool("partial", false, "skip keys whose history does not reach back that far")
@@ -67,6 +74,10 @@ A restored value keeps its headers, except those that --header replaces.
 	}
 	c.Run = func(args []string) error {
 		keys.pattern = cli.Argument(args, 1, ">")
+		keys.until = until.OrNil()
+		if err := checkUntil(at.OrNil(), keys.until, from.Given); err != nil {
+			return err
+		}
 		switch {
 		case at.Given && len(args) == 3:
 			return failure.Usagef("--at and a revision of the key cannot be used together")
@@ -156,8 +167,8 @@ func previewRevision(env *cli.Env, b backend.Bucket, e kv.Entry) {
 // A revertPlan lists the changes that restore an earlier state.
 type revertPlan struct {
 	rollback.Plan
-	target uint64   // the revision to restore, unless the state is that of a backup
-	spared []string // the keys that --except has left out, although they may differ
+	target   uint64   // the revision to restore, unless the state is that of a backup
+	excepted []string // the keys that --except has left out, although they may differ
 
 	leftOut        bool // --partial has skipped keys whose state at the target is unknown
 	mayHaveExpired bool // there are no changes, but values may have expired since the target
@@ -165,7 +176,7 @@ type revertPlan struct {
 
 // nothing begins the sentence that a plan has no changes.
 func (p *revertPlan) nothing() string {
-	if len(p.spared) > 0 {
+	if len(p.excepted) > 0 || p.Spared != nil && len(p.Spared.Later)+len(p.Spared.Unmarked) > 0 {
 		return "Nothing else"
 	}
 	return "Nothing"
@@ -188,7 +199,8 @@ func revertAll(env *cli.Env, keys scope, at moment.Moment, partial, dryRun bool)
 	if err != nil {
 		return err
 	}
-	if err := showPlan(env, plan, fmt.Sprint("revision ", plan.target), dryRun); err != nil {
+	target := revertTarget{title: fmt.Sprint("revision ", plan.target), at: fmt.Sprint(plan.target)}
+	if err := showPlan(env, plan, target, dryRun); err != nil {
 		return err
 	}
 	if len(plan.Changes) == 0 {
@@ -215,26 +227,34 @@ func explainNoChanges(env *cli.Env, plan revertPlan) error {
 }
 
 func confirmRevert(env *cli.Env, plan revertPlan) error {
-	return env.Confirm("Change %s in bucket %s?", ui.Count(len(plan.Changes), "key"), env.Bucket)
+	return env.Confirm("Change %s in bucket %s (%v)?", ui.Count(len(plan.Changes), "key"), env.Bucket, rollback.Count(plan.Changes))
 }
 
 // applyRevert writes the changes of a plan, and says how to undo them.
 func applyRevert(env *cli.Env, plan revertPlan) error {
-	keys := ui.Count(len(plan.Changes), "key")
+	if plan.Spared != nil {
+		return applyUntil(env, plan)
+	}
 	err := writePlanned(env, plan.Bucket, func(b backend.Bucket) error { return revertChanges(env, b, plan.Changes) })
 	if err != nil {
 		return err
 	}
+	noteReverted(env, plan, len(plan.Changes), "--at", fmt.Sprint(plan.Status.Newest))
+	return nil
+}
+
+// noteReverted says how many keys have changed, and how to undo that with some flags.
+func noteReverted(env *cli.Env, plan revertPlan, changed int, flags ...string) {
+	keys := ui.Count(changed, "key")
 	if !rule.KeepsHistory(int(plan.Status.Config.History)) { // the replaced revisions are trimmed, so there is no undo
 		env.UI.Remarkf("Changed %s", keys)
-		return nil
+		return
 	}
-	undo := slices.Concat(env.Words, []string{"--at", fmt.Sprint(plan.Status.Newest)}, env.GivenFlags("except"))
+	undo := slices.Concat(env.Words, flags, env.GivenFlags("except"))
 	if env.Prefix != "" {
 		undo = append(undo, "--prefix", env.Prefix)
 	}
 	env.UI.Remarkf("Changed %s. To undo that: %s", keys, writingLine(env, undo...))
-	return nil
 }
 
 // planRevert lists the changes since a moment. It fails if the state at that moment is unknown.
@@ -245,10 +265,17 @@ func planRevert(env *cli.Env, keys scope, at moment.Moment, partial bool) (plan 
 		if plan.Status, err = p.Status(env.Ctx); err != nil {
 			return err
 		}
+		if plan.Spared, err = untilAfter(env, p, keys.until); err != nil {
+			return err
+		}
 		plan.Changes, err = p.ChangesSince(env.Ctx, keys.pattern, p.Revision, kv.Prefix(env.Prefix))
 		plan.Changes = env.Stamp.WithoutReverted(plan.Changes, plan.Status.Config)
 		plan.spare(keys)
 		err = plan.spareTrimmed(keys, err)
+		if plan.Spared != nil {
+			plan.Changes = plan.Spared.Filter(plan.Changes)
+			err = plan.Spared.FilterTrimmed(env.Ctx, p.Bucket, err)
+		}
 		if len(plan.Changes) == 0 && p.Revision < plan.Status.Newest {
 			plan.mayHaveExpired = backend.MayHaveExpired(env.Ctx, p.Bucket)
 		}
@@ -258,10 +285,9 @@ func planRevert(env *cli.Env, keys scope, at moment.Moment, partial bool) (plan 
 	if err != nil && !trimmed {
 		return plan, err
 	}
-	if !at.Time.IsZero() && (plan.target == 0 || at.Time.Before(plan.Status.OldestCreated)) {
-		if err := checkExisted(env, at.Time, plan.Status); err != nil {
-			return plan, err
-		}
+	const consequence = "Reverting to that time would delete every key, so nothing was changed."
+	if err := checkExisted(env, at, plan.target, plan.Status, consequence); err != nil {
+		return plan, err
 	}
 	switch {
 	case trimmed && partial:
@@ -278,8 +304,13 @@ func planRevert(env *cli.Env, keys scope, at moment.Moment, partial bool) (plan 
 	return plan, nil
 }
 
-// checkExisted returns an error unless the bucket with a status is known to have existed at a time.
-func checkExisted(env *cli.Env, t time.Time, status kv.Status) error {
+// checkExisted returns an error that ends with a sentence unless the bucket with a status is known to
+// have existed at a moment, which has selected a revision.
+func checkExisted(env *cli.Env, at moment.Moment, revision uint64, status kv.Status, consequence string) error {
+	t := at.Time
+	if t.IsZero() || revision > 0 && !t.Before(status.OldestCreated) {
+		return nil
+	}
 	created := status.Created
 	if env.OnServer() || created.IsZero() { // the copy of a bucket on a server has a creation time of its own
 		err := env.Read(func(b backend.Bucket) error {
@@ -291,7 +322,6 @@ func checkExisted(env *cli.Env, t time.Time, status kv.Status) error {
 			return err
 		}
 	}
-	const consequence = "Reverting to that time would delete every key, so nothing was changed."
 	switch {
 	case created.IsZero():
 		return fmt.Errorf("bucket %s has no revision as old as %s, and may not have existed\n%s", env.Bucket, ui.Time(t), consequence)
@@ -333,10 +363,15 @@ func revertChanges(env *cli.Env, b backend.Bucket, changes []kv.Change) error {
 	if errors.Is(err, kv.ErrRevisionMismatch) {
 		err = failure.Hint(err, "%s", busyKeyAdvice(env, err, changes))
 	}
-	if err != nil && done > 0 {
-		err = fmt.Errorf("%w%s%s", err, failure.WrittenBefore, ui.Count(done, "key"))
+	return withWritten(err, done)
+}
+
+// withWritten adds to an error, which can be nil, how many keys were written before it.
+func withWritten(err error, done int) error {
+	if err == nil || done == 0 {
+		return err
 	}
-	return err
+	return fmt.Errorf("%w%s%s", err, failure.WrittenBefore, ui.Count(done, "key"))
 }
 
 // busyKeyAdvice names the key whose write has defeated a rollback. It does not advise a repetition,

@@ -6,13 +6,15 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/cli"
+	"github.com/revkv/kv/cmd/kv/internal/moment"
 	"github.com/revkv/kv/internal/subject"
 )
 
 // A scope selects the keys of a rollback, together with --prefix.
 type scope struct {
 	pattern    string
-	exceptions []string // the patterns of --except
+	exceptions []string       // the patterns of --except
+	until      *moment.Moment // keys that were written later are left alone; or nil
 }
 
 // addException parses a value of --except.
@@ -35,6 +37,10 @@ func (s *scope) spares(key string) bool {
 // spare removes the keys of --except from a plan.
 func (p *revertPlan) spare(keys scope) {
 	p.Renewed = slices.DeleteFunc(p.Renewed, keys.spares)
+	if p.Spared != nil {
+		p.Spared.Later = slices.DeleteFunc(p.Spared.Later, func(key string) bool { return p.recordIfSpared(keys, key) })
+		p.Spared.Unmarked = slices.DeleteFunc(p.Spared.Unmarked, func(key string) bool { return p.recordIfSpared(keys, key) })
+	}
 	p.Changes = slices.DeleteFunc(p.Changes, func(c kv.Change) bool { return p.recordIfSpared(keys, c.Now.Key) })
 }
 
@@ -57,6 +63,6 @@ func (p *revertPlan) recordIfSpared(keys scope, key string) bool {
 	if !keys.spares(key) {
 		return false
 	}
-	p.spared = append(p.spared, key)
+	p.excepted = append(p.excepted, key)
 	return true
 }

@@ -28,19 +28,25 @@ func revertFrom(env *cli.Env, keys scope, name string, at *moment.Moment, dryRun
 	if err := cli.CheckPattern(keys.pattern); err != nil {
 		return err
 	}
-	env.SelectKeys(keys.pattern)
 	source, err := findBackup(env, keys, name, at)
 	if err != nil {
 		return err
 	}
-	plan, err := planRevertFrom(env, keys, source)
+	plan, err := planRevertFrom(env, keys, source, at)
 	if errors.Is(err, input.ErrFileChanged) && source.File != nil {
 		plan, err = planAgain(env, keys, name, plan)
 	}
 	if err != nil {
 		return err
 	}
-	if err := showPlan(env, plan, source.Title, dryRun); err != nil {
+	target := revertTarget{title: source.Title}
+	if saved := source.Saved(); !saved.IsZero() {
+		target.at = ui.ExactTime(saved)
+	}
+	if at != nil && (at.Time.IsZero() || keys.until != nil) { // the point alone selects other keys
+		target.at = momentText(*at)
+	}
+	if err := showPlan(env, plan, target, dryRun); err != nil {
 		return err
 	}
 	noteRenewed(env, plan.Renewed)
@@ -63,6 +69,7 @@ func revertFrom(env *cli.Env, keys scope, name string, at *moment.Moment, dryRun
 
 // findBackup opens a backup. In a repository, at can also be a revision of the bucket.
 func findBackup(env *cli.Env, keys scope, name string, at *moment.Moment) (copies.Backup, error) {
+	env.SelectKeys(keys.pattern)
 	if at != nil && at.Time.IsZero() && copies.KindOf(name) == copies.Repository {
 		usage := failure.Usagef("--at %d selects no point of the repository; it also takes a time such as 14:02 or 10m", at.Revision)
 		saved, err := findPoint(env, usage, keys, name, at.Revision)
@@ -74,12 +81,28 @@ func findBackup(env *cli.Env, keys scope, name string, at *moment.Moment) (copie
 	return env.Copies.FindBackup(name, env.Bucket, at)
 }
 
-// planRevertFrom lists the differences from a backup.
-func planRevertFrom(env *cli.Env, keys scope, source copies.Backup) (plan revertPlan, err error) {
-	defer task.CollectEagerly()()
-	request := rollback.Request{
+// momentText formats a moment for --at.
+func momentText(m moment.Moment) string {
+	if m.Time.IsZero() {
+		return fmt.Sprint(m.Revision)
+	}
+	return ui.ExactTime(m.Time)
+}
+
+// requestOf returns the request that compares the keys of a scope with a backup.
+func requestOf(env *cli.Env, keys scope, source copies.Backup) rollback.Request {
+	return rollback.Request{
 		Copies: env.Copies, Source: source, Pattern: keys.pattern, Options: []kv.ListOption{kv.Prefix(env.Prefix)},
-		Stamp: &env.Stamp, OnVerified: func() { env.UI.Progress("compare", 0) },
+		Stamp: &env.Stamp, Until: keys.until, OnVerified: func() { env.UI.Progress("compare", 0) },
+	}
+}
+
+// planRevertFrom lists the differences from a backup, which at has selected unless it is nil.
+func planRevertFrom(env *cli.Env, keys scope, source copies.Backup, at *moment.Moment) (plan revertPlan, err error) {
+	defer task.CollectEagerly()()
+	request := requestOf(env, keys, source)
+	if at != nil {
+		request.After = at.Time
 	}
 	err = withTarget(env, func(p backend.Backend, target backend.Bucket) (err error) {
 		plan.Plan, err = request.Plan(env.Ctx, p, target)
@@ -96,7 +119,7 @@ func planAgain(env *cli.Env, keys scope, name string, first revertPlan) (revertP
 	if err != nil {
 		return first, err
 	}
-	plan, err := planRevertFrom(env, keys, source)
+	plan, err := planRevertFrom(env, keys, source, nil)
 	isSame := func(c, d kv.Change) bool { return c.Now.Key == d.Now.Key && reflect.DeepEqual(c.Before, d.Before) }
 	if err != nil || !slices.EqualFunc(first.Changes, plan.Changes, isSame) {
 		return first, input.InFile(name, input.ErrFileChanged)
@@ -106,7 +129,8 @@ func planAgain(env *cli.Env, keys scope, name string, first revertPlan) (revertP
 
 // withTarget is WithBucket for reading all values once.
 func withTarget(env *cli.Env, f func(backend.Backend, backend.Bucket) error) error {
-	if env.OnServer() {
+	if env.OnServer() || env.OnlyReads() && env.DirKind() == copies.Archive {
+		env.Copies.Point = nil // it belongs to --from
 		return env.WithBucket(cli.Reading, f)
 	}
 	dir, err := env.DatabaseDir(cli.Reading)
@@ -153,13 +177,18 @@ func withoutExpired(changes []kv.Change, now time.Time) (valid []kv.Change, rene
 
 // noteRenewed names the keys that keep their values because those in the backup have expired.
 func noteRenewed(env *cli.Env, keys []string) {
-	const maxShown = 100
-	if len(keys) == 0 {
-		return
+	if len(keys) > 0 {
+		env.UI.Remarkf("Left alone, because the value in the backup has expired: %s", keyList(keys))
 	}
+}
+
+// keyList names the first of some keys, and counts the others.
+func keyList(keys []string) string {
+	const maxShown = 100
+	keys = slices.Sorted(slices.Values(keys))
 	names := ui.Converted(keys[:min(len(keys), maxShown)], func(key string) string { return ui.Quoted(key) })
 	if more := len(keys) - maxShown; more > 0 {
 		names = append(names, fmt.Sprintf("and %d more", more))
 	}
-	env.UI.Remarkf("Left alone, because the value in the backup has expired: %s", strings.Join(names, ", "))
+	return strings.Join(names, ", ")
 }

@@ -1,7 +1,6 @@
 package keys
 
 import (
-	"bytes"
 	"slices"
 
 	"github.com/revkv/kv"
@@ -13,17 +12,26 @@ import (
 	"github.com/revkv/kv/kvjson"
 )
 
-// showPlan previews the rollback to a state, such as "revision 5".
-func showPlan(env *cli.Env, plan revertPlan, target string, dryRun bool) error {
+// A revertTarget names the state that a rollback restores.
+type revertTarget struct {
+	title string // such as "revision 5"
+	at    string // the value of --at that selects it at any later time, or "" if none is needed
+}
+
+// showPlan previews a rollback.
+func showPlan(env *cli.Env, plan revertPlan, target revertTarget, dryRun bool) error {
 	if err := showChanges(env, plan, target); err != nil {
 		return err
 	}
 	switch {
-	case len(plan.spared) > 0:
-		slices.Sort(plan.spared)
-		env.UI.Remarkf("Left out by --except: %s", ui.Names(ui.Converted(plan.spared, func(key string) string { return ui.Quoted(key) })))
+	case len(plan.excepted) > 0:
+		slices.Sort(plan.excepted)
+		env.UI.Remarkf("Left out by --except: %s", ui.Names(ui.Converted(plan.excepted, func(key string) string { return ui.Quoted(key) })))
 	case len(plan.Changes) > 0 && env.GivenFlags("except") != nil: // it may be mistyped
 		env.UI.Remarkf("Note: --except matches none of the keys that differ.")
+	}
+	if plan.Spared != nil {
+		noteSpared(env, *plan.Spared)
 	}
 	if dryRun || !env.Force { // otherwise the note of the write follows at once
 		noteCopiedHeaders(env, plan.Changes)
@@ -52,34 +60,71 @@ type changeDocument struct {
 }
 
 func changeOf(c kv.Change) changeDocument {
-	if c.Before.Operation != kv.Put {
-		return changeDocument{Now: kvjson.New(c.Now)}
+	return changeDocument{Now: kvjson.New(c.Now), Becomes: valueOrNil(c.Before)}
+}
+
+func valueOrNil(e kv.Entry) *kvjson.Entry {
+	if e.Operation != kv.Put {
+		return nil
 	}
-	return changeDocument{Now: kvjson.New(c.Now), Becomes: new(kvjson.New(c.Before))}
+	return new(kvjson.New(e))
 }
 
 // showChanges prints the changes of a plan as a table, or as JSON.
-func showChanges(env *cli.Env, plan revertPlan, target string) error {
+func showChanges(env *cli.Env, plan revertPlan, target revertTarget) error {
 	const maxShown = 100
 	if env.JSON {
 		return env.UI.JSON(ui.Converted(plan.Changes, changeOf))
 	}
-	shown := plan.Changes[:min(len(plan.Changes), maxShown)]
+	shown := plan.Changes
+	isCut := len(shown) > maxShown
+	if isCut {
+		shown = slices.Clone(shown)
+		rollback.SortByKind(shown)
+		shown = shown[:maxShown]
+	}
+	table := env.UI.NewTable("Back to "+target.title, "Key", "Now", "Becomes")
+	addChanges(env, table, shown, plan.Status.Config, "(deleted)")
+	table.ShowOf(len(plan.Changes))
+	if isCut {
+		env.UI.Remarkf("In all: %v. To list them: %s", rollback.Count(plan.Changes), listingLine(env, target))
+	}
+	return nil
+}
+
+// listingLine returns a command that lists all keys of the running rollback, and writes nothing.
+func listingLine(env *cli.Env, target revertTarget) string {
+	var at []string
+	if target.at != "" {
+		at = []string{"--at", target.at}
+	}
+	if env.GivenFlags("until", "except", "prefix", "partial", "header") != nil { // diff would list other keys
+		return env.CorrectedLine(env.Words[1:], append(at, "--dry-run", "--json")...)
+	}
+	return env.CommandLine(slices.Concat([]string{"diff"}, env.Words[1:], at, env.GivenFlags("from"))...)
+}
+
+// addChanges adds a row for each change: its key, Now and Before. A state without a value is shown as
+// the string absent.
+func addChanges(env *cli.Env, table *ui.Table, changes []kv.Change, cfg kv.Config, absent string) {
 	keyWidth := len("Key")
-	for _, c := range shown {
+	for _, c := range changes {
 		keyWidth = max(keyWidth, len(c.Now.Key))
 	}
 	width := env.UI.ShareWidth(2, keyWidth)
-	table := env.UI.NewTable("Back to "+target, "Key", "Now", "Becomes")
-	for _, c := range shown {
-		now, becomes := contrast.Cells(c.Now.Value, c.Before.Value, width)
-		if c.Now.Operation == kv.Put && bytes.Equal(c.Now.Value, c.Before.Value) {
-			becomes = sameValueText(c, plan.Status.Config)
+	for _, c := range changes {
+		now, before := contrast.Cells(c.Now.Value, c.Before.Value, width)
+		if c.Now.Operation != kv.Put {
+			now = absent
 		}
-		table.Add(c.Now.Key, stateText(c.Now, now), stateText(c.Before, becomes))
+		switch rollback.KindOf(c) {
+		case rollback.Deletes:
+			before = absent
+		case rollback.KeepsValue:
+			before = sameValueText(c, cfg)
+		}
+		table.Add(c.Now.Key, now, before)
 	}
-	table.ShowOf(len(plan.Changes))
-	return nil
 }
 
 // sameValueText says why a preview lists a key whose value stays.
@@ -91,12 +136,4 @@ func sameValueText(c kv.Change, cfg kv.Config) string {
 		return "(only TTL differs)"
 	}
 	return "(only headers and TTL differ)"
-}
-
-// stateText returns the cell of an entry in a preview, given the text of its value.
-func stateText(e kv.Entry, value string) string {
-	if e.Operation != kv.Put {
-		return "(deleted)"
-	}
-	return value
 }
