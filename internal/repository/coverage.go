@@ -14,6 +14,7 @@ type Coverage struct {
 	Missing     []Gap    // see Report.Missing
 	Damage      []error  // each matches store.ErrCorrupt, and has ended the listing of a chain or a branch
 	Buckets     []string // all that the points have
+	Skipped     int      // chains that Query.Since or Query.After have excluded; the other fields ignore them
 }
 
 // addDamage adds an error once, even if several branches of a fork meet it.

@@ -33,6 +33,11 @@ type Query struct {
 	Bucket   string
 	Wants    func(key string) bool   // the key is valid during the call
 	Progress func(done, total int64) // is called with numbers of points, unless it is nil
+
+	// Since and After let the listing skip the chains that end before this time, or at this revision
+	// at the latest. It still lists the earlier writes of the other chains.
+	Since time.Time
+	After uint64
 }
 
 // ListWrites calls f with each selected write of all points, in the order in which they were saved,
@@ -58,6 +63,10 @@ func listWrites(ctx context.Context, fsys vfs.FS, dir string, q Query, f func(*W
 	}
 	w := &writeLister{query: q, yield: f, records: newRecordReader(fsys), names: map[string]bool{}, meter: meter{report: q.Progress}}
 	defer w.records.close()
+	for i, l := range lines {
+		lines[i] = q.neededChains(l)
+		w.coverage.Skipped += len(l) - len(lines[i])
+	}
 	for range allPlaces(lines) {
 		w.meter.total++
 	}

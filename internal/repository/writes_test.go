@@ -334,3 +334,75 @@ func TestDamageIsReportedOnce(t *testing.T) {
 	}
 	require.Len(t, c.Damage, 2)
 }
+
+func TestWritesSinceAMomentSkipEarlierChains(t *testing.T) {
+	inProcess(t, func(f *fixture) {
+		save := func(value string) time.Time {
+			f.put("shop", "tea", value)
+			return f.save().Time
+		}
+		var times []time.Time
+		for _, values := range [][2]string{{"1", "2"}, {"3", "4"}, {"5", "6"}} {
+			time.Sleep(f.opts.Keep / 4)
+			f.w.intact = false // the next point begins a chain
+			times = append(times, save(values[0]), save(values[1]))
+		}
+		require.Len(f, f.chains(), 3)
+		for _, c := range []struct {
+			query   Query
+			skipped int
+		}{
+			{Query{}, 0},
+			{Query{Since: times[2]}, 0}, // the first chain has the value that "3" replaces
+			{Query{Since: times[3]}, 1},
+			{Query{Since: times[5].Add(time.Hour)}, 2},
+			{Query{After: 2}, 0},
+			{Query{After: 3}, 1},
+			{Query{After: 5}, 2},
+		} {
+			revisions, coverage := f.revisionsSince(c.query)
+			require.Equal(f, c.skipped, coverage.Skipped, c.query)
+			require.Subset(f, revisions, []uint64{1, 2, 3, 4, 5, 6}[2*c.skipped:], c.query)
+			require.Equal(f, times[2*c.skipped], coverage.First, c.query)
+		}
+	})
+}
+
+func TestWritesAfterARevisionIncludeAnEarlierHistory(t *testing.T) {
+	for name, replace := range map[string]func(f *fixture, first time.Time){
+		"recreated": func(f *fixture, _ time.Time) { require.NoError(f, f.db.DeleteBucket(f.Context(), "shop")) },
+		"restored": func(f *fixture, first time.Time) {
+			disk, _, err := restoreTo(f.Context(), f.target, first)
+			require.NoError(f, err)
+			f.boot(disk)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inProcess(t, func(f *fixture) {
+				first := f.saveChain("1")
+				for range 3 {
+					f.put("shop", "tea", "old")
+					f.save()
+				}
+				replace(f, first)
+				f.w.intact = false
+				f.put("shop", "tea", "new")
+				f.save()
+				revisions, _ := f.revisionsSince(Query{After: 3})
+				require.Contains(f, revisions, uint64(4))
+			})
+		})
+	}
+}
+
+// revisionsSince lists all keys of the bucket shop.
+func (f *fixture) revisionsSince(q Query) (revisions []uint64, c *Coverage) {
+	q.Bucket = "shop"
+	q.Wants = anyKey
+	c, err := listWrites(f.Context(), f.target, repoDir, q, func(w *Write) error {
+		revisions = append(revisions, w.Revision)
+		return nil
+	})
+	require.NoError(f, err)
+	return revisions, c
+}

@@ -31,9 +31,16 @@ func showSavedWrites(env *cli.Env, pattern string, since moment.Moment) error {
 	if env.JSON {
 		rows.array = env.UI.NewJSONArray()
 	}
-	coverage, err := listSaved(env, dir, env.Copies.WantsKey, rows.add)
+	coverage, err := listSavedSince(env, dir, since, env.Copies.WantsKey, rows.add)
 	if err != nil {
 		return err
+	}
+	isUnknown := coverage.First.IsZero() || !rows.found && !cli.HasWildcardToken(pattern)
+	if isUnknown && coverage.Skipped > 0 { // only the other chains tell a removed bucket or key from a typo
+		coverage, err = listSaved(env, dir, env.Copies.WantsKey, rows.add)
+		if err != nil {
+			return err
+		}
 	}
 	err = checkCoverage(env, dir, coverage)
 	switch {

@@ -13,6 +13,7 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/copies"
 	"github.com/revkv/kv/cmd/kv/internal/expiry"
 	"github.com/revkv/kv/cmd/kv/internal/failure"
+	"github.com/revkv/kv/cmd/kv/internal/moment"
 	"github.com/revkv/kv/cmd/kv/internal/task"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
 	repo "github.com/revkv/kv/internal/repository"
@@ -66,8 +67,13 @@ func findSaved(env *cli.Env, key string, revision uint64, cause error) (kv.Entry
 
 // listSaved calls f with each write of the wanted keys in all points of a repository.
 func listSaved(env *cli.Env, dir string, wants func(key string) bool, f func(*repo.Write) error) (*repo.Coverage, error) {
+	return listSavedSince(env, dir, moment.Moment{}, wants, f)
+}
+
+// listSavedSince is like listSaved, but skips the chains that end before a moment.
+func listSavedSince(env *cli.Env, dir string, since moment.Moment, wants func(key string) bool, f func(*repo.Write) error) (*repo.Coverage, error) {
 	defer task.CollectEagerly()()
-	query := repo.Query{Bucket: env.Bucket, Wants: wants, Progress: env.UI.FileProgress("read").Set}
+	query := repo.Query{Bucket: env.Bucket, Wants: wants, Progress: env.UI.FileProgress("read").Set, Since: since.Time, After: since.Revision}
 	coverage, err := repo.ListWrites(env.Ctx, dir, query, f)
 	return coverage, copies.ExplainAccess(dir, err)
 }
