@@ -3,6 +3,7 @@ package copies
 import (
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"time"
 
@@ -66,6 +67,12 @@ func (s Backup) Saved() time.Time {
 		return time.Time{}
 	}
 	return s.point.Time
+}
+
+// Rewound returns an archive or a point that is read from its start, independently of s.
+func (s Backup) Rewound() Backup {
+	s.Archive = io.NewSectionReader(s.Archive.Outer())
+	return s
 }
 
 func (s Backup) trackExpiry(r *store.Record, ttl time.Duration) {

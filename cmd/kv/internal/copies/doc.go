@@ -4,6 +4,7 @@
 //	kind.go          tells the kinds of copies apart
 //	reader.go        which keys a command reads, and the notes that it prints
 //	backup.go        opens the backups of revkv; repository.go finds the point for --at
+//	revision.go      the state at a revision between two points
 //	origin.go        a backup that "kv ui" reads for each request
 //	serverstore.go   unpacks the files of a server; serverbackup.go imports one stream of them
 //	salvage.go       the intact part of a corrupt stream

@@ -73,8 +73,7 @@ func (o *Origin) find(r *Reader, bucket string, at *moment.Moment) (Backup, erro
 	if o.piped == nil {
 		return r.FindBackup(o.Name, bucket, at)
 	}
-	source := *o.piped
+	source := o.piped.Rewound()
 	source.bucket = bucket
-	source.Archive = io.NewSectionReader(source.Archive.Outer()) // at its start again
 	return source, nil
 }

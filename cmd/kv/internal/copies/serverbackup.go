@@ -154,12 +154,21 @@ func (r *Reader) ExportBackup(as, dir string) (*os.File, error) {
 // withTemporaryDB calls f with a new database, and returns its directory, which lasts until the end
 // of the command.
 func (r *Reader) withTemporaryDB(f func(*kv.DB) error) (dir string, err error) {
-	dir, err = os.MkdirTemp("", "kv-backup-*")
+	dir, err = r.temporaryDirectory()
+	if err != nil {
+		return "", err
+	}
+	opening := backend.Opening{Dir: dir, Options: []kv.OpenOption{kv.SyncNever(), onepass.Option[kv.OpenOption](), kv.LoadOnDemand()}}
+	return dir, opening.WriteAlone(f)
+}
+
+// temporaryDirectory creates a directory that is removed at the end of the command.
+func (r *Reader) temporaryDirectory() (string, error) {
+	dir, err := os.MkdirTemp("", "kv-backup-*")
 	if err != nil {
 		return "", err
 	}
 	r.task.AtEnd(func() error { return os.RemoveAll(dir) })
 	task.Survive(syscall.SIGPIPE) // or "kv ls | head" would leave the copy behind
-	opening := backend.Opening{Dir: dir, Options: []kv.OpenOption{kv.SyncNever(), onepass.Option[kv.OpenOption](), kv.LoadOnDemand()}}
-	return dir, opening.WriteAlone(f)
+	return dir, nil
 }

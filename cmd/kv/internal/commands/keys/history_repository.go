@@ -130,15 +130,15 @@ func (r *savedRows) columns(revision any, saved, created, op string) string {
 // noteCoverage says how to use a listing, and which writes it lacks.
 func noteCoverage(env *cli.Env, c *repo.Coverage, pattern string, rows *savedRows) {
 	if rows.shown > 0 && !env.JSON {
-		flags := []string{"--from", env.Where(), "--at", "<time>"}
+		flags := []string{"--from", env.Where(), "--at", "<revision>"}
 		if env.DirFlag == "" { // KV_DIR is the repository, which cannot be the target
 			flags = append(flags, "--dir", "<directory>")
 		}
 		line := cli.PlainLine([]string{"revert", env.Bucket, pattern}, flags)
-		env.UI.Remarkf("A time in Saved selects the first point with that write, as in: %s", line)
+		env.UI.Remarkf("To restore the state at a revision: %s", line)
 	}
 	if rows.hasSuperseded && !env.JSON {
-		env.UI.Remarkf("%s The key had changed again by then, so no point restores this value.", supersededMark)
+		env.UI.Remarkf("%s The key had changed again by then, so only its revision selects this value, and no time does.", supersededMark)
 	}
 	env.UI.Remarkf("Note: these are the writes that the points from %s to %s hold, including purged values. "+
 		"Later writes are missing, and so are earlier ones that were already compacted.", ui.Time(c.First), ui.Time(c.Last))

@@ -6,9 +6,9 @@
 //	history.go  history; history_repository.go lists the writes in a backup repository
 //	diff.go     diff; diff_states.go compares two states of a bucket
 //	watch.go    watch
-//	revert.go   revert; revert_from.go has its --from, and revert_point.go finds the --at for it;
-//	            revert_except.go and revert_until.go leave keys out, and revert_preview.go shows
-//	            the changes
+//	revert.go   revert; revert_from.go has its --from, and revert_point.go and
+//	            revert_between.go find a revision for it; revert_except.go and revert_until.go
+//	            leave keys out, and revert_preview.go shows the changes
 //	undo.go     undo
 //	confirm.go  asks for confirmation, and then writes
 //	created.go  formats the time of a revision so that --at selects it

@@ -71,12 +71,8 @@ func revertFrom(env *cli.Env, keys scope, name string, at *moment.Moment, dryRun
 func findBackup(env *cli.Env, keys scope, name string, at *moment.Moment) (copies.Backup, error) {
 	env.SelectKeys(keys.pattern)
 	if at != nil && at.Time.IsZero() && copies.KindOf(name) == copies.Repository {
-		usage := failure.Usagef("--at %d selects no point of the repository; it also takes a time such as 14:02 or 10m", at.Revision)
-		saved, err := findPoint(env, usage, keys, name, at.Revision)
-		if err != nil {
-			return copies.Backup{}, err
-		}
-		at = &moment.Moment{Time: saved}
+		usage := failure.Usagef("revision %d selects no state of the repository; a time such as 14:02 or 10m selects a point", at.Revision)
+		return findRevision(env, usage, keys, name, at.Revision)
 	}
 	return env.Copies.FindBackup(name, env.Bucket, at)
 }

@@ -1,57 +1,74 @@
 package keys
 
 import (
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/revkv/kv/cmd/kv/internal/cli"
 	"github.com/revkv/kv/cmd/kv/internal/copies"
 	"github.com/revkv/kv/cmd/kv/internal/failure"
+	"github.com/revkv/kv/cmd/kv/internal/moment"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
 	repo "github.com/revkv/kv/internal/repository"
 )
 
 // suggestPoint adds to the error of "revert --from" with a revision of a key the command that
-// selects the same state by its time. If no point is known to hold that state, it says why instead.
+// selects the same state with --at. If that state is unknown, it says why instead.
 func suggestPoint(env *cli.Env, usage error, keys scope, dir string, revision uint64) error {
 	if copies.KindOf(dir) != copies.Repository || cli.CheckPattern(keys.pattern) != nil {
 		return usage
 	}
 	env.SelectKeys(keys.pattern)
-	saved, err := findPoint(env, usage, keys, dir, revision)
+	source, err := findRevision(env, usage, keys, dir, revision)
 	if err != nil {
 		return err
 	}
-	line := env.CorrectedLine([]string{env.Bucket, keys.pattern}, "--at", ui.ExactTime(saved))
+	at := momentText(moment.Moment{Time: source.Saved(), Revision: revision})
+	line := env.CorrectedLine([]string{env.Bucket, keys.pattern}, "--at", at)
 	return failure.Hint(usage, "To restore revision %d: %s", revision, line)
 }
 
-// findPoint returns the time of a point in which the selected keys have their state at a revision.
-// If none is known, it returns usage with the reason.
-func findPoint(env *cli.Env, usage error, keys scope, dir string, revision uint64) (time.Time, error) {
+// findRevision opens the state that the selected keys had at a revision: a point, if one has that
+// state. If the state is unknown, it returns usage with the reason.
+func findRevision(env *cli.Env, usage error, keys scope, dir string, revision uint64) (copies.Backup, error) {
 	wants := func(key string) bool { return env.Copies.WantsKey(key) && !keys.spares(key) }
 	search := pointSearch{pattern: keys.pattern, wants: wants, overtaken: map[int64]bool{}}
 	search.revision = revision
-	coverage, err := listSaved(env, dir, func(string) bool { return true }, search.add)
+	around := newWindow(revision, wants)
+	coverage, err := listSaved(env, dir, func(string) bool { return true }, func(w *repo.Write) error {
+		around.add(w)
+		return search.add(w)
+	})
 	if err != nil {
-		return time.Time{}, failure.Hint(usage, "The repository cannot be read: %v", err)
+		return copies.Backup{}, failure.Hint(usage, "The repository cannot be read: %v", err)
+	}
+	if search.found == nil { // the revision is lost, but belongs to that point
+		search.lastListed = around.next
 	}
 	args := env.Words[1:]
 	isOfKey := len(args) > 2 && !cli.HasWildcardToken(keys.pattern)
 	var reason string
 	switch {
-	case search.found == nil:
+	case revision == 0, around.next.IsZero(), search.found == nil && isOfKey:
 		reason = "was not found in the backup"
 	case search.isAmbiguous(coverage):
 		reason = ambiguousRevision
 	case isOfKey && search.found.Key != keys.pattern:
 		reason = fmt.Sprintf("belongs to key %s", ui.Quoted(search.found.Key))
-	case search.point(coverage).IsZero():
-		reason = "was saved together with later writes, so no point is known to restore it"
+	case search.found != nil && !search.point(coverage).IsZero():
+		return env.Copies.FindBackup(dir, env.Bucket, &moment.Moment{Time: search.point(coverage)})
 	default:
-		return search.point(coverage), nil
+		source, err := around.open(env, dir, keys.pattern, coverage)
+		if !errors.Is(err, errLostWrite) {
+			return source, err
+		}
+		reason = fmt.Sprintf("cannot be reconstructed: %v", err)
+		if !around.base.IsZero() {
+			reason += fmt.Sprintf(".\nThe point before it has revision %d, and the time %s", around.baseNewest, ui.ExactTime(around.base))
+		}
 	}
-	return time.Time{}, failure.Hint(usage, "Revision %d %s.", revision, reason)
+	return copies.Backup{}, failure.Hint(usage, "Revision %d %s.", revision, reason)
 }
 
 // A pointSearch finds a point in which the wanted keys have their state at a revision of the bucket.

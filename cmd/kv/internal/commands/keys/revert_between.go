@@ -1,0 +1,183 @@
+package keys
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/cli"
+	"github.com/revkv/kv/cmd/kv/internal/copies"
+	"github.com/revkv/kv/cmd/kv/internal/moment"
+	"github.com/revkv/kv/cmd/kv/internal/ui"
+	repo "github.com/revkv/kv/internal/repository"
+	"github.com/revkv/kv/store"
+)
+
+// A job begins in the middle of a second, so its first writes share a point with good ones. If the
+// points end at the revisions 300 and 340, the state at 326 is the first point and the writes 301 to
+// 326, which the second point has saved.
+//
+// The second point lacks a write that was superseded and compacted before it was saved, and nothing
+// tells the key of that write. If 310 is lost, any key of the first point can be outdated. The state
+// is then that of the second point, without its writes after 326. Each key of those writes needs a
+// proof of its state at 326: a saved write from 311 to 326, or its history in that point.
+
+// errLostWrite means that a repository cannot prove the state at a revision.
+var errLostWrite = errors.New("the repository lacks a write")
+
+// A window collects the saved writes around a revision, from the first point that has reached it.
+type window struct {
+	revision uint64
+	wants    func(key string) bool
+
+	base, next             time.Time // of the points before and after it; zero if there is none
+	baseNewest, nextNewest uint64
+
+	// Of the next point:
+	first     uint64                   // the first saved revision
+	runStart  uint64                   // the revisions from it to runEnd are all saved
+	runEnd    uint64                   // the last saved revision up to the wanted one
+	following uint64                   // the number of saved revisions after that
+	states    map[string]*store.Record // the last write of each wanted key up to the revision
+	overtaken map[string]bool          // the wanted keys with a write after it
+}
+
+func newWindow(revision uint64, wants func(key string) bool) *window {
+	return &window{revision: revision, wants: wants, states: map[string]*store.Record{}, overtaken: map[string]bool{}}
+}
+
+// add takes the writes of all keys, in the order of listSaved.
+func (s *window) add(w *repo.Write) {
+	if s.next.IsZero() && w.Newest < s.revision {
+		s.base = w.Saved
+		s.baseNewest = w.Newest
+		return
+	}
+	if s.next.IsZero() {
+		s.next = w.Saved
+		s.nextNewest = w.Newest
+		s.first = w.Revision
+	}
+	if !w.Saved.Equal(s.next) || isPlaceholder(w) {
+		return
+	}
+	if w.Revision > s.revision {
+		s.following++
+		if s.wants(w.Key) {
+			s.overtaken[strings.Clone(w.Key)] = true
+		}
+		return
+	}
+	if s.runEnd == 0 || w.Revision != s.runEnd+1 {
+		s.runStart = w.Revision
+	}
+	s.runEnd = w.Revision
+	// The first point can be large, and has the other writes itself.
+	if s.wants(w.Key) && (w.Superseded || !s.base.IsZero()) {
+		state := w.Record
+		state.Key = strings.Clone(w.Key)
+		state.Value = bytes.Clone(w.Value)
+		s.states[state.Key] = &state
+	}
+}
+
+// isPlaceholder reports whether a write only records the newest revision of a log, in place of a
+// write that was never stored. The engine purges an unused key "newest" for that, and trims the marker.
+func isPlaceholder(w *repo.Write) bool {
+	return w.Operation == store.Purge && w.Superseded && strings.TrimRight(w.Key, "_") == "newest"
+}
+
+// lastLost returns the last revision up to the wanted one that the next point has not added, or 0.
+func (s *window) lastLost() uint64 {
+	if s.runEnd != s.revision {
+		return s.revision
+	}
+	return s.runStart - 1
+}
+
+// continuesBase reports whether the saved writes lead from the base to the revision without a gap.
+func (s *window) continuesBase(c *repo.Coverage) bool {
+	isBetween := func(b repo.Break) bool { return b.Time.After(s.base) && !b.Time.After(s.next) }
+	return !s.base.IsZero() && s.first > s.baseNewest && s.lastLost() == s.baseNewest && !slices.ContainsFunc(c.Breaks, isBetween)
+}
+
+// open returns the state at the revision. If that is unknown, the error matches errLostWrite.
+func (s *window) open(env *cli.Env, dir, pattern string, c *repo.Coverage) (copies.Backup, error) {
+	if s.continuesBase(c) {
+		base, err := env.Copies.FindBackup(dir, env.Bucket, &moment.Moment{Time: s.base})
+		if err != nil {
+			return base, err
+		}
+		return env.Copies.AtRevision(base, s.revision, s.states)
+	}
+	next, err := env.Copies.FindBackup(dir, env.Bucket, &moment.Moment{Time: s.next})
+	if err != nil {
+		return next, err
+	}
+	db, err := env.Copies.Mount(next.Rewound())
+	if err != nil {
+		return next, next.Explain(err)
+	}
+	defer db.Close() // it is only read
+	b, err := db.Bucket(env.Ctx, env.Bucket)
+	if err != nil {
+		return next, next.Explain(err)
+	}
+	states, err := s.overtakenStates(env, b)
+	if err != nil {
+		return next, err
+	}
+	if err := s.checkNoneVanished(env, b, pattern); err != nil {
+		return next, err
+	}
+	return env.Copies.AtRevision(next, s.revision, states)
+}
+
+// overtakenStates returns the states that b, the bucket of the next point, needs for AtRevision.
+func (s *window) overtakenStates(env *cli.Env, b *kv.Bucket) (map[string]*store.Record, error) {
+	states := map[string]*store.Record{}
+	var unknown []string
+	for _, key := range slices.Sorted(maps.Keys(s.overtaken)) {
+		state := s.states[key]
+		if s.lastLost() == 0 || state != nil && state.Revision > s.lastLost() {
+			states[key] = state
+			continue
+		}
+		_, err := b.GetAt(env.Ctx, key, s.revision)
+		switch {
+		case errors.Is(err, kv.ErrKeyNotFound):
+			states[key] = nil
+		case errors.Is(err, kv.ErrHistoryTrimmed):
+			unknown = append(unknown, ui.Quoted(key))
+		case err != nil:
+			return nil, err
+		}
+	}
+	if len(unknown) > 0 {
+		return nil, fmt.Errorf("%w up to revision %d, which may have changed %s", errLostWrite, s.lastLost(), ui.Names(unknown))
+	}
+	return states, nil
+}
+
+// checkNoneVanished returns an error if a lost write after the revision can have removed a wanted key
+// from b, the bucket of the next point.
+func (s *window) checkNoneVanished(env *cli.Env, b *kv.Bucket, pattern string) error {
+	if s.revision+s.following == s.nextNewest || s.overtaken[pattern] {
+		return nil
+	}
+	_, err := b.ChangesSince(env.Ctx, pattern, s.revision, kv.Prefix(env.Prefix))
+	trimmed, ok := errors.AsType[*kv.TrimmedError](err)
+	if !ok {
+		return err
+	}
+	hasVanished := func(key string) bool { return s.wants(key) && !s.overtaken[key] }
+	if trimmed.Gone || slices.ContainsFunc(trimmed.Keys, hasVanished) {
+		return fmt.Errorf("%w after it, which may have removed a key", errLostWrite)
+	}
+	return nil
+}
