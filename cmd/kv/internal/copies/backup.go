@@ -139,6 +139,11 @@ func (s Backup) Explain(err error) error {
 	if volume := VolumeError(s.name); volume != nil {
 		return volume
 	}
+	if s.Archive != nil && s.point == nil {
+		if export := ExportError(s.name, s.Archive); export != nil {
+			return export
+		}
+	}
 	reason := strings.TrimPrefix(err.Error(), "kv: open backup: ")
 	switch {
 	case s.point != nil:

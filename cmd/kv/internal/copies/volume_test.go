@@ -60,3 +60,33 @@ func TestOtherArchivesAreNotCalledCorrupt(t *testing.T) {
 		}
 	}
 }
+
+func TestExportIsNotCalledCorrupt(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	clitest.RunIn(t, dir, "", "add", "shop")
+	clitest.RunIn(t, dir, "", "put", "shop", "tea", "3")
+	export := clitest.RunIn(t, dir, "", "export", "shop").Out
+	var packed bytes.Buffer
+	zipped := gzip.NewWriter(&packed)
+	_, err := zipped.Write([]byte(export))
+	require.NoError(t, err)
+	require.NoError(t, zipped.Close())
+	for content, advice := range map[string]string{
+		export:          "kv import",
+		packed.String(): "kv import",
+		clitest.RunIn(t, dir, "", "export", "shop", "--format", "csv").Out: "kv load",
+	} {
+		file := clitest.TempFile(t, "before", content)
+		for _, r := range []clitest.Result{
+			clitest.RunIn(t, dir, "", "revert", "shop", "--from", file, "--force"),
+			clitest.RunIn(t, dir, "", "verify", file),
+			clitest.RunIn(t, dir, content, "verify", "-"),
+			clitest.RunIn(t, file, "", "ls"),
+		} {
+			require.Equal(t, cli.StatusFailed, r.Status, r.Err)
+			require.Contains(t, r.Err, advice)
+			require.NotContains(t, r.Out+r.Err, "corrupt")
+		}
+	}
+}

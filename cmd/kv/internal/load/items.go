@@ -122,7 +122,7 @@ func (f *File) chooseFields(it item) error {
 	if f.allowsEmptyValues() && nameIndex(names, keyField) >= 0 && nameIndex(names, valueField) < 0 {
 		names = append(names, valueField)
 	}
-	for path := range strings.SplitSeq(f.Key, ",") {
+	for _, path := range append(strings.Split(f.Key, ","), f.Value) {
 		path = trimName(path)
 		if _, found := nestedField(it.fields, path); found && nameIndex(names, path) < 0 {
 			names = append(names, path)
@@ -248,8 +248,10 @@ func (f *File) emitRecord(it item) error {
 	if err != nil {
 		return err
 	}
+	_, isTopLevel := it.fields[name]
 	for other := range it.fields {
-		if other != name && !slices.ContainsFunc(f.key, func(i int) bool { return f.names[i] == other }) {
+		holdsValue := other == name || !isTopLevel && strings.HasPrefix(name, other+".")
+		if !holdsValue && !slices.ContainsFunc(f.key, func(i int) bool { return f.names[i] == other }) {
 			f.omit(other)
 		}
 	}
@@ -260,7 +262,7 @@ func (f *File) emitRecord(it item) error {
 // valueOf returns the value of an item, and the name of its field.
 func (f *File) valueOf(it item) (value any, name string, err error) {
 	name = f.names[f.value]
-	if value, found := it.fields[name]; found {
+	if value, found := nestedField(it.fields, name); found {
 		return value, name, nil
 	}
 	if it.fields == nil {

@@ -1,6 +1,7 @@
 package load
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -28,4 +29,21 @@ func TestNestedKeyMustBeInEachRecord(t *testing.T) {
 		_, _, err := read("a.json", `[{"m": {"name": "a"}}, `+later+`]`, Options{Key: "m.name"})
 		assert.ErrorContains(t, err, `"m.name"`, later)
 	}
+}
+
+func TestValueCanBeANestedField(t *testing.T) {
+	for name, c := range map[string]struct{ file, text, want string }{
+		"a list":         {"a.json", `[{"id": "a", "p": {"v": 1.10}}, {"p": {"v": "x"}, "id": "b"}]`, "a=1.10\nb=x\n"},
+		"lines":          {"a.jsonl", strings.Repeat(`{"id":"a","p":{"v":{"y":1,"x":[2]}}}`+"\n", 3), strings.Repeat(`a={"x":[2],"y":1}`+"\n", 3)},
+		"documents":      {"a.yaml", "id: a\np: {v: 1}\n---\nid: b\np: {v: 2}\n", "a=1\nb=2\n"},
+		"that very name": {"a.json", `[{"id": "a", "p": {"v": "inner"}, "p.v": "flat"}]`, "a=flat\n"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			pairs, _, err := read(c.file, c.text, Options{Key: "id", Value: "p.v"})
+			require.NoError(t, err)
+			assert.Equal(t, c.want, pairs)
+		})
+	}
+	_, _, err := read("a.json", `[{"id": "a", "p": {"v": 1}}, {"id": "b", "p": {}}]`, Options{Key: "id", Value: "p.v"})
+	assert.ErrorContains(t, err, `"p.v"`)
 }

@@ -127,3 +127,20 @@ func TestDifferencesHideNoChangeSilently(t *testing.T) {
 	require.True(t, differences([]byte(`[]`), []byte(`["`+long+`"]`))[0].Cut)
 	require.False(t, differences(nil, []byte(long))[0].Cut)
 }
+
+func TestSearchTakesAPatternWithoutKeysAsText(t *testing.T) {
+	everywhere(t, func(t *testing.T, newSite siteFunc) {
+		s := newSite(t, func(db *kv.DB) {
+			b := bucket(t, db, "shop", 5, "old.a", "1", "cron", "*/5 * * * *", "rule", "v >= 1.2", "price.a", "1", "acl", "price.* old.*")
+			_, err := b.Delete(t.Context(), "old.a")
+			require.NoError(t, err)
+		})
+		for search, want := range map[string]string{"*/5": "cron", ">= 1.2": "rule", "price.*": "price.a", "old.*": "acl"} {
+			var l listing
+			s.ask("GET", "keys", "", &l, "bucket", "shop", "search", search)
+			require.Equal(t, want, names(l.Levels[""]), search)
+		}
+		require.Equal(t, []string{"cron"}, keysOf(s.preview(1, "search", "*/5").Plan))
+		require.Equal(t, []string{"old.a"}, keysOf(s.preview(1, "search", "old.*").Plan), "the pattern matches a deleted key")
+	})
+}

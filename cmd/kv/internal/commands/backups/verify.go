@@ -117,6 +117,9 @@ func verifyArchive(env *cli.Env, name string) error {
 		if volume := copies.VolumeError(name); volume != nil {
 			return volume
 		}
+		if export := copies.ExportError(name, archive); export != nil {
+			return export
+		}
 	}
 	if err := showReport(env, report, object{"incomplete_imports": incomplete}); err != nil {
 		return err

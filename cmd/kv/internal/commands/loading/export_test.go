@@ -1,10 +1,13 @@
 package loading
 
 import (
+	"path/filepath"
+	"runtime"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
 
+	"github.com/revkv/kv/cmd/kv/internal/cli"
 	"github.com/revkv/kv/cmd/kv/internal/clitest"
 )
 
@@ -24,4 +27,21 @@ func TestExportCountsEncodedValues(t *testing.T) {
 	p.KV("put", "B", "image", "\xff")
 	assert.Regexp(t, "3 values .*keeps 2 of them readable", p.Step("export B --format csv"))
 	assert.Regexp(t, "1 value .*decodes\n$", p.Step("export B --format jsonl"))
+}
+
+func TestExportRejectsAPatternAsItsFile(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	clitest.RunIn(t, dir, "", "add", "B")
+	for _, pattern := range []string{"flags.>", "*", "flags.*.on"} {
+		r := clitest.RunIn(t, dir, "", "export", "B", pattern)
+		assert.Equal(t, cli.StatusUsage, r.Status, pattern)
+		assert.Regexp(t, "kv ls B .*--json", r.Err)
+		assert.NoFileExists(t, pattern)
+	}
+	if runtime.GOOS != "windows" { // which has no such names
+		file := filepath.Join(t.TempDir(), "flags.>")
+		clitest.RunIn(t, dir, "", "export", "B", file)
+		assert.FileExists(t, file)
+	}
 }

@@ -43,7 +43,7 @@ other keys are written, and the exit status is 4.
 	flags := c.Flags()
 	flags.StringVar(&l.Key, "key", "", "the `column` or field with the key, such as metadata.name, or several: year,month")
 	flags.BoolVar(&l.Number, "number-rows", false, "use the row numbers as keys: 1, 2, 3")
-	flags.StringVar(&l.Value, "value", "", "the `column` or field with the value")
+	flags.StringVar(&l.Value, "value", "", "the `column` or field with the value, such as spec.replicas")
 	flags.BoolVar(&l.Flatten, "flatten", false, "turn nested objects into keys such as limits.cpu")
 	flags.Func("select", "load only the subtree at this `path`, such as data or spec.containers.0.env", cli.Parsed(&l.Select, cli.NotEmpty))
 	flags.Func("document", "load the YAML document with this `number`, from 1", cli.Parsed(&l.Document, parseDocument))
