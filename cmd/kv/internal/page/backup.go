@@ -165,6 +165,13 @@ func (s *Server) savedHistory(r *request) (any, error) {
 	if len(list.Revisions) > 0 && list.Revisions[0].Until.IsZero() {
 		list.Revisions[0].Until = coverage.Last // a later point can have another state
 	}
+	for i, saved := range list.Revisions {
+		for _, b := range coverage.Breaks { // from then on, the points have another bucket or none
+			if b.Time.After(saved.Saved) && !b.Time.After(list.Revisions[i].Until) {
+				list.Revisions[i].Until = b.Time.Add(-time.Nanosecond)
+			}
+		}
+	}
 	switch {
 	case len(coverage.Damage) > 0:
 		list.Problem = fmt.Sprintf("The writes of some points are missing: %v", coverage.Damage[0])

@@ -191,6 +191,30 @@ func TestSavedHistoryListsTheStatesOfPoints(t *testing.T) {
 	assert.Equal(t, "after 21 -> after 1", text(p.Changes[1].Changes))
 }
 
+func TestLastPointWithARevisionHasItsBucket(t *testing.T) {
+	t.Parallel()
+	for _, recreated := range [][]string{{"a", "default"}, {"a", "good"}, {"other", "default"}} {
+		dir := t.TempDir()
+		s := newSite(t, func(db *kv.DB) {
+			bucket(t, db, "shop", 1, "a", "good", "b", "good")
+			savePoint(t, db, dir)
+			require.NoError(t, db.DeleteBucket(t.Context(), "shop"))
+			bucket(t, db, "shop", 1)
+			savePoint(t, db, dir)
+			bucket(t, db, "shop", 1, recreated...)
+			savePoint(t, db, dir)
+		})
+		s.useBackup(dir, nil)
+		var saved savedList
+		s.ask("GET", "saved", "", &saved, "bucket", "shop", "key", "a")
+		until := saved.Revisions[len(saved.Revisions)-1].Until
+		var p preview
+		s.ask("GET", "back", "", &p, "bucket", "shop", "key", "b", "backup", until.Format(repo.TimeLayout))
+		require.Len(t, p.Changes, 1, recreated)
+		assert.Equal(t, "none -> good", text(p.Changes[0].Changes))
+	}
+}
+
 // A job has overwritten all keys beyond their history, in a service that checks its values.
 func TestBrowserRepairsFromARepository(t *testing.T) {
 	t.Parallel()
