@@ -150,7 +150,7 @@ func (s *window) overtakenStates(env *cli.Env, b *kv.Bucket) (map[string]*store.
 		}
 		_, err := b.GetAt(env.Ctx, key, s.revision)
 		switch {
-		case errors.Is(err, kv.ErrKeyNotFound):
+		case errors.Is(err, kv.ErrKeyNotFound), errors.Is(err, kv.ErrHistoryTrimmed) && s.isNew(env, b, key):
 			states[key] = nil
 		case errors.Is(err, kv.ErrHistoryTrimmed):
 			unknown = append(unknown, ui.Quoted(key))
@@ -162,6 +162,13 @@ func (s *window) overtakenStates(env *cli.Env, b *kv.Bucket) (map[string]*store.
 		return nil, fmt.Errorf("%w up to revision %d, which may have changed %s", errLostWrite, s.lastLost(), ui.Names(unknown))
 	}
 	return states, nil
+}
+
+// isNew reports whether a key of b has got a value after the revision, and had none then. ChangesSince
+// can prove that where GetAt fails. It ignores expired values, so a renewed lease would look new too.
+func (s *window) isNew(env *cli.Env, b *kv.Bucket, key string) bool {
+	changes, err := b.ChangesSince(env.Ctx, key, s.revision, kv.AnyKey())
+	return err == nil && len(changes) == 1 && changes[0].Before.Operation != kv.Put && changes[0].Now.Expires.IsZero()
 }
 
 // checkNoneVanished returns an error if a lost write after the revision can have removed a wanted key

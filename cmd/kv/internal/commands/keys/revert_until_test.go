@@ -27,6 +27,15 @@ func saveTo(p *clitest.Place) (backups string, save func()) {
 	return backups, func() { p.KV("backup", backups, "--keep", "1h") }
 }
 
+// addBallast writes a large value, so that the bucket has too little garbage to compact.
+func addBallast(p *clitest.Place) { p.KV("put", "B", "ballast", strings.Repeat("x", 1<<16)) }
+
+// compactAll removes all markers and trimmed revisions from the files.
+func compactAll(t *testing.T, b *kv.Bucket) error {
+	require.NoError(t, b.PurgeDeletes(t.Context(), 0))
+	return b.Compact(t.Context())
+}
+
 func TestUntilSparesKeysThatAreTrimmedOrWrittenAtTheQuestion(t *testing.T) {
 	t.Parallel()
 	inAllPlaces(t, func(t *testing.T, p *clitest.Place) {
@@ -74,7 +83,12 @@ func TestUntilWithABackupUndoesOnlyTheWritesBetweenTwoTimes(t *testing.T) {
 	save()
 	steps(p, "put B early new")
 	at := lastWrite("early")
-	steps(p, "put B job bad", "del B gone -f", "compact B -f", "put B extra bad")
+	steps(p, "put B job bad", "del B gone -f", "put B extra bad")
+	p.WithDB(func(db *kv.DB) error {
+		b, err := db.Bucket(t.Context(), "B")
+		require.NoError(t, err)
+		return compactAll(t, b)
+	})
 	until := lastWrite("extra")
 	steps(p, "put B late new")
 	said := p.KV("revert", "B", "--from", backups, "--at", at, "--until", until, "--force").Err
@@ -121,7 +135,7 @@ func TestRevisionBetweenPointsSparesARenewedLease(t *testing.T) {
 	s := clitest.StartService(t)
 	p := &clitest.Place{T: t, Dir: s.Dir, Flags: []string{"--dir", s.Dir}}
 	backups, save := saveTo(p)
-	steps(p, "put B a old")
+	addBallast(p)
 	save()
 	_, err := s.Bucket.PutString(t.Context(), "lease", "first", kv.KeyTTL(time.Millisecond))
 	require.NoError(t, err)
@@ -133,22 +147,28 @@ func TestRevisionBetweenPointsSparesARenewedLease(t *testing.T) {
 	said := p.KV("revert", "B", "--from", backups, "--at", fmt.Sprint(good), "--force").Err
 	assert.Contains(t, said, "has expired: lease\n")
 	assert.Contains(t, said, "copied from earlier revisions: By")
+	steps(p, "del B ballast -f")
 	assert.Equal(t, "a,good lease,second", p.Values())
 }
 
 func TestLostWriteRejectsOnlyTheKeysThatItCanConcern(t *testing.T) {
 	t.Parallel()
-	p := clitest.NewDirectory(t)
+	s := clitest.StartService(t) // closing the directory would compact it
+	p := &clitest.Place{T: t, Dir: s.Dir, Flags: []string{"--dir", s.Dir}}
 	backups, save := saveTo(p)
-	steps(p, "add B", "put B doubt old", "put B gone old", "put B sure old")
+	steps(p, "edit B --history 1 -f", "put B doubt old", "put B gone old")
+	addBallast(p)
 	save()
-	steps(p, "put B doubt good", "del B gone -f", "put B sure good", "put B doubt bad", "compact B -f", "put B sure bad")
+	steps(p, "put B doubt good", "del B gone -f", "put B sure good", "put B doubt bad")
+	require.NoError(t, compactAll(t, s.Bucket))
+	steps(p, "put B sure bad")
 	save()
 	r := p.Try("revert", "B", "--from", backups, "--at", "6", "--force")
 	assert.Contains(t, r.Err, "lacks a write up to revision 5, which may have changed doubt.")
-	assert.Equal(t, "doubt,bad sure,bad", p.Values())
+	assert.Equal(t, "bad", p.KV("get", "B", "sure", "--raw").Out)
 
 	p.KV("revert", "B", "--from", backups, "--at", "6", "--except", "doubt", "--force")
+	steps(p, "del B ballast -f")
 	assert.Equal(t, "doubt,bad sure,good", p.Values(), "the key whose marker is lost stays deleted")
 }
 
