@@ -40,7 +40,7 @@ func explainSplitTime(c *cli.Command, args []string, err error) error {
 	return nil
 }
 
-// joinTime returns a command line in which the longest time after a time flag is one word.
+// joinTime returns a command line in which the longest time after each time flag is one word.
 func joinTime(line []string) []string {
 	start := slices.IndexFunc(line, func(word string) bool {
 		flag, _, _ := strings.Cut(word, "=")
@@ -57,8 +57,9 @@ func joinTime(line []string) []string {
 		word := strings.Join(line[start:end], " ")
 		value := word[strings.Index(line[start], "=")+1:]
 		if _, err := cli.ParseMoment(value); err == nil {
-			return slices.Concat(line[:start], []string{word}, line[end:])
+			return slices.Concat(line[:start], []string{word}, joinTime(line[end:]))
 		}
 	}
-	return line
+	next := min(start+1, len(line))
+	return slices.Concat(line[:next], joinTime(line[next:]))
 }

@@ -68,11 +68,14 @@ func (c *comparison) compareHistory(env *cli.Env, at moment.Moment, until *momen
 			return err
 		}
 		c.Changes, err = c.changesSince(env, then)
-		if err != nil || end == nil {
-			return err
+		if err == nil && end != nil {
+			first := func(key string) (kv.Entry, error) { return then.GetAt(env.Ctx, key, then.Revision) }
+			err = c.endAt(env, cli.PastState{Bucket: then.Bucket, Revision: end.Until}, first)
 		}
-		first := func(key string) (kv.Entry, error) { return then.GetAt(env.Ctx, key, then.Revision) }
-		return c.endAt(env, cli.PastState{Bucket: then.Bucket, Revision: end.Until}, first)
+		if err == nil && len(c.Changes) == 0 && then.Revision < c.Status.Newest && backend.MayHaveExpired(env.Ctx, then.Bucket) {
+			env.UI.Remarkf("Values that have expired are not compared.")
+		}
+		return err
 	})
 }
 

@@ -55,19 +55,20 @@ func TestInvalidRangesChangeNothing(t *testing.T) {
 	p := clitest.NewDirectory(t)
 	steps(p, "add B --history 2", "put B a 1", "put B a 2", "put B a 3")
 	for line, reason := range map[string]string{
-		"revert B --until 2 -f":           "--until needs --at or --from",
-		"revert B a 2 --until 2 -f":       "--until needs --at or --from",
-		"revert B --at 2 --until 1 -f":    "--until is before --at",
-		"revert B --at 1m --until 2m -f":  "--until is before --at",
-		"revert B --at 2 --until 1h -f":   "--until is before --at",
-		"revert B --at 2 --until 9 -f":    "after the newest revision of bucket B, which is 3",
-		"revert B --at 1 --until 3 -f":    "kv revert B --until 3 --from ",
-		"diff B --until 2":                "--until needs --at or --from",
-		"diff B a 2 --at 2":               "cannot be used together",
-		"diff B a":                        "<revision> is missing",
-		"diff B --at 1":                   "the comparison is incomplete",
-		"diff B --at 2 --until 1h":        "--until is before --at",
-		"diff B --at yesterday --until 3": "did not exist",
+		"revert B --until 2 -f":            "--until needs --at or --from",
+		"revert B a 2 --until 2 -f":        "--until needs --at or --from",
+		"revert B --at 2 --until 1 -f":     "--until is before --at",
+		"revert B --at 1m --until 2m -f":   "--until is before --at",
+		"revert B --at 2 --until 1h -f":    "--until is before --at",
+		"revert B --at 2 --until 9 -f":     "after the newest revision of bucket B, which is 3",
+		"revert B --at 1 --until 3 -f":     "kv revert B --until 3 --from ",
+		"diff B --at 2 days --until 1 day": "a time with spaces needs quotes: kv " + ui.Quoted("diff", "B", "--at", "2 days", "--until", "1 day"),
+		"diff B --until 2":                 "--until needs --at or --from",
+		"diff B a 2 --at 2":                "cannot be used together",
+		"diff B a":                         "<revision> is missing",
+		"diff B --at 1":                    "the comparison is incomplete",
+		"diff B --at 2 --until 1h":         "--until is before --at",
+		"diff B --at yesterday --until 3":  "did not exist",
 	} {
 		assert.Contains(t, p.Step("!"+line), reason, line)
 	}
