@@ -76,8 +76,8 @@ var hintCases = []struct{ name, setup, mistake, after, check, want string }{
 	{"pattern with revision", "shop", "d revert B 'p.>' 1", "the bucket: ", "d get B p.a --raw", "good$"},
 	{"pattern in undo", "shop", "d undo B 'p.>'", "the moment: ", "", "good.*bad"},
 	{"revision with --from", "points", "d revert B p.a 1 --from 'my points'", "revision 1: ", "d get B p.a --raw", "good$"},
-	{"saved time", "points; kv add B", "kv history B --dir 'my points'", "as in: ", "kv get B p.a --raw", "bad$"},
-	{"saved time with KV_DIR", "points; d put B p.a worse", "KV_DIR='my points' kv history B", "as in: ", "d get B p.a --raw", "bad$"},
+	{"saved revision", "points; kv add B", "kv history B --dir 'my points'", "at a revision: ", "kv get B p.a --raw", "good$"},
+	{"saved revision with KV_DIR", "points; d put B p.a worse", "KV_DIR='my points' kv history B", "at a revision: ", "d get B p.a --raw", "good$"},
 	{"undo of revert", "shop", "d revert B --prefix p. --at 1 -f", "undo that: ", "d get B p.a --raw", "bad$"},
 	{"short history", "points", "d undo B p.a", "from now on: ", "", "History Kept: 5"},
 	{"trimmed", "points; d put B p.a worse", "d revert B p.a --at 1 --dry-run", "a backup: ", "d get B p.a --raw", "bad.*worse$"},
@@ -113,7 +113,7 @@ var hintCases = []struct{ name, setup, mistake, after, check, want string }{
 
 // placeholders are the values that only the user can choose.
 var placeholders = strings.NewReplacer("<bucket>", "B", "<value>", "filled", "<size>", "1MiB", "<n>", "2", "<duration>", "1h",
-	"<time>", "2100-01-01 00:02:11", "<directory>", "my data", // the hint has the quotes
+	"<revision>", "2", "<directory>", "my data", // the hint has the quotes
 	"<backup>", "'my points'", "<new-directory>", "'my copy'", "<new directory>", "'my copy'")
 
 // stoppedStore returns the store of a server with the bucket B.

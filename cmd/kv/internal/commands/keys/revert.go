@@ -226,8 +226,14 @@ func explainNoChanges(env *cli.Env, plan revertPlan) error {
 	return failure.Unchangedf("%s is different since revision %d", plan.nothing(), plan.target)
 }
 
+// confirmRevert asks for confirmation. It counts each kind of change, unless all keys only get other
+// values.
 func confirmRevert(env *cli.Env, plan revertPlan) error {
-	return env.Confirm("Change %s in bucket %s (%v)?", ui.Count(len(plan.Changes), "key"), env.Bucket, rollback.Count(plan.Changes))
+	keys, counts := ui.Count(len(plan.Changes), "key"), rollback.Count(plan.Changes)
+	if counts[rollback.Overwrites] == len(plan.Changes) {
+		return env.Confirm("Change %s in bucket %s?", keys, env.Bucket)
+	}
+	return env.Confirm("Change %s in bucket %s (%v)?", keys, env.Bucket, counts)
 }
 
 // applyRevert writes the changes of a plan, and says how to undo them.

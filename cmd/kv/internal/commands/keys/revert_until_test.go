@@ -40,13 +40,13 @@ func TestUntilSparesKeysThatAreTrimmedOrWrittenAtTheQuestion(t *testing.T) {
 	t.Parallel()
 	inAllPlaces(t, func(t *testing.T, p *clitest.Place) {
 		steps(p, "add B --history 3", "put B a good", "put B b good", "put B c good", "put B d good",
-			"put B a bad", "put B b bad", "put B c bad", "put B d bad", "put B d 1", "put B d 2", "put B d 3")
-		said := confirming(t, p, clitest.Words("revert B --at 4 --until 8"), func(string) { steps(p, "put B b mine", "del B c -f") })
+			"put B a bad", "put B b bad", "del B c -f", "put B d bad", "put B d 1", "put B d 2", "put B d 3")
+		said := confirming(t, p, clitest.Words("revert B --at 4 --until 8"), func(string) { steps(p, "put B c mine", "del B b -f") })
 		assert.Contains(t, said, "Left alone, because written after revision 8 (1 key): d\n")
-		assert.Contains(t, said, "Change 3 keys in bucket B (3 to overwrite)?")
+		assert.Contains(t, said, "Change 3 keys in bucket B (2 to overwrite, 1 to recreate)?")
 		assert.Contains(t, said, "Left alone, because written after revision 8 (2 keys): b, c\n")
 		assert.Contains(t, said, "Changed 1 key. To undo that: kv revert B --at 13 --until 14 ")
-		assert.Equal(t, "a,good b,mine d,3", p.Values())
+		assert.Equal(t, "a,good c,mine d,3", p.Values())
 	})
 }
 
