@@ -50,8 +50,8 @@ func withoutWritten(ctx context.Context, b backend.Bucket, changes []kv.Change) 
 	return valid, written, nil
 }
 
-// revertSingly is RevertUnlessWritten on a server. A batch is not atomic there, so a failed one cannot
-// be repeated: its own writes would look like those of others.
+// revertSingly is RevertUnlessWritten on a server. A batch is not atomic there, so a failed one
+// cannot be repeated: its own writes would look like those of others.
 func revertSingly(ctx context.Context, b backend.Bucket, changes []kv.Change, stamp *backend.Stamp) (done int, written []string, err error) {
 	const inFlight = 128 // limit of concurrent requests
 	var mu sync.Mutex    // guards done and written

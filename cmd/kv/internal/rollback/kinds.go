@@ -3,9 +3,10 @@ package rollback
 import (
 	"bytes"
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/dustin/go-humanize"
 
 	"github.com/revkv/kv"
 )
@@ -64,7 +65,7 @@ func (c Counts) String() string {
 	var parts []string
 	for kind, n := range c {
 		if n > 0 {
-			parts = append(parts, fmt.Sprint(n, " ", phrases[kind]))
+			parts = append(parts, humanize.Comma(int64(n))+" "+phrases[kind])
 		}
 	}
 	return strings.Join(parts, ", ")

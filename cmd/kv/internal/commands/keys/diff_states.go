@@ -156,8 +156,9 @@ func (c *comparison) changesSince(env *cli.Env, then cli.PastState) ([]kv.Change
 	return changes, nil
 }
 
-// endAt replaces the second state, which is the present one so far, by an earlier one. A key can differ
-// between two states only if one of them differs from the present, so only those keys are read.
+// endAt replaces the second state, which is the present one so far, by an earlier one. A key can
+// differ between two states only if one of them differs from the present, so only those keys are
+// read.
 func (c *comparison) endAt(env *cli.Env, end cli.PastState, first func(key string) (kv.Entry, error)) error {
 	c.second = fmt.Sprint("revision ", end.Revision)
 	later, err := c.changesSince(env, end)

@@ -87,7 +87,8 @@ func (s *window) add(w *repo.Write) {
 }
 
 // isPlaceholder reports whether a write only records the newest revision of a log, in place of a
-// write that was never stored. The engine purges an unused key "newest" for that, and trims the marker.
+// write that was never stored. The engine purges an unused key "newest" for that, and trims the
+// marker.
 func isPlaceholder(w *repo.Write) bool {
 	return w.Operation == store.Purge && w.Superseded && strings.TrimRight(w.Key, "_") == "newest"
 }
@@ -164,8 +165,9 @@ func (s *window) overtakenStates(env *cli.Env, b *kv.Bucket) (map[string]*store.
 	return states, nil
 }
 
-// isNew reports whether a key of b has got a value after the revision, and had none then. ChangesSince
-// can prove that where GetAt fails. It ignores expired values, so a renewed lease would look new too.
+// isNew reports whether a key of b has got a value after the revision, and had none then.
+// ChangesSince can prove that where GetAt fails. It ignores expired values, so a renewed lease
+// would look new too.
 func (s *window) isNew(env *cli.Env, b *kv.Bucket, key string) bool {
 	changes, err := b.ChangesSince(env.Ctx, key, s.revision, kv.AnyKey())
 	return err == nil && len(changes) == 1 && changes[0].Before.Operation != kv.Put && changes[0].Now.Expires.IsZero()
