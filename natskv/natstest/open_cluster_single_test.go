@@ -70,6 +70,26 @@ func TestClusterSharesBatchesOnASingleServerWithFiles(t *testing.T) {
 	}
 }
 
+func TestClusterPipelinesBatchesThatWriteTheSameKey(t *testing.T) {
+	onCluster(t, func(c *clusterTest) {
+		b := c.distant(kv.Config{})
+		saveAll := func(writers int) time.Duration { // in fake time, which counts round trips
+			began := time.Now()
+			var saves sync.WaitGroup
+			for i := range writers {
+				saves.Go(func() {
+					_, err := b.Apply(c.ctx, kv.PutOp(fmt.Sprint("person.", i), nil), kv.PutOp("latest", nil))
+					assert.NoError(c, err)
+				})
+			}
+			saves.Wait()
+			return time.Since(began)
+		}
+		alone := saveAll(1)
+		require.Less(c, saveAll(12), 3*alone)
+	})
+}
+
 func TestClusterKeepsAnIndexUniqueInSharedBatches(t *testing.T) {
 	onCluster(t, func(c *clusterTest) {
 		errs, _ := c.saveConcurrently(c.distant(kv.Config{}), 0, 1, 2, 3, 4, 5, 6, 5, 7, 0)

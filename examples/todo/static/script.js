@@ -59,7 +59,9 @@ async function post(url, body) {
 }
 
 // Enter saves a text, and so does leaving it. Escape restores it.
-list.addEventListener('focusout', event => itemText(event)?.form?.requestSubmit())
+list.addEventListener('focusout', event => {
+  if (!list.hidden) itemText(event)?.form?.requestSubmit()
+})
 list.addEventListener('beforeinput', event => { // phones send no keydown for Enter
   const field = itemText(event)
   if (!field || event.inputType !== 'insertLineBreak') return

@@ -47,7 +47,7 @@ type lanes struct {
 	stream, keys lane
 
 	mu        sync.Mutex
-	readers   map[string]int // how many attempts guard each key without writing it
+	users     map[string]int // how many attempts only read each key, or with one replica write it
 	batches   int            // the attempts in commitToOneReplica
 	crowdedAt time.Time      // when these were last more than maxLoneBatches
 }
@@ -67,27 +67,27 @@ type member struct {
 	offset   int         // of its writes in those of the group
 }
 
-// addReader registers keys that an attempt only reads, and reports whether one has another reader.
-func (l *lanes) addReader(keys []string) (contended bool) {
+// addKeys registers the keys of an attempt, and reports whether another attempt has registered one.
+func (l *lanes) addKeys(keys []string) (contended bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.readers == nil {
-		l.readers = map[string]int{}
+	if l.users == nil {
+		l.users = map[string]int{}
 	}
 	for _, key := range keys {
-		l.readers[key]++
-		contended = contended || l.readers[key] > 1
+		l.users[key]++
+		contended = contended || l.users[key] > 1
 	}
 	return contended
 }
 
-func (l *lanes) removeReader(keys []string) {
+func (l *lanes) removeKeys(keys []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, key := range keys {
-		l.readers[key]--
-		if l.readers[key] == 0 {
-			delete(l.readers, key)
+		l.users[key]--
+		if l.users[key] == 0 {
+			delete(l.users, key)
 		}
 	}
 }
@@ -136,8 +136,8 @@ func (c *commit) commitAttempt(ctx context.Context) (last uint64, err error) {
 	}
 	written := p.Written()
 	onlyRead := slices.DeleteFunc(read, func(key string) bool { return slices.Contains(written, key) })
-	contended := b.lanes.addReader(onlyRead)
-	defer b.lanes.removeReader(onlyRead)
+	contended := b.lanes.addKeys(onlyRead)
+	defer b.lanes.removeKeys(onlyRead)
 	if contended {
 		return c.commitThrough(ctx, &b.lanes.keys)
 	}
@@ -156,12 +156,19 @@ func (c *commit) commitToOneReplica(ctx context.Context) (last uint64, err error
 	if len(p.Writes) <= 1 || b.settings.Load().stream.Storage != jetstream.FileStorage {
 		return c.commitAlone(ctx)
 	}
+	// Commits that write the same key cannot share a group, so a lane would send one per round trip.
+	written := p.Written()
+	overlaps := b.lanes.addKeys(written)
+	defer b.lanes.removeKeys(written)
+	if overlaps {
+		return c.commitAlone(ctx)
+	}
 	crowded := b.lanes.addBatch()
 	defer b.lanes.removeBatch()
 	if !crowded || b.remote.nc.ConnectedServerName() == onserver.OwnServerName {
 		return c.commitAlone(ctx)
 	}
-	if b.turns.running(p.Written()) != nil { // as the leader, it would make all others wait for that turn
+	if b.turns.running(written) != nil { // as the leader, it would make all others wait for that turn
 		return c.commitAlone(ctx)
 	}
 	return c.commitThrough(ctx, &b.lanes.keys)
