@@ -50,6 +50,15 @@ func WriteFile(env *cli.Env, label, name string, size int64, write func(io.Write
 	return ShareLikeDatabase(env, name)
 }
 
+// CheckNew fails if a name belongs to a file, which WriteFile would not replace.
+func CheckNew(name string) error {
+	info, err := os.Stat(name)
+	if !IsStdout(name) && err == nil && (info.Mode().IsRegular() || info.IsDir()) {
+		return existsError(name)
+	}
+	return nil
+}
+
 // writeBuffered calls write with a buffer for w, so that a line costs no system call (bench/sqlite).
 // What precedes an error reaches w too.
 func writeBuffered(w io.Writer, write func(io.Writer) error) error {

@@ -39,36 +39,58 @@ If a bucket is unreadable, the point keeps its last good state, and the others
 are saved. If the database is replaced, as by an empty disk or a wrong --dir,
 the earlier points stay until you delete them. Both are reported. If --dir has a
 symbolic link that is switched to another existing directory, the backup fails
-until you restart it.`
-	c.Example = "  kv backup monday.tar\n  kv backup - | gzip > monday.tar.gz\n  kv backup /backups/app --keep 24h --every 1s"
+until you restart it.
+
+With --server, all buckets of the account are saved, except mirrors. They pass
+through replicas in --replica-dir, so the next run downloads only the changes.
+--keep needs that flag, and an archive uses a temporary directory without it.
+If a bucket cannot be confirmed as current within --timeout, "kv verify" fails
+for the point, and an archive is not written. If the server has lost all its
+buckets, the earlier points stay until you delete them.`
+	c.Example = "  kv backup monday.tar\n  kv backup - | gzip > monday.tar.gz\n  kv backup /backups/app --keep 24h --every 1s\n" +
+		"  kv backup /backups/app --server nats://127.0.0.1:4222 \\\n    --replica-dir /var/lib/replicas --keep 24h --every 1s"
 	c.ReadOnly = true
+	c.StaysConnected = true
 	keep := cli.Option(c, "keep", "write to a repository, and keep each point for this `duration`", cli.ParseTTL)
 	every := cli.Option(c, "every", "keep running, and add a point at this `interval`", cli.ParseTTL)
+	replicas := cli.Option(c, "replica-dir", "with --server, keep replicas of the buckets in this `directory`", cli.NotEmpty)
 	c.Run = func(args []string) error {
 		env.Copies.MovesSettings = true
-		switch name := args[0]; {
+		name := args[0]
+		options := repo.Options{Keep: keep.Value, Every: every.Value}
+		switch {
 		case every.Given && !keep.Given:
 			return failure.Usagef("--every needs --keep, which says how long points stay in the repository")
 		case keep.Given && (name == "" || output.IsStdout(name) || paths.Exists(name) && !paths.IsDirectory(name)):
 			return failure.Usagef("--keep needs a directory for the repository, and %s is none", ui.Quoted(name))
 		case keep.Given && env.DirKind().IsRefusedAtOnce():
 			return failure.Usagef("--keep needs a database directory as --dir, and %s is %v", env.Where(), env.DirKind())
-		case keep.Given:
-			return env.WithDB(cli.Reading, func(db *kv.DB) error { return savePoints(env, db, name, keep.Value, every.Value) })
-		case name != paths.Stdio && repo.Is(name):
+		case replicas.Given && !env.OnServer():
+			return failure.Usagef("--replica-dir needs a server: add --server or --context")
+		case keep.Given && env.OnServer() && !replicas.Given:
+			return failure.Usagef("--keep with a server (%s) needs --replica-dir, a directory for replicas of its buckets", env.Where())
+		case !keep.Given && name != paths.Stdio && repo.Is(name):
 			return fmt.Errorf("%s is a repository\nTo add a point, pass the --keep of its other backups, because older points are removed: "+
 				"%s --keep <duration>", name, env.CommandLine("backup", name))
+		case env.OnServer():
+			return backUpServer(env, name, replicas.Value, options)
 		}
-		return env.WithDB(cli.Reading, func(db *kv.DB) error { return writeBackup(env, db, args[0]) })
+		return env.WithDB(cli.Reading, func(db *kv.DB) error {
+			if keep.Given {
+				return savePoints(env.Ctx, db, &backupLog{ui: env.UI, dir: name}, options)
+			}
+			return writeBackup(env, db, env.Where(), name)
+		})
 	}
 }
 
-func writeBackup(env *cli.Env, db *kv.DB, file string) error {
+// writeBackup writes an archive of db, whose directory is dir.
+func writeBackup(env *cli.Env, db *kv.DB, dir, file string) error {
 	names, err := db.BucketNames(env.Ctx)
 	if err != nil {
 		return err
 	}
-	err = output.WriteFile(env, "backup", file, segmentBytes(env), func(w io.Writer) error { return db.Backup(env.Ctx, w) })
+	err = output.WriteFile(env, "backup", file, segmentBytes(dir), func(w io.Writer) error { return db.Backup(env.Ctx, w) })
 	if err != nil || output.IsStdout(file) {
 		return err
 	}
@@ -82,11 +104,7 @@ func writeBackup(env *cli.Env, db *kv.DB, file string) error {
 }
 
 // segmentBytes estimates the size of a backup for the progress bar. DB.Buckets would load all keys.
-func segmentBytes(env *cli.Env) (size int64) {
-	dir, err := env.Dir()
-	if err != nil {
-		return 0
-	}
+func segmentBytes(dir string) (size int64) {
 	files := os.DirFS(dir)
 	segments, _ := fs.Glob(files, "*/*.seg") // the pattern is valid
 	for _, name := range segments {

@@ -9,38 +9,38 @@ import (
 	"time"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/cmd/kv/internal/cli"
 	"github.com/revkv/kv/cmd/kv/internal/copies"
 	"github.com/revkv/kv/cmd/kv/internal/task"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
 	repo "github.com/revkv/kv/internal/repository"
 )
 
-// savePoints adds one point to a repository or, if every is not 0, one per interval.
-func savePoints(env *cli.Env, db *kv.DB, dir string, keep, every time.Duration) error {
-	log := &backupLog{ui: env.UI, dir: dir}
+// savePoints adds one point to the repository of log or, if o.Every is not 0, one per interval.
+func savePoints(ctx context.Context, db *kv.DB, log *backupLog, o repo.Options) error {
 	defer log.close()
-	w, err := repo.OpenWriter(db, dir, repo.Options{Keep: keep, Every: every, Progress: log.progress, OnPrune: log.pruned})
+	o.Progress = log.progress
+	o.OnPrune = log.pruned
+	w, err := repo.OpenWriter(db, log.dir, o)
 	if errors.Is(err, kv.ErrLocked) {
 		return errors.New(err.Error()) // the advice for a locked database does not apply
 	}
 	if err != nil {
-		return copies.ExplainAccess(dir, err)
+		return copies.ExplainAccess(log.dir, err)
 	}
-	if every == 0 {
-		err = log.result(w.Save(env.Ctx))
+	if o.Every == 0 {
+		err = log.result(w.Save(ctx))
 	} else {
-		err = keepSaving(env, w, log)
+		err = keepSaving(ctx, w, log)
 	}
 	return errors.Join(err, w.Close())
 }
 
-// keepSaving saves points until the command is interrupted, and then a last one.
-func keepSaving(env *cli.Env, w *repo.Writer, log *backupLog) error {
+// keepSaving saves points until ctx is done, and then a last one.
+func keepSaving(ctx context.Context, w *repo.Writer, log *backupLog) error {
 	const lastPointLimit = 10 * time.Second
 	task.Survive(syscall.SIGPIPE) // the reader of the log can exit
-	w.Run(env.Ctx, log.attempt)
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(env.Ctx), lastPointLimit)
+	w.Run(ctx, log.attempt)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastPointLimit)
 	defer cancel()
 	err := log.result(w.Save(ctx))
 	if errors.Is(err, context.DeadlineExceeded) {
@@ -99,6 +99,17 @@ func (l *backupLog) pruned(from, to time.Time) {
 	}
 	l.endProgress()
 	l.ui.Remarkf("Removed the points from %s to %s, which are older than --keep", ui.ExactTime(from), ui.ExactTime(to))
+}
+
+// skipped reports a bucket of a server that the backup leaves out.
+func (l *backupLog) skipped(bucket, reason string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.closed {
+		return
+	}
+	l.endProgress()
+	l.ui.Remarkf("Note: bucket %s is skipped: %s", bucket, reason)
 }
 
 // endProgress removes the bar. l.mu is held.

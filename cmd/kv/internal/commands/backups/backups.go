@@ -1,7 +1,7 @@
 // Package backups has the commands that save, restore and check a whole database. Package copies
 // reads backups for all commands.
 //
-//	backup.go   backup; backup_points.go writes to a repository
+//	backup.go   backup; backup_points.go writes to a repository, and backup_server.go reads a server
 //	restore.go  restore
 //	verify.go   verify; verify_repository.go checks a repository
 //	repair.go   repair

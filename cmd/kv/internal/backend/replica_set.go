@@ -1,0 +1,205 @@
+package backend
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/nats-io/nats.go"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/paths"
+)
+
+// replicaSetFile is an empty file that marks the directory of a ReplicaSet. The set deletes the
+// replicas whose buckets the server lacks. So it must not take over the replicas of a service, or a
+// restored backup, which consists of replicas too.
+const replicaSetFile = ".backup-replicas"
+
+// slowRound is how long a round of CatchUp can take without being repeated.
+const slowRound = time.Second
+
+// A ReplicaSet keeps replicas of all buckets of a server in a database, for a backup. Each bucket
+// has its own goroutine, so a bucket without a majority does not hold up the others.
+type ReplicaSet struct {
+	ReplicaSetOptions
+	server  *Server
+	db      *kv.DB
+	life    context.Context
+	stop    context.CancelFunc
+	running sync.WaitGroup
+	members map[string]*setMember // only CatchUp uses the map
+}
+
+// ReplicaSetOptions configure a ReplicaSet.
+type ReplicaSetOptions struct {
+	// Patience is how long CatchUp waits for a download, if that exceeds the timeout of the server.
+	Patience time.Duration
+	// OnSkip is called once for each stream that is named like a bucket, and gets no replica.
+	OnSkip func(bucket, reason string)
+	// OnClosed is called when the client has given up the connection, as for rejected credentials.
+	OnClosed func()
+}
+
+// OpenReplicaSet continues the replicas in db, whose directory is dir. It fails if db has any other
+// bucket. It makes no request.
+func (s *Server) OpenReplicaSet(ctx context.Context, db *kv.DB, dir string, o ReplicaSetOptions) (*ReplicaSet, error) {
+	if err := claimForReplicas(ctx, db, dir); err != nil {
+		return nil, err
+	}
+	s.conn.SetClosedHandler(func(*nats.Conn) { o.OnClosed() })
+	set := &ReplicaSet{ReplicaSetOptions: o, server: s, db: db, members: map[string]*setMember{}}
+	set.life, set.stop = context.WithCancel(context.WithoutCancel(ctx)) // the last point follows a signal
+	return set, nil
+}
+
+// claimForReplicas marks a directory that has no buckets, or checks that a set has created them all.
+func claimForReplicas(ctx context.Context, db *kv.DB, dir string) error {
+	names, err := db.BucketNames(ctx)
+	if err != nil {
+		return err
+	}
+	mark := filepath.Join(dir, replicaSetFile)
+	if len(names) == 0 {
+		return os.WriteFile(mark, nil, 0o600)
+	}
+	for _, name := range names {
+		isOwn := paths.Exists(mark)
+		if isOwn {
+			_, err = storedIdentity(ctx, db, name)
+			isOwn = !errors.Is(err, kv.ErrNotReplica)
+		}
+		if !isOwn {
+			return fmt.Errorf("--replica-dir needs a directory of its own, but %s has the bucket %s, which is not a replica of kv backup", dir, name)
+		}
+	}
+	return nil
+}
+
+// Close stops the replicas.
+func (set *ReplicaSet) Close() {
+	set.stop()
+	set.running.Wait()
+}
+
+// CatchUp makes the database hold every write that the server had acknowledged before the call. It
+// returns the buckets for which it cannot confirm that, with the reasons. It waits for a bucket only
+// once in each outage. Calls must not run concurrently.
+//
+// A slow round is repeated once. A point gets its time when CatchUp has returned, and would otherwise
+// claim that time for buckets that were confirmed before a long download of another one.
+func (set *ReplicaSet) CatchUp(ctx context.Context) (behind map[string]error, err error) {
+	began := time.Now()
+	behind, err = set.round(ctx)
+	if err != nil || time.Since(began) < slowRound || len(behind) == len(set.members) {
+		return behind, err
+	}
+	return set.round(ctx)
+}
+
+// round lists the buckets, and asks each member for a confirmation.
+func (set *ReplicaSet) round(ctx context.Context) (behind map[string]error, err error) {
+	local, err := set.db.BucketNames(ctx)
+	if err != nil {
+		return nil, err
+	}
+	listed, listErr := set.server.namesWithMirrors(ctx)
+	names := slices.Concat(local, listed)
+	for _, name := range names {
+		set.add(name)
+	}
+	if listErr == nil {
+		set.removeExcept(names)
+	}
+	for _, m := range set.members {
+		m.request()
+	}
+	if listErr != nil {
+		return set.allBehind(ctx, local, fmt.Errorf("list the buckets: %w", listErr))
+	}
+	// A request that times out must fail first, because its error names the cause.
+	waiting, cancel := context.WithTimeout(ctx, max(set.Patience, set.server.timeout*3/2))
+	defer cancel()
+	behind = map[string]error{}
+	for name, m := range set.members {
+		err := m.await(ctx, waiting.Done())
+		if err != nil {
+			behind[name] = err
+		}
+	}
+	return behind, ctx.Err()
+}
+
+// allBehind is the result of a round whose listing has failed. Its point cannot be complete, because
+// a new bucket may be missing, but it saves the writes that the replicas have received.
+func (set *ReplicaSet) allBehind(ctx context.Context, local []string, cause error) (map[string]error, error) {
+	if len(local) == 0 {
+		return nil, cause
+	}
+	behind := map[string]error{}
+	for name, m := range set.members {
+		if !m.isSkipped.Load() {
+			behind[name] = cause
+		}
+	}
+	return behind, ctx.Err()
+}
+
+// add starts the member for a bucket, unless it is running.
+func (set *ReplicaSet) add(name string) {
+	if set.members[name] != nil {
+		return
+	}
+	ctx, stop := context.WithCancel(set.life)
+	m := &setMember{
+		set: set, name: name, stop: stop,
+		wake: make(chan struct{}, 1), changed: make(chan struct{}, 1), stopped: make(chan struct{}),
+	}
+	set.members[name] = m
+	set.running.Go(func() { m.run(ctx) })
+}
+
+// removeExcept stops the members of all other buckets.
+func (set *ReplicaSet) removeExcept(names []string) {
+	slices.Sort(names)
+	for name, m := range set.members {
+		if _, found := slices.BinarySearch(names, name); !found {
+			m.stop()
+			<-m.stopped
+			delete(set.members, name)
+		}
+	}
+}
+
+// namesWithMirrors lists all streams that are named like buckets. BucketNames lists by subject, so
+// it omits mirrors.
+func (s *Server) namesWithMirrors(ctx context.Context) (names []string, err error) {
+	if !s.conn.IsConnected() { // the request would wait for its timeout
+		return nil, s.connectionError()
+	}
+	ctx, timer, stop := s.withIdleTimeout(ctx)
+	defer stop()
+	list := s.js.StreamNames(ctx)
+	for stream := range list.Name() {
+		timer.Reset(s.timeout)
+		if name, isBucket := strings.CutPrefix(stream, streamPrefix); isBucket {
+			names = append(names, name)
+		}
+	}
+	return names, s.explain(timeoutCause(ctx, list.Err()))
+}
+
+// connectionError describes a connection that is down.
+func (s *Server) connectionError() error {
+	if s.conn.IsClosed() {
+		return fmt.Errorf("the connection is closed: %w", cmp.Or(s.conn.LastError(), nats.ErrConnectionClosed))
+	}
+	return errors.New("the connection is interrupted")
+}

@@ -1,0 +1,258 @@
+package backend
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/onserver"
+	"github.com/revkv/kv/natskv"
+)
+
+const (
+	// confirmPause is the time between a failed confirmation and the next attempt.
+	confirmPause = 500 * time.Millisecond
+	// peerSilence is how long a leader may not have heard from a peer, which responds every second.
+	peerSilence = 2500 * time.Millisecond
+)
+
+var (
+	errNoMajority  = errors.New("it has no leader with a majority of its servers")
+	errNotCaughtUp = errors.New("its replica has not caught up")
+)
+
+// A setMember is one bucket of a ReplicaSet. For each request, it confirms that the database
+// reflects the bucket: it has a current replica, or none if the bucket is deleted or skipped.
+type setMember struct {
+	set       *ReplicaSet
+	name      string
+	stop      context.CancelFunc
+	wake      chan struct{} // signals a request
+	changed   chan struct{} // signals the end of an attempt
+	stopped   chan struct{} // is closed when run has returned
+	isSkipped atomic.Bool
+
+	// Only the goroutine of run uses these.
+	replica    *replica          // nil unless it is open
+	identity   onserver.Identity // of the stream that replica follows
+	wasMissing bool              // whether the last attempt has found no stream
+
+	mu        sync.Mutex // guards the fields below
+	requested uint64     // counts the requests
+	confirmed uint64     // the last request that preceded a successful attempt
+	failure   error      // of the last attempt
+	isOverdue bool       // await does not wait until an attempt has succeeded
+}
+
+// request asks for a confirmation. An attempt that is already running does not count, because it
+// says nothing about later writes.
+func (m *setMember) request() {
+	m.mu.Lock()
+	m.requested++
+	m.mu.Unlock()
+	notify(m.wake)
+}
+
+// await returns nil once the last request is confirmed, or else the reason why it is not. If
+// patience ends first, the member is overdue.
+func (m *setMember) await(ctx context.Context, patience <-chan struct{}) error {
+	for hasWaited := false; ctx.Err() == nil; {
+		m.mu.Lock()
+		isConfirmed := m.confirmed == m.requested
+		m.isOverdue = !isConfirmed && (m.isOverdue || hasWaited)
+		isOverdue, failure := m.isOverdue, m.failure
+		m.mu.Unlock()
+		if isConfirmed {
+			return nil
+		}
+		if isOverdue {
+			return cmp.Or(failure, errNotCaughtUp)
+		}
+		select {
+		case <-m.changed:
+		case <-patience:
+			hasWaited = true
+		}
+	}
+	return ctx.Err()
+}
+
+// notify signals a channel with a buffer of one, without blocking.
+func notify(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
+
+// run answers requests until ctx is done.
+func (m *setMember) run(ctx context.Context) {
+	defer close(m.stopped)
+	defer m.closeReplica()
+	for {
+		select {
+		case <-m.wake:
+			m.keepTrying(ctx)
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// keepTrying repeats an attempt until it succeeds. The member is overdue once the attempts have
+// failed for the timeout of the server, so a short election makes no point partial.
+func (m *setMember) keepTrying(ctx context.Context) {
+	for began := time.Now(); ; {
+		m.mu.Lock()
+		request := m.requested
+		m.mu.Unlock()
+		err := m.confirm(ctx)
+		m.mu.Lock()
+		m.failure = err
+		m.isOverdue = err != nil && (m.isOverdue || time.Since(began) >= m.set.server.timeout)
+		if err == nil {
+			m.confirmed = request
+		}
+		m.mu.Unlock()
+		notify(m.changed)
+		if err == nil {
+			return
+		}
+		select {
+		case <-time.After(confirmPause):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// confirm is one attempt to make the database reflect the bucket.
+func (m *setMember) confirm(ctx context.Context) error {
+	server := m.set.server
+	stream, err := server.js.Stream(ctx, streamName(m.name))
+	wasMissing := m.wasMissing
+	m.wasMissing = errors.Is(err, jetstream.ErrStreamNotFound)
+	if m.wasMissing && wasMissing { // a server that is stopping can give this response once
+		return m.deleteReplica(ctx)
+	}
+	if err != nil {
+		return server.explain(err)
+	}
+	info := stream.CachedInfo()
+	if info.Config.Mirror != nil {
+		return m.skip(ctx, "it is a mirror, so back up its origin")
+	}
+	if info.Config.MaxMsgsPerSubject < 1 && !m.hasReplica(ctx) {
+		return m.skip(ctx, "its stream is not a key-value bucket, or is still being imported")
+	}
+	m.isSkipped.Store(false)
+	// Refresh accepts the response of a server that is cut off from the others, and so can lack any
+	// number of writes. The replica must therefore reach the last revision of a leader with a majority.
+	if !hasMajority(info.Cluster) {
+		return errNoMajority
+	}
+	if err := m.openReplica(ctx, info); err != nil {
+		return err
+	}
+	if err := server.refresh(ctx, m.replica); err != nil {
+		return err
+	}
+	if m.replica.State().Revision < info.State.LastSeq {
+		return errNotCaughtUp
+	}
+	return nil
+}
+
+// hasMajority reports whether a stream is not replicated, or has a leader that hears from enough peers.
+func hasMajority(cluster *jetstream.ClusterInfo) bool {
+	if cluster == nil || len(cluster.Replicas) == 0 {
+		return true
+	}
+	silent := 0
+	for _, peer := range cluster.Replicas {
+		if peer.Offline || peer.Active > peerSilence {
+			silent++
+		}
+	}
+	return cluster.Leader != "" && 2*silent <= len(cluster.Replicas)
+}
+
+// openReplica makes sure that the replica is open, and was created for the stream of info.
+//
+// By itself, a replica continues with a recreated stream if no revision contradicts it, for example
+// if it is empty. A backup takes a bucket that continues for proof that the server has kept its
+// data, so the replica of another stream is deleted.
+func (m *setMember) openReplica(ctx context.Context, info *jetstream.StreamInfo) error {
+	identity := onserver.Identity{Created: info.Created}
+	if info.Cluster != nil {
+		identity.Group = info.Cluster.RaftGroup
+	}
+	if m.replica == nil {
+		stored, err := storedIdentity(ctx, m.set.db, m.name)
+		if err != nil && !errors.Is(err, kv.ErrBucketNotFound) && !errors.Is(err, kv.ErrCorrupt) {
+			return err
+		}
+		m.identity = stored
+	}
+	if !m.identity.Matches(identity) {
+		if err := m.deleteReplica(ctx); err != nil {
+			return err
+		}
+	}
+	m.identity = identity
+	if m.replica != nil {
+		return nil
+	}
+	r, err := natskv.OpenReplica(ctx, m.set.db, m.set.server.js, m.name)
+	if err != nil {
+		return err
+	}
+	m.replica = &replica{Replica: r, initialReason: r.State().Reason}
+	return nil
+}
+
+// storedIdentity returns the stream that natskv has recorded with a replica that is not open.
+func storedIdentity(ctx context.Context, db *kv.DB, name string) (identity onserver.Identity, err error) {
+	r, err := db.OpenReplica(ctx, name)
+	if err != nil {
+		return identity, err
+	}
+	err = json.Unmarshal(r.Source(), &identity)
+	return identity, errors.Join(err, r.Close())
+}
+
+func (m *setMember) hasReplica(ctx context.Context) bool {
+	_, err := m.set.db.Bucket(ctx, m.name)
+	return !errors.Is(err, kv.ErrBucketNotFound) && !errors.Is(err, kv.ErrInvalidBucketName)
+}
+
+// skip reports once that the bucket is left out, and deletes the replica of an earlier bucket.
+func (m *setMember) skip(ctx context.Context, reason string) error {
+	wasSkipped := m.isSkipped.Swap(true)
+	if !wasSkipped {
+		m.set.OnSkip(m.name, reason)
+	}
+	return m.deleteReplica(ctx)
+}
+
+func (m *setMember) deleteReplica(ctx context.Context) error {
+	m.closeReplica()
+	if !m.hasReplica(ctx) {
+		return nil
+	}
+	return m.set.db.DeleteBucket(ctx, m.name)
+}
+
+func (m *setMember) closeReplica() {
+	if m.replica != nil {
+		_ = m.replica.Close() // it never fails
+		m.replica = nil
+	}
+}

@@ -1,0 +1,92 @@
+package backups
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/backend"
+	"github.com/revkv/kv/cmd/kv/internal/cli"
+	"github.com/revkv/kv/cmd/kv/internal/output"
+	"github.com/revkv/kv/cmd/kv/internal/paths"
+	repo "github.com/revkv/kv/internal/repository"
+)
+
+// backUpServer saves the buckets of a server through replicas in dir, or in a temporary directory if
+// dir is "". The target is a repository if o has a Keep, and otherwise an archive.
+func backUpServer(env *cli.Env, target, dir string, o repo.Options) error {
+	if o.Keep == 0 {
+		if err := output.CheckNew(target); err != nil { // before the download
+			return err
+		}
+	}
+	server, err := env.Dial()
+	if err != nil {
+		return err
+	}
+	env.AtEnd(server.Close)
+	dir, err = replicaDirectory(env, dir)
+	if err != nil {
+		return err
+	}
+	// A closed connection never recovers, so the command ends, and its supervisor can restart it.
+	ctx, stop := context.WithCancel(env.Ctx)
+	defer stop()
+	log := &backupLog{ui: env.UI, dir: target}
+	options := backend.ReplicaSetOptions{Patience: o.Every, OnSkip: log.skipped, OnClosed: stop}
+	if o.Every == 0 { // no later point would get the bucket
+		options.Patience = math.MaxInt64
+	}
+	err = env.WithDBIn(dir, cli.Creating, func(db *kv.DB) error {
+		replicas, err := server.OpenReplicaSet(ctx, db, dir, options)
+		if err != nil {
+			return err
+		}
+		defer replicas.Close()
+		if o.Keep > 0 {
+			o.CatchUp = replicas.CatchUp
+			return savePoints(ctx, db, log, o)
+		}
+		if err := requireCurrent(env.Ctx, replicas); err != nil {
+			return err
+		}
+		log.close()
+		return writeBackup(env, db, dir, target)
+	})
+	if errors.Is(err, kv.ErrLocked) { // the advice for a locked database does not apply
+		return fmt.Errorf("--replica-dir needs a directory of its own: %v", err)
+	}
+	return err
+}
+
+// replicaDirectory returns the directory of --replica-dir, or a temporary one for "".
+func replicaDirectory(env *cli.Env, flag string) (string, error) {
+	if flag != "" {
+		return paths.Expand(flag)
+	}
+	dir, err := os.MkdirTemp("", "kv-backup-*")
+	if err != nil {
+		return "", errors.New(err.Error() + paths.TemporaryAdvice(err))
+	}
+	env.AtEnd(func() error { return os.RemoveAll(dir) })
+	return dir, nil
+}
+
+// requireCurrent fails unless all replicas catch up, because an archive cannot say that it is partial.
+func requireCurrent(ctx context.Context, replicas *backend.ReplicaSet) error {
+	behind, err := replicas.CatchUp(ctx)
+	if err != nil || len(behind) == 0 {
+		return err
+	}
+	var reasons []string
+	for _, name := range slices.Sorted(maps.Keys(behind)) {
+		reasons = append(reasons, fmt.Sprintf("bucket %s (%v)", name, behind[name]))
+	}
+	return fmt.Errorf("no archive was written, because some buckets could not be backed up: %s", strings.Join(reasons, "; "))
+}
