@@ -1,0 +1,173 @@
+package repository
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv/store/filestore/vfs/crashfs"
+)
+
+// A serverFixture is a fixture whose buckets stand for the replicas of a server.
+type serverFixture struct {
+	*fixture
+	behind []string
+	delay  time.Duration // of CatchUp
+}
+
+// withServer runs a test with a complete point of the buckets a and b.
+func withServer(t *testing.T, test func(f *serverFixture, good time.Time)) {
+	synctest.Test(t, func(t *testing.T) {
+		f := &serverFixture{fixture: newFixture(t, false)}
+		f.opts.CatchUp = func(context.Context) (map[string]error, error) {
+			time.Sleep(f.delay)
+			behind := map[string]error{}
+			for _, name := range f.behind {
+				behind[name] = context.DeadlineExceeded
+			}
+			return behind, nil
+		}
+		f.restartWriter()
+		f.put("a", "k", "good")
+		f.put("b", "k", "good")
+		test(f, f.save().Time)
+	})
+}
+
+func (f *serverFixture) remove(bucket string) {
+	require.NoError(f, f.db.DeleteBucket(f.Context(), bucket))
+}
+
+func (f *serverFixture) recreate(bucket string) {
+	time.Sleep(time.Second)
+	f.remove(bucket)
+	f.put(bucket, "k", "new")
+}
+
+// saveBehind saves a point at which some buckets are behind.
+func (f *serverFixture) saveBehind(buckets ...string) Saved {
+	f.behind = buckets
+	saved, err := f.trySave()
+	require.NotZero(f, saved.Time, "%v", err)
+	require.Equal(f, len(buckets) > 0, errors.Is(err, ErrPartial), "%v", err)
+	require.NotErrorIs(f, err, context.DeadlineExceeded)
+	return saved
+}
+
+func TestReplicaThatIsBehindIsStaleAndKeepsItsWrites(t *testing.T) {
+	withServer(t, func(f *serverFixture, good time.Time) {
+		f.put("a", "k", "received")
+		f.put("b", "k", "current")
+		f.put("c", "k", "partly downloaded")
+		f.saveBehind("a", "c")
+		f.outlive("b")
+		stale := f.report().Stale
+		require.Len(f, stale, 2)
+		assert.True(f, stale[0].Time.Equal(good))
+		assert.Zero(f, stale[1].Time)
+		assert.Equal(f, "received", f.value(time.Time{}, "a", "k"))
+		assert.Equal(f, "current", f.value(time.Time{}, "b", "k"))
+		f.saveBehind()
+		assert.Empty(f, f.report().Stale)
+	})
+}
+
+func TestReplicaThatIsBehindDisplacesNoOtherState(t *testing.T) {
+	withServer(t, func(f *serverFixture, _ time.Time) {
+		f.recreate("a")
+		f.saveBehind("a")
+		f.outlive("b")
+		assert.Equal(f, "good", f.value(time.Time{}, "a", "k"))
+	})
+}
+
+func TestPointsOutliveAServerThatLosesItsBucketsOneByOne(t *testing.T) {
+	for name, steps := range map[string][]func(*serverFixture) Saved{
+		"deleted": {
+			func(f *serverFixture) Saved { f.remove("a"); return f.saveBehind("b") },
+			func(f *serverFixture) Saved { f.remove("b"); return f.saveBehind() },
+		},
+		"recreated": {
+			func(f *serverFixture) Saved { f.recreate("a"); return f.saveBehind("b") },
+			func(f *serverFixture) Saved { f.recreate("b"); return f.saveBehind() },
+		},
+		"after another bucket was created": {
+			func(f *serverFixture) Saved {
+				time.Sleep(time.Second)
+				f.put("c", "k", "new")
+				return f.saveBehind("a", "b")
+			},
+			func(f *serverFixture) Saved { f.recreate("a"); return f.saveBehind("b") },
+			func(f *serverFixture) Saved { f.recreate("b"); return f.saveBehind() },
+		},
+	} {
+		for restart, suffix := range map[bool]string{false: "", true: ", with restarts"} {
+			t.Run(name+suffix, func(t *testing.T) {
+				withServer(t, func(f *serverFixture, good time.Time) {
+					warnings := 0
+					for _, step := range steps {
+						if restart {
+							f.restartWriter()
+						}
+						if errors.Is(step(f).Warning, ErrReplaced) {
+							warnings++
+						}
+					}
+					f.outlive("a")
+					assert.Equal(f, 1, warnings)
+					assert.Equal(f, "good", f.value(good, "a", "k"))
+					assert.Equal(f, "good", f.value(good, "b", "k"))
+				})
+			})
+		}
+	}
+}
+
+func TestEachLostServerHasItsOwnSpan(t *testing.T) {
+	withServer(t, func(f *serverFixture, good time.Time) {
+		for range 2 {
+			f.recreate("a")
+			f.recreate("b")
+			f.saveBehind()
+		}
+		spans := f.report().Spans
+		require.Len(f, spans, 3)
+		assert.True(f, spans[0].To.Equal(good))
+		assert.Len(f, spans[1].Held, 1)
+	})
+}
+
+func TestPointsOfOneLostBucketExpire(t *testing.T) {
+	withServer(t, func(f *serverFixture, good time.Time) {
+		f.recreate("a")
+		require.NoError(f, f.saveBehind().Warning)
+		assert.Equal(f, "good", f.value(good, "a", "k"))
+		f.outlive("b")
+		assert.Contains(f, f.value(good, "a", "k"), "no point that old")
+	})
+}
+
+func TestPointsOutliveTheLossOfTheReplicas(t *testing.T) {
+	withServer(t, func(f *serverFixture, good time.Time) {
+		time.Sleep(time.Second)
+		f.boot(crashfs.New())
+		f.saveBehind("a", "b")
+		assert.Equal(f, "good", f.value(time.Time{}, "b", "k"))
+		f.put("a", "k", "new")
+		require.ErrorIs(f, f.saveBehind("b").Warning, ErrReplaced)
+		f.outlive("a")
+		assert.Equal(f, "good", f.value(good, "b", "k"))
+	})
+}
+
+func TestLongDownloadIsNoStall(t *testing.T) {
+	withServer(t, func(f *serverFixture, _ time.Time) {
+		f.delay = 10 * stallLimit
+		f.saveBehind()
+	})
+}
