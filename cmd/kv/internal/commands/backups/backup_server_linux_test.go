@@ -19,7 +19,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/revkv/kv/kvbackup"
+	"github.com/revkv/kv/internal/repository"
 )
 
 var (
@@ -45,12 +45,13 @@ func BenchmarkServerBackup(b *testing.B) {
 
 	points := filepath.Join(b.TempDir(), "points")
 	backup := exec.Command("kv", "backup", points, "--server", url, "--replica-dir", b.TempDir(), "--keep", "24h", "--every", "1s")
-	backup.Stderr = os.Stderr
+	var log strings.Builder
+	backup.Stderr = &log
 	began := time.Now()
 	require.NoError(b, backup.Start())
 	stop := sync.OnceFunc(func() {
 		assert.NoError(b, backup.Process.Signal(os.Interrupt))
-		assert.NoError(b, backup.Wait())
+		assert.NoError(b, backup.Wait(), &log)
 	})
 	defer stop()
 	require.Eventually(b, func() bool { return len(completePoints(points)) > 0 }, time.Hour, 100*time.Millisecond)
@@ -107,26 +108,33 @@ func completePoints(dir string) []string {
 	return files
 }
 
-// longestLag compares the time of each point's file with the first write that the previous one lacks.
+// longestLag compares the acknowledgement of each write with the file of the first point that has it.
 func longestLag(b *testing.B, dir string, acknowledged map[uint64]time.Time) (lag time.Duration) {
-	var saved uint64
+	written := map[time.Time]time.Time{} // by the time of the point
 	for _, file := range completePoints(dir) {
-		info, err := os.Stat(file)
-		require.NoError(b, err)
-		if at, found := acknowledged[saved+1]; found {
-			lag = max(lag, info.ModTime().Sub(at))
-		}
 		_, stamp, _ := strings.Cut(strings.TrimSuffix(filepath.Base(file), ".point"), "-")
 		at, err := time.Parse("20060102-150405.000000000", stamp)
 		require.NoError(b, err)
-		db, _, err := kvbackup.Open(b.Context(), dir, at)
+		info, err := os.Stat(file)
 		require.NoError(b, err)
-		statuses, err := db.Buckets(b.Context())
-		require.NoError(b, err)
-		require.NoError(b, db.Close())
-		saved = statuses[0].Newest
+		written[at] = info.ModTime()
 	}
-	require.NotContains(b, acknowledged, saved+1, "the last point has every write")
+	all := repository.Query{Bucket: "B", Wants: func(string) bool { return true }}
+	_, err := repository.ListWrites(b.Context(), dir, all, func(w *repository.Write) error {
+		at, isMeasured := acknowledged[w.Revision]
+		if !isMeasured {
+			return nil
+		}
+		delete(acknowledged, w.Revision)
+		file, isComplete := written[w.Saved.UTC()]
+		if !isComplete {
+			return fmt.Errorf("the point of %v is partial", w.Saved)
+		}
+		lag = max(lag, file.Sub(at))
+		return nil
+	})
+	require.NoError(b, err)
+	require.Zero(b, len(acknowledged), "the points have every write")
 	return lag
 }
 

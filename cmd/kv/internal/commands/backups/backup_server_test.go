@@ -233,6 +233,20 @@ func TestServerBackupOnlyReadsAndNamesAMissingPermission(t *testing.T) {
 	assert.NoFileExists(t, archive)
 }
 
+func TestServerBackupExitsWhenItsConnectionIsClosedForGood(t *testing.T) {
+	t.Parallel()
+	link := clitest.LinkTo(t, clitest.StartNATS(t, ""))
+	b := newServerBackup(t, link.URL())
+	b.on("add B", "put B k 1")
+	command := clitest.StartCommand(t, b.line("--server", b.url, "--every", "100ms", "--timeout", "2s")...)
+	b.awaitValue("B", "1")
+	link.Forward(clitest.StartNATS(t, "authorization { token: secret }").Addr().String())
+	link.Sever()
+	for !strings.HasPrefix(command.Next(), "Error: ") { // earlier errors begin with their time
+	}
+	assert.NotZero(t, <-command.Status)
+}
+
 func TestArchiveOfAServerLeavesNoReplicas(t *testing.T) {
 	b := newServerBackup(t, clitest.StartNATS(t, "").ClientURL())
 	b.on("add B", "put B k 1")
