@@ -61,15 +61,15 @@ type restored struct {
 }
 
 // changesFromBackup returns the keys that differ from the backup, or from its last point up to the
-// time "backup". They have "prefix", or are only "key".
-func (s *Server) changesFromBackup(r *request) ([]kv.Change, *restored, error) {
+// time "backup". They have "prefix", or are only "key". It describes the backup in p.
+func (s *Server) changesFromBackup(r *request, until *moment.Moment, p *preview) ([]kv.Change, error) {
 	at, err := s.backupTime(r, "backup")
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	target, err := s.source.Bucket(r.Context(), r.bucket.Name())
 	if err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	var plan rollback.Plan
 	var from restored
@@ -77,13 +77,15 @@ func (s *Server) changesFromBackup(r *request) ([]kv.Change, *restored, error) {
 		from.Saved = source.Saved()
 		request := rollback.Request{
 			Copies: reader, Source: source, Pattern: cmp.Or(r.key, ">"),
-			Options: []kv.ListOption{kv.Prefix(r.Get("prefix")), kv.AnyKey()}, Stamp: &r.stamp,
+			Options: []kv.ListOption{kv.Prefix(r.Get("prefix")), kv.AnyKey()}, Stamp: &r.stamp, Until: until,
 		}
 		plan, err = request.Plan(r.Context(), s.source.Backend, target)
 		return err
 	})
 	from.Renewed = plan.Renewed
-	return plan.Changes, &from, err
+	p.Backup = &from
+	p.setSpared(plan.Spared)
+	return plan.Changes, err
 }
 
 // listedPoints is how many points or saved revisions a response lists.

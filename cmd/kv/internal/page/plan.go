@@ -9,6 +9,7 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
+	"github.com/revkv/kv/cmd/kv/internal/rollback"
 )
 
 // A step identifies one change of a previewed rollback. The page returns the steps that the user
@@ -18,6 +19,8 @@ type step struct {
 	// Fingerprint is unique in a bucket. It differs if the key was written again, if its earlier value
 	// has expired, or if its bucket or backup was replaced. The page does not interpret it.
 	Fingerprint string `json:"fingerprint"`
+	// Kind lets the page count the selected steps. The server ignores it.
+	Kind rollback.Kind `json:"kind"`
 }
 
 func stepOf(c kv.Change) step {
@@ -25,14 +28,14 @@ func stepOf(c kv.Change) step {
 	if c.Before.Operation == kv.Put {
 		restored = revisionID(c.Before)
 	}
-	return step{c.Now.Key, revisionID(c.Now) + "." + restored}
+	return step{c.Now.Key, revisionID(c.Now) + "." + restored, rollback.KindOf(c)}
 }
 
 func revisionID(e kv.Entry) string { return fmt.Sprintf("%d.%x", e.Revision, e.Created.UnixNano()) }
 
 // planned returns the changes whose steps are in the request body. If a step is no longer among
-// the changes, it returns a conflict that names all such keys.
-func (r *request) planned(changes []kv.Change) ([]kv.Change, error) {
+// the changes, it returns a conflict that names all such keys. A spared key is no conflict.
+func (r *request) planned(changes []kv.Change, spared *sparedKeys) ([]kv.Change, error) {
 	var steps []step
 	if err := json.NewDecoder(io.LimitReader(r.Body, maxBody)).Decode(&steps); err != nil {
 		return nil, requestErrorf("The list of keys is invalid or too long: %v. Use kv revert.", err)
@@ -48,6 +51,9 @@ func (r *request) planned(changes []kv.Change) ([]kv.Change, error) {
 			selected = append(selected, c)
 			delete(missing, fingerprint)
 		}
+	}
+	if spared != nil {
+		maps.DeleteFunc(missing, func(_, key string) bool { return spared.contains(key) })
 	}
 	if len(missing) > 0 {
 		keys := slices.Sorted(maps.Values(missing))

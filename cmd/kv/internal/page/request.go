@@ -27,7 +27,7 @@ type request struct {
 
 	// Revisions from the query; 0 if absent.
 	at, newest         uint64 // of the bucket: the one to show, and the newest shown
-	revision, from, to uint64 // of the key
+	revision, from, to uint64 // of the key; in a chart, from and to are times
 	last               uint64 // the newest revision of the key that the page has shown
 }
 

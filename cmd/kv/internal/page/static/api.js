@@ -18,13 +18,16 @@
  *   kept: boolean, before: number | null, changes: Difference[], headers?: Record<string, string[]>,
  *   omitted?: number}} Revision */
 /** @typedef {Revision & {same_value?: boolean}} Change */
-/** @typedef {{key: string, fingerprint: string}} Step */
+/** @typedef {{key: string, fingerprint: string, kind: number}} Step */
 /** @typedef {{changes: Change[], count: number, unknown: string[], gone: boolean, newest: number,
  *   note?: string, in_values?: boolean, unsearched?: number, plan?: Step[],
- *   undo?: {at: number, plan: Step[]}, copied?: string[],
+ *   undo?: {at: number, plan: Step[]}, copied?: string[], spared?: {later?: string[], unmarked?: string[]},
  *   backup?: {saved?: string, renewed?: string[], notes?: string[]}}} Preview */
 /** @typedef {{times: string[], count: number, first?: string, last?: string, earlier?: string,
  *   later?: string}} Points */
+/** @typedef {{time: number, moment: string, writes: number, restarts?: boolean}} Edge */
+/** @typedef {{edges: Edge[], from_backup: boolean, points?: boolean, whole?: boolean,
+ *   problem?: string}} Chart */
 /** @typedef {Revision & {saved: string, until?: string, expired?: boolean}} SavedRevision */
 /** @typedef {{revisions: SavedRevision[], earlier?: string, problem?: string}} SavedHistory */
 /** @typedef {{revision: number, note?: string}} Written */
@@ -118,6 +121,8 @@ export const revert = parameters => request('revert', parameters, { method: 'POS
 export const readMoment = (bucket, text) => request('moment', { bucket, text, ...timeZone() })
 /** @type {(bucket: string, until: string) => Promise<Points>} the last points of the backup up to a time */
 export const listPoints = (bucket, until) => request('points', { bucket, until, ...timeZone() })
+/** @type {(parameters: Parameters) => Promise<Chart>} */
+export const readChart = parameters => request('chart', parameters)
 /** @type {(bucket: string, key: string, until: string) => Promise<SavedHistory>} */
 export const readSaved = (bucket, key, until) => request('saved', { bucket, key, until, ...timeZone() })
 /** @type {(parameters: Parameters) => Promise<Preview>} revision 0 has no keys */

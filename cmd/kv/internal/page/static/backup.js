@@ -1,6 +1,7 @@
 // The pane in which the user selects a point of a repository: by its time, or in the saved history
 // of a key. rollback.js previews the rollback to it.
 
+import { chartLink } from './chart.js'
 import { h, onSubmit } from './dom.js'
 import { differences, when } from './parts.js'
 import { backupLink, restoreLink, scopeName, wholeBucket } from './scope.js'
@@ -12,6 +13,7 @@ export function backupPane() {
   return h('section', { class: 'backup', 'data-id': 'backup', 'aria-label': 'Backup' },
     h('h2', {}, 'Revert from the backup'),
     h('p', { class: 'quiet' }, visible(server?.backup?.name ?? '')),
+    h('p', {}, 'To undo a burst of writes and keep the later ones, select it in ', h('a', { href: chartLink() }, 'the chart'), '.'),
     form(),
     problem && h('p', { class: 'problem', role: 'alert' }, visible(problem)),
     points && pointList(points),
@@ -21,7 +23,8 @@ export function backupPane() {
 
 /** pointsLink leads from a rollback back to the selection of its point. */
 export function pointsLink() {
-  const { only, folder } = state.route
+  const { only, folder, until } = state.route
+  if (until) return h('a', { href: chartLink() }, 'Back to the chart')
   return isFromBackup() && state.server?.backup?.has_points && h('a', { href: backupLink({ only, folder }) }, 'Choose another point')
 }
 

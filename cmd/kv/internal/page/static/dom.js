@@ -4,7 +4,9 @@
 /** @typedef {Child | Child[]} Children */
 
 /** The event handlers that morph copies. */
-const handlers = /** @type {const} */ (['onclick', 'oninput', 'onchange', 'onsubmit', 'onkeydown', 'onclose'])
+const handlers = /** @type {const} */ ([
+  'onclick', 'oninput', 'onchange', 'onsubmit', 'onkeydown', 'onclose', 'onpointerdown', 'onpointermove', 'onpointerup', 'onpointercancel',
+])
 
 /** Attributes that the user controls, by resizing a text area or opening details or a dialog. */
 const userAttributes = ['style', 'open']
@@ -18,8 +20,21 @@ const userAttributes = ['style', 'open']
  * @param {Children[]} children
  * @returns {HTMLElement}
  */
-export function h(name, properties = {}, ...children) {
-  const element = document.createElement(name)
+export const h = (name, properties = {}, ...children) => fill(document.createElement(name), properties, children)
+
+/**
+ * svg is h for the elements of a drawing.
+ * @type {(name: string, properties: Record<string, unknown>, ...children: Children[]) => SVGElement}
+ */
+export const svg = (name, properties, ...children) => fill(document.createElementNS('http://www.w3.org/2000/svg', name), properties, children)
+
+/**
+ * @template {Element} E
+ * @param {E} element
+ * @param {Record<string, unknown>} properties
+ * @param {Children[]} children
+ */
+function fill(element, properties, children) {
   for (const [key, value] of Object.entries(properties)) {
     if (key.startsWith('on')) Reflect.set(element, key, value)
     else if (value === true) element.setAttribute(key, '')

@@ -2,11 +2,12 @@
 
 import { applyRollback, keepsHistory } from './actions.js'
 import { pointsLink } from './backup.js'
+import { chartLink, selection, timeText } from './chart.js'
 import { h } from './dom.js'
 import { backupOffer, button, contrast, copyNote, hasMore, keyLink, maxDifferences, writeAttributes } from './parts.js'
 import { isWholeBucket, keysIn, scopeLink, scopeName, subfolders } from './scope.js'
 import { bucket, isSelected, link, load, maxRows, set, state } from './state.js'
-import { count, earlierState, exactTime, names, visible } from './text.js'
+import { count, earlierState, exactTime, fullTime, headerText, names, visible } from './text.js'
 
 /** @typedef {import('./api.js').Change} Change */
 /** @typedef {import('./api.js').Preview} Preview */
@@ -19,8 +20,9 @@ export function rollbackPane(preview) {
   const whole = isWholeBucket(route)
   return h('section', { class: 'rollback', 'data-id': 'rollback', 'aria-label': 'Revert', 'data-autofocus': true, tabindex: -1 },
     h('h2', {}, `Revert ${scopeName(route)} to ${earlierState(route.at, preview)}`),
-    preview.backup && backupNotes(preview.backup),
-    h('p', { class: whole && plan.length > 0 && 'caution', 'data-id': 'scope' }, scopeText(preview)),
+    preview.backup ? backupNotes(preview.backup) : pointsLink(),
+    h('p', { class: whole && plan.length > 0 && !route.until && 'caution', 'data-id': 'scope' }, scopeText(preview)),
+    preview.spared && sparedKeys(preview.spared),
     narrowerScopes(plan),
     unknownKeys(preview),
     copyNote('This copies', preview.copied ?? []),
@@ -53,7 +55,24 @@ function scopeText({ in_values: inValues }) {
     return visible(`This covers the keys whose ${match} “${search}”. Other keys stay as they are.`)
   }
   if (folder) return visible(`This covers the keys that begin with “${folder}”. Other keys stay as they are.`)
-  return [h('strong', {}, `This covers every key of the bucket ${name},`), ' so it also reverts the good writes since then.']
+  const period = state.route.until ? 'in the selected period' : 'since then'
+  return [h('strong', {}, `This covers every key of the bucket ${name},`), ` so it also reverts the good writes ${period}.`]
+}
+
+/**
+ * sparedKeys names the keys that the end of a rollback leaves alone.
+ * @param {NonNullable<Preview['spared']>} spared
+ */
+function sparedKeys({ later = [], unmarked = [] }) {
+  const maxNamed = 20
+  const [, end] = selection()
+  const after = end ? timeText(end.time) : state.route.until
+  /** @type {(keys: string[], reason: string) => HTMLElement | false} */
+  const line = (keys, reason) => keys.length > 0 &&
+    h('p', {}, h('strong', {}, `Left alone: ${count(keys.length, 'key')} ${reason}: `), h('span', { class: 'key' }, names(keys, maxNamed)))
+  return h('div', { class: 'headline', 'data-id': 'spared' },
+    line(later, `written after ${after}`) || h('p', {}, visible(`No key that differs was written after ${after}.`)),
+    line(unmarked, 'deleted at an unknown time'))
 }
 
 /**
@@ -100,7 +119,7 @@ function nothingToRevert({ unknown, gone, unsearched }) {
     cancelLink())
 }
 
-const cancelLink = () => h('a', { href: link({ pane: '' }), class: 'button' }, 'Cancel')
+const cancelLink = () => h('a', { href: state.route.until ? chartLink() : link({ pane: '' }), class: 'button' }, 'Cancel')
 
 /** compareAgain replaces the preview. Keys that the user has left out stay so. */
 function compareAgain() {
@@ -139,6 +158,7 @@ function toolbar(plan, listed) {
       h('span', { class: 'quiet' }, keepsHistory(route.bucket)
         ? 'Each key gets a new revision, so you can undo this.'
         : 'The bucket keeps no older values, so the current ones are lost.')),
+    selected.length > 0 && h('p', { 'data-id': 'kinds' }, kindsText(selected)),
     busy.length > 0 && conflict(busy),
     h('div', { class: 'line', 'data-id': 'select' },
       h('span', {}, `${selected.length.toLocaleString('en')} of ${count(plan.length, 'key')} selected`,
@@ -146,6 +166,15 @@ function toolbar(plan, listed) {
       button('All', () => selectAll(true), { 'aria-label': 'Select all keys' }),
       button('None', () => selectAll(false), { 'aria-label': 'Select no key' }),
       button('Compare again', compareAgain, { class: 'again', title: 'This preview does not follow later writes.' })))
+}
+
+/** kindsText counts the steps of each kind. Its twin in Go is rollback.Counts. @param {Step[]} steps */
+function kindsText(steps) {
+  const phrases = ['to delete', 'to overwrite', 'to recreate', 'with the same value']
+  return phrases.flatMap((phrase, kind) => {
+    const n = steps.filter(step => step.kind === kind).length
+    return n > 0 ? [`${n.toLocaleString('en')} ${phrase}`] : []
+  }).join(', ')
 }
 
 /** conflict names the selected keys that have defeated the rollback. @param {string[]} keys */
@@ -177,7 +206,7 @@ const checkbox = (label, keys, checked) => h('input', {
 })
 
 /** @param {Change} change */
-function row({ key, changes, same_value: sameValue }) {
+function row({ key, revision, created, headers, changes, same_value: sameValue }) {
   const selected = isSelected(key)
   return h('li', { 'data-id': `key ${key}`, class: !selected && 'left-out' },
     checkbox(`Revert ${key}`, [key], selected),
@@ -185,7 +214,9 @@ function row({ key, changes, same_value: sameValue }) {
     h('div', { class: 'values' },
       changes.slice(0, maxDifferences).flatMap(cells),
       hasMore(changes) && h('p', { class: 'quiet remark' }, 'and more'),
-      sameValue && h('p', { class: 'quiet remark' }, 'The value is the same. The headers or the TTL differ.')))
+      sameValue && h('p', { class: 'quiet remark' }, 'The value is the same. The headers or the TTL differ.'),
+      revision > 0 && h('p', { class: 'quiet remark headers', title: exactTime(created) },
+        `Written ${fullTime(created)}`, headers && visible(`\n${headerText(headers)}`))))
 }
 
 /**

@@ -31,7 +31,10 @@ export function keysIn(n, scope) {
 }
 
 /** scopeLink returns the URL of the preview of a rollback. @param {Scope} scope */
-export const scopeLink = scope => isFromBackup() ? restoreLink(state.route.time, scope) : link({ key: '', pane: 'back', ...scope })
+export function scopeLink(scope) {
+  if (state.route.until) return link({ ...state.route, ...scope })
+  return isFromBackup() ? restoreLink(state.route.time, scope) : link({ key: '', pane: 'back', ...scope })
+}
 
 /**
  * restoreLink is scopeLink for the backup.

@@ -1,0 +1,128 @@
+package repository
+
+import (
+	"context"
+	"errors"
+	"regexp"
+	"slices"
+	"time"
+
+	"github.com/revkv/kv/store"
+	"github.com/revkv/kv/store/filestore/vfs"
+)
+
+// The difference between the newest revisions of a bucket at two points is the number of writes
+// between them, so a chart of a day needs only a few dozen trailers (BenchmarkChart in the command).
+//
+// But a trailer names only the buckets that have changed. For a quiet bucket beside a busy one, the
+// search for the last change would read every trailer. So if a short search fails, a sample moves
+// back to the full copy of its chain, which has all buckets. That needs enough chains in the range:
+// otherwise a narrower range would not give finer samples.
+const (
+	shortSearch = 64 // points
+	minChains   = 8
+)
+
+// A Timeline is the points of a repository in ascending order of time.
+type Timeline struct {
+	Times  []time.Time
+	Damage error // why some sample is missing, or nil; it matches store.ErrCorrupt
+
+	points []timelinePoint // one for each time
+}
+
+type timelinePoint struct {
+	entry
+	chain *listing
+}
+
+func (p timelinePoint) isFullCopy() bool { return p.id == p.chain.id }
+
+// A Sample is the newest revision of a bucket at a point, or 0 if the point lacks the bucket.
+type Sample struct {
+	Index    int // in Timeline.Times
+	Revision uint64
+}
+
+// ReadTimeline lists the points of a repository. Where histories overlap in time, as after a fork,
+// it keeps the points of the newest one.
+func ReadTimeline(ctx context.Context, dir string) (*Timeline, error) {
+	return readTimeline(ctx, vfs.OS{}, dir)
+}
+
+func readTimeline(ctx context.Context, fsys vfs.FS, dir string) (*Timeline, error) {
+	chains, err := findChains(fsys, dir)
+	if err != nil {
+		return nil, err
+	}
+	lines, err := readLines(ctx, chains, lister{})
+	if err != nil {
+		return nil, err
+	}
+	t := new(Timeline)
+	for _, c := range slices.Backward(slices.Concat(lines...)) {
+		for _, e := range slices.Backward(c.lineage(c.points)) {
+			if n := len(t.points); n == 0 || e.nanos < t.points[n-1].nanos {
+				t.points = append(t.points, timelinePoint{e, c})
+				t.Times = append(t.Times, e.time())
+			}
+		}
+	}
+	slices.Reverse(t.points)
+	slices.Reverse(t.Times)
+	return t, nil
+}
+
+// Sample returns a sample for each of some ascending indexes. Except for the first and the last one,
+// a sample can be of an earlier point, but not earlier than the previous sample. If a point is
+// corrupt, Sample repeats the previous sample, and sets Damage.
+func (t *Timeline) Sample(ctx context.Context, bucket string, indexes []int) ([]Sample, error) {
+	storedName := regexp.MustCompile(`^` + regexp.QuoteMeta(bucket) + `(-[A-Z2-7]{12})?$`) // see catalog.ReplacementName
+	var samples []Sample
+	previous := Sample{Index: -1}
+	for i, index := range indexes {
+		isInner := i > 0 && i < len(indexes)-1
+		hasShortChain := len(t.points[index].chain.points)*minChains <= indexes[len(indexes)-1]-indexes[0]
+		next, err := t.sampleAt(ctx, storedName, index, previous, isInner && hasShortChain)
+		switch {
+		case errors.Is(err, store.ErrCorrupt):
+			t.Damage = err
+		case err != nil:
+			return nil, err
+		default:
+			previous = next
+		}
+		samples = append(samples, previous)
+	}
+	return samples, nil
+}
+
+// sampleAt searches backwards for the last change of a bucket, as far as the previous sample.
+func (t *Timeline) sampleAt(ctx context.Context, storedName *regexp.Regexp, index int, previous Sample, mayMove bool) (Sample, error) {
+	for i := index; i > previous.Index; i-- {
+		if mayMove && index-i == shortSearch {
+			for i > previous.Index+1 && !t.points[i].isFullCopy() {
+				i--
+			}
+			if !t.points[i].isFullCopy() {
+				return previous, nil
+			}
+			index = i
+		}
+		at := t.points[i]
+		if err := ctx.Err(); err != nil {
+			return Sample{}, err
+		}
+		p, err := at.chain.read(at.entry)
+		if err != nil {
+			return Sample{}, err
+		}
+		if j := slices.IndexFunc(p.changes, func(c change) bool { return storedName.MatchString(c.bucket) }); j >= 0 {
+			return Sample{index, p.changes[j].newest}, nil
+		}
+		if at.isFullCopy() || slices.ContainsFunc(p.deleted, storedName.MatchString) {
+			return Sample{index, 0}, nil
+		}
+	}
+	return Sample{index, previous.Revision}, nil
+}
