@@ -26,7 +26,7 @@ import (
 // These benchmarks report their own metrics. Run them with -benchtime 1x.
 var (
 	benchKeys   = flag.Int("keys", 1_000_000, "the number of keys in benchmarks")
-	benchPoints = flag.Int("points", 86_400, "the number of points in BenchmarkRestore")
+	benchPoints = flag.Int("points", 86_400, "the number of points in BenchmarkRestore and BenchmarkTimeline")
 	benchPhase  = flag.Duration("phase", 5*time.Second, "the length of each phase of BenchmarkService")
 )
 
@@ -248,4 +248,42 @@ func (l *workload) timePuts(latencies []time.Duration) []time.Duration {
 func p999(latencies []time.Duration) time.Duration {
 	slices.Sort(latencies)
 	return latencies[len(latencies)*999/1000]
+}
+
+// BenchmarkTimeline reports the CPU time of the slowest view of a chart, from the whole repository down
+// to 60 points. One bucket changes in every point, and the other one in every thousandth.
+func BenchmarkTimeline(b *testing.B) {
+	const bars, quietEvery = 60, 1000
+	l := &workload{B: b, dir: b.TempDir(), repo: b.TempDir(), random: rand.NewChaCha8([32]byte{})}
+	l.open(kv.SyncNever())
+	defer l.db.Close()
+	l.append(300)
+	quiet, err := l.db.CreateBucket(b.Context(), kv.Config{Bucket: "quiet"})
+	require.NoError(b, err)
+	w := l.writer(false, unsynced)
+	for i := range *benchPoints {
+		l.overwrite(1)
+		if i%quietEvery == 0 {
+			_, err := quiet.PutString(b.Context(), "key", "value")
+			require.NoError(b, err)
+		}
+		l.save(w)
+	}
+	for _, bucket := range []string{"users", "quiet"} {
+		var slowest time.Duration
+		for span := *benchPoints; span >= bars; span = span * 3 / 4 {
+			indexes := make([]int, bars+1)
+			for i := range indexes {
+				indexes[i] = *benchPoints - span + i*span/bars
+			}
+			cpu, _ := cost(func() {
+				timeline, err := ReadTimeline(b.Context(), l.repo)
+				require.NoError(b, err)
+				_, err = timeline.Sample(b.Context(), bucket, indexes)
+				require.NoError(b, err)
+			})
+			slowest = max(slowest, cpu)
+		}
+		b.ReportMetric(slowest.Seconds(), "cpu-s/"+bucket)
+	}
 }

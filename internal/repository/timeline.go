@@ -12,7 +12,7 @@ import (
 )
 
 // The difference between the newest revisions of a bucket at two points is the number of writes
-// between them, so a chart of a day needs only a few dozen trailers (BenchmarkChart in the command).
+// between them, so a chart of a day needs only a few dozen trailers (BenchmarkTimeline).
 //
 // But a trailer names only the buckets that have changed. For a quiet bucket beside a busy one, the
 // search for the last change would read every trailer. So if a short search fails, a sample moves
@@ -20,7 +20,7 @@ import (
 // otherwise a narrower range would not give finer samples.
 const (
 	shortSearch = 64 // points
-	minChains   = 8
+	minChains   = 4
 )
 
 // A Timeline is the points of a repository in ascending order of time.

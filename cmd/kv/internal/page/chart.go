@@ -58,12 +58,15 @@ func (r *request) chartOfBackup(dir string) (chart, error) {
 	}
 	from, to := r.period(times)
 	first, last := lastUpTo(times, from), lastUpTo(times, to-1)+1
-	c.Whole = first == 0 && last == len(times)-1
 	c.Points = last-first <= chartBars
-	ends := times[first : last+1]
-	if !c.Points {
-		ends = divide(from, to)
+	ends := divide(from, to)
+	if c.Points {
+		const margin = 2 // idle periods have few points, so a burst could fill the chart
+		first = max(first-margin, 0)
+		last = min(last+margin, len(times)-1)
+		ends = times[first : last+1]
 	}
+	c.Whole = ends[0] == times[0] && ends[len(ends)-1] == times[len(times)-1]
 	indexes := make([]int, len(ends))
 	for i, end := range ends {
 		indexes[i] = lastUpTo(times, end)

@@ -24,8 +24,13 @@ buckets and change their settings, edit, restore and delete values, set the TTL
 of a key, and undo a change with one click. It reverts a folder, the matches of
 a search or a whole bucket, after a preview in which keys can be left out.
 
-With --from, it also reverts keys to their state in a backup, whatever history
-the bucket keeps. The flag takes the backups of "kv revert --from". In a
+"Writes over time" is a bar chart of a bucket. Select a burst in it, to revert
+only those writes: keys that were written later stay as they are. The chart
+counts the writes in the repository of --from, and otherwise the kept history,
+which omits trimmed writes. A selection begins and ends with a point or a write.
+
+With --from, the page also reverts keys to their state in a backup, whatever
+history the bucket keeps. The flag takes the backups of "kv revert --from". In a
 repository, select a point by its time, or in the saved history of a key.
 
 Other programs can use the directory concurrently, and the page follows their
@@ -35,10 +40,11 @@ program has stopped, because nothing then checks the writes.
 
 An edit or a rollback copies headers, except those that --header replaces.
 
-The search covers keys and, in buckets of up to 16 MiB, values. The editor takes
-up to 8 MiB of text, and is slow above 500 kB: use "Save as file" and "Replace
-with a file" for such values. In a bucket of a directory with --history 1, the
-page remembers the values that it has seen, until they expire or it exits.
+The search covers keys and, in buckets of up to 16 MiB, values. A pattern that
+matches a key finds only keys. The editor takes up to 8 MiB of text, and is slow
+above 500 kB: use "Save as file" and "Replace with a file" for such values. In a
+bucket of a directory with --history 1, the page remembers the values that it
+has seen, until they expire or it exits.
 
 With a backup or the store of a NATS server as --dir, the page only reads: see
 "kv help copies".

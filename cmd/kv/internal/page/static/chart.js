@@ -65,7 +65,7 @@ function content(chart) {
   return [
     h('div', { class: 'drawing', 'data-id': 'drawing' },
       h('p', { class: 'quiet' }, `Each bar is ${unit}. The highest has ${count(highest, 'write')}.`),
-      drawing(edges, highest),
+      drawing(chart, highest),
       h('p', { class: 'quiet axis' }, h('span', {}, timeText(first.time)), h('span', {}, timeText(last.time)))),
     edges.some(({ restarts }) => restarts) && h('p', { class: 'problem' }, 'A red bar means that the bucket was deleted or restored.'),
     h('div', { class: 'line', 'data-id': 'zoom' },
@@ -89,21 +89,28 @@ function duration(microseconds) {
   return `${Number((microseconds / length).toPrecision(2))} ${name}`
 }
 
-/** selectedBars returns the indexes of the bars that the selection touches. @param {Edge[]} edges */
-function selectedBars(edges) {
+/**
+ * selectedBars returns the indexes of the bars that the selection touches. A point lies at the end of
+ * its bar, and is selected whole or not at all.
+ * @param {Chart} chart
+ */
+function selectedBars({ edges, points }) {
   const [begin, end] = selection()
-  return edges.slice(1).flatMap(({ time }, i) => begin && time > begin.time && edges[i].time < end.time ? [i] : [])
+  return edges.slice(1).flatMap(({ time }, i) => begin && time > begin.time && (points ? time : edges[i].time + 1) <= end.time ? [i] : [])
 }
 
 /** @param {Chart} chart */
-function selectionText({ edges, points }) {
+function selectionText(chart) {
+  const { edges, points } = chart
   const ends = selection()
   if (ends.length === 0) return 'Select a burst: drag across it, click its first and its last bar, or use the sliders.'
-  const writes = count(selectedBars(edges).reduce((sum, i) => sum + edges[i + 1].writes, 0), 'write')
+  const writes = count(selectedBars(chart).reduce((sum, i) => sum + edges[i + 1].writes, 0), 'write')
   const isExact = ends.every(({ time }) => edges.some(edge => edge.time === time))
   return [
     h('strong', {}, isExact ? `${writes} selected.` : `The selected bars in view have ${writes}.`),
-    points ? '' : ' They can include good writes, so zoom in and select again, until the burst stands apart.',
+    points
+      ? ' If bars at the ends do not belong to the burst, select it again without them.'
+      : ' They can include good writes, so zoom in and select again, until the burst stands apart.',
   ]
 }
 
@@ -154,7 +161,7 @@ function slider(name, side, edges) {
   const inside = edges[index + 1 - side]?.writes ?? 0 // of the selected bar at this end
   return h('div', { class: 'end', 'data-id': name },
     h('p', { class: 'line' },
-      h('span', {}, `${name}: `, chosen ? timeText(time) : 'not selected'),
+      h('span', {}, name, ' ', h('span', { class: 'quiet' }, chosen ? timeText(time) : 'not selected')),
       button('Zoom here', () => zoom(time, time, margin), { disabled: !chosen, 'aria-label': `Zoom to the ${name.toLowerCase()}` })),
     h('input', {
       type: 'range', min: 0, max: bars, value: index, 'aria-label': name, 'aria-valuetext': `${timeText(time)}, ${count(inside, 'write')}`,
@@ -166,11 +173,12 @@ function slider(name, side, edges) {
 /** The bar on which a button or a finger went down, and whether it has left that bar. @type {{bar: number, moved: boolean} | null} */
 let press = null
 
-/** @param {Edge[]} edges @param {number} highest */
-function drawing(edges, highest) {
+/** @param {Chart} chart @param {number} highest */
+function drawing(chart, highest) {
+  const { edges } = chart
   const minHeight = 3 // so that one write is visible beside thousands
   const bars = edges.length - 1
-  const selected = selectedBars(edges)
+  const selected = selectedBars(chart)
   /** @param {PointerEvent} event */
   const barAt = event => {
     const { left, width } = /** @type {Element} */ (event.currentTarget).getBoundingClientRect()

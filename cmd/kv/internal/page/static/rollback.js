@@ -110,10 +110,11 @@ function unknownKeys({ unknown, gone, unsearched = 0 }) {
 }
 
 /** @param {Preview} preview */
-function nothingToRevert({ unknown, gone, unsearched }) {
-  const isCertain = unknown.length === 0 && !gone && !unsearched
+function nothingToRevert({ unknown, gone, unsearched, spared }) {
+  const isCertain = unknown.length === 0 && !gone && !unsearched && !spared?.later && !spared?.unmarked
   return h('div', { class: 'line', 'data-id': 'nothing' },
     h('strong', {}, isCertain ? 'None of these keys is different now.' : 'Nothing can be reverted.'),
+    spared?.later && h('span', {}, 'If the burst has written these keys again, select a later end.'),
     h('span', { class: 'quiet' }, 'Values that have expired are not compared.'),
     button('Compare again', compareAgain),
     cancelLink())
