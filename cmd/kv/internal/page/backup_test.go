@@ -250,7 +250,7 @@ func TestBrowserRepairsFromARepository(t *testing.T) {
 	w.do(chromedp.SendKeys(chromedp.CSS("input[name=only]"), "legacy\r"))
 	w.shows("old→bad")
 	w.press("Revert the whole bucket to a point with revision 2")
-	w.shows("legacy worse old milk worse 1 tea worse 3")
+	w.previews("legacy worse old milk worse 1 tea worse 3")
 	savePoint(t, db, dir) // the repository grows
 	w.press("Revert 3 keys in the whole bucket")
 	w.shows("it is retired")

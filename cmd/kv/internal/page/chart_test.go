@@ -92,7 +92,7 @@ func TestRollbackWithAnEndSparesLaterWrites(t *testing.T) {
 		assert.EqualValues(t, 8, sum(writes))
 		assert.Equal(t, []string{"0", "8"}, []string{c.Edges[0].Moment, c.Edges[len(c.Edges)-1].Moment})
 
-		p := s.preview(3, "until", "7", "limit", "1")
+		p := s.preview(3, "until", "7", "limit", "1", "by_kind", "")
 		assert.Equal(t, []string{"z", "a", "c"}, keysOf(p.Plan))
 		assert.Equal(t, rollback.Deletes, p.Plan[0].Kind)
 		assert.Equal(t, "z", p.Changes[0].Key, "a cut preview shows the deletion")

@@ -91,6 +91,12 @@ func (w window) lacks(text string) {
 	require.NotContains(w.t, got, text)
 }
 
+// previews waits until a preview has these keys, current values and earlier values.
+func (w window) previews(rows string) {
+	w.t.Helper()
+	w.until(`rows => [...document.querySelectorAll('.plan .key, .plan .values > :not(.remark)')].map(e => e.textContent).join(' ') === rows`, rows)
+}
+
 // A job has damaged the folder price. in a bucket to which a service keeps writing.
 func TestBrowserRevertsFolderBesideBusyKeys(t *testing.T) {
 	t.Parallel()
@@ -120,7 +126,7 @@ func TestBrowserRevertsFolderBesideBusyKeys(t *testing.T) {
 			w.press("price.4 keys")
 			w.press("Revert the folder “price.”…")
 			w.shows("Revert the folder “price.” to revision 8")
-			w.shows("price.fig bad good price.jam no value good price.oil bad good price.tea bad good")
+			w.previews("price.fig bad good price.oil bad good price.tea bad good price.jam no value good")
 			w.shows("1 key cannot be reverted: price.ticker")
 			w.lacks("hits")
 			w.press("Revert price.fig")
@@ -168,7 +174,7 @@ func TestBrowserPreviewsRollback(t *testing.T) {
 		w.shows("Revert the whole bucket…")
 		w.do(chromedp.SendKeys(chromedp.CSS("input[type=search]"), bad))
 		w.press("Revert the matches of “<bad&amp;”…")
-		w.shows("a <bad&amp; 1 c <bad&amp; deleted")
+		w.previews("c <bad&amp; deleted a <bad&amp; 1")
 		w.press("Revert 2 keys matching “<bad&amp;”")
 		w.shows("Reverted 2 keys")
 		require.Equal(t, map[string]string{"a": "1", "b": "2"}, s.values(""))
