@@ -21,7 +21,7 @@ import (
 	"github.com/revkv/kv/natskv"
 )
 
-// protect is the manual's recipe for the continuous backup of a cluster.
+// protect is a program's own continuous backup of a cluster, without "kv backup --server".
 func protect(ctx context.Context, db *kv.DB, js jetstream.JetStream, repository string) (*kvbackup.Backup, error) {
 	replica, err := natskv.OpenReplica(ctx, db, js, "shop") // one for each bucket
 	if err != nil {
