@@ -62,8 +62,12 @@ type restored struct {
 
 // changesFromBackup returns the keys that differ from the backup, or from its last point up to the
 // time "backup". They have "prefix", or are only "key". It describes the backup in p.
-func (s *Server) changesFromBackup(r *request, until *moment.Moment, p *preview) ([]kv.Change, error) {
+func (s *Server) changesFromBackup(r *request, p *preview) ([]kv.Change, error) {
 	at, err := s.backupTime(r, "backup")
+	if err != nil {
+		return nil, err
+	}
+	until, err := s.backupTime(r, "until")
 	if err != nil {
 		return nil, err
 	}
