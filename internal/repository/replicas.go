@@ -2,11 +2,14 @@ package repository
 
 import (
 	"cmp"
+	"encoding/json"
 	"errors"
 	"slices"
 	"time"
 
 	"github.com/revkv/kv/internal/catalog"
+	"github.com/revkv/kv/internal/onserver"
+	"github.com/revkv/kv/store/filestore/format"
 )
 
 // This file has what differs if the database holds replicas of the buckets of a server, which
@@ -33,19 +36,89 @@ func (a *attempt) catchUp() (behind map[string]error, err error) {
 	return a.CatchUp(a.ctx)
 }
 
+// A replicaEntry is the part of a catalog entry that identifies a replica. A replica that has
+// downloaded its bucket again is stored under another name: see catalog.ReplacementName.
+type replicaEntry struct {
+	Bucket string `json:"bucket"`
+	catalog.Meta
+}
+
+// replicaOf returns the entry in a manifest, which can be nil. An unreadable one has only its name.
+func replicaOf(stored string, m *format.Manifest) replicaEntry {
+	var entry replicaEntry
+	if m == nil || catalog.Decode(m.Config, &entry) != nil {
+		return replicaEntry{Bucket: stored}
+	}
+	return entry
+}
+
+// savedNames maps the buckets of the previous point to their stored names.
+func (a *attempt) savedNames() map[string]string {
+	names := map[string]string{}
+	for stored := range a.state.buckets {
+		names[a.nameOf(stored)] = stored
+	}
+	return names
+}
+
+// nameOf returns the name that readers use for a stored bucket of the previous point.
+func (a *attempt) nameOf(stored string) string {
+	before := a.state.buckets[stored]
+	if a.CatchUp == nil || before == nil {
+		return stored
+	}
+	return replicaOf(stored, before.manifest).Bucket
+}
+
 // markBehind makes the buckets stale whose replicas may lack writes. The point still saves the new
 // bytes of a replica that continues the previous point, because these are the last writes before an
 // outage. Any other replica is treated as unreadable, so it cannot displace the last good state.
+// Downloads in progress are left out.
 func (a *attempt) markBehind(byName map[string]*sourceBucket, behind map[string]error) {
-	for name, cause := range behind {
-		reason := errors.New(cause.Error()) // a timeout of the server must not pass for that of Save
-		b := byName[name]
-		if b != nil && a.wasSaved(b) && b.newest >= a.state.buckets[name].newest {
-			b.err = cmp.Or(b.err, reason)
-			continue
-		}
-		byName[name] = &sourceBucket{name: name, err: reason}
+	if a.CatchUp == nil {
+		return
 	}
+	for stored, b := range byName {
+		entry := replicaOf(stored, b.manifest)
+		continues := a.wasSaved(b) && b.newest >= a.state.buckets[stored].newest
+		if entry.Importing || behind[entry.Bucket] != nil && !continues {
+			delete(byName, stored)
+		}
+	}
+	saved := a.savedNames()
+	for name, cause := range behind {
+		stored := cmp.Or(saved[name], name)
+		b := cmp.Or(byName[stored], &sourceBucket{name: stored})
+		b.err = cmp.Or(b.err, errors.New(cause.Error())) // a timeout of the server must not pass for that of Save
+		byName[stored] = b
+	}
+}
+
+// compareServer returns the reason why the server may have lost data since the previous point, or nil.
+//
+// A stream that returns from an older or empty disk keeps its identity, but is downloaded into a new
+// replica. Only that identity tells the loss from a bucket that was recreated on purpose.
+func (a *attempt) compareServer(src *source) error {
+	saved := a.savedNames()
+	for _, b := range src.buckets {
+		now := replicaOf(b.name, b.manifest)
+		before := a.state.buckets[saved[now.Bucket]]
+		if b.err == nil && before != nil && b.newest < before.newest && now.sameStream(replicaOf(b.name, before.manifest)) {
+			return wentBack(now.Bucket, before.newest, b.newest)
+		}
+	}
+	if a.serverIsReplaced(src) {
+		return errors.New("none of the earlier buckets is known to remain on the server")
+	}
+	return nil
+}
+
+func (e replicaEntry) sameStream(other replicaEntry) bool {
+	if e.Source == nil || other.Source == nil {
+		return false
+	}
+	var first, second onserver.Identity
+	return json.Unmarshal(*e.Source, &first) == nil && json.Unmarshal(*other.Source, &second) == nil && first.Matches(second)
 }
 
 // serverIsReplaced reports whether a bucket of the previous point is gone or recreated, and no other
@@ -64,9 +137,8 @@ func (a *attempt) serverIsReplaced(src *source) bool {
 			continue
 		}
 		remaining[b.name] = true
-		var meta struct{ catalog.Meta }
-		if b.err == nil && catalog.Decode(b.manifest.Config, &meta) == nil {
-			created = append(created, time.Unix(0, meta.Created))
+		if entry := replicaOf(b.name, b.manifest); b.err == nil && entry.Created != 0 {
+			created = append(created, time.Unix(0, entry.Created))
 		}
 	}
 	for name := range a.state.buckets {

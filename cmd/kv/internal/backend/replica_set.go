@@ -130,7 +130,7 @@ func (set *ReplicaSet) round(ctx context.Context) (behind map[string]error, err 
 	behind = map[string]error{}
 	for name, m := range set.members {
 		err := m.await(ctx, waiting.Done())
-		if err != nil {
+		if err != nil && !m.isSkipped.Load() {
 			behind[name] = err
 		}
 	}
@@ -193,7 +193,10 @@ func (s *Server) namesWithMirrors(ctx context.Context) (names []string, err erro
 			names = append(names, name)
 		}
 	}
-	return names, s.explain(timeoutCause(ctx, list.Err()))
+	if err := list.Err(); err != nil {
+		return nil, s.explain(timeoutCause(ctx, err))
+	}
+	return names, nil
 }
 
 // connectionError describes a connection that is down.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/internal/onserver"
+	"github.com/revkv/kv/internal/subject"
 	"github.com/revkv/kv/natskv"
 )
 
@@ -26,6 +28,7 @@ const (
 var (
 	errNoMajority  = errors.New("it has no leader with a majority of its servers")
 	errNotCaughtUp = errors.New("its replica has not caught up")
+	errNotServed   = errors.New("its stream is listed, but no server has it open")
 )
 
 // A setMember is one bucket of a ReplicaSet. For each request, it confirms that the database
@@ -135,12 +138,15 @@ func (m *setMember) keepTrying(ctx context.Context) {
 
 // confirm is one attempt to make the database reflect the bucket.
 func (m *setMember) confirm(ctx context.Context) error {
+	if reason := subject.CheckBucket(m.name); reason != "" {
+		return m.skip(ctx, "its name is invalid: "+reason)
+	}
 	server := m.set.server
 	stream, err := server.js.Stream(ctx, streamName(m.name))
 	wasMissing := m.wasMissing
 	m.wasMissing = errors.Is(err, jetstream.ErrStreamNotFound)
 	if m.wasMissing && wasMissing { // a server that is stopping can give this response once
-		return m.deleteReplica(ctx)
+		return m.confirmDeletion(ctx)
 	}
 	if err != nil {
 		return server.explain(err)
@@ -149,7 +155,8 @@ func (m *setMember) confirm(ctx context.Context) error {
 	if info.Config.Mirror != nil {
 		return m.skip(ctx, "it is a mirror, so back up its origin")
 	}
-	if info.Config.MaxMsgsPerSubject < 1 && !m.hasReplica(ctx) {
+	history := info.Config.MaxMsgsPerSubject
+	if (history < 1 || history > jetstream.KeyValueMaxHistory) && !m.hasReplica(ctx) {
 		return m.skip(ctx, "its stream is not a key-value bucket, or is still being imported")
 	}
 	m.isSkipped.Store(false)
@@ -168,6 +175,19 @@ func (m *setMember) confirm(ctx context.Context) error {
 		return errNotCaughtUp
 	}
 	return nil
+}
+
+// confirmDeletion deletes the replica of a stream that is not found, unless the stream is still
+// listed. A server of a cluster responds like that if it cannot open the files of the stream.
+func (m *setMember) confirmDeletion(ctx context.Context) error {
+	names, err := m.set.server.namesWithMirrors(ctx)
+	if err != nil {
+		return err
+	}
+	if slices.Contains(names, m.name) {
+		return errNotServed
+	}
+	return m.deleteReplica(ctx)
 }
 
 // hasMajority reports whether a stream is not replicated, or has a leader that hears from enough peers.

@@ -2,6 +2,7 @@ package backups_test
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -20,6 +21,7 @@ import (
 
 	"github.com/revkv/kv/cmd/kv/internal/clitest"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
+	"github.com/revkv/kv/internal/proxy"
 	"github.com/revkv/kv/kvbackup"
 	"github.com/revkv/kv/natskv"
 )
@@ -181,6 +183,82 @@ func TestPointsOutliveAServerWhoseBucketsAreRecreated(t *testing.T) {
 			assert.Equal(t, "good", clitest.Done(t, b.restoreLost(), "", "get", "B", "k", "--raw"))
 		})
 	}
+}
+
+func TestPointsOutliveAServerThatReturnsFromAnOlderDisk(t *testing.T) {
+	t.Parallel()
+	store := t.TempDir()
+	server := clitest.StartNATSIn(t, store, "")
+	b := newServerBackup(t, server.ClientURL())
+	b.on("add unchanged", "put unchanged k 1", "add B", "put B k old")
+	clitest.StopNATS(server)
+	snapshot := t.TempDir()
+	require.NoError(t, os.CopyFS(snapshot, os.DirFS(store)))
+
+	b.url = clitest.StartNATSIn(t, store, "").ClientURL()
+	b.on("put B k good")
+	clitest.Succeeded(t, b.save())
+	b.url = clitest.StartNATSIn(t, snapshot, "").ClientURL()
+	assert.Contains(t, b.save().Err, "bucket B went back from revision 2 to 1")
+	for range 3 { // each run begins a chain, and removes those that are not held
+		b.on("put B k later")
+		clitest.Succeeded(t, b.save("--keep", "1ms"))
+	}
+	assert.Equal(t, "good", clitest.Done(t, b.restoreLost(), "", "get", "B", "k", "--raw"))
+}
+
+// Such a replica is stored under another name than its bucket.
+func TestReplicaThatWasDownloadedAgainCanBeStale(t *testing.T) {
+	t.Parallel()
+	link := clitest.LinkTo(t, clitest.StartNATS(t, ""))
+	b := newServerBackup(t, link.URL())
+	b.on("add other", "add B", "put B k old", "put B k good")
+	clitest.Succeeded(t, b.save())
+	b.on("edit B -f --history 5", "put B k newer")
+	stop := b.start("--timeout", "2s")
+	b.await("a complete point", func() bool { return b.value("B") == "newer" && b.verified().OK })
+	link.Cut()
+	b.await("a partial point", func() bool { return !b.verified().OK })
+	said := stop().Err
+	assert.Contains(t, said, "bucket B has its state of")
+	assert.NotRegexp(t, "bucket B(-| is missing)|Warning: .* kept until", said)
+	assert.Equal(t, "newer", clitest.Done(t, b.restoreLost(), "", "get", "B", "k", "--raw"))
+}
+
+func TestServerBackupSkipsStreamsThatAreNoBuckets(t *testing.T) {
+	t.Parallel()
+	b := newServerBackup(t, clitest.StartNATS(t, "").ClientURL())
+	b.on("add B", "put B k good")
+	streams := map[string]int64{"a+b": 1, "deep": 100, "unlimited": -1}
+	for name, history := range streams {
+		config := jetstream.StreamConfig{Name: "KV_" + name, Subjects: []string{"$KV." + name + ".>"}, MaxMsgsPerSubject: history}
+		_, err := connectTo(t, b.url).CreateStream(t.Context(), config)
+		require.NoError(t, err)
+	}
+	said := clitest.Succeeded(t, b.save()).Err
+	for name := range streams {
+		assert.Contains(t, said, "bucket "+name+" is skipped")
+	}
+	assert.True(t, b.verified().OK)
+	assert.Equal(t, "good", b.value("B"))
+}
+
+// A server of a cluster that cannot open the files of a stream does not find it, but lists it.
+func TestServerBackupKeepsAListedBucketThatIsNotFound(t *testing.T) {
+	t.Parallel()
+	server := clitest.StartNATS(t, "")
+	b := newServerBackup(t, server.ClientURL())
+	b.on("add A", "put A k good", "add X")
+	clitest.Succeeded(t, b.save())
+	b.on("del A -f")
+	link := proxy.NewSwitch(t)
+	link.EditResponses = func(data []byte) []byte { return bytes.ReplaceAll(data, []byte(`["KV_X"]`), []byte(`["KV_A"]`)) }
+	link.Forward(server.Addr().String())
+	b.url = link.URL()
+	r := b.save("--timeout", "2s")
+	assert.NotZero(t, r.Status)
+	assert.Contains(t, r.Err, "its stream is listed")
+	assert.False(t, b.verified().OK)
 }
 
 func TestServerBackupTakesOverNoOtherBuckets(t *testing.T) {
