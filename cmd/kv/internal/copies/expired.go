@@ -26,7 +26,13 @@ func (r *Reader) NoteExpiredIn(backup, bucket string, fsys vfs.FS, dir string) {
 		return
 	}
 	defer files.Close() // it is only read
-	counts, _ := expiry.CountIn(r.task.Ctx, files, bucket, r.WantsKey, &r.verified)
+	wants := func(key string) bool {
+		if r.OnExpired != nil {
+			r.OnExpired(key)
+		}
+		return r.WantsKey(key)
+	}
+	counts, _ := expiry.CountIn(r.task.Ctx, files, bucket, wants, &r.verified)
 	for _, c := range counts {
 		r.NoteExpired(backup, c)
 	}

@@ -36,6 +36,9 @@ type Reader struct {
 	// a corrupt stream is unreadable.
 	OnDamage func(filestore.Damage)
 
+	// OnExpired gets the key of each expired value in a backup that is mounted, unless it is nil.
+	OnExpired func(key string)
+
 	// MovesSettings means that the command copies the settings of a bucket, so lost ones are reported.
 	MovesSettings bool
 

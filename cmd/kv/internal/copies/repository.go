@@ -35,9 +35,6 @@ func (r *Reader) FindPoint(name string, at *moment.Moment) (*repo.Point, error) 
 	if at != nil {
 		until = at.Time
 	}
-	if at != nil && until.IsZero() {
-		return nil, failure.Usagef("--at selects a point of a repository by a time such as 14:02 or 10m, and not by a revision")
-	}
 	found, err := IsRepository(name)
 	switch {
 	case err != nil:
@@ -46,6 +43,8 @@ func (r *Reader) FindPoint(name string, at *moment.Moment) (*repo.Point, error) 
 		return nil, failure.Usagef("--at needs a repository of \"kv backup --keep\", and %s is none", ui.Quoted(name))
 	case !found:
 		return nil, nil
+	case at != nil && until.IsZero():
+		return nil, failure.Usagef("--at selects a point of a repository by a time such as 14:02 or 10m, and not by a revision")
 	}
 	point, err := repo.Open(r.task.Ctx, name, until, r.task.UI.FileProgress("read").Set)
 	if err != nil {

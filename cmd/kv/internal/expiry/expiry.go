@@ -52,7 +52,8 @@ type Count struct {
 }
 
 // CountIn counts the expired values of the keys that wants selects. It omits buckets without any.
-// An empty name selects all buckets. all must have seen their records.
+// An empty name selects all buckets. all must have seen their records. wants is called once for
+// each expired value, and for no other record.
 func CountIn(ctx context.Context, backend store.Backend, bucket string, wants func(key string) bool, all *Earliest) (counts []Count, err error) {
 	stored, err := backend.Buckets()
 	if err != nil {

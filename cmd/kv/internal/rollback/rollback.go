@@ -35,8 +35,8 @@ type Request struct {
 
 	// Until is the end of the rollback, or nil: see Spared.
 	Until *moment.Moment
-	// After is the time that has selected the point of Source, or zero. The point can be older. With
-	// Until, the keys that were last written in between are left alone.
+	// After is the time that has selected Source, or zero. Source is older if the repository lacks
+	// writes. With Until, the keys that were last written in between are left alone.
 	After time.Time
 
 	OnlyLists  bool   // the plan will not be applied, so errors do not speak of a rollback

@@ -33,10 +33,12 @@ func diffStates(env *cli.Env, pattern, from string, at, until *moment.Moment) (e
 	if err := cli.CheckPattern(pattern); err != nil {
 		return err
 	}
-	c := comparison{keys: scope{pattern: pattern}, second: "now"}
+	c := comparison{keys: scope{pattern: pattern, until: until}, second: "now"}
 	if env.DirKind() != copies.Database {
 		c.second = env.Where()
 	}
+	expired := map[string]bool{}
+	env.Copies.OnExpired = func(key string) { expired[strings.Clone(key)] = true }
 	switch {
 	case env.DirKind() == copies.Repository:
 		err = c.compareSaved(env, cmp.Or(from, env.Where()), at, env.Where(), until)
@@ -50,7 +52,27 @@ func diffStates(env *cli.Env, pattern, from string, at, until *moment.Moment) (e
 	if err != nil {
 		return err
 	}
+	if until != nil || env.DirKind() != copies.Database { // against the present, the plan has done that
+		c.leaveOutExpired(expired)
+	}
 	return c.show(env)
+}
+
+// leaveOutExpired moves to c.Renewed the keys that may lack a value in one state only because it has
+// expired since. expired has the keys with such a value in either backup.
+func (c *comparison) leaveOutExpired(expired map[string]bool) {
+	var kept []kv.Change
+	for _, change := range c.Changes {
+		hasBoth := change.Before.Operation == kv.Put && change.Now.Operation == kv.Put
+		if hasBoth || !expired[change.Now.Key] {
+			kept = append(kept, change)
+		} else {
+			c.Renewed = append(c.Renewed, change.Now.Key)
+		}
+	}
+	c.Changes = kept
+	slices.Sort(c.Renewed)
+	c.Renewed = slices.Compact(c.Renewed)
 }
 
 // compareHistory compares two states in the history of the bucket.
@@ -136,6 +158,7 @@ func (c *comparison) request(env *cli.Env, name string, at *moment.Moment) (roll
 	source, err := findBackup(env, c.keys, name, at)
 	c.first = source.Title
 	request := requestOf(env, c.keys, source)
+	request.Until = nil // it selects the second state, and spares no key
 	request.OnlyLists = true
 	return request, err
 }
@@ -238,14 +261,18 @@ func (c *comparison) show(env *cli.Env) error {
 		return err
 	}
 	if len(c.Renewed) > 0 {
-		env.UI.Remarkf("Not compared, because the first value has expired: %s", keyList(c.Renewed))
+		env.UI.Remarkf("Not compared, because a value has expired: %s", keyList(c.Renewed))
 	}
 	if c.trimmed != nil { // not wrapped, because the usual advice is a rollback
 		return fmt.Errorf("the comparison is incomplete: %s\nA backup can have the missing states: add --from <backup>",
 			strings.TrimPrefix(c.trimmed.Error(), "kv: "+c.trimmed.Op+": "))
 	}
 	if len(c.Changes) == 0 {
-		return failure.Unchangedf("Nothing differs between %s and %s", c.first, c.second)
+		nothing := "Nothing"
+		if len(c.Renewed) > 0 {
+			nothing = "Nothing else"
+		}
+		return failure.Unchangedf("%s differs between %s and %s", nothing, c.first, c.second)
 	}
 	return nil
 }

@@ -45,9 +45,11 @@ With --from, take the state from a backup instead, whatever history the bucket
 keeps. The backup is an archive, a database directory, the backup or the store
 of a NATS server, or a repository: see "kv help copies". In a repository, --at
 selects the last point up to a time, or the exact state at a revision, even
-between two points. That fails if the repository lacks a write that it needs. A
-key whose value in the backup has expired is left alone, and named if it has a
-value now. If the bucket was recreated or moved since, --until must be a time.
+between two points. That fails if the repository lacks a write that it needs.
+With --until, a time selects the exact state too, or else the nearest earlier
+one, with a warning. A key whose value in the backup has expired is left alone,
+and named if it has a value now. If the bucket was recreated or moved since,
+--until must be a time.
 
 A restored value keeps its headers, except those that --header replaces.
 
@@ -199,7 +201,7 @@ func revertAll(env *cli.Env, keys scope, at moment.Moment, partial, dryRun bool)
 	if err != nil {
 		return err
 	}
-	target := revertTarget{title: fmt.Sprint("revision ", plan.target), at: fmt.Sprint(plan.target)}
+	target := revertTarget{title: fmt.Sprint("revision ", plan.target), at: fmt.Sprint(plan.target), until: keys.until}
 	if err := showPlan(env, plan, target, dryRun); err != nil {
 		return err
 	}

@@ -43,6 +43,7 @@ type window struct {
 	runStart  uint64                   // the revisions from it to runEnd are all saved
 	runEnd    uint64                   // the last saved revision up to the wanted one
 	following uint64                   // the number of saved revisions after that
+	successor uint64                   // the first of them
 	states    map[string]*store.Record // the last write of each wanted key up to the revision
 	overtaken map[string]bool          // the wanted keys with a write after it
 }
@@ -58,6 +59,36 @@ func (s *window) add(w *repo.Write) {
 		s.baseNewest = w.Newest
 		return
 	}
+	s.addLater(w)
+}
+
+// addByTime is add for a window whose revision is the last saved one up to a time.
+func (s *window) addByTime(w *repo.Write, at time.Time) {
+	if s.next.IsZero() && !w.Saved.After(at) {
+		s.base = w.Saved
+		s.baseNewest = w.Newest
+		s.revision = w.Newest
+		return
+	}
+	isOfNext := s.next.IsZero() || w.Saved.Equal(s.next)
+	switch {
+	case !isOfNext, s.following > 0, isPlaceholder(w):
+	case !time.Unix(0, w.Created).After(at):
+		s.revision = w.Revision
+	case w.Revision <= s.revision: // a recreated bucket counts anew
+		s.revision = 0
+	}
+	s.addLater(w)
+}
+
+// endsWithoutGap reports whether the write after the revision is saved, or no point has one. A lost
+// write has no time, so it can precede the time of addByTime.
+func (s *window) endsWithoutGap() bool {
+	return s.nextNewest <= s.revision || s.successor == s.revision+1
+}
+
+// addLater takes a write that was saved after the base.
+func (s *window) addLater(w *repo.Write) {
 	if s.next.IsZero() {
 		s.next = w.Saved
 		s.nextNewest = w.Newest
@@ -67,6 +98,9 @@ func (s *window) add(w *repo.Write) {
 		return
 	}
 	if w.Revision > s.revision {
+		if s.following == 0 {
+			s.successor = w.Revision
+		}
 		s.following++
 		if s.wants(w.Key) {
 			s.overtaken[strings.Clone(w.Key)] = true

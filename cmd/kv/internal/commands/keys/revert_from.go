@@ -39,7 +39,7 @@ func revertFrom(env *cli.Env, keys scope, name string, at *moment.Moment, dryRun
 	if err != nil {
 		return err
 	}
-	target := revertTarget{title: source.Title}
+	target := revertTarget{title: source.Title, until: keys.until}
 	if saved := source.Saved(); !saved.IsZero() {
 		target.at = ui.ExactTime(saved)
 	}
@@ -67,12 +67,17 @@ func revertFrom(env *cli.Env, keys scope, name string, at *moment.Moment, dryRun
 	return applyRevert(env, plan)
 }
 
-// findBackup opens a backup. In a repository, at can also be a revision of the bucket.
+// findBackup opens a backup. In a repository, at can also be a revision of the bucket. A time
+// selects a point, unless the scope has an end: a range must not begin earlier than it says.
 func findBackup(env *cli.Env, keys scope, name string, at *moment.Moment) (copies.Backup, error) {
 	env.SelectKeys(keys.pattern)
-	if at != nil && at.Time.IsZero() && copies.KindOf(name) == copies.Repository {
+	switch {
+	case at == nil, copies.KindOf(name) != copies.Repository:
+	case at.Time.IsZero():
 		usage := failure.Usagef("revision %d selects no state of the repository; a time such as 14:02 or 10m selects a point", at.Revision)
 		return findRevision(env, usage, keys, name, at.Revision)
+	case keys.until != nil:
+		return findTime(env, keys, name, at.Time)
 	}
 	return env.Copies.FindBackup(name, env.Bucket, at)
 }

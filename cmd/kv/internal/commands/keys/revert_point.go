@@ -3,6 +3,7 @@ package keys
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/revkv/kv/cmd/kv/internal/cli"
@@ -58,6 +59,8 @@ func findRevision(env *cli.Env, usage error, keys scope, dir string, revision ui
 		reason = fmt.Sprintf("belongs to key %s", ui.Quoted(search.found.Key))
 	case search.found != nil && !search.point(coverage).IsZero():
 		return env.Copies.FindBackup(dir, env.Bucket, &moment.Moment{Time: search.point(coverage)})
+	case search.found != nil && !search.found.Saved.Equal(around.next): // an earlier bucket had the number too
+		reason = ambiguousRevision
 	default:
 		source, err := around.open(env, dir, keys.pattern, coverage)
 		if !errors.Is(err, errLostWrite) {
@@ -69,6 +72,40 @@ func findRevision(env *cli.Env, usage error, keys scope, dir string, revision ui
 		}
 	}
 	return copies.Backup{}, failure.Hint(usage, "Revision %d %s.", revision, reason)
+}
+
+// findTime opens the state that the selected keys had at a time, even between two points. If the
+// repository cannot prove that state, it opens the nearest earlier one, with a warning.
+//
+// It does not call findRevision, because a time stays unambiguous when a bucket is recreated.
+func findTime(env *cli.Env, keys scope, dir string, at time.Time) (source copies.Backup, err error) {
+	around := newWindow(0, func(key string) bool { return env.Copies.WantsKey(key) && !keys.spares(key) })
+	coverage, err := listSaved(env, dir, func(string) bool { return true }, func(w *repo.Write) error {
+		around.addByTime(w, at)
+		return nil
+	})
+	if err != nil {
+		return source, err
+	}
+	isBetween := func(b repo.Break) bool { return b.Time.After(at) && !b.Time.After(around.next) }
+	isBroken := slices.ContainsFunc(coverage.Breaks, isBetween)
+	isExact := !isBroken && around.endsWithoutGap() && !coverage.Last.Before(at)
+	usesPoint := isBroken || around.runEnd == 0
+	if !usesPoint {
+		source, err = around.open(env, dir, keys.pattern, coverage)
+	}
+	if errors.Is(err, errLostWrite) {
+		usesPoint = true
+		isExact = false
+	}
+	if usesPoint {
+		source, err = env.Copies.FindBackup(dir, env.Bucket, &moment.Moment{Time: at})
+	}
+	if err == nil && !isExact && !source.Saved().Equal(at) {
+		env.UI.Remarkf("Warning: the repository cannot prove the state at %s. Using %s, which can lack the last writes before that time.",
+			ui.ExactTime(at), source.Title)
+	}
+	return source, err
 }
 
 // A pointSearch finds a point in which the wanted keys have their state at a revision of the bucket.

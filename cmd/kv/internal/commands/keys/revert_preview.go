@@ -7,6 +7,7 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/backend"
 	"github.com/revkv/kv/cmd/kv/internal/cli"
 	"github.com/revkv/kv/cmd/kv/internal/contrast"
+	"github.com/revkv/kv/cmd/kv/internal/moment"
 	"github.com/revkv/kv/cmd/kv/internal/rollback"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
 	"github.com/revkv/kv/kvjson"
@@ -16,6 +17,8 @@ import (
 type revertTarget struct {
 	title string // such as "revision 5"
 	at    string // the value of --at that selects it at any later time, or "" if none is needed
+
+	until *moment.Moment // the end of the rollback, or nil
 }
 
 // showPlan previews a rollback.
@@ -97,6 +100,9 @@ func listingLine(env *cli.Env, target revertTarget) string {
 	var at []string
 	if target.at != "" {
 		at = []string{"--at", target.at}
+	}
+	if target.until != nil {
+		at = append(at, "--until", momentText(*target.until))
 	}
 	if env.GivenFlags("until", "except", "prefix", "partial", "header") != nil { // diff would list other keys
 		return env.CorrectedLine(env.Words[1:], append(at, "--dry-run", "--json")...)

@@ -94,6 +94,7 @@ func TestUntilWithABackupUndoesOnlyTheWritesBetweenTwoTimes(t *testing.T) {
 	steps(p, "put B late new")
 	said := p.KV("revert", "B", "--from", backups, "--at", at, "--until", until, "--force").Err
 	assert.Contains(t, said, "deleted at an unknown time (1 key): gone\n")
+	assert.Contains(t, said, "Warning: the repository cannot prove the state at "+at)
 	assert.Equal(t, "early,new job,good late,new", p.Values())
 
 	steps(p, "del B -f", "add B", "put B job other")
@@ -118,13 +119,14 @@ func TestCutPreviewShowsDeletionsAndNamesTheWholeList(t *testing.T) {
 	save()
 	load("bad")
 	steps(p, "put B author x --header By:job", "put B zone new")
-	for _, flags := range [][]string{{"--at", "151"}, {"--at", "151", "--until", "303"}, {"--from", backups}} {
+	for _, flags := range [][]string{{"--at", "151"}, {"--at", "151", "--until", "303"}, {"--at", "151", "--until", "now"}, {"--from", backups}} {
 		r := p.KV(append([]string{"revert", "B", "--dry-run"}, flags...)...)
 		assert.Less(t, strings.Index(r.Out, "(deleted)"), strings.Index(r.Out, "item."))
 		assert.Contains(t, r.Out, "zone")
 		assert.NotContains(t, r.Out, "author")
 		_, line, found := strings.Cut(r.Err, "In all: 1 to delete, 150 to overwrite, 1 with the same value. To list them: kv ")
 		require.True(t, found, r.Err)
+		assert.NotContains(t, line, "--until now", "the line must list the same keys later")
 		all := clitest.Succeeded(t, clitest.RunWith(t, clitest.Words(strings.TrimSpace(line)), "")).Out
 		assert.GreaterOrEqual(t, strings.Count(all, "item."), 150, line)
 		assert.Contains(t, all, "author")
