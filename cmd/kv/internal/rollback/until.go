@@ -123,6 +123,15 @@ func checkSameNumbering(ctx context.Context, target backend.Bucket, old *kv.Buck
 		return err
 	}
 	created := share.Identify(old).Created
+	if status.Created.Before(time.Unix(0, created)) { // a copy of a server's files is as young as its import
+		saved, err := old.Status(ctx)
+		if err != nil {
+			return err
+		}
+		if !saved.OldestCreated.IsZero() {
+			created = saved.OldestCreated.UnixNano()
+		}
+	}
 	if created == 0 || !status.Created.After(time.Unix(0, created)) {
 		return nil
 	}

@@ -136,3 +136,19 @@ func TestRevisionInAnArchiveAsksForARepository(t *testing.T) {
 		assert.Contains(t, p.Try(command, "B", "--from", archive, "--at", "1").Err, "--at needs a repository")
 	}
 }
+
+func TestEndAsARevisionNeedsTheBucketOfANATSBackup(t *testing.T) {
+	t.Parallel()
+	inAllPlaces(t, func(t *testing.T, p *clitest.Place) {
+		backup := filepath.Join(t.TempDir(), "nats")
+		steps(p, "add B --history 3", "put B a good")
+		p.KV("export", "B", "--nats", backup)
+		steps(p, "put B a bad")
+		p.KV("revert", "B", "--from", backup, "--until", "2", "--force")
+		assert.Equal(t, "a,good", p.Values())
+
+		steps(p, "del B -f", "add B --history 3", "put B a other")
+		assert.Contains(t, p.Try("revert", "B", "--from", backup, "--until", "1", "--force").Err, "Give --until a time")
+		assert.Equal(t, "a,other", p.Values())
+	})
+}
