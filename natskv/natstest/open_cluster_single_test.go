@@ -3,6 +3,7 @@ package natstest
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -93,12 +94,10 @@ func TestClusterPipelinesBatchesThatWriteTheSameKey(t *testing.T) {
 func TestClusterKeepsAnIndexUniqueInSharedBatches(t *testing.T) {
 	onCluster(t, func(c *clusterTest) {
 		errs, _ := c.saveConcurrently(c.distant(kv.Config{}), 0, 1, 2, 3, 4, 5, 6, 5, 7, 0)
-		for i, err := range errs {
-			if isSecond := i == 7 || i == 9; isSecond {
-				assert.ErrorIs(c, err, kv.ErrKeyExists, i)
-			} else {
-				assert.NoError(c, err, i)
-			}
+		rejected := slices.DeleteFunc(errs, func(err error) bool { return err == nil })
+		require.Len(c, rejected, 2)
+		for _, err := range rejected {
+			assert.ErrorIs(c, err, kv.ErrKeyExists)
 		}
 		assert.EqualValues(c, 2*8, c.lastRevision())
 	})

@@ -138,7 +138,7 @@ func noteCoverage(env *cli.Env, c *repo.Coverage, pattern string, rows *savedRow
 		env.UI.Remarkf("To restore the state at a revision: %s", line)
 	}
 	if rows.hasSuperseded && !env.JSON {
-		env.UI.Remarkf("%s The key had changed again by then, so only its revision selects this value, and no time does.", supersededMark)
+		env.UI.Remarkf("%s The key had changed again by then, so no point has this value. Select it by its revision.", supersededMark)
 	}
 	env.UI.Remarkf("Note: these are the writes that the points from %s to %s hold, including purged values. "+
 		"Later writes are missing, and so are earlier ones that were already compacted.", ui.Time(c.First), ui.Time(c.Last))

@@ -109,14 +109,20 @@ func TestDiffDoesNotShowAnExpiredValueAsAbsent(t *testing.T) {
 
 func TestDiffWithAnEndLeavesOutAValueThatHasExpiredInAnArchive(t *testing.T) {
 	t.Parallel()
-	p := clitest.NewDirectory(t)
-	archive := filepath.Join(t.TempDir(), "backup.tar")
-	steps(p, "add B --history 5", "put B lease one --ttl 2s")
-	p.KV("backup", archive)
-	if p.Try("get", "B", "lease").Status != 0 {
-		t.Skip("the lease may have expired before the backup")
+	var p *clitest.Place
+	var archive string
+	for ttl := time.Second; ; ttl *= 2 { // on a slow machine, the lease can expire before it is replaced
+		p = clitest.NewDirectory(t)
+		archive = filepath.Join(t.TempDir(), "backup.tar")
+		began := time.Now()
+		steps(p, "add B --history 5", "put B lease one --ttl "+ttl.String())
+		p.KV("backup", archive)
+		steps(p, "put B lease two")
+		if time.Since(began) < ttl {
+			break
+		}
 	}
-	steps(p, "put B lease two", "put B other 1", "put B lease three")
+	steps(p, "put B other 1", "put B lease three")
 	hasExpired := func() bool {
 		return clitest.RunWith(t, []string{"get", "B", "lease", "--dir", archive}, "").Status != 0
 	}
