@@ -5,6 +5,7 @@ import (
 	"errors"
 	"regexp"
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/revkv/kv/store"
@@ -76,8 +77,11 @@ func readTimeline(ctx context.Context, fsys vfs.FS, dir string) (*Timeline, erro
 // Sample returns a sample for each of some ascending indexes. Except for the first and the last one,
 // a sample can be of an earlier point, but not earlier than the previous sample. If a point is
 // corrupt, Sample repeats the previous sample, and sets Damage.
+//
+// No sample, not even the first or the last, is of a point at which the bucket is stale. Such a point
+// lacks writes from before its time, so a rollback up to that time would undo more than was counted.
 func (t *Timeline) Sample(ctx context.Context, bucket string, indexes []int) ([]Sample, error) {
-	storedName := regexp.MustCompile(`^` + regexp.QuoteMeta(bucket) + `(-[A-Z2-7]{12})?$`) // see catalog.ReplacementName
+	storedName := storedNames(bucket)
 	var samples []Sample
 	previous := Sample{Index: -1}
 	for i, index := range indexes {
@@ -95,6 +99,16 @@ func (t *Timeline) Sample(ctx context.Context, bucket string, indexes []int) ([]
 		samples = append(samples, previous)
 	}
 	return samples, nil
+}
+
+// storedNames matches the names under which a bucket can be stored: see catalog.ReplacementName.
+func storedNames(bucket string) *regexp.Regexp {
+	return regexp.MustCompile(`^` + regexp.QuoteMeta(bucket) + `(-[A-Z2-7]{12})?$`)
+}
+
+// lastUpTo returns the index of the last point that is not after a time, or -1.
+func (t *Timeline) lastUpTo(limit time.Time) int {
+	return sort.Search(len(t.Times), func(i int) bool { return t.Times[i].After(limit) }) - 1
 }
 
 // sampleAt searches backwards for the last change of a bucket, as far as the previous sample.
@@ -117,6 +131,13 @@ func (t *Timeline) sampleAt(ctx context.Context, storedName *regexp.Regexp, inde
 		if err != nil {
 			return Sample{}, err
 		}
+		if j := slices.IndexFunc(p.stale, func(s Stale) bool { return storedName.MatchString(s.Bucket) }); j >= 0 && i == index {
+			current := min(t.lastUpTo(p.stale[j].Time), index-1)
+			if current <= previous.Index {
+				return previous, nil
+			}
+			return t.sampleAt(ctx, storedName, current, previous, mayMove)
+		}
 		if j := slices.IndexFunc(p.changes, func(c change) bool { return storedName.MatchString(c.bucket) }); j >= 0 {
 			return Sample{index, p.changes[j].newest}, nil
 		}
@@ -125,4 +146,77 @@ func (t *Timeline) sampleAt(ctx context.Context, storedName *regexp.Regexp, inde
 		}
 	}
 	return Sample{index, previous.Revision}, nil
+}
+
+// Recreations returns the indexes of the points at which another bucket has taken over a name, up to
+// the last of some samples. Revisions do not show that if the new bucket has overtaken the old one.
+//
+// Only a manifest identifies a bucket, and a trailer has it only if it has changed. So this compares
+// the manifests in the samples and in the full copies of their chains, and reads the points between
+// two of them only if they differ. It misses a recreation that none of these manifests follows.
+func (t *Timeline) Recreations(ctx context.Context, bucket string, samples []Sample) ([]int, error) {
+	storedName := storedNames(bucket)
+	var probes []int
+	for _, s := range samples {
+		if s.Index >= 0 {
+			probes = append(probes, max(0, t.lastUpTo(t.points[s.Index].chain.time())), s.Index)
+		}
+	}
+	slices.Sort(probes)
+
+	var recreations []int
+	var known *replicaEntry
+	var knownAt int
+	for _, probe := range slices.Compact(probes) {
+		found, err := t.entryAt(ctx, storedName, probe)
+		if err != nil {
+			return nil, err
+		}
+		if found == nil {
+			continue
+		}
+		for i := knownAt + 1; i <= probe && found.replaces(known); i++ {
+			next, err := t.entryAt(ctx, storedName, i)
+			if err != nil {
+				return nil, err
+			}
+			if next.replaces(known) {
+				recreations = append(recreations, i)
+				known = next
+			}
+		}
+		known, knownAt = found, probe
+	}
+	return recreations, nil
+}
+
+// entryAt returns the catalog entry of a bucket, or nil if the trailer of a point has no manifest of
+// it or is corrupt.
+func (t *Timeline) entryAt(ctx context.Context, storedName *regexp.Regexp, index int) (*replicaEntry, error) {
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	at := t.points[index]
+	p, err := at.chain.read(at.entry)
+	if errors.Is(err, store.ErrCorrupt) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	for _, c := range p.changes {
+		if c.manifest == nil || !storedName.MatchString(c.bucket) {
+			continue
+		}
+		if found := replicaOf(c.bucket, c.manifest); !found.Importing {
+			return &found, nil
+		}
+	}
+	return nil, nil
+}
+
+// replaces reports whether two entries are known, and are of different buckets. A replica that has
+// downloaded its stream again is the same bucket.
+func (e *replicaEntry) replaces(old *replicaEntry) bool {
+	return e != nil && old != nil && e.Created != old.Created && !e.sameStream(*old)
 }

@@ -3,6 +3,7 @@ package repository
 import (
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -67,5 +68,43 @@ func TestSamplesShowADeletedBucketAndACorruptPoint(t *testing.T) {
 		samples, timeline = f.samples("shop", 0, 1, 2, 3)
 		require.Equal(f, []Sample{{0, 1}, {0, 1}, {2, 0}, {3, 1}}, samples)
 		require.ErrorIs(f, timeline.Damage, store.ErrCorrupt)
+	})
+}
+
+func TestNoSampleIsOfAPointAtWhichItsBucketIsStale(t *testing.T) {
+	withServer(t, func(f *serverFixture, _ time.Time) {
+		for _, behind := range [][]string{nil, {"a"}, {"a"}, nil, {"a"}} {
+			f.put("a", "k", "next")
+			f.put("b", "k", "next")
+			f.saveBehind(behind...)
+		}
+		samples, _ := f.samples("a", 0, 1, 2, 3, 4, 5)
+		require.Equal(f, []Sample{{0, 1}, {1, 2}, {1, 2}, {1, 2}, {4, 5}, {4, 5}}, samples)
+		samples, _ = f.samples("a", 3, 5)
+		require.Equal(f, []Sample{{1, 2}, {4, 5}}, samples)
+		samples, _ = f.samples("b", 3, 5)
+		require.Equal(f, []Sample{{3, 4}, {5, 6}}, samples)
+	})
+}
+
+func TestRecreationIsFoundAtItsPoint(t *testing.T) {
+	withServer(t, func(f *serverFixture, _ time.Time) {
+		const recreated, nextChain = 3, 6
+		for i := 1; i <= nextChain+1; i++ {
+			if i == recreated {
+				f.recreate("a")
+			}
+			f.put("a", "k", "next")
+			f.w.intact = f.w.intact && i != nextChain
+			f.save()
+		}
+		for _, indexes := range [][]int{{recreated - 1, recreated}, {1, nextChain + 1}, {1, recreated + 1, nextChain + 1}} {
+			for bucket, want := range map[string][]int{"a": {recreated}, "b": nil} {
+				samples, timeline := f.samples(bucket, indexes...)
+				found, err := timeline.Recreations(f.Context(), bucket, samples)
+				require.NoError(f, err)
+				require.Equal(f, want, found, indexes)
+			}
+		}
 	})
 }

@@ -83,6 +83,11 @@ func (s *Server) changesFromBackup(r *request, p *preview) ([]kv.Change, error) 
 			Copies: reader, Source: source, Pattern: cmp.Or(r.key, ">"),
 			Options: []kv.ListOption{kv.Prefix(r.Get("prefix")), kv.AnyKey()}, Stamp: &r.stamp, Until: until,
 		}
+		if until != nil {
+			request.OnCompared = func(plan *rollback.Plan, _, old *kv.Bucket) error {
+				return plan.DropEarlier(r.Context(), old, from.Saved)
+			}
+		}
 		plan, err = request.Plan(r.Context(), s.source.Backend, target)
 		return err
 	})

@@ -30,7 +30,7 @@ type edge struct {
 	// Moment selects the state at the edge in a rollback: the time of a point, or else a revision.
 	Moment   string `json:"moment"`
 	Writes   uint64 `json:"writes"`             // since the previous edge
-	Restarts bool   `json:"restarts,omitempty"` // the revisions have gone back, so Writes is unknown
+	Restarts bool   `json:"restarts,omitempty"` // the bucket was deleted or restored, so Writes is unknown
 }
 
 // chart returns the writes between the times "from" and "to", which are like edge.Time and optional.
@@ -75,6 +75,10 @@ func (r *request) chartOfBackup(dir string) (chart, error) {
 	if err != nil {
 		return c, err
 	}
+	recreations, err := timeline.Recreations(r.Context(), r.bucket.Name(), samples)
+	if err != nil {
+		return c, err
+	}
 	if timeline.Damage != nil {
 		c.Problem = fmt.Sprintf("Some points cannot be read: %v", timeline.Damage)
 	}
@@ -88,7 +92,8 @@ func (r *request) chartOfBackup(dir string) (chart, error) {
 		if isMoved {
 			e.Time = times[sample.Index]
 		}
-		e.Restarts = sample.Revision < previous.Revision
+		isRecreated := slices.ContainsFunc(recreations, func(at int) bool { return previous.Index < at && at <= sample.Index })
+		e.Restarts = sample.Revision < previous.Revision || isRecreated && previous.Revision > 0
 		if len(c.Edges) > 0 && !e.Restarts {
 			e.Writes = sample.Revision - previous.Revision
 		}

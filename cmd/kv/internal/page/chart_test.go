@@ -14,6 +14,7 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/rollback"
+	repo "github.com/revkv/kv/internal/repository"
 )
 
 func (s *site) chartOf(parameters ...string) (c chart, writes []uint64) {
@@ -67,18 +68,47 @@ func TestChartOfABackupCountsTrimmedWritesDownToPoints(t *testing.T) {
 
 func TestChartMarksARecreatedBucket(t *testing.T) {
 	t.Parallel()
+	for revisions := 1; revisions <= 3; revisions++ { // fewer than before, as many, and more
+		dir := t.TempDir()
+		s := newSite(t, func(db *kv.DB) {
+			bucket(t, db, "shop", 1, "a", "1", "a", "2")
+			savePoint(t, db, dir)
+			require.NoError(t, db.DeleteBucket(t.Context(), "shop"))
+			for range revisions {
+				bucket(t, db, "shop", 1, "a", "3")
+			}
+			savePoint(t, db, dir)
+			bucket(t, db, "shop", 2, "a", "4") // another configuration is not another bucket
+			savePoint(t, db, dir)
+		})
+		s.useBackup(dir, nil)
+		c, writes := s.chartOf()
+		assert.Equal(t, []uint64{0, 1}, writes)
+		assert.True(t, c.Edges[1].Restarts)
+	}
+}
+
+// The backup has the writes of a database that was then restored to its first revision.
+func TestRollbackWithAnEndLeavesKeysFromBeforeItsBeginning(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
+	var begin string
 	s := newSite(t, func(db *kv.DB) {
-		bucket(t, db, "shop", 1, "a", "1", "a", "2")
-		savePoint(t, db, dir)
-		require.NoError(t, db.DeleteBucket(t.Context(), "shop"))
-		bucket(t, db, "shop", 1, "a", "3")
-		savePoint(t, db, dir)
+		bucket(t, db, "shop", 5, "a", "good")
+		newSite(t, func(abandoned *kv.DB) {
+			bucket(t, abandoned, "shop", 5, "a", "good", "a", "bad")
+			begin = savePoint(t, abandoned, dir)
+		})
+		bucket(t, db, "shop", 5, "b", "selected")
 	})
 	s.useBackup(dir, nil)
-	c, writes := s.chartOf()
-	assert.Equal(t, []uint64{0}, writes)
-	assert.True(t, c.Edges[1].Restarts)
+	var p preview
+	end := time.Now().UTC().Format(repo.TimeLayout)
+	require.Equal(t, http.StatusOK, s.ask("GET", "back", "", &p, "bucket", "shop", "backup", begin, "until", end, "plan", ""))
+	assert.Equal(t, []string{"b"}, keysOf(p.Plan))
+
+	require.Equal(t, http.StatusOK, s.ask("GET", "back", "", &p, "bucket", "shop", "backup", begin, "plan", ""))
+	assert.ElementsMatch(t, []string{"a", "b"}, keysOf(p.Plan), "without an end, the whole state returns")
 }
 
 func TestRollbackWithAnEndSparesLaterWrites(t *testing.T) {
@@ -179,7 +209,7 @@ func TestBrowserRevertsABurstInTheChart(t *testing.T) {
 			w := open(t, browser, s.URL()+"#bucket=shop")
 			w.press("Writes over time")
 			w.shows("From the backup")
-			w.shows("Each bar is one point. The highest has 5 writes.")
+			w.shows("Each bar is one restore point of the backup. The highest has 5 writes.")
 			selectBurst(w)
 			w.shows("10 writes selected")
 			w.selectionIsStored()
@@ -187,6 +217,7 @@ func TestBrowserRevertsABurstInTheChart(t *testing.T) {
 			w.press("Zoom to the end")
 			w.until(`view => location.hash.includes(view)`, "view=")
 			w.press("Revert these writes…")
+			w.shows("Revert the selected writes in the whole bucket")
 			w.shows("1 to delete, 1 to overwrite")
 			w.until(`_ => { history.back(); return true }`, "")
 			w.until(`view => location.hash.includes(view) && Boolean(document.querySelector('.drawing .selected'))`, "view=")
@@ -230,4 +261,28 @@ func TestBrowserRevertsFromTheChartOfTheHistory(t *testing.T) {
 	w.press("Revert 2 keys in the folder “new.”")
 	w.shows("Reverted 2 keys")
 	require.Equal(t, map[string]string{"new.c": "later", "other": "1"}, s.values(""))
+}
+
+func TestBrowserCountsKeysDeletedAtAnUnknownTime(t *testing.T) {
+	t.Parallel()
+	browser := openBrowser(t)
+	dir := t.TempDir()
+	s := newSite(t, func(db *kv.DB) {
+		bucket(t, db, "shop", 5, "jam", "good", "tea", "good")
+		savePoint(t, db, dir)
+		b := bucket(t, db, "shop", 5, "tea", "bad")
+		_, err := b.Delete(t.Context(), "jam")
+		require.NoError(t, err)
+		require.NoError(t, b.PurgeDeletes(t.Context(), -1))
+		savePoint(t, db, dir)
+	})
+	s.useBackup(dir, nil)
+	w := open(t, browser, s.URL()+"#bucket=shop&pane=chart")
+	w.shows("Select a burst")
+	w.do(chromedp.MouseClickXY(w.barAt(0)))
+	w.shows("selected.")
+	w.selectionIsStored()
+	w.press("Revert these writes…")
+	w.press("Revert 1 key in the whole bucket")
+	w.shows("Left alone 1 key deleted at an unknown time: jam.")
 }

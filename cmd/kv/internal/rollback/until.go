@@ -115,6 +115,21 @@ func (r Request) spare(ctx context.Context, plan *Plan, target backend.Bucket, b
 	return nil
 }
 
+// DropEarlier removes the changes of keys that were last written before old was saved. They differ
+// from it if the database was restored to an earlier point since then, but no selected write has
+// touched them. A revision beyond those of old stays whatever its time is: it was written while the
+// point was being saved, or the server's clock is behind.
+func (p *Plan) DropEarlier(ctx context.Context, old *kv.Bucket, saved time.Time) error {
+	status, err := old.Status(ctx)
+	if err != nil {
+		return err
+	}
+	p.Changes = slices.DeleteFunc(p.Changes, func(c kv.Change) bool {
+		return !c.Now.Created.After(saved) && c.Now.Revision <= status.Newest
+	})
+	return nil
+}
+
 // checkSameNumbering returns an error if a bucket is younger than that in the backup. It was then
 // recreated or moved, so a revision that the user has read in the backup means another write in it.
 func checkSameNumbering(ctx context.Context, target backend.Bucket, old *kv.Bucket) error {

@@ -28,6 +28,9 @@ a search or a whole bucket, after a preview in which keys can be left out.
 only those writes: keys that were written later stay as they are. The chart
 counts the writes in the repository of --from, and otherwise the kept history,
 which omits trimmed writes. A selection begins and ends with a point or a write.
+Points at which the backup of the bucket was behind join the next bar. A red bar
+marks a deleted or restored bucket. If it was recreated and has more revisions
+than before, the mark can be missing until you zoom in to single points.
 
 With --from, the page also reverts keys to their state in a backup, whatever
 history the bucket keeps. The flag takes the backups of "kv revert --from". In a

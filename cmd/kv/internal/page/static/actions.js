@@ -129,9 +129,11 @@ export const applyRollback = plan => attempt(async () => {
   const leftOut = (preview?.count ?? 0) - plan.length
   const unknown = preview?.unknown.length ?? 0
   const later = result.spared?.later ?? []
+  const unmarked = result.spared?.unmarked ?? []
   const text = [
     `Reverted ${keysIn(result.count, route)} to ${earlierState(at, result)}.`,
     later.length > 0 && `Left alone ${count(later.length, 'key')} with later writes: ${names(later, maxNamed)}.`,
+    unmarked.length > 0 && `Left alone ${count(unmarked.length, 'key')} deleted at an unknown time: ${names(unmarked, maxNamed)}.`,
     leftOut > 0 && `Left out ${count(leftOut, 'key')}.`,
     unknown > 0 && `Skipped ${count(unknown, 'key')} whose earlier state is unknown.`,
     result.note,

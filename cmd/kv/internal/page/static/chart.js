@@ -61,7 +61,7 @@ function content(chart) {
   const [begin, end] = selection()
   const [first, last] = [edges[0], edges[edges.length - 1]]
   const highest = Math.max(...edges.map(({ writes }) => writes))
-  const unit = chart.points ? 'one point' : `about ${duration((last.time - first.time) / (edges.length - 1))}`
+  const unit = chart.points ? 'one restore point of the backup' : `about ${duration((last.time - first.time) / (edges.length - 1))}`
   return [
     h('div', { class: 'drawing', 'data-id': 'drawing' },
       h('p', { class: 'quiet' }, `Each bar is ${unit}. The highest has ${count(highest, 'write')}.`),

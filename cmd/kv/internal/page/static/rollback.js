@@ -19,7 +19,9 @@ export function rollbackPane(preview) {
   const plan = preview.plan ?? []
   const whole = isWholeBucket(route)
   return h('section', { class: 'rollback', 'data-id': 'rollback', 'aria-label': 'Revert', 'data-autofocus': true, tabindex: -1 },
-    h('h2', {}, `Revert ${scopeName(route)} to ${earlierState(route.at, preview)}`),
+    h('h2', {}, route.until
+      ? `Revert the selected writes in ${scopeName(route)}`
+      : `Revert ${scopeName(route)} to ${earlierState(route.at, preview)}`),
     preview.backup ? backupNotes(preview.backup) : pointsLink(),
     h('p', { class: whole && plan.length > 0 && !route.until && 'caution', 'data-id': 'scope' }, scopeText(preview)),
     preview.spared && sparedKeys(preview.spared),
