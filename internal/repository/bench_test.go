@@ -279,7 +279,9 @@ func BenchmarkTimeline(b *testing.B) {
 			cpu, _ := cost(func() {
 				timeline, err := ReadTimeline(b.Context(), l.repo)
 				require.NoError(b, err)
-				_, err = timeline.Sample(b.Context(), bucket, indexes)
+				samples, err := timeline.Sample(b.Context(), bucket, indexes)
+				require.NoError(b, err)
+				_, err = timeline.Recreations(b.Context(), bucket, samples)
 				require.NoError(b, err)
 			})
 			slowest = max(slowest, cpu)
