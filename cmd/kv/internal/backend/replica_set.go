@@ -130,7 +130,7 @@ func (set *ReplicaSet) round(ctx context.Context) (behind map[string]error, err 
 	behind = map[string]error{}
 	for name, m := range set.members {
 		err := m.await(ctx, waiting.Done())
-		if err != nil && !m.isSkipped.Load() {
+		if err != nil {
 			behind[name] = err
 		}
 	}

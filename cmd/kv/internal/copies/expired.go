@@ -2,6 +2,7 @@ package copies
 
 import (
 	"context"
+	"strings"
 
 	"github.com/dustin/go-humanize/english"
 
@@ -25,14 +26,20 @@ func (r *Reader) NoteExpiredIn(backup, bucket string, fsys vfs.FS, dir string) {
 	if err != nil {
 		return
 	}
-	defer files.Close() // it is only read
-	wants := func(key string) bool {
-		if r.OnExpired != nil {
-			r.OnExpired(key)
+	defer files.Close()        // it is only read
+	ended := map[string]bool{} // the keys whose last record so far has expired
+	selects := func(key string, isExpired bool) bool {
+		if isExpired && r.OnExpired != nil {
+			ended[strings.Clone(key)] = true
+		} else {
+			delete(ended, key)
 		}
-		return r.WantsKey(key)
+		return isExpired && r.WantsKey(key)
 	}
-	counts, _ := expiry.CountIn(r.task.Ctx, files, bucket, wants, &r.verified)
+	counts, _ := expiry.CountIn(r.task.Ctx, files, bucket, selects, &r.verified)
+	for key := range ended {
+		r.OnExpired(key)
+	}
 	for _, c := range counts {
 		r.NoteExpired(backup, c)
 	}

@@ -36,7 +36,7 @@ type Reader struct {
 	// a corrupt stream is unreadable.
 	OnDamage func(filestore.Damage)
 
-	// OnExpired gets the key of each expired value in a backup that is mounted, unless it is nil.
+	// OnExpired gets each key whose newest value has expired in a backup that is mounted, unless it is nil.
 	OnExpired func(key string)
 
 	// MovesSettings means that the command copies the settings of a bucket, so lost ones are reported.

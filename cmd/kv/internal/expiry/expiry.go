@@ -51,10 +51,12 @@ type Count struct {
 	Values int
 }
 
-// CountIn counts the expired values of the keys that wants selects. It omits buckets without any.
-// An empty name selects all buckets. all must have seen their records. wants is called once for
-// each expired value, and for no other record.
-func CountIn(ctx context.Context, backend store.Backend, bucket string, wants func(key string) bool, all *Earliest) (counts []Count, err error) {
+// A Selector reports whether to count a record. It gets the records of a bucket in order.
+type Selector func(key string, isExpired bool) bool
+
+// CountIn counts the records that f selects. It omits buckets without expired values, or without
+// any such record. An empty name selects all buckets. all must have seen their records.
+func CountIn(ctx context.Context, backend store.Backend, bucket string, f Selector, all *Earliest) (counts []Count, err error) {
 	stored, err := backend.Buckets()
 	if err != nil {
 		return nil, err
@@ -67,7 +69,7 @@ func CountIn(ctx context.Context, backend store.Backend, bucket string, wants fu
 		if entry.Importing || bucket != "" && entry.Bucket != bucket || !IsExpiredValue(&all.record, entry.TTL) {
 			continue
 		}
-		n, err := count(ctx, backend, b.Name, &entry, wants)
+		n, err := count(ctx, backend, b.Name, &entry, f)
 		if err != nil {
 			return nil, err
 		}
@@ -84,7 +86,7 @@ type catalogEntry struct {
 	catalog.Meta
 }
 
-func count(ctx context.Context, backend store.Backend, name string, entry *catalogEntry, wants func(key string) bool) (n int, err error) {
+func count(ctx context.Context, backend store.Backend, name string, entry *catalogEntry, f Selector) (n int, err error) {
 	log, err := backend.Open(name)
 	if err != nil {
 		return 0, err
@@ -98,7 +100,7 @@ func count(ctx context.Context, backend store.Backend, name string, entry *catal
 		if err := ctx.Err(); err != nil {
 			return 0, err
 		}
-		if IsExpiredValue(&r.Record, entry.TTL) && wants(r.Key) {
+		if f(r.Key, IsExpiredValue(&r.Record, entry.TTL)) {
 			n++
 		}
 	}

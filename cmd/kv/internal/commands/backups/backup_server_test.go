@@ -255,9 +255,11 @@ func TestServerBackupKeepsAListedBucketThatIsNotFound(t *testing.T) {
 	link.EditResponses = func(data []byte) []byte { return bytes.ReplaceAll(data, []byte(`["KV_X"]`), []byte(`["KV_A"]`)) }
 	link.Forward(server.Addr().String())
 	b.url = link.URL()
-	r := b.save("--timeout", "2s")
-	assert.NotZero(t, r.Status)
-	assert.Contains(t, r.Err, "its stream is listed")
+	b.await("the reason, and not a timeout", func() bool {
+		r := b.save("--timeout", "2s")
+		require.NotZero(t, r.Status)
+		return strings.Contains(r.Err, "its stream is listed")
+	})
 	assert.False(t, b.verified().OK)
 }
 

@@ -38,7 +38,7 @@ func diffStates(env *cli.Env, pattern, from string, at, until *moment.Moment) (e
 		c.second = env.Where()
 	}
 	expired := map[string]bool{}
-	env.Copies.OnExpired = func(key string) { expired[strings.Clone(key)] = true }
+	env.Copies.OnExpired = func(key string) { expired[key] = true }
 	switch {
 	case env.DirKind() == copies.Repository:
 		err = c.compareSaved(env, cmp.Or(from, env.Where()), at, env.Where(), until)

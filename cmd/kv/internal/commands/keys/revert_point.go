@@ -80,8 +80,11 @@ func findRevision(env *cli.Env, usage error, keys scope, dir string, revision ui
 // It does not call findRevision, because a time stays unambiguous when a bucket is recreated.
 func findTime(env *cli.Env, keys scope, dir string, at time.Time) (source copies.Backup, err error) {
 	around := newWindow(0, func(key string) bool { return env.Copies.WantsKey(key) && !keys.spares(key) })
+	wasBehind := false // the first point after the time lacks a write from before it, as a stale replica can
 	coverage, err := listSaved(env, dir, func(string) bool { return true }, func(w *repo.Write) error {
 		around.addByTime(w, at)
+		isLater := !around.next.IsZero() && w.Revision > around.nextNewest
+		wasBehind = wasBehind || isLater && !time.Unix(0, w.Created).After(at)
 		return nil
 	})
 	if err != nil {
@@ -89,7 +92,8 @@ func findTime(env *cli.Env, keys scope, dir string, at time.Time) (source copies
 	}
 	isBetween := func(b repo.Break) bool { return b.Time.After(at) && !b.Time.After(around.next) }
 	isBroken := slices.ContainsFunc(coverage.Breaks, isBetween)
-	isExact := !isBroken && around.endsWithoutGap() && !coverage.Last.Before(at)
+	wasBehind = wasBehind || coverage.Stale != nil && coverage.Stale.Time.Before(at)
+	isExact := !isBroken && !wasBehind && around.endsWithoutGap() && !coverage.Last.Before(at)
 	usesPoint := isBroken || around.runEnd == 0
 	if !usesPoint {
 		source, err = around.open(env, dir, keys.pattern, coverage)

@@ -1,6 +1,7 @@
 package keys
 
 import (
+	"fmt"
 	"path/filepath"
 	"testing"
 	"time"
@@ -105,6 +106,24 @@ func TestDiffDoesNotShowAnExpiredValueAsAbsent(t *testing.T) {
 		assert.Contains(t, r.Out, "Differences in 1 key", flags)
 		assert.Contains(t, r.Err, "Not compared, because a value has expired: lease\n", flags)
 	}
+}
+
+func TestDiffShowsTheDeletionOfAKeyThatOnceHadATTL(t *testing.T) {
+	t.Parallel()
+	s := clitest.StartService(t)
+	p := &clitest.Place{T: t, Dir: s.Dir, Flags: []string{"--dir", s.Dir}}
+	backups, save := saveTo(p)
+	addBallast(p)
+	_, err := s.Bucket.PutString(t.Context(), "plan", "trial", kv.KeyTTL(time.Nanosecond))
+	require.NoError(t, err)
+	steps(p, "put B plan permanent")
+	save()
+	steps(p, "del B plan -f")
+	save()
+	status, err := s.Bucket.Status(t.Context())
+	require.NoError(t, err)
+	r := clitest.RunIn(t, backups, "", "diff", "B", "--at", fmt.Sprint(status.Newest-1), "--until", fmt.Sprint(status.Newest))
+	assert.Regexp(t, `plan +│ permanent +│ \(no value\)`, r.Out, r.Err)
 }
 
 func TestDiffWithAnEndLeavesOutAValueThatHasExpiredInAnArchive(t *testing.T) {
