@@ -81,7 +81,8 @@ func (a *attempt) markBehind(byName map[string]*sourceBucket, behind map[string]
 	for stored, b := range byName {
 		entry := replicaOf(stored, b.manifest)
 		continues := a.wasSaved(b) && b.newest >= a.state.buckets[stored].newest
-		if entry.Importing || behind[entry.Bucket] != nil && !continues {
+		isSuspect := behind[entry.Bucket] != nil && (!continues || !a.SameStream(entry.Bucket))
+		if entry.Importing || isSuspect {
 			delete(byName, stored)
 		}
 	}

@@ -18,6 +18,7 @@ type serverFixture struct {
 	*fixture
 	behind []string
 	delay  time.Duration // of CatchUp
+	mixed  string        // a bucket whose replica may follow another stream
 }
 
 // withServer runs a test with a complete point of the buckets a and b.
@@ -32,6 +33,7 @@ func withServer(t *testing.T, test func(f *serverFixture, good time.Time)) {
 			}
 			return behind, nil
 		}
+		f.opts.SameStream = func(bucket string) bool { return bucket != f.mixed }
 		f.restartWriter()
 		f.put("a", "k", "good")
 		f.put("b", "k", "good")
@@ -83,6 +85,17 @@ func TestReplicaThatIsBehindDisplacesNoOtherState(t *testing.T) {
 		f.saveBehind("a")
 		f.outlive("b")
 		assert.Equal(f, "good", f.value(time.Time{}, "a", "k"))
+	})
+}
+
+func TestStalePointOmitsWritesThatCanBeOfAnotherStream(t *testing.T) {
+	withServer(t, func(f *serverFixture, _ time.Time) {
+		f.put("a", "k", "foreign")
+		f.mixed = "a"
+		f.saveBehind("a")
+		assert.Equal(f, "good", f.value(time.Time{}, "a", "k"))
+		f.saveBehind()
+		assert.Equal(f, "foreign", f.value(time.Time{}, "a", "k"))
 	})
 }
 

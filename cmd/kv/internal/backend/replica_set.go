@@ -35,7 +35,7 @@ type ReplicaSet struct {
 	life    context.Context
 	stop    context.CancelFunc
 	running sync.WaitGroup
-	members map[string]*setMember // only CatchUp uses the map
+	members map[string]*setMember // only CatchUp and SameStream use the map
 }
 
 // ReplicaSetOptions configure a ReplicaSet.
@@ -103,6 +103,17 @@ func (set *ReplicaSet) CatchUp(ctx context.Context) (behind map[string]error, er
 	}
 	return set.round(ctx)
 }
+
+// SameStream reports whether the stream of a replica was identified on the present connection, or on
+// the last one during an outage. After a reconnect, a replica continues by itself, even with a
+// recreated stream if no revision contradicts it. It must not be called concurrently with CatchUp.
+func (set *ReplicaSet) SameStream(bucket string) bool {
+	m := set.members[bucket]
+	return m != nil && m.identifiedOn.Load() == set.connection()
+}
+
+// connection returns the number of the present or last connection, from 1.
+func (set *ReplicaSet) connection() uint64 { return set.server.conn.Stats().Reconnects + 1 }
 
 // round lists the buckets, and asks each member for a confirmation.
 func (set *ReplicaSet) round(ctx context.Context) (behind map[string]error, err error) {

@@ -42,6 +42,8 @@ type setMember struct {
 	stopped   chan struct{} // is closed when run has returned
 	isSkipped atomic.Bool
 
+	identifiedOn atomic.Uint64 // see ReplicaSet.SameStream
+
 	// Only the goroutine of run uses these.
 	replica    *replica          // nil unless it is open
 	identity   onserver.Identity // of the stream that replica follows
@@ -141,7 +143,7 @@ func (m *setMember) confirm(ctx context.Context) error {
 	if reason := subject.CheckBucket(m.name); reason != "" {
 		return m.skip(ctx, "its name is invalid: "+reason)
 	}
-	server := m.set.server
+	server, connection := m.set.server, m.set.connection()
 	stream, err := server.js.Stream(ctx, streamName(m.name))
 	wasMissing := m.wasMissing
 	m.wasMissing = errors.Is(err, jetstream.ErrStreamNotFound)
@@ -168,6 +170,7 @@ func (m *setMember) confirm(ctx context.Context) error {
 	if err := m.openReplica(ctx, info); err != nil {
 		return err
 	}
+	m.identifiedOn.Store(connection)
 	if err := server.refresh(ctx, m.replica); err != nil {
 		return err
 	}

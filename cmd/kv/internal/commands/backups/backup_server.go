@@ -51,6 +51,7 @@ func backUpServer(env *cli.Env, target, dir string, o repo.Options) error {
 		defer replicas.Close()
 		if o.Keep > 0 {
 			o.CatchUp = replicas.CatchUp
+			o.SameStream = replicas.SameStream
 			return savePoints(ctx, db, log, o)
 		}
 		if err := requireCurrent(env.Ctx, replicas); err != nil {
