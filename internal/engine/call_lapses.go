@@ -17,7 +17,7 @@ type lapses struct {
 
 	// Engine.mu guards these.
 	newestView uint64 // no listing sees a later revision
-	lastGap    uint64 // the engine has skipped no revision since this one
+	lastSkip   uint64 // the engine has skipped no revision since this one
 }
 
 // joinLapses returns the record for the listing of a view at a revision. Engine.mu is held.
@@ -51,7 +51,7 @@ func (l *lapses) isDone() bool { return l.listings.Load() == 0 }
 
 func (l *lapses) observe(c *change) {
 	if c.incomplete {
-		l.lastGap = c.Newest
+		l.lastSkip = c.Newest
 	}
 	for i := range c.Added {
 		v := c.Added[i].Version
@@ -63,7 +63,7 @@ func (l *lapses) observe(c *change) {
 		if !isValue(v) {
 			l.note(previous, 0)
 		} else if deadline != 0 && deadline <= l.engine.Created(v) {
-			l.note(previous, l.lastGap) // for earlier views, a skipped revision may have been a renewal
+			l.note(previous, l.lastSkip) // for earlier views, a skipped revision may have been a renewal
 		}
 	}
 }

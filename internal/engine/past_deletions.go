@@ -39,8 +39,8 @@ func (d *deletions) mayEnd(x *Version, revision uint64) bool {
 	return d.lastMissing <= revision || d.engine.lacksAny(x.Revision, revision)
 }
 
-// lostMarkers returns the deletions for a read of the view at a revision, or nil if there are none.
-func (v *View) lostMarkers(revision uint64) *deletions {
+// deletionsAt returns the deletions for a read of the view at a revision, or nil if there are none.
+func (v *View) deletionsAt(revision uint64) *deletions {
 	if !v.hasHistory {
 		return nil
 	}

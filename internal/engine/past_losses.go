@@ -30,15 +30,15 @@ import (
 // horizon returns the time by which the values before a history expire, except its losses. That is
 // the deadline of the oldest value, or of the oldest marker if there is no value.
 func (e *Engine) horizon(history []*Version) int64 {
-	if startsAfresh(history[0]) {
+	if isExpiringPurge(history[0]) {
 		return 0
 	}
 	return e.lifetime(history[max(slices.IndexFunc(history, isValue), 0)])
 }
 
-// startsAfresh reports whether all unexpired values before v are losses. That makes the past of a
+// isExpiringPurge reports whether all unexpired values before v are losses. That makes the past of a
 // key with a limit marker known.
-func startsAfresh(v *Version) bool { return v.Deadline != 0 && rule.EndsHistory(v.Op) }
+func isExpiringPurge(v *Version) bool { return v.Deadline != 0 && rule.EndsHistory(v.Op) }
 
 // lifetime is Expires with never in place of 0.
 func (e *Engine) lifetime(v *Version) int64 { return cmp.Or(e.Expires(v), never) }
@@ -69,7 +69,7 @@ func (e *Engine) noteWrite(v, replaced *Version, now int64) {
 	if v.Deadline != 0 {
 		e.expiry.used = true // before it is linked, for the later writes of its change
 	}
-	if !e.expiry.used || replaced == nil || v.Has(index.OutlastsOlder) && !startsAfresh(v) {
+	if !e.expiry.used || replaced == nil || v.Has(index.OutlastsOlder) && !isExpiringPurge(v) {
 		return
 	}
 	e.noteTrim(replaced, v, rule.Trimmed(e.index.Depth(), v.Op, replaced.Kept()), now)

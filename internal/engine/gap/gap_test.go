@@ -99,7 +99,7 @@ func isLost(t *Tracker, key string, revision uint64, now int64) bool {
 	return false
 }
 
-func TestLossEndsWithItsValues(t *testing.T) {
+func TestLossExpiresWithItsValues(t *testing.T) {
 	tracker := &newCatalog().tracker
 	tracker.AddLoss("user.ann", Loss{From: 2, To: 5, Until: 100}, 0)
 	require.True(t, isLost(tracker, "user.ann", 4, 99))
@@ -179,7 +179,7 @@ func TestKeysWithAPrefix(t *testing.T) {
 }
 
 // A stream of losses that end needs about one save a minute, and also ends after a crash.
-func TestOpenLossesEnd(t *testing.T) {
+func TestOpenLossesExpire(t *testing.T) {
 	const second, seconds = int64(time.Second), 3600
 	c := newCatalog()
 	for i := range int64(seconds) {
