@@ -1,14 +1,25 @@
 package gap
 
-// Doubts are what the copy of a log without [Gaps] must assume, beyond its missing revisions and its
-// configuration. They are stored with that configuration, because forgetting them would make reads of
-// the past wrong: also in a backup, or in a reader in another process.
+// Doubts are what a replica must assume of its past, beyond what its missing revisions and its
+// configuration suggest.
+//
+// A replica of a stream on a server has no [Gaps]. It learns of expired markers and earlier
+// evictions from the metadata of the stream, and from what it sees while it follows. Keeping that
+// in memory is not enough: after a restart, in a backup, or in a reader in another process, reads
+// of the past would be wrong. So the replica stores a summary with its configuration, without any
+// keys. With Markers 4, for example:
+//
+//	1 put a   (2 is missing)   3 put b   4 put a
+//
+// Revision 2 may have been a delete marker of a, so the state of a at revisions 2 and 3 is unknown.
 type Doubts struct {
 	// Delete markers may have expired between the values of a key before this revision.
 	Markers uint64 `json:"markers,omitempty"`
 	// Values that were current before this revision may have been evicted.
 	Evicted uint64 `json:"evicted,omitempty"`
-	// The writer of the copy has known of expired markers, key by key, and does not save each of them.
+	// The process that writes the replica knows of ends, and holds them only in memory. It saves
+	// this flag once instead of each end. Any other process must assume that markers may have
+	// expired up to the newest revision.
 	Ends bool `json:"ends,omitempty"`
 }
 
@@ -21,7 +32,8 @@ func (d Doubts) With(other Doubts) Doubts {
 	}
 }
 
-// UpTo returns d for a process that lacks the Ends of a log with a newest revision.
+// UpTo returns d for a process that does not have the ends in memory, given the newest revision of
+// the log.
 func (d Doubts) UpTo(newest uint64) Doubts {
 	if d.Ends {
 		d.Markers = max(d.Markers, newest)

@@ -8,9 +8,14 @@ import (
 	"time"
 )
 
-// Ends lists the revisions of values, each with that of the delete marker that has ended it. The
-// marker has expired, or will. Each pair is a varint for the difference to the previous marker, and
-// one for the distance of the value from its marker.
+// Ends lists kept values that were deleted by a marker which has expired, or will. Without its
+// marker, a value would seem to last until the next version of its key. Each entry has the revision
+// of the value and that of the marker, so it needs no key:
+//
+//	1 put a   2 delete a, expired   3 put b   4 put a     the entry is (1, 2)
+//
+// The entries are sorted by marker. Each is encoded as two varints: the difference to the previous
+// marker, and the distance of the value from its marker.
 type Ends []byte
 
 const (
@@ -69,8 +74,10 @@ func ListEnds(markers map[uint64]uint64) (list EndList) {
 	return list
 }
 
-// NoteEnd records that a marker of a key expires which the saved Ends lack. It reports whether they
-// are to be saved before the next append. If not, an open loss is.
+// NoteEnd is called when a marker of a key expires whose end is not in the saved Ends. It reports
+// whether the caller must call SetEnds before the next append. Ends can be large, so after the
+// first maxLossSaves saves a new list is due at most once in endsPause. In between, NoteEnd covers
+// the key with an open loss of markers, which the next SetEnds removes.
 func (t *Tracker) NoteEnd(key string, now int64) (isDue bool) {
 	if t.lossSaves < maxLossSaves || now-t.endsSetAt >= endsPause {
 		t.unsaved = true
@@ -94,7 +101,8 @@ func (t *Tracker) SetEnds(list EndList, now int64) {
 	t.unsaved = true
 }
 
-// lossesOfEnds returns the open losses that are saved with the Ends.
+// lossesOfEnds returns the open losses that are saved with the Ends: one for earlier releases (see
+// Loss.Listed), and one for the ends beyond maxEnds.
 func (t *Tracker) lossesOfEnds() (list List) {
 	if len(t.losses.Ends) > 0 {
 		l := AnyDeletion(0)

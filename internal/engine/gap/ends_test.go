@@ -39,7 +39,7 @@ func TestSavedEndsAreExact(t *testing.T) {
 
 func TestEarlierReleaseReadsEndsAsALossOfAllKeys(t *testing.T) {
 	losses := decoded(t, savedWith(t, map[uint64]uint64{1: 2}))
-	losses.Ends = nil // it does not know these fields
+	losses.Ends = nil // an earlier release knows neither Ends nor Listed
 	for i := range losses.List {
 		losses.List[i].Listed = false
 	}

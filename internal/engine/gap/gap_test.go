@@ -178,7 +178,9 @@ func TestKeysWithAPrefix(t *testing.T) {
 	}
 }
 
-// A stream of losses that end needs about one save a minute, and also ends after a crash.
+// A key that loses a value with a TTL every second needs only about one save a minute, because the
+// open loss outlasts the values. After a crash, that loss still covers the last value, and expires
+// about a minute after it.
 func TestOpenLossesExpire(t *testing.T) {
 	const second, seconds = int64(time.Second), 3600
 	c := newCatalog()

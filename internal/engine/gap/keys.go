@@ -7,8 +7,21 @@ import (
 	"strings"
 )
 
-// Keys is a set of keys that does not store their names, so that the name of an expired key does
-// not stay on disk. It may contain more keys than were added, but never fewer.
+// Keys is the set of keys that a loss concerns. It may contain more keys than were added, but never
+// fewer.
+//
+// A list of names would grow without bound, and would leave the name of an expired key on disk. A
+// Bloom filter could not tell whether a key matches a pattern such as "user.>". So the set stores a
+// short hash of each token, which is a part of the key between dots. A union keeps only the leading
+// tokens that all its keys share. For the first three tokens it also keeps a shape: the initials
+// and lengths that occur.
+//
+//	added                  common tokens   shapes            excludes, for example
+//	user.ann, user.bob     user            u 4, a or b 3     order.1, user.carol
+//	job-17, job-18         none            j 6               config, job-17.state
+//
+// Without shapes, the second set would contain every key, and one kind of expiring key would make
+// rollbacks fail in the whole bucket.
 type Keys struct {
 	// Key has a short hash of each token.
 	Key string `json:"key,omitempty"`

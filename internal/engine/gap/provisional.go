@@ -7,8 +7,23 @@ import (
 	"github.com/revkv/kv/store"
 )
 
-// Provisional Gaps claim that erasures have affected all keys at all revisions, and so cover all
-// further ones. Only an opening after a crash and the readers in other processes see them.
+// This file lets a burst of erasures share one save.
+//
+// An erasure must save its gap before it drops versions, or after a crash a key could look new. A
+// save takes an fsync, which would dominate a series of small erasures in a bucket whose appends
+// make none. So during a burst the tracker saves provisional Gaps once. They claim that erasures
+// have affected all keys at all revisions, and so cover all further erasures of the same kind. The
+// exact Gaps stay in memory, where the reads of this process use them:
+//
+//	event                           Gone in memory   Gone as saved
+//	remove the marker 3             3                AllRevisions
+//	remove the marker 4             4                AllRevisions, without a save
+//	the burst is over: Settle       4                4
+//	or a crash at 9: Recover        9                9
+//
+// Only an opening after a crash and the readers in other processes see provisional Gaps. Their
+// reads of the past can fail without need, but are never wrong. The engine decides in its burst.go
+// when a burst begins and when it is over.
 
 // AllRevisions stands in provisional Gaps for the newest revision at the time of a crash.
 const AllRevisions = store.MaxRevision
@@ -21,8 +36,9 @@ const (
 	GoneKeys                       // keys were removed with their markers
 )
 
-// RecordProvisionally is Record, but saves provisional Gaps, and those only if the saved ones do
-// not cover g. Changed says how g differs from the current Gaps.
+// RecordProvisionally is Record during a burst. It makes g current, but saves provisional Gaps
+// instead of g, and skips the save if the saved Gaps already cover the kinds in changed. These are
+// the ways in which g differs from the current Gaps.
 func (t *Tracker) RecordProvisionally(ctx context.Context, g *Gaps, changed Kinds, depth int, save Save) error {
 	t.provisional = true
 	if covered := Kinds(t.covered.Load()); covered|changed != covered {
@@ -47,8 +63,9 @@ func (t *Tracker) Settle(save Save) error {
 	return nil
 }
 
-// Recover limits provisional Gaps that a crash has left to the revisions that exist at a time, so
-// that later ones are not affected. It reports whether it has, and the caller then calls Settle.
+// Recover is called after a bucket was loaded, with its newest revision and a time by which that
+// was written. If a crash has left provisional Gaps, it limits them to that revision, so that later
+// revisions are not affected. It then returns true, and the caller calls Settle.
 func (t *Tracker) Recover(newest uint64, at int64) bool {
 	g := t.Recorded()
 	if g == nil || g.Gone != AllRevisions && !slices.Contains(g.Depth, AllRevisions) {
