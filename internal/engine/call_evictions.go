@@ -12,7 +12,16 @@ import (
 )
 
 // Evictions is a record of the values that were evicted during a load, and that the load may write
-// again. A value leaves the record when its key is written, deleted or erased.
+// again. A load is a call of kv.Bucket.Load, which writes many keys in batches.
+//
+// A load skips the keys that already have the right value. In a full bucket, those keys are older
+// than the ones that it writes, so its own writes can evict them, and it must write them again
+// (package refill). But it must not write every key that has vanished, because another caller may
+// have erased the key on purpose, and the index does not say why a key is gone. For example, a load
+// skips a and b, its write of c evicts a, and another caller erases b. The record then holds only
+// a.
+//
+// A value leaves the record when its key is written, deleted or erased.
 type Evictions struct {
 	// Restoring is held from a lookup until the value is written again. An erasure waits for it, so
 	// it either finds the new version or has removed the value from the record before.
@@ -25,7 +34,7 @@ type Evictions struct {
 	upTo    uint64              // later versions are not recorded
 	values  map[string]*Version // by key
 	recent  []*Version          // recorded since Detach
-	removed []*Version          // by an origin since Settle, for an unknown reason
+	removed []*Version          // by the cluster since Settle, for an unknown reason
 	largest int64               // the size of the largest version that was lost since Settle
 }
 
@@ -60,7 +69,8 @@ func (r *Evictions) Cover(revision uint64) {
 }
 
 // Detach lets the caller close the view that retains the values which were recorded since the last
-// call. Of those after a revision it copies the needed ones, and forgets the others.
+// call. It leaves the values up to the revision after alone, because an older view retains them. It
+// copies each later value that is needed, and forgets the others.
 func (r *Evictions) Detach(after uint64, isNeeded func(*Version) bool) error {
 	r.engine.mu.Lock()
 	recent := r.recent
@@ -130,8 +140,9 @@ func (r *Evictions) observe(c *change) {
 	}
 }
 
-// Settle checks the removals that an origin has made since the last call. Each counts as an eviction
-// only if no older version remains and the bucket is full. The engine has caught up.
+// Settle decides which of the values that a cluster has removed since the last call were evicted,
+// because a server does not say why it removes a revision. A removal counts as an eviction only if
+// no older version remains and the bucket is full. The engine must have caught up with the cluster.
 func (r *Evictions) Settle(bucket string) {
 	e := r.engine
 	e.mu.Lock()

@@ -7,13 +7,25 @@ import (
 )
 
 // lapses records after which versions a key had no value for a time, because it was deleted or has
-// expired. A listing must not take a later write for a renewal then, but the index forgets the lapse
-// when it trims the marker. All open listings share one record, so a write costs the same however
-// many there are.
+// expired. Only open listings need it.
+//
+// A listing reads a view, but omits a version that expires before the listing reaches it. The
+// exception is a key that was renewed, which means written again in time: it has had a value
+// throughout, so the listing must include it (renewal.go). A newer value in the index does not
+// prove a renewal, because trimming can hide a deletion. With depth 1:
+//
+//	1 put a, expires at 10      a listing opens
+//	2 delete a                  record a lapse after revision 1
+//	3 put a                     trims the marker
+//
+// If the listing reaches a after time 10, revision 3 looks like a renewal of revision 1. The lapse
+// shows that it is not, and the listing omits a.
+//
+// All open listings share one record, so a write costs the same however many there are.
 type lapses struct {
 	engine   *Engine
 	listings atomic.Int32
-	after    index.Notes // the oldest revision of a view for which the lapse is certain
+	after    index.Notes // by version: the oldest revision of a view for which its lapse is certain
 
 	// Engine.mu guards these.
 	newestView uint64 // no listing sees a later revision

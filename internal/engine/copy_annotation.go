@@ -11,11 +11,19 @@ import (
 	"github.com/revkv/kv/internal/subject"
 )
 
-// An Annotation tells a follower what the engine knows of the revisions before a version, and the
-// kept versions do not show. Without it, the follower must assume the worst of each missing
-// revision: see follow/witness.go. With depth 2:
+// An Annotation tells a replica what the engine knows of the revisions before a version, and the
+// kept versions do not show. A served directory sends it with the version, if the client asks for
+// that.
 //
-//	1 put a   2 put b   3 put a   4 put a       2 is "first trimmed=1": b is new, and 1 was only trimmed
+// A replica receives only kept versions, and must assume the worst of each missing revision: that
+// it belonged to any key, even to one that is gone (follow/witness.go). That makes rollbacks fail
+// on the replica which succeed on the original. With depth 2:
+//
+//	1 put a   2 put b   3 put a   4 put a
+//
+// A new replica receives 2, 3 and 4, and cannot rule out that revision 1 was a value of b. The
+// annotation of revision 2 is "first trimmed=1": b is new, and the one missing revision before it
+// was trimmed from a key that still exists.
 type Annotation struct {
 	IsFirst bool // the key had no version right before
 
@@ -66,8 +74,8 @@ func ParseAnnotation(text string) (a Annotation) {
 	return a
 }
 
-// Annotate returns the text of the [Annotation] of a revision of key, for a follower that has got
-// none since another revision. It can be empty.
+// Annotate returns the text of the [Annotation] of a revision of key, which can be empty. previous
+// is the last revision that the replica has received.
 func (e *Engine) Annotate(key string, revision, previous uint64) string {
 	if !rule.KeepsHistory(e.config.Load().Depth) { // no rollback is possible
 		return ""
@@ -140,8 +148,8 @@ func (e *Engine) hasOnlyTrimmed(previous, next uint64) bool {
 	return true
 }
 
-// hasLossBetween reports whether a lost value was current or has ended between two revisions. A
-// missing revision there can be a purge that has expired, before which the key had a value.
+// hasLossBetween reports whether the range of a loss of values reaches between two revisions. A
+// missing revision there can be a purge marker that has expired, before which its key had a value.
 func (e *Engine) hasLossBetween(previous, next uint64) bool {
 	losses, _ := e.losses(e.currentGaps())
 	return slices.ContainsFunc(losses, func(l gap.Loss) bool { return l.From < next && (l.To > previous || l.To == 0) })

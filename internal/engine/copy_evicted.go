@@ -6,8 +6,18 @@ import (
 	"github.com/revkv/kv/internal/engine/gap"
 )
 
-// While a bucket evicts, a copy of it assumes that any value may have been evicted: see
-// assumedEviction. Once the bucket has stopped, only its losses show that, so a copy must be told.
+// This file tells a copy of a bucket, such as an import or a replica, of earlier evictions.
+//
+// A copy does not receive the losses of the original. If the configuration says that the bucket
+// evicts, the copy assumes that any value may have been evicted: see assumedEviction. Once eviction
+// is switched off, the configuration no longer shows it, and the missing revisions do not show
+// enough:
+//
+//	1 put a   2 put b   3 put c   4 put d       revision 4 evicts 1; then eviction is switched off
+//
+// The copy lacks only revision 1, and would conclude that it knows the state at revision 3, in
+// which a still had its value. So the original passes on one number, here 4: the revision before
+// which evicted values may have been current.
 
 // EvictedUpTo returns the revision before which evicted values may have been current. It is 0 if the
 // configuration shows that the bucket evicts.
@@ -17,7 +27,7 @@ func (e *Engine) evictedUnder(c *Config) (upTo uint64) {
 	if c.evicts() {
 		return 0
 	}
-	gaps := cmp.Or(e.gaps.Recorded(), new(gap.Gaps)) // inferred ones would wait for a commit
+	gaps := cmp.Or(e.gaps.Recorded(), new(gap.Gaps)) // currentGaps could wait for a commit
 	losses, _ := e.losses(gaps)
 	for _, l := range losses {
 		if l == gap.Eviction(l.To, l.At) {

@@ -7,25 +7,34 @@ import (
 	"github.com/revkv/kv/store"
 )
 
-// A delete marker can expire between two values of its key. The history then no longer shows that
-// the older value had ended:
+// This file lets reads of the past allow for delete markers that have expired.
+//
+// A read takes the newest version of a key up to its revision. That fails once a delete marker has
+// expired between two values, because the older value then seems to last until the newer one:
 //
 //	1 put a   2 delete a   3 put b   4 put a       at revisions 2 and 3, a had no value
-//	1 put a                3 put b   4 put a       after the expiry, its state then is unknown
+//	1 put a                3 put b   4 put a       after the expiry, a seems to have had revision 1
 //
-// The engine records that revision 1 ended at 2 (past_ends.go). A log that lacks this record, such
-// as an import, has losses instead. They assume that any missing revision in a range was such a
-// marker.
+// A rollback to revision 3 would restore a value that had been deleted. Instead, the read reports
+// that the state of a at revisions 2 and 3 is unknown. It learns that from one of two records:
+//
+//   - An end is exact: "revision 1 ended at 2". The engine records it when the marker expires
+//     (past_ends.go).
+//   - A loss of markers, also called a deletion, stands in where the ends are unknown, as in an
+//     import. It names a set of keys and a range of revisions, and says that any missing revision
+//     in the range may have been a marker of such a key. In the example, the read finds that
+//     revision 2 is missing, and comes to the same result. It would do so too if revision 2 had
+//     been a trimmed value of b, so this record can make a read fail that an end would allow.
 
-// deletions is what a read of the state at a revision needs to know of expired markers.
+// deletions is what a read of the state at one revision needs to know of expired markers.
 type deletions struct {
 	engine      *Engine
-	assumed     gap.List
-	lastMissing uint64 // up to that revision; only with assumed losses
+	assumed     gap.List // the losses of markers
+	lastMissing uint64   // the greatest missing revision up to that of the read; only with assumed
 }
 
-// mayEnd reports whether an expired marker may lie between the value x and a revision before the next
-// kept version of its key. d can be nil.
+// mayEnd reports whether an expired marker may have deleted the value x by a revision. The key of x
+// has no kept version between x and that revision. d can be nil.
 func (d *deletions) mayEnd(x *Version, revision uint64) bool {
 	if d == nil {
 		return false
@@ -57,13 +66,17 @@ func (v *View) deletionsAt(revision uint64) *deletions {
 	return &deletions{engine: e}
 }
 
-// currentDeletions returns the losses of markers that the ends do not cover. Engine.mu is held.
+// currentDeletions returns the losses of markers, which stand in for unknown ends. The owner of a
+// log has them in its tracker. A witness, which has no Gaps, assumes them. A reader of another
+// process uses those that the writer has saved. Engine.mu is held.
 func (e *Engine) currentDeletions() gap.List {
 	g := e.gaps.Recorded()
 	switch {
 	case e.ownsLog():
 		return e.gaps.Deletions()
-	case g == nil && e.followedLog.Seen().MarkersLinger: // markers have only expired before the log was copied
+	// A cluster keeps delete markers beyond their deadlines (follow/linger.go). So markers can only
+	// have expired before the bucket was copied to the cluster.
+	case g == nil && e.followedLog.Seen().MarkersLinger:
 		copiedAt := e.followedLog.Seen().CopiedAt
 		_, copied := e.revisionsAround(time.Unix(0, copiedAt), 0, e.index.Published())
 		return e.assumedDeletions(copied, copiedAt)
@@ -77,8 +90,9 @@ func (e *Engine) currentDeletions() gap.List {
 	return append(saved, e.unrecordedDeletions()...)
 }
 
-// EndOf returns the first revision at which the key of the value x may have been deleted by a marker
-// that has expired, or 0.
+// EndOf returns the first revision at which the key of the value x may have been deleted by a
+// marker that has expired, or 0. It combines the recorded end of x, the expired markers that are
+// not dropped yet, and the losses of markers. [Annotation.Ended] passes the result to a replica.
 func (e *Engine) EndOf(x *Version) uint64 {
 	if !e.index.HasHistory() {
 		return 0
@@ -117,8 +131,12 @@ func (e *Engine) EndOf(x *Version) uint64 {
 	return end
 }
 
-// LacksMarkers reports whether an export of the view omits delete markers that an import could not
-// infer from the configuration.
+// LacksMarkers reports whether an export of the view must say that delete markers have expired
+// between values. An export contains neither expired markers nor ends, so its import would take a
+// deleted value for current until the next version.
+//
+// The result is false if Config.DeleteTTL already shows that markers may have expired, because the
+// import then assumes as much.
 func (v *View) LacksMarkers() bool {
 	if !v.hasHistory {
 		return false
@@ -146,20 +164,21 @@ func (v *View) LacksMarkers() bool {
 	return len(e.currentDeletions()) > 0
 }
 
-// AssumeExpiredMarkers is called before Start for the import of a view with LacksMarkers.
+// AssumeExpiredMarkers records that any missing revision so far may have been a delete marker of
+// any key. An import calls it before Start if its export was made from a view with LacksMarkers.
 func (e *Engine) AssumeExpiredMarkers() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.gaps.AssumeDeletions(gap.List{gap.AnyDeletion(e.index.Published())})
 }
 
-// completeDeletions allows for the markers that have expired in a log of an earlier release, an
-// import or a replica.
+// completeDeletions is completeLosses for expired markers. If the earlier writer of the log has not
+// recorded them, it records the losses of markers that the log may have had.
 func (e *Engine) completeDeletions() {
 	if e.gaps.HasDeletions() {
 		return
 	}
-	if !e.ends.markers.IsEmpty() { // a replica has seen them
+	if !e.ends.markers.IsEmpty() { // the engine saw these ends while it was a replica
 		e.gaps.SetEnds(gap.ListEnds(e.ends.markers.All()), e.clock.now())
 	}
 	e.gaps.AssumeDeletions(e.unrecordedDeletions())
@@ -171,8 +190,9 @@ func (e *Engine) unrecordedDeletions() gap.List {
 	return e.assumedDeletions(e.index.Published(), e.clock.now())
 }
 
-// assumedDeletions returns the deletions up to a revision that may have expired by a time. Engine.mu
-// is held.
+// assumedDeletions returns a loss of markers of all keys, or nil if none can have expired. The loss
+// extends as far as the doubts of a replica say. It extends at least to the revision newest if
+// Config.DeleteTTL may have removed a marker by the time until. Engine.mu is held.
 func (e *Engine) assumedDeletions(newest uint64, until int64) gap.List {
 	var upTo uint64
 	if e.followedLog != nil { // also after a promotion
@@ -187,8 +207,9 @@ func (e *Engine) assumedDeletions(newest uint64, until int64) gap.List {
 	return gap.List{gap.AnyDeletion(upTo)}
 }
 
-// markersMayHaveExpired reports whether the TTL of delete markers can have removed one after a kept
-// value by a time. Engine.mu is held.
+// markersMayHaveExpired reports whether Config.DeleteTTL can have removed a marker that followed a
+// kept value, by a time. Such a marker is not older than the oldest kept version. Engine.mu is
+// held.
 func (e *Engine) markersMayHaveExpired(until int64) bool {
 	ttl := e.config.Load().DeleteTTL
 	if ttl == 0 {

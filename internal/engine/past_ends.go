@@ -8,19 +8,40 @@ import (
 	"github.com/revkv/kv/store"
 )
 
-// ends records which values were deleted by markers that expire: see past_deletions.go. The log
-// cannot keep such a marker, because it would count towards the history depth. So the ends are saved
-// with the Gaps, before the tombstones of their markers.
+// ends records which kept values were deleted by markers that expire. Without it, a read of the
+// past would take such a value for current until the next version of its key: see
+// past_deletions.go.
+//
+//	1 put a   2 delete a, expires at 10   3 put a       at time 10, record that 1 ended at 2
+//
+// The log cannot simply keep the expired marker, because it would count towards the history depth.
+// So the ends are saved with the Gaps, before the append that has the tombstones of their markers.
+//
+// A save rewrites all ends and takes an fsync, which is too slow to repeat for each marker. So each
+// save also includes the ends of the markers that will expire next. Recording an end early is
+// harmless, because a read finds the marker first for as long as it is kept. If saves are still
+// frequent, [gap.Tracker.NoteEnd] saves an open loss of markers instead.
+//
+// An end is forgotten after its value is dropped.
 type ends struct {
-	markers  index.Notes // the revision of the first marker after a value
-	unlisted bool        // they must be saved before the next append; Engine.mu guards it
+	markers  index.Notes // from the revision of a value to the revision at which it ended
+	unlisted bool        // the ends must be saved before the next append; Engine.mu guards it
 }
 
 // lookAhead is how many deadlines a save of the ends anticipates.
 const lookAhead = 32 * maxBatch
 
-// noteEnd records the deletion that the expiry of v would hide, which is not the newest version of
-// its key. If v is a value, an assumed deletion before it now lasts until the next version.
+// noteEnd is called before the expired version v is dropped, if v is not the newest version of its
+// key. Without v, an older value would seem to last until the next version. If v is a marker,
+// noteEnd therefore records that the older values ended at v.
+//
+// An expired value counts as never written, and normally needs no record. The exception is a value
+// that a loss of markers precedes:
+//
+//	1 put a   (2 is missing)   3 put a, expired   4 put a
+//
+// Revision 2 may have deleted a, so without revision 3 the state of a is unknown until 4. The loss
+// may stop at 3, however. The end "1 ended at 3" covers the rest.
 func (e *Engine) noteEnd(v *Version) {
 	if v.Op == store.Put && !e.gaps.Deletions().Covers(v.Key, v.Revision-1) {
 		return
@@ -33,7 +54,9 @@ func (e *Engine) noteEnd(v *Version) {
 	e.pruneEnds(0)
 }
 
-// endOlder records that the kept values before v end with it, and reports whether that is new.
+// endOlder records that the kept values before v ended at v or earlier, and reports whether that is
+// new. It includes more than the previous value, because a read falls back to an older one when
+// that value expires.
 func (e *Engine) endOlder(v *Version) (isNew bool) {
 	for x := v.Older(); x != nil; x = x.Older() {
 		if !x.IsKept() {
@@ -43,15 +66,16 @@ func (e *Engine) endOlder(v *Version) (isNew bool) {
 			lowered := e.ends.markers.Lower(x.Revision, v.Revision)
 			isNew = isNew || lowered
 		}
-		if x.Deadline == 0 { // it outlasts the older ones, and hides them
+		if x.Deadline == 0 { // x outlasts the older versions, so no read falls back to them
 			break
 		}
 	}
 	return isNew
 }
 
-// updateEnds lists the ends if that is due. It adds those of the markers that expire next, so there
-// is one save for each TTL that passes, rather than for each marker.
+// updateEnds calls listEnds if the ends must be saved before the next append. It first adds the
+// ends of the markers that expire next, so there is one save for each TTL that passes, rather than
+// for each marker.
 func (e *Engine) updateEnds() {
 	if !e.ends.unlisted {
 		return
@@ -69,7 +93,8 @@ func (e *Engine) updateEnds() {
 	e.listEnds()
 }
 
-// pruneEnds forgets the ends of the values that are gone, after so many more versions were dropped.
+// pruneEnds occasionally forgets the ends of dropped values. The argument is how many versions the
+// caller has just dropped, which counts towards the next pruning.
 func (e *Engine) pruneEnds(dropped int) {
 	if !e.ends.markers.IsEmpty() && !e.IsPartial() {
 		e.ends.markers.PruneIfDue(&e.index, dropped)
@@ -88,7 +113,9 @@ func (e *Engine) listEnds() {
 		if !changed {
 			return nil
 		}
-		return e.syncLog(context.Background()) // or a power cut could revive a value without its end
+		// The list omits the ends of dropped values. Their tombstones must be durable first, or a
+		// power cut could bring a value back without its end.
+		return e.syncLog(context.Background())
 	})
 	if err != nil { // the log has failed, and accepts no tombstone either
 		return
@@ -107,13 +134,13 @@ func (e *Engine) listFinalEnds() {
 	}
 }
 
-// loadEnds adds the ends in g, which can be nil. Those that its writer has removed remain for the
-// views that still see their values.
+// loadEnds adds the ends in g, which can be nil. It keeps the ends that it has, even if the writer
+// of g has pruned them, because an open view may still see their values.
 func (e *Engine) loadEnds(g *gap.Gaps) {
 	if g == nil || g.Losses == nil {
 		return
 	}
-	if e.IsPartial() { // it has no view of the past, and cannot prune
+	if e.IsPartial() { // a partial engine has no view of the past, and cannot prune
 		e.ends.markers.Clear()
 	}
 	if saved := g.Losses.Ends; len(saved) > 0 {

@@ -11,13 +11,34 @@ import (
 	"github.com/revkv/kv/store"
 )
 
-// This file saves the Gaps, and decides which histories are complete.
-// Engine.mu guards the tracker, and the lock of the write queue its saves.
+// This file decides which histories are complete, and saves the Gaps.
+//
+// To know that a key is new, a read must know that no version preceded its oldest kept one. A flag
+// for each key would have to be stored with the writes. The engine instead infers the answer from
+// the history: a write trims a version only if the history is full, or if it is a purge. So a
+// history that is shorter than the depth, and begins with a value, is normally complete. With depth
+// 3:
+//
+//	history                     complete
+//	4 put   7 put               yes: neither write can have trimmed a version
+//	4 put   7 put   9 put       unknown: revision 9 may have trimmed one
+//	7 delete                    unknown: PurgeDeletes may have dropped the values before it
+//
+// The first conclusion fails if the depth was 2 when revision 7 was written, or if Erase has
+// dropped a revision before 4. [gap.Gaps] records these rare events. Expiry and eviction shorten
+// histories too, and past_losses.go deals with those.
+//
+// A log can come without Gaps: from an import, a server, or an earlier release. [Engine.inferGaps]
+// then assumes the worst of its missing revisions.
+//
+// Engine.mu guards the tracker of the Gaps, and the lock of the write queue serializes its saves.
 
 // RestoreGaps sets the Gaps that were saved with the bucket, or nil if there are none. The engine
 // calls save, which can be nil, to make new ones durable.
 func (e *Engine) RestoreGaps(g *gap.Gaps, save gap.Save) {
-	if e.followsDirectory() { // first, because g no longer has the losses that stood in for them
+	// The writer removes the losses of markers from g when it saves their ends. Load the ends
+	// first, so that a concurrent read finds either the old losses or the new ends.
+	if e.followsDirectory() {
 		e.loadEnds(g)
 	}
 	e.gaps.Set(g)
@@ -90,11 +111,12 @@ func (e *Engine) currentGapsLocked() *gap.Gaps {
 }
 
 // inferGaps returns the Gaps of a log that has none recorded: that of an earlier release, of a
-// server, or of an import. It is given the last revision of unknown content, or 0, and a time by
-// which that was written.
+// server, or of an import. unknown is the greatest revision whose key and content are unknown, or
+// 0. It was written by the time at.
 //
-// Nothing tells whether such a revision was trimmed, erased, or removed by a write with a TTL. So it
-// may have belonged to any key that exists, or to one that is gone.
+// Nothing tells whether such a revision was trimmed, erased, or removed by a write with a TTL. So
+// it may have belonged to any key that exists, or to one that is gone. The result marks all
+// existing histories as cut, and says that keys may be gone up to that revision.
 func (e *Engine) inferGaps(unknown uint64, at int64) *gap.Gaps {
 	g := new(gap.Gaps)
 	if unknown == 0 {
@@ -115,15 +137,15 @@ func (e *Engine) afterLastMissing() int64 {
 	return e.clock.now()
 }
 
-// lacksAny reports whether a revision after one and up to another is not kept. No lock is held.
+// lacksAny reports whether a revision with after < revision <= upTo is missing. No lock is held.
 func (e *Engine) lacksAny(after, upTo uint64) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.index.LastMissing(after, upTo) > 0
 }
 
-// firstMissing returns the first revision after one that is not kept, or else upTo if that is less.
-// No lock is held.
+// firstMissing returns the first missing revision with after < revision < upTo, or else upTo. No
+// lock is held.
 func (e *Engine) firstMissing(after, upTo uint64) uint64 {
 	for after+1 < upTo {
 		middle := after + (upTo-after)/2
@@ -139,18 +161,22 @@ func (e *Engine) firstMissing(after, upTo uint64) uint64 {
 // gapsAfter returns g after the configuration has changed from old to c at a revision.
 func (c *Config) gapsAfter(g *gap.Gaps, old *Config, revision uint64) *gap.Gaps {
 	from := rule.Capacity(old.Depth)
-	if old.evicts() && !c.evicts() { // BeginsAt will no longer allow for evictions
+	// BeginsAt allows for evictions only while the bucket evicts. When that stops, a gap must mark
+	// all existing histories as cut.
+	if old.evicts() && !c.evicts() {
 		from = 0
 	}
 	next := *g.WithDepth(from, rule.Capacity(c.Depth), revision)
-	if isLonger(c.DeleteTTL, old.DeleteTTL) { // markers have expired earlier than c says
+	// View.Past computes from DeleteTTL which keys may be gone with their expired markers. A longer
+	// one would hide the markers that have expired under the old one.
+	if isLonger(c.DeleteTTL, old.DeleteTTL) {
 		next.Gone = revision
 	}
 	return &next
 }
 
-// isComplete reports whether a key has never had older versions, other than evicted ones, given its
-// history, oldest first.
+// isComplete reports whether a key had no versions before its history, which is oldest first. It
+// allows for trimming and for gaps. The caller must allow for evicted and expired versions.
 func (c *Config) isComplete(history []*Version, g *gap.Gaps) bool {
 	n := len(history)
 	if n == 0 {
@@ -177,7 +203,8 @@ func trimsPredecessor(depth int, history []*Version) bool {
 	return false
 }
 
-// BeginsAt reports whether it is certain that key had no version right before a kept revision.
+// BeginsAt reports whether a kept revision certainly created key: the key had no version right
+// before it. Undoing such a revision deletes the key.
 func (e *Engine) BeginsAt(key string, revision uint64) bool {
 	config, history := e.config.Load(), e.historyOf(key, 0, nil)
 	slices.Reverse(history)
@@ -193,8 +220,8 @@ func (e *Engine) BeginsAt(key string, revision uint64) bool {
 	return !config.evicts() || history[0].Since == revision || e.isUncut(revision)
 }
 
-// isUncut is [gap.Losses.IsUncut]. It decides for the versions of earlier openings, whose Since is
-// unknown.
+// isUncut is [gap.Losses.IsUncut]. BeginsAt needs it for the versions that were loaded from the
+// log, because Version.Since is not stored.
 func (e *Engine) isUncut(revision uint64) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()

@@ -10,14 +10,21 @@ import (
 	"github.com/revkv/kv/store"
 )
 
-// A rollback must notice every value that was dropped before its deadline. Usually the history of
-// the key shows that, by being full. But versions expire, and then the history looks complete, or
-// the key is gone. So the engine keeps this invariant:
+// This file records losses: values that were dropped before their deadlines, and that the history
+// of their key will stop showing.
+//
+// A rollback must notice every such value. Usually the history shows that one may exist, by being
+// full (past_gaps.go). But when versions expire, the history becomes short and looks complete, or
+// the key is gone. A record of every trimmed value would cost a save for each write. Most need
+// none, because a read of the past ignores expired values: a trimmed value that expires no later
+// than the kept ones no longer matters when the history becomes short.
+//
+// The horizon of a history is the deadline of its oldest value. The engine keeps this invariant:
 //
 //	A dropped value expires by the horizon of its key's history, or it is part of a gap.Loss.
 //
-// A loss is saved before the append that drops its value, so a crash leaves nothing to guess. Keys
-// whose values expire in the order of their revisions, or never, have no losses. With depth 2:
+// So a write records a loss only for a value that outlives the new horizon. For one key with depth
+// 2:
 //
 //	write                   history   horizon   loss
 //	1 put                   1         never
@@ -25,10 +32,21 @@ import (
 //	3 put, expires at 20    2 3       10        from 1 to 2, for ever
 //	4 put, expires at 30    3 4       20
 //
+// Write 3 trims the permanent revision 1, which outlives the horizon 10. Write 4 trims revision 2,
+// which expires before the horizon 20 and needs no record. At time 20 the history is just revision
+// 4, and looks complete. Only the loss then keeps a rollback to revision 1 from deleting the key.
+//
+// Expiry records a loss too, if a version expires before an older value of its key. Keys whose
+// versions expire in the order of their revisions, or never, have no losses, except by a purge
+// marker that expires. Evicted values share one loss for the whole bucket: see [gap.Eviction].
+//
+// A loss is saved before the append that drops its value, so a crash leaves nothing to guess.
+//
 // Histories in this file are oldest first, and include expired versions that are not dropped yet.
 
-// horizon returns the time by which the values before a history expire, except its losses. That is
-// the deadline of the oldest value, or of the oldest marker if there is no value.
+// horizon returns the time by which the values that were dropped before a history expire, except
+// those that a loss covers. That is the deadline of the oldest value, or of the oldest marker if
+// there is no value. It is 0 after a purge marker that expires.
 func (e *Engine) horizon(history []*Version) int64 {
 	if isExpiringPurge(history[0]) {
 		return 0
@@ -36,15 +54,21 @@ func (e *Engine) horizon(history []*Version) int64 {
 	return e.lifetime(history[max(slices.IndexFunc(history, isValue), 0)])
 }
 
-// isExpiringPurge reports whether all unexpired values before v are losses. That makes the past of a
-// key with a limit marker known.
+// isExpiringPurge reports whether v is a purge marker with a TTL of its own, as a limit marker is.
+// Every unexpired value before such a marker is recorded as a loss. So if no loss covers the key,
+// it had no value that still counts, although a history that begins with a marker is never
+// complete. Otherwise the past of every key with a limit marker would be unknown.
 func isExpiringPurge(v *Version) bool { return v.Deadline != 0 && rule.EndsHistory(v.Op) }
 
 // lifetime is Expires with never in place of 0.
 func (e *Engine) lifetime(v *Version) int64 { return cmp.Or(e.Expires(v), never) }
 
-// lossesOf returns the losses, without their key, of the values before the last version of a history
-// that expire after a time. They include the values before the history, which expire by a horizon.
+// lossesOf returns a loss for each value that precedes the last version of a history, and that
+// expires later than the time after. A loss extends from the revision of its value to that of the
+// next version. The caller adds the key.
+//
+// The values that were dropped before the history count as one, which extends from Version.Since to
+// the oldest version, and expires at horizon.
 func (e *Engine) lossesOf(history []*Version, horizon, after, now int64) (losses []gap.Loss) {
 	add := func(from uint64, successor *Version, until int64) {
 		if until > after && from < successor.Revision {
@@ -67,7 +91,8 @@ const shortHistory = 8
 // noteWrite records the loss that a planned version causes, given the one that it replaces or nil.
 func (e *Engine) noteWrite(v, replaced *Version, now int64) {
 	if v.Deadline != 0 {
-		e.expiry.used = true // before it is linked, for the later writes of its change
+		// Linking v sets this too, but later writes of the same change are planned before that.
+		e.expiry.used = true
 	}
 	if !e.expiry.used || replaced == nil || v.Has(index.OutlastsOlder) && !isExpiringPurge(v) {
 		return
@@ -75,8 +100,9 @@ func (e *Engine) noteWrite(v, replaced *Version, now int64) {
 	e.noteTrim(replaced, v, rule.Trimmed(e.index.Depth(), v.Op, replaced.Kept()), now)
 }
 
-// noteTrim records the loss that dropping the oldest versions of a key causes, given its newest one,
-// and the one that is added or nil. At least one version remains.
+// noteTrim records the losses that result when a key drops its oldest versions: the values that
+// outlive the new horizon. newest is the newest version so far, added is the version that a write
+// adds or nil, and dropped is the number of dropped versions. At least one version remains.
 func (e *Engine) noteTrim(newest, added *Version, dropped int, now int64) {
 	history := newest.AppendOldest(make([]*Version, 0, shortHistory), dropped)
 	before := e.horizon(history)
@@ -92,7 +118,8 @@ func (e *Engine) noteTrim(newest, added *Version, dropped int, now int64) {
 // mayCauseLoss reports whether v may expire before an older value of its key.
 func mayCauseLoss(v *Version) bool { return v.Deadline != 0 && !v.Has(index.OutlastsOlder) }
 
-// noteExpiry records what the expiry of v is about to remove.
+// noteExpiry is called before v is dropped because it has expired, given the newest version of its
+// key. It records the losses that this causes, and either the removal of the key or an end.
 func (e *Engine) noteExpiry(v, newest *Version) {
 	if mayCauseLoss(v) {
 		now := e.clock.now()
@@ -108,8 +135,12 @@ func (e *Engine) noteExpiry(v, newest *Version) {
 	}
 }
 
-// lossesByExpiry returns the losses that the expiry of v causes. Afterwards the history may look
-// complete, and the newest version takes the older ones with it.
+// lossesByExpiry returns the losses that the expiry of v causes. There are two kinds:
+//
+//   - If the history is not complete, it may look complete without v. The values that were dropped
+//     before it then need a loss, which lasts until the horizon.
+//   - If v is the newest version, the older ones are dropped with it. Each unexpired value among
+//     them needs a loss.
 func (e *Engine) lossesByExpiry(v *Version, history []*Version, g *gap.Gaps, now int64) []gap.Loss {
 	var horizon int64
 	if !e.config.Load().isComplete(history, g) {
@@ -121,8 +152,8 @@ func (e *Engine) lossesByExpiry(v *Version, history []*Version, g *gap.Gaps, now
 	return e.lossesOf(history, horizon, now, now)
 }
 
-// losses returns a copy of the losses of values that have not ended, given the current Gaps, and
-// whether the writer has recorded them all.
+// losses returns a copy of the unexpired losses of values, given the current Gaps. It also reports
+// whether the writer of the log has recorded all losses.
 func (e *Engine) losses(g *gap.Gaps) (list gap.List, complete bool) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -138,7 +169,9 @@ func (e *Engine) losses(g *gap.Gaps) (list gap.List, complete bool) {
 	return append(list, gap.Eviction(e.assumedEviction(g), e.lastCreated)), false
 }
 
-// completeLosses establishes the invariant for a log of an earlier release, an import or a replica.
+// completeLosses establishes the invariant when the engine starts to write to a log whose earlier
+// writer has not recorded losses: that of an earlier release, an import or a promoted replica. It
+// records the losses that each key may have had, and the evictions that the bucket may have made.
 func (e *Engine) completeLosses() {
 	if e.gaps.IsComplete() {
 		return
@@ -158,9 +191,18 @@ func (e *Engine) completeLosses() {
 	e.gaps.SetComplete()
 }
 
-// assumedLoss returns what a key may have lost before losses were recorded. In a log of an earlier
-// release that is any value, unless Close has left a bound. A followed log does not show where a
-// history was cut, so a key with several versions is taken to have had such TTLs before.
+// assumedLoss returns the loss that a key may have had before losses were recorded, or the zero
+// Loss. Only an incomplete history with a deadline needs one, because the invariant already holds
+// for any other. The question is how long the unknown values before the history would have lived:
+//
+//   - For a log of an earlier release, Gaps.Overwrites has a bound if Close has saved one. Without
+//     it, the values may have been permanent.
+//   - A copied log does not show whether a history was trimmed before the engine first saw it. If
+//     the key has several versions, its unknown values are taken to have had similar TTLs, and so
+//     to expire by the horizon. That does not apply if the history begins with a purge marker, or
+//     if the engine has seen older versions that may outlive it.
+//
+// No value outlives the TTL of the bucket.
 func (e *Engine) assumedLoss(history []*Version, g *gap.Gaps, now int64) gap.Loss {
 	hasDeadline := func(v *Version) bool { return v.Deadline != 0 }
 	if !slices.ContainsFunc(history, hasDeadline) || e.config.Load().isComplete(history, g) {

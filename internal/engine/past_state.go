@@ -8,7 +8,13 @@ import "iter"
 //   - A value that has expired counts as never written.
 //   - A marker deletes its key, even if it has expired.
 //
-// The result is not ok if one of the deletions makes it unknown.
+// For example, if the versions in brackets have expired but are not dropped yet:
+//
+//	1 put a   [2 put a]      3 put a      at revision 2, a had the value of revision 1
+//	1 put a   [2 delete a]   3 put a      at revision 2, a had no value
+//
+// Once revision 2 is dropped, the two histories look the same. The argument deletions tells them
+// apart, and the result is not ok if a dropped marker may have deleted the value that was found.
 func (v *View) stateAt(versions iter.Seq[*Version], revision uint64, deletions *deletions) (state *Version, ok bool) {
 	var newest *Version
 	deleted := false
