@@ -83,9 +83,9 @@ func (s Backup) trackExpiry(r *store.Record, ttl time.Duration) {
 	}
 }
 
-// SpareExpired drops the changes of keys that the temporary copy has lost by expiry, which would
+// WithoutExpired drops the changes of keys that the temporary copy has lost by expiry, which would
 // delete them. It returns those of the keys that have a value.
-func (s Backup) SpareExpired(changes []kv.Change) (kept []kv.Change, renewed []string) {
+func (s Backup) WithoutExpired(changes []kv.Change) (kept []kv.Change, renewed []string) {
 	if len(s.expiring) == 0 {
 		return changes, nil
 	}

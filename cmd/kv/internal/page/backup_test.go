@@ -33,7 +33,7 @@ func (s *site) useBackup(name string, in io.Reader) {
 	s.t.Cleanup(func() { assert.NoError(s.t, run.End(nil)) })
 	s.stop()
 	var err error
-	s.Backup, err = copies.NewReader(run, nil).NewOrigin(name)
+	s.Backup, err = copies.NewReader(run, nil).NewReusableBackup(name)
 	require.NoError(s.t, err)
 	s.serve(s.source, s.hosts[0])
 }

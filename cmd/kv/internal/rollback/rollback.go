@@ -57,7 +57,7 @@ type Plan struct {
 // Plan verifies the backup, and compares a bucket of p with it. If an archive was modified
 // concurrently, the error matches input.ErrFileChanged, and the plan must not be applied.
 func (r Request) Plan(ctx context.Context, p backend.Backend, target backend.Bucket) (plan Plan, err error) {
-	var renewed, spared []string
+	var renewed, expired []string
 	ctx = seam.OnRenewed(ctx, func(key string) { renewed = append(renewed, key) })
 	err = r.withOldBucket(ctx, target.Name(), func(old *kv.Bucket) (err error) {
 		if r.OnVerified != nil {
@@ -66,8 +66,8 @@ func (r Request) Plan(ctx context.Context, p backend.Backend, target backend.Buc
 		plan, err = r.compare(ctx, p, target, old)
 		return err
 	})
-	plan.Changes, spared = r.Source.SpareExpired(plan.Changes)
-	plan.Renewed = append(renewed, spared...)
+	plan.Changes, expired = r.Source.WithoutExpired(plan.Changes)
+	plan.Renewed = append(renewed, expired...)
 	return plan, r.Source.UnlessModified(err)
 }
 

@@ -63,9 +63,9 @@ prints. Anyone who has that address can read and change all buckets.`
 	from := cli.Option(c, "from", "offer rollbacks to the states in this `backup`", cli.NotEmpty)
 	c.AddFlags("header")
 	c.Run = func([]string) (err error) {
-		var backup *copies.Origin
+		var backup *copies.ReusableBackup
 		if from.Given {
-			backup, err = env.Copies.NewOrigin(from.Value)
+			backup, err = env.Copies.NewReusableBackup(from.Value)
 		}
 		if err != nil {
 			return err
@@ -101,7 +101,7 @@ func initDirectory(env *cli.Env) error {
 	return nil
 }
 
-func servePage(env *cli.Env, p backend.Backend, backup *copies.Origin, l net.Listener, open bool) error {
+func servePage(env *cli.Env, p backend.Backend, backup *copies.ReusableBackup, l net.Listener, open bool) error {
 	source := &page.Source{Backend: p, Name: env.Where(), IsDirectory: !env.OnServer()}
 	if kind := env.DirKind(); kind != copies.Database {
 		source.ReadOnly = fmt.Errorf("it is %v", kind)
