@@ -12,8 +12,18 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/backend"
 )
 
-// RevertUnlessWritten is b.RevertChanges for a rollback with an end. A key that was written since
-// the plan is after that end too, so it is skipped and returned. The count is valid with an error.
+// RevertUnlessWritten applies the changes of a rollback with an end. It skips the keys that were
+// written since the plan was made, and returns them in written. done is the number of reverted
+// keys, and is valid even with an error.
+//
+// b.RevertChanges alone fails if any key has changed since the plan, so a rollback of a busy bucket
+// might never succeed. But a write after the plan is also after the end, so the plan would have
+// spared its key, and skipping the key is correct.
+//
+// In a directory, the changes are one atomic batch. Suppose that the plan has a at revision 9 and b
+// at 7, and a client writes b at 14 during the preview. The batch is rejected and writes nothing.
+// RevertUnlessWritten reads the newest revision of each key, drops b, and retries with a alone.
+// Each retry has fewer changes, so the loop terminates. On a server, see revertSingly.
 func RevertUnlessWritten(ctx context.Context, b backend.Bucket, changes []kv.Change, stamp *backend.Stamp) (done int, written []string, err error) {
 	if _, isRemote := b.(*backend.Remote); isRemote {
 		return revertSingly(ctx, b, changes, stamp)
@@ -23,7 +33,7 @@ func RevertUnlessWritten(ctx context.Context, b backend.Bucket, changes []kv.Cha
 		if !errors.Is(err, kv.ErrRevisionMismatch) {
 			return done, written, err
 		}
-		// The error names one key. Finding all of them spares a batch for each.
+		// The error names only one key. Check all keys now, to avoid a retry for each conflict.
 		valid, stale, readErr := withoutWritten(ctx, b, changes)
 		if readErr != nil || len(stale) == 0 {
 			return 0, written, errors.Join(err, readErr)
@@ -34,7 +44,8 @@ func RevertUnlessWritten(ctx context.Context, b backend.Bucket, changes []kv.Cha
 	return 0, written, nil
 }
 
-// withoutWritten returns the changes that are still current, and the keys of the others.
+// withoutWritten returns the changes whose keys still have the revision that the plan has seen, and
+// the keys of the other changes.
 func withoutWritten(ctx context.Context, b backend.Bucket, changes []kv.Change) (valid []kv.Change, written []string, err error) {
 	for _, c := range changes {
 		newest, err := b.GetOrMarker(ctx, c.Now.Key)
@@ -50,13 +61,19 @@ func withoutWritten(ctx context.Context, b backend.Bucket, changes []kv.Change) 
 	return valid, written, nil
 }
 
-// revertSingly is RevertUnlessWritten on a server. A batch is not atomic there, so a failed one
-// cannot be repeated: its own writes would look like those of others.
+// revertSingly is RevertUnlessWritten on a server. It sends each change as a conditional write of
+// its own, so each conflict is attributed to its key.
+//
+// Retrying the whole batch would be wrong, because b.RevertChanges is not atomic on a server. If it
+// reverted a and then failed at b, both keys would have new revisions, and a would be reported as
+// written by another client.
 func revertSingly(ctx context.Context, b backend.Bucket, changes []kv.Change, stamp *backend.Stamp) (done int, written []string, err error) {
 	const inFlight = 128 // limit of concurrent requests
 	var mu sync.Mutex    // guards done and written
 
-	calls, failed := errgroup.WithContext(context.Background()) // requests in flight complete
+	// The first error stops further requests. Requests in flight use ctx instead of failed, so they
+	// complete and are counted.
+	calls, failed := errgroup.WithContext(context.Background())
 	calls.SetLimit(inFlight)
 	for one := range slices.Chunk(changes, 1) {
 		if failed.Err() != nil {

@@ -17,9 +17,9 @@ type Kind int
 // The kinds of changes.
 const (
 	Deletes    Kind = iota // the key loses its value
-	Overwrites             // it gets another value
-	Recreates              // it is deleted, and gets a value
-	KeepsValue             // only its headers or its deadline change
+	Overwrites             // the key gets another value
+	Recreates              // the key has no value now, and gets one
+	KeepsValue             // only the headers or the deadline change
 
 	kindCount
 )
@@ -37,8 +37,8 @@ func KindOf(c kv.Change) Kind {
 	return Overwrites
 }
 
-// SortByKind puts the dangerous changes first, so that a preview shows them even if it is cut.
-// Changes of one kind keep their order.
+// SortByKind puts the dangerous changes first, so that even a truncated preview shows them. Changes
+// of one kind keep their order.
 func SortByKind(changes []kv.Change) {
 	slices.SortStableFunc(changes, func(a, b kv.Change) int { return cmp.Compare(KindOf(a), KindOf(b)) })
 }

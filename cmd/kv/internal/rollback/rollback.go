@@ -1,9 +1,3 @@
-// Package rollback has the parts of a rollback that "kv revert" shares with the page of "kv ui".
-//
-//	rollback.go  plans the rollback of a bucket to its state in a backup
-//	until.go     spares the keys that were written after the mistake; apply.go writes the others
-//	kinds.go     orders and counts the changes of a preview
-//	headers.go   names the headers that a rollback copies
 package rollback
 
 import (
@@ -28,34 +22,51 @@ import (
 // A Request selects a backup, and the keys to restore from it.
 type Request struct {
 	Copies  *copies.Reader
-	Source  copies.Backup // which Copies has found
+	Source  copies.Backup // opened by Copies
 	Pattern string
 	Options []kv.ListOption
-	Stamp   *backend.Stamp // of the writes
+	Stamp   *backend.Stamp // the headers that the user adds to each write
 
-	// Until is the end of the rollback, or nil: see Spared.
+	// Until is the end of the rollback, or nil if it has none: see [Spared].
 	Until *moment.Moment
-	// After is the time that has selected Source, or zero. Source is older if the repository lacks
-	// writes. With Until, the keys that were last written in between are left alone.
+	// After is the time from which the user wants writes undone, or zero. It matters only with
+	// Until, and only if Source is older than that time: see Request.spare.
 	After time.Time
 
 	OnlyLists  bool   // the plan will not be applied, so errors do not speak of a rollback
-	OnVerified func() // is called before the comparison, unless it is nil
-	// OnCompared can edit the plan while both buckets are open, unless it is nil.
+	OnVerified func() // if not nil, is called between verification and comparison
+	// OnCompared, if not nil, can edit the plan while the target and the old bucket are open.
 	OnCompared func(plan *Plan, now, old *kv.Bucket) error
 }
 
 // A Plan lists the changes that restore an earlier state.
 type Plan struct {
 	Changes []kv.Change
-	Renewed []string       // keys that keep their values, because those in the backup have expired
-	Spared  *Spared        // nil if the rollback has no end
-	Bucket  share.Identity // zero on a server
-	Status  kv.Status      // before the changes; without a history, it can have only the Config
+	Renewed []string // keys that are left alone because their values in the backup have expired
+	Spared  *Spared  // nil if the rollback has no end
+
+	// Bucket identifies the target, so that the plan is not applied to a bucket that was deleted
+	// and created again in the meantime. It is zero on a server.
+	Bucket share.Identity
+	// Status is that of the target before the rollback. If the target keeps only one revision per
+	// key, Request.Plan sets only the Config.
+	Status kv.Status
 }
 
-// Plan verifies the backup, and compares a bucket of p with it. If an archive was modified
-// concurrently, the error matches input.ErrFileChanged, and the plan must not be applied.
+// Plan verifies the backup, and returns the changes that give the selected keys of target, a bucket
+// of p, their state in the backup. If the backup is an archive that was modified concurrently, the
+// error matches input.ErrFileChanged, and the plan must not be applied.
+//
+// Plan compares values, headers and deadlines, so it needs no history, and the two buckets can
+// number their revisions differently. A target on a server is compared through a local replica.
+//
+// A plain comparison would delete live leases, because values continue to expire inside a backup.
+// Suppose that the backup of 14:00 holds the key lock with a deadline of 14:01, and its owner has
+// renewed it ever since. At 15:00 the key has no value in the backup and has one in the target,
+// exactly like a key that was created after the backup. Plan therefore leaves out the keys whose
+// saved value has expired, and lists them in Renewed. [kv.Bucket.ChangesFrom] recognizes them if
+// the expired value is still in the backup's files. An import of a server's files drops expired
+// values, so for such a backup [copies.Backup.WithoutExpired] recognizes them.
 func (r Request) Plan(ctx context.Context, p backend.Backend, target backend.Bucket) (plan Plan, err error) {
 	var renewed, expired []string
 	ctx = seam.OnRenewed(ctx, func(key string) { renewed = append(renewed, key) })
@@ -71,7 +82,7 @@ func (r Request) Plan(ctx context.Context, p backend.Backend, target backend.Buc
 	return plan, r.Source.UnlessModified(err)
 }
 
-// withOldBucket calls f with a bucket of the backup, after it has verified it.
+// withOldBucket verifies the backup, and calls f with its bucket of the given name.
 func (r Request) withOldBucket(ctx context.Context, name string, f func(*kv.Bucket) error) error {
 	db, err := r.Copies.Mount(r.Source)
 	if err != nil {
@@ -98,7 +109,9 @@ func (r Request) compare(ctx context.Context, p backend.Backend, target backend.
 		return plan, err
 	}
 	plan.Status.Config = target.Config()
-	if rule.KeepsHistory(int(target.Config().History)) { // only the undo needs it, and it loads all keys
+	// Status loads all keys. It serves only to advise how to undo the rollback, which is impossible
+	// without a history.
+	if rule.KeepsHistory(int(target.Config().History)) {
 		plan.Status, err = b.Status(ctx)
 	}
 	if err != nil {
@@ -127,8 +140,14 @@ func (r Request) compare(ctx context.Context, p backend.Backend, target backend.
 	return plan, err
 }
 
-// removeInstructions removes the headers of the protocol that a replica stores with its values, and
-// that must not be sent again.
+// removeInstructions removes from the earlier values the protocol headers that must not be written
+// to a server again.
+//
+// A NATS server stores headers such as Nats-Expected-Last-Subject-Sequence with the message, and a
+// replica copies them into its files. If a rollback sent them back, the server would obey them a
+// second time. For example, a value that was written on the condition "the key is at revision 7"
+// would be rejected now that the key is at revision 12. Other such headers would start a batch or
+// remove messages.
 func removeInstructions(changes []kv.Change, target backend.Bucket) {
 	isDatabase := !backend.IsPlain(target)
 	for _, c := range changes {
@@ -136,8 +155,13 @@ func removeInstructions(changes []kv.Change, target backend.Bucket) {
 	}
 }
 
-// keepOwnDeadlines removes the expiry that earlier values owe to the TTL of their old bucket. The
-// TTL of the present bucket replaces it.
+// keepOwnDeadlines clears the expiry of each earlier value that expires only through the TTL of the
+// old bucket, whose configuration is old. The TTL of the target applies to the restored value
+// instead.
+//
+// Entry.Expires does not say which TTL has set it. If the old bucket had a TTL of one hour and the
+// target has none, a value saved at 14:00 would otherwise be restored on a server with a TTL of its
+// own, and disappear at 15:00.
 func keepOwnDeadlines(changes []kv.Change, old kv.Config) {
 	for i := range changes {
 		changes[i].Before.Expires = backend.OwnDeadline(changes[i].Before, old)
@@ -145,7 +169,12 @@ func keepOwnDeadlines(changes []kv.Change, old kv.Config) {
 }
 
 // withoutRestored drops the changes whose keys are already as close to their earlier state as a
-// server can get. It rounds and raises TTLs, and has headers of its own.
+// server can get. That makes a rollback on a server idempotent.
+//
+// A server cannot reproduce an entry exactly. It takes a TTL in whole seconds instead of a
+// deadline, can raise a short TTL to a minimum, and stores protocol headers with the value. A value
+// with the deadline 15:00:00.4 that is restored at 14:30:00.0 gets a TTL of 1,800 seconds, and
+// expires at 15:00:00.0. An exact comparison would list that key again after every rollback.
 func withoutRestored(changes []kv.Change, b backend.Bucket) []kv.Change {
 	cfg, limits := b.Config(), b.Limits()
 	return slices.DeleteFunc(changes, func(c kv.Change) bool {
@@ -156,8 +185,8 @@ func withoutRestored(changes []kv.Change, b backend.Bucket) []kv.Change {
 	})
 }
 
-// hasRestoredDeadline reports whether restoring the earlier value could have given the present one
-// its deadline.
+// hasRestoredDeadline reports whether the present value has the own deadline that the server would
+// have given it, if its write had been a rollback to the earlier value.
 func hasRestoredDeadline(c kv.Change, cfg kv.Config, limits backend.Limits) bool {
 	want, have := backend.OwnDeadline(c.Before, cfg), backend.OwnDeadline(c.Now, cfg)
 	if want.IsZero() || have.IsZero() {

@@ -14,27 +14,45 @@ import (
 	"github.com/revkv/kv/internal/share"
 )
 
-// A rollback with an end undoes only the writes up to that end, and leaves a key alone if it was
-// written later. That needs no history: the newest revision of the key decides, and is never
-// trimmed. If a job has written revisions 6 to 11, a key whose newest revision is 9 is reverted. One
-// whose newest is 12 stays, whatever it was before.
+// A mistake is often noticed late, after correct writes have followed it. Returning the whole
+// bucket to its state before the mistake would undo those writes too. A rollback with an end
+// therefore undoes only a range of revisions, and spares each key that was written after the range.
+//
+// The newest revision of a key decides, so this needs no history of the range itself. Suppose that
+// a faulty job has written the revisions 6 to 11, and the rollback goes back to revision 5 with the
+// end 11:
+//
+//	key  revisions                result
+//	a    2 put, 9 put             gets the value of revision 2
+//	b    7 put                    is deleted
+//	c    3 put, 8 put, 12 put     is spared (Later), although the job has written it
+//	d    4 put, 13 delete         is spared (Later)
+//	e    1 put, ? delete          is spared (Unmarked), because its marker is gone
+//
+// The target has no revision of e any more, so nothing tells whether the job or a later client has
+// deleted it. If the earlier state comes from a backup, the plan can name e. If it comes from the
+// history of the target, the plan may only know that some key has disappeared (Unnamed).
 
 // Spared names the keys that a rollback leaves alone because of its end.
 type Spared struct {
 	Until uint64   // the end: the last revision that the rollback undoes
-	Later []string // written or deleted after it
+	Later []string // keys that were written or deleted after Until
 
-	// Unmarked keys are deleted and have no marker, so the time of their deletion is unknown.
+	// Unmarked has the keys that have no revision in the target, not even a marker. They may have
+	// been deleted after Until.
 	Unmarked []string
-	// Unnamed means that there may be more such keys, which only a backup can name.
+	// Unnamed means that further keys may have disappeared without a marker. The target does not
+	// know their names, so only a rollback from a backup can list them.
 	Unnamed bool
 }
 
-// Until returns the end of a rollback of b, with no keys yet.
+// Until resolves end, a time or a revision, to a revision of b. It returns a Spared with that end
+// and no keys, which [Spared.Filter] then adds.
 func Until(ctx context.Context, b *kv.Bucket, end moment.Moment) (*Spared, error) {
 	if !end.Time.IsZero() {
 		revision, err := b.RevisionAt(ctx, end.Time)
-		if errors.Is(err, kv.ErrHistoryTrimmed) { // not wrapped, because --partial must not accept it
+		if errors.Is(err, kv.ErrHistoryTrimmed) {
+			// The cause is not wrapped, because --partial continues after ErrHistoryTrimmed.
 			return nil, fmt.Errorf("the revision of bucket %s at %s is unknown, because the clock was set back\n"+
 				"Give --until a revision instead.", b.Name(), ui.Time(end.Time))
 		}
@@ -50,13 +68,20 @@ func Until(ctx context.Context, b *kv.Bucket, end moment.Moment) (*Spared, error
 	return &Spared{Until: end.Revision}, nil
 }
 
-// Filter removes the keys to spare from changes, and records them.
+// Filter removes the changes of spared keys, and records those keys in s.
 func (s *Spared) Filter(changes []kv.Change) []kv.Change {
 	return slices.DeleteFunc(changes, func(c kv.Change) bool { return s.record(c.Now.Key, c.Now.Revision) })
 }
 
-// FilterTrimmed is Filter for the error of b.ChangesSince. It returns nil if that concerns only keys
-// to spare, and any other error unchanged.
+// FilterTrimmed removes the spared keys from cause, the error of b.ChangesSince, and records them
+// in s. It returns nil if no other key remains. An error that is not a *kv.TrimmedError is returned
+// unchanged.
+//
+// ChangesSince fails for each key whose history no longer reaches back to the earlier state. But a
+// spared key is not written, so its earlier state is not needed. If the bucket keeps two revisions
+// per key, then c in the example above has lost revision 3, which must not fail the rollback of the
+// other keys. Keys that have disappeared without a name do not fail the rollback either, and set
+// s.Unnamed.
 func (s *Spared) FilterTrimmed(ctx context.Context, b *kv.Bucket, cause error) error {
 	trimmed, ok := errors.AsType[*kv.TrimmedError](cause)
 	if !ok {
@@ -80,11 +105,13 @@ func (s *Spared) FilterTrimmed(ctx context.Context, b *kv.Bucket, cause error) e
 	case len(trimmed.Keys):
 		return cause
 	}
-	// The details in the old error belong to its first keys.
+	// Build a new error, because the unexported details of cause describe its first keys, which may
+	// have been removed.
 	return &kv.TrimmedError{Op: trimmed.Op, Bucket: trimmed.Bucket, Revision: trimmed.Revision, Keys: others}
 }
 
-// record adds a key with its newest revision, or 0, and reports whether it is to be spared.
+// record reports whether a key is spared, and if so adds it to s. newest is the newest revision of
+// the key, or 0 if it has none.
 func (s *Spared) record(key string, newest uint64) bool {
 	switch {
 	case newest == 0:
@@ -97,7 +124,14 @@ func (s *Spared) record(key string, newest uint64) bool {
 	return true
 }
 
-// spare applies r.Until to the plan for target, whose engine is b.
+// spare limits a plan from a backup to the writes between r.After and r.Until. b is the local
+// bucket through which target is read.
+//
+// The backup can be older than the beginning of the range, if the repository lacks the writes that
+// lead up to it. Suppose that the range begins at 14:00:30, and the nearest known state is the
+// point of 14:00:00. A key that was last written at 14:00:10 differs from that point, but the user
+// has not asked to undo that write. spare drops such a change, and does not record the key as
+// spared.
 func (r Request) spare(ctx context.Context, plan *Plan, target backend.Bucket, b, old *kv.Bucket) (err error) {
 	if r.Until.Time.IsZero() {
 		if err := checkSameNumbering(ctx, target, old); err != nil {
@@ -115,10 +149,18 @@ func (r Request) spare(ctx context.Context, plan *Plan, target backend.Bucket, b
 	return nil
 }
 
-// DropEarlier removes the changes of keys that were last written before old was saved. They differ
-// from it if the database was restored to an earlier point since then, but no selected write has
-// touched them. A revision beyond those of old stays whatever its time is: it was written while the
-// point was being saved, or the server's clock is behind.
+// DropEarlier removes the changes of keys that were last written before the old bucket was saved.
+// The page of "kv ui" calls it for a rollback with an end, whose range begins at the time saved.
+//
+// Such a key usually equals its state in the backup, but not if the database was restored to a
+// still earlier point since then. Suppose that key a is written at 13:00 and 13:50, a point is
+// saved at 14:00, and at 14:10 the database is restored to 13:30. Key a now has its value of 13:00,
+// and differs from the point. But no write between 14:00 and 14:20 has touched it, so a rollback of
+// that range must not change it.
+//
+// The time alone is not enough. A revision above the newest one of the old bucket is not in the
+// backup, so its change is kept even if its time is before saved: it was written while the point
+// was being saved, or the server's clock is behind.
 func (p *Plan) DropEarlier(ctx context.Context, old *kv.Bucket, saved time.Time) error {
 	status, err := old.Status(ctx)
 	if err != nil {
@@ -130,15 +172,22 @@ func (p *Plan) DropEarlier(ctx context.Context, old *kv.Bucket, saved time.Time)
 	return nil
 }
 
-// checkSameNumbering returns an error if a bucket is younger than that in the backup. It was then
-// recreated or moved, so a revision that the user has read in the backup means another write in it.
+// checkSameNumbering returns an error if target was created after the old bucket, because the two
+// can then number their revisions differently.
+//
+// The user may have read the revision for --until in the backup, but it is compared with the
+// revisions of target. A bucket that was recreated or moved can have started again at 1. If the
+// faulty job ended at revision 900 of the old bucket, and target has since reached 950 with other
+// writes, --until 900 would undo most of those. A time has no such ambiguity.
 func checkSameNumbering(ctx context.Context, target backend.Bucket, old *kv.Bucket) error {
 	status, err := target.Status(ctx)
 	if err != nil {
 		return err
 	}
 	created := share.Identify(old).Created
-	if status.Created.Before(time.Unix(0, created)) { // a copy of a server's files is as young as its import
+	if status.Created.Before(time.Unix(0, created)) {
+		// The old bucket can be a copy that is younger than its contents: the backup of a server is
+		// imported by this very command. Its oldest write tells its age instead.
 		saved, err := old.Status(ctx)
 		if err != nil {
 			return err

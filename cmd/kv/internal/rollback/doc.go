@@ -1,0 +1,39 @@
+// Package rollback has the parts of a rollback that "kv revert" shares with the web page of
+// "kv ui". The command "kv diff" uses them too, and only lists the changes.
+//
+// A rollback returns keys to an earlier state by writing new revisions. It does not rewind the log.
+// It has three steps:
+//
+//   - Plan: list a [kv.Change] for each key whose present state, Now, differs from its earlier
+//     state, Before. If the earlier state is in the bucket's own history, the caller gets the
+//     changes from [kv.Bucket.ChangesSince]. If it is in a backup, the caller uses [Request.Plan].
+//   - Preview: show the changes, and ask the user to confirm them. Other clients can write during
+//     that time.
+//   - Apply: write each earlier value again, or delete the key if it had none. Each write is a
+//     compare-and-swap on the revision in Now, so it never overwrites a write that the plan has not
+//     seen.
+//
+// # Terms
+//
+//   - The target is the bucket that is rolled back, in a directory or on a NATS server. The old
+//     bucket is the bucket of the same name in the backup. Package copies defines backups,
+//     repositories and points.
+//   - A marker is a delete or purge revision, which etcd calls a tombstone. A marker can expire or
+//     be removed, and its key then has no revision at all.
+//   - The deadline of a value is the absolute time at which it expires. Its own deadline comes from
+//     a TTL of that write, and not from the TTL of the bucket.
+//   - The end of a rollback is the last revision that it undoes, as given with --until. A rollback
+//     without an end undoes all writes up to the present.
+//   - A key is spared if the rollback leaves it alone because it was, or may have been, written
+//     after the end: see [Spared].
+//   - A key is renewed if its value in the backup has expired and it has a value now, like a lease
+//     that was kept alive. The rollback leaves it alone too: see [Request.Plan].
+//
+// # Files
+//
+//	rollback.go  plans a rollback to a backup, and drops differences that no write can remove
+//	until.go     the end of a rollback: which keys are spared, and where the range begins
+//	apply.go     applies a plan with an end, and skips the keys that were written since the plan
+//	kinds.go     classifies, orders and counts the changes for a preview
+//	headers.go   names the headers that a rollback copies, for a preview
+package rollback
