@@ -19,24 +19,26 @@ import (
 	"github.com/revkv/kv/store/filestore"
 )
 
-// A Backup is an archive, a point of a repository or a database directory, which are read in
-// place, or the temporary copy of a server's files.
+// A Backup is a saved state that [Reader.Mount] can open: an archive, a point of a repository, a
+// database directory, or a temporary directory that [Reader.UnpackBuckets] or [Reader.AtRevision]
+// has written.
 type Backup struct {
 	seam.Backup
 	name   string // as on the command line
 	Title  string // for messages
-	bucket string // the one that is read, or "" for all
+	bucket string // the bucket that is read, or "" for all
 
-	point *repo.Point       // or nil
-	File  *input.StableFile // of an archive that is read in place, or nil
+	point *repo.Point       // nil unless the backup is a point of a repository
+	File  *input.StableFile // nil unless the backup is an archive that is read in place
 
-	// expiring has the keys of a temporary copy whose newest revision is a value with a deadline. The
-	// copy forgets them once they have expired.
+	// expiring has the keys whose newest revision in the files of a server is a value with a
+	// deadline. It is nil for other backups. See WithoutExpired.
 	expiring map[string]bool
 }
 
-// FindBackup opens a backup for one bucket, or for all if that is "". Unless at is nil, it selects
-// the point of a repository.
+// FindBackup opens the backup with the given name for reading one bucket, or all buckets if bucket
+// is "". It unpacks the files of a server. In a repository, it opens the point that at selects, or
+// the newest point if at is nil. For other backups, at must be nil.
 func (r *Reader) FindBackup(name, bucket string, at *moment.Moment) (source Backup, err error) {
 	source = Backup{name: name, Title: name, bucket: bucket}
 	source.point, err = r.FindPoint(name, at)
@@ -61,7 +63,7 @@ func (r *Reader) FindBackup(name, bucket string, at *moment.Moment) (source Back
 	return source, err
 }
 
-// Saved returns the time of the point, or the zero time if the backup is no repository.
+// Saved returns the time of the point, or the zero time if the backup is not a point.
 func (s Backup) Saved() time.Time {
 	if s.point == nil {
 		return time.Time{}
@@ -69,12 +71,14 @@ func (s Backup) Saved() time.Time {
 	return s.point.Time
 }
 
-// Rewound returns an archive or a point that is read from its start, independently of s.
+// Rewound returns s with a reader of its own, positioned at the start. s must be an archive or a
+// point.
 func (s Backup) Rewound() Backup {
 	s.Archive = io.NewSectionReader(s.Archive.Outer())
 	return s
 }
 
+// trackExpiry updates s.expiring with the next record of an import. ttl is the TTL of the bucket.
 func (s Backup) trackExpiry(r *store.Record, ttl time.Duration) {
 	if r.Operation.Kind() == store.Put && !expiry.Deadline(r, ttl).IsZero() {
 		s.expiring[r.Key] = true
@@ -83,8 +87,17 @@ func (s Backup) trackExpiry(r *store.Record, ttl time.Duration) {
 	}
 }
 
-// WithoutExpired drops the changes of keys that the temporary copy has lost by expiry, which would
-// delete them. It returns those of the keys that have a value.
+// WithoutExpired drops the changes of a rollback whose keys have no value in the backup only
+// because that value has expired. It returns the remaining changes, and the dropped keys that have
+// a value now.
+//
+// Only the unpacked files of a server need this. A mounted backup still contains its expired
+// values, so [kv.Bucket.ChangesFrom] can tell an expired key from a key that never existed.
+// Unpacking writes through the engine, which removes expired values. Suppose that a server backup
+// holds the key lock with a deadline of 14:01, and its owner has renewed it ever since. At 15:00,
+// the unpacked bucket has no value for lock, so the key looks new, and a rollback would delete it.
+// FindBackup therefore records during the import which keys end in a value with a deadline. If such
+// a key has no value in the unpacked bucket, it has expired.
 func (s Backup) WithoutExpired(changes []kv.Change) (kept []kv.Change, renewed []string) {
 	if len(s.expiring) == 0 {
 		return changes, nil
@@ -100,8 +113,8 @@ func (s Backup) WithoutExpired(changes []kv.Change) (kept []kv.Change, renewed [
 	return kept, renewed
 }
 
-// ReadBackup opens an archive or a point as a database, and calls f. The bucket is as in
-// FindBackup.
+// ReadBackup mounts an archive, or the point of a repository that r.Point selects, and calls f with
+// the database. bucket is as in [Reader.FindBackup].
 func (r *Reader) ReadBackup(name, bucket string, f func(*kv.DB) error, opts ...kv.OpenOption) error {
 	source, err := r.FindBackup(name, bucket, r.Point)
 	if err != nil {
@@ -123,7 +136,14 @@ func (r *Reader) ReadBackup(name, bucket string, f func(*kv.DB) error, opts ...k
 	return source.UnlessModified(f(db))
 }
 
-// Mount verifies the selected buckets of a backup, and opens them for reading.
+// Mount verifies the selected buckets of a backup, and opens them for reading in place. Unless
+// r.IgnoreTTL is set, expired values are hidden, and a note gives their number.
+//
+// Opening the files without verification could silently return old data. Crash recovery takes a
+// corrupt last write for a torn one, and ignores it. If k was set to "first" and then to "second",
+// and the record of "second" is corrupt, a read would return "first". Mount fails instead. It
+// verifies only the bucket that was passed to FindBackup, if there is one, so corruption in another
+// bucket does not prevent the read.
 func (r *Reader) Mount(source Backup, opts ...kv.OpenOption) (*kv.DB, error) {
 	fsys, dir, err := seam.MountBucket(r.Verifying(), source.Backup, source.bucket, r.task.UI.LaterProgress("verify"))
 	if err != nil {
@@ -140,8 +160,9 @@ func (r *Reader) Mount(source Backup, opts ...kv.OpenOption) (*kv.DB, error) {
 	return kv.OpenBackend(expiry.Ignoring(files))
 }
 
-// Explain returns the error for a backup that cannot be opened. It does not wrap errors whose usual
-// advice would concern the directory of the command.
+// Explain turns err, an error from opening the backup, into a message about the backup. It does not
+// wrap errors such as kv.ErrCorrupt, because the command would then add its usual advice, which
+// concerns its own database directory.
 func (s Backup) Explain(err error) error {
 	if volume := VolumeError(s.name); volume != nil {
 		return volume
@@ -167,8 +188,14 @@ func (s Backup) Explain(err error) error {
 	return err
 }
 
-// UnlessModified returns err, unless an archive was modified while it was read in place. What has
-// been read may then differ from what was verified.
+// UnlessModified returns an error that matches input.ErrFileChanged if the archive has been
+// modified since it was opened, and otherwise err. Call it after the last read, even if all reads
+// succeeded.
+//
+// An archive is verified once, and its values are then read from the file on demand. If another
+// program overwrites the file in between, for example with the next nightly backup, those reads
+// return bytes that were never verified. The size and the modification time of the file reveal
+// that.
 func (s Backup) UnlessModified(err error) error {
 	if s.File != nil && s.File.IsModified() {
 		return input.InFile(s.name, input.ErrFileChanged)

@@ -13,17 +13,17 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/natsstore"
 )
 
-// A Description is the file backup.json of "nats backup stream", or what the store of a server
-// has instead.
+// A Description has the settings of a stream, and its number of consumers. It comes from the file
+// backup.json of a server backup, or from the directory of the stream in a server store.
 type Description struct {
 	Config backend.Settings
 	State  struct {
 		Consumers int `json:"consumer_count"`
 	}
-	created time.Time // zero for a backup
+	created time.Time // when the stream was created; zero for a server backup
 }
 
-// Replicas returns the number of replicas, or 0 if there is none.
+// Replicas returns the number of replicas of the stream, or 0 if the settings omit it.
 func (d Description) Replicas() int {
 	n, _ := strconv.Atoi(fmt.Sprint(d.Config[replicasSetting]))
 	return n

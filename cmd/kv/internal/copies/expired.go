@@ -13,31 +13,41 @@ import (
 	"github.com/revkv/kv/store/filestore/vfs"
 )
 
-// Deadlines are absolute, so the values in a backup expire too. This file reports their number, so
-// that a user does not think that the backup is empty.
+// Deadlines are absolute times, so values continue to expire inside a backup. If a bucket of
+// sessions has a TTL of one hour, yesterday's backup of it shows no keys, and the user would
+// conclude that the backup has failed. Ignoring deadlines by default would be wrong too, because
+// expired sessions and locks would come back. So expired values stay hidden, and a note gives their
+// number and says how to see them.
+//
+// The engine hides expired values, so they are counted below it, in the records of the file store.
+// That costs another pass over the bucket. To avoid it where possible, verification records the
+// earliest write time and the earliest deadline of all records. If a record with those two times
+// would not have expired in a bucket, then no record has, and the bucket is skipped.
 
-// Verifying returns the context for verifying a backup, which prepares NoteExpiredIn.
+// Verifying returns the context with which to verify or restore a backup. It collects the earliest
+// times of the records, without which [Reader.NoteExpiredIn] finds nothing.
 func (r *Reader) Verifying() context.Context { return seam.OnVerified(r.task.Ctx, r.verified.Add) }
 
-// NoteExpiredIn counts the expired values of a bucket, or of all if that is "", in the verified
-// files of a backup. If that fails, it is silent: reading them reports the error.
+// NoteExpiredIn prints how many values of the wanted keys have expired in a bucket, or in each
+// bucket if bucket is "". The files in dir must have been verified with the context of
+// [Reader.Verifying]. It ignores errors, because reading the same files reports them.
 func (r *Reader) NoteExpiredIn(backup, bucket string, fsys vfs.FS, dir string) {
 	files, err := filestore.Open(dir, filestore.Options{FS: fsys, ReadOnly: true})
 	if err != nil {
 		return
 	}
-	defer files.Close()        // it is only read
-	ended := map[string]bool{} // the keys whose last record so far has expired
+	defer files.Close()          // it is only read
+	expired := map[string]bool{} // the keys whose last record so far has expired
 	selects := func(key string, isExpired bool) bool {
 		if isExpired && r.OnExpired != nil {
-			ended[strings.Clone(key)] = true
+			expired[strings.Clone(key)] = true
 		} else {
-			delete(ended, key)
+			delete(expired, key)
 		}
 		return isExpired && r.WantsKey(key)
 	}
 	counts, _ := expiry.CountIn(r.task.Ctx, files, bucket, selects, &r.verified)
-	for key := range ended {
+	for key := range expired {
 		r.OnExpired(key)
 	}
 	for _, c := range counts {
@@ -52,7 +62,7 @@ func (r *Reader) NoteExpired(backup string, c expiry.Count) {
 	}
 	advice := ""
 	switch {
-	case r.OnDamage != nil: // no other command reads a corrupt store
+	case r.OnDamage != nil: // "kv repair": no other command can read a corrupt store
 	case r.OffersIgnoreTTL:
 		advice = ". To see expired values, add --ignore-ttl"
 	case KindOf(backup) != Database:

@@ -10,10 +10,12 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/ui"
 )
 
-// ExportError says what reads a file that was given as an archive, but is an export. It returns nil
-// for other files.
+// ExportError returns an error with advice if a file that was given as an archive looks like the
+// output of "kv export". It returns nil for other files. Without it, the user would be told that an
+// intact export is a corrupt backup.
 func ExportError(name string, content io.ReaderAt) error {
-	const tarHeaderSize = 512                                              // the header of an archive is padded with zeros
+	// A tar header is padded with zero bytes, so a start without any is not an archive.
+	const tarHeaderSize = 512
 	start, _ := io.ReadAll(io.NewSectionReader(content, 0, tarHeaderSize)) // an unreadable file is no export
 	title := name
 	if name == paths.Stdio {

@@ -12,18 +12,20 @@ import (
 	"github.com/revkv/kv/store/filestore/format"
 )
 
-// A Kind is what a name such as that of --dir stands for.
+// A Kind classifies the file or directory that --dir or --from names. The package comment describes
+// the kinds.
 type Kind int
 
 const (
-	Database Kind = iota // or nothing that the command knows
+	Database Kind = iota // also a missing path, or an unrecognized directory
 	Archive
 	Repository
 	ServerBackup
 	ServerStore
 )
 
-// KindOf inspects a file or directory.
+// KindOf returns the kind of a file or directory. It does not validate the contents: any file
+// counts as an Archive.
 func KindOf(name string) Kind {
 	switch {
 	case isServerBackup(name):
@@ -50,9 +52,9 @@ func (k Kind) IsOwnBackup() bool { return k == Archive || k == Repository }
 
 func (k Kind) isOfServer() bool { return k == ServerBackup || k == ServerStore }
 
-// IsRefusedAtOnce reports whether a command that needs a live database fails before it reads the
-// copy. The backup of a server is refused only at a write, so that a dry run or a single point
-// works there.
+// IsRefusedAtOnce reports whether a command that needs a live database rejects this kind before it
+// reads anything. A server backup is rejected only when the command opens it for writing, so a dry
+// run works on it, and "kv backup --keep" can save a point of it.
 func (k Kind) IsRefusedAtOnce() bool { return k != Database && k != ServerBackup }
 
 func (k Kind) String() string {
@@ -65,7 +67,8 @@ func (k Kind) String() string {
 	}[k]
 }
 
-// ReadOnlyError says how to get a database from a copy.
+// ReadOnlyError returns the error for an attempt to write to a copy. It names the command that
+// turns the copy into a database.
 func ReadOnlyError(name string, kind Kind) error {
 	switch kind {
 	case Archive:

@@ -14,32 +14,41 @@ import (
 // A Reader reads copies for one command, and prints what the user must know about them. Set its
 // fields before a copy is opened.
 type Reader struct {
-	Point           *moment.Moment // of a repository; nil for the newest
-	IgnoreTTL       bool           // --ignore-ttl
-	OffersIgnoreTTL bool           // the command has that flag
+	Point           *moment.Moment // selects the point of a repository; nil for the newest
+	IgnoreTTL       bool           // show expired values too (--ignore-ttl)
+	OffersIgnoreTTL bool           // the command has the flag --ignore-ttl
 
-	// Wants selects the keys that the command reads, or is nil for all. Reads of the past need all,
-	// because they take a missing revision for a trimmed one.
+	// Wants selects the keys that the command reads, or is nil for all. Other keys may be left out
+	// of a temporary directory. A command that reads the history of the bucket at an earlier
+	// revision must leave Wants nil, because the engine would take the omitted revisions for
+	// trimmed ones.
 	Wants func(key string) bool
-	// WantsForeign means that the pattern is valid only in a bucket that has some key of another
-	// client.
+	// WantsForeign means that the pattern behind Wants has characters that ordinary keys cannot
+	// have, as in "a:1". Other NATS clients can write such foreign keys, and a bucket accepts such
+	// a pattern only if it holds a foreign key. All keys must then be unpacked, or the selection
+	// could turn "no match" into "invalid pattern".
 	WantsForeign bool
 
-	// Collect receives the records in the files of a server, which then stay out of the bucket. It
-	// can be nil.
+	// Collect, if not nil, receives the records in the files of a server, with the TTL of their
+	// bucket. The unpacked bucket then stays empty, which saves most of the time and memory if the
+	// command only lists key names (BenchmarkServerStore). The caller of UnpackBuckets passes it in
+	// the options.
 	Collect func(r *store.Record, ttl time.Duration)
 
-	// OnUnreadable receives the error of a bucket that is left out. If it is nil, the command fails.
+	// OnUnreadable receives the errors of buckets that cannot be read, and the command continues
+	// with the other buckets. If it is nil, such an error fails the command.
 	OnUnreadable func(error)
 
-	// OnDamage receives the corruption in the store of a server, which is then skipped. If it is nil,
-	// a corrupt stream is unreadable.
+	// OnDamage receives each corrupt part of a server store, and turns on salvaging: see
+	// salvage.go. If it is nil, a corrupt stream is unreadable.
 	OnDamage func(filestore.Damage)
 
-	// OnExpired gets each key whose newest value has expired in a backup that is mounted, unless it is nil.
+	// OnExpired, if not nil, receives each key whose newest revision in a mounted backup is an
+	// expired value.
 	OnExpired func(key string)
 
-	// MovesSettings means that the command copies the settings of a bucket, so lost ones are reported.
+	// MovesSettings means that the command copies the settings of a bucket along with its data. An
+	// import then reports the settings of the stream that the bucket cannot keep.
 	MovesSettings bool
 
 	task     *task.Task
@@ -47,14 +56,15 @@ type Reader struct {
 	verified expiry.Earliest // see Verifying
 	notes    []string        // see Notef
 
-	wholeStore string // the store of a server, if the command reads all its buckets
+	wholeStore string // the path of a server store, if the command reads all its buckets
 }
 
-// A Target is the directory or server of the command, as far as messages depend on it.
+// A Target is the directory or server on which the command works. A Reader needs it only to word
+// its advice.
 type Target interface {
-	// OnServer reports whether it is a server.
+	// OnServer reports whether the target is a server.
 	OnServer() bool
-	// CommandLine returns a command line that applies to it.
+	// CommandLine returns a command line that applies to the target.
 	CommandLine(words ...string) string
 }
 
@@ -64,17 +74,18 @@ func NewReader(t *task.Task, to Target) *Reader { return &Reader{task: t, target
 // Notes returns what Notef has printed.
 func (r *Reader) Notes() []string { return r.notes }
 
-// Notef prints what a reader must know about a copy, and keeps it for the page.
+// Notef prints a note about a copy, and keeps it so that the page of "kv ui" can show it too.
 func (r *Reader) Notef(format string, args ...any) {
 	note := fmt.Sprintf(format, args...)
 	r.notes = append(r.notes, note)
 	r.task.UI.Remarkf("%s", note)
 }
 
-// WantsKey applies Wants.
+// WantsKey reports whether the command reads a key.
 func (r *Reader) WantsKey(key string) bool { return r.Wants == nil || r.Wants(key) }
 
-// leaveOut passes the error of some buckets to OnUnreadable. Without that, it returns the error.
+// leaveOut handles the error of some unreadable buckets. It passes err to OnUnreadable and returns
+// nil, or returns err if OnUnreadable is nil.
 func (r *Reader) leaveOut(err error) error {
 	if err == nil || r.OnUnreadable == nil {
 		return err
@@ -83,8 +94,9 @@ func (r *Reader) leaveOut(err error) error {
 	return nil
 }
 
-// UnpacksSelection reports whether only the selected keys of a copy are unpacked. The backup of a
-// server is unpacked whole, so it shows what its import would create.
+// UnpacksSelection reports whether only the keys that Wants selects are unpacked from a copy. That
+// applies only to a server store. A server backup is unpacked whole, so that reading it shows what
+// "kv import" would create.
 func (r *Reader) UnpacksSelection(name string) bool {
 	return KindOf(name) == ServerStore && !r.WantsForeign
 }

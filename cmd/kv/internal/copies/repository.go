@@ -16,10 +16,16 @@ import (
 	repo "github.com/revkv/kv/internal/repository"
 )
 
-// This file reads the points of repositories, which "kv backup --keep" writes.
+// A user names a time, but a repository holds only the points that were saved. --at selects the
+// last point up to that time, and that point can be far from what the user means. If the backup was
+// down from 09:00 to 15:00, then --at 14:02 yields the state of 09:00, and a rollback to it undoes
+// five more hours than intended. Failing would be wrong too, because that point may be the best one
+// there is. So FindPoint opens the point, and prints each reason to doubt the choice: the point is
+// much older than the time, the time is in the future, points are missing or unreadable, or another
+// point could be the newest.
 
-// IsRepository reports whether the name of a backup is that of a repository. If it is missing or
-// unreadable, that is an error.
+// IsRepository reports whether the backup with the given name is a repository. It returns an error
+// if the path is missing or unreadable.
 func IsRepository(name string) (bool, error) {
 	if name == paths.Stdio {
 		return false, nil
@@ -28,8 +34,9 @@ func IsRepository(name string) (bool, error) {
 	return found, ExplainAccess(name, err)
 }
 
-// FindPoint opens the point of a repository that --at selects, or the newest if at is nil. It
-// returns nil for another backup.
+// FindPoint opens the last point of a repository up to the time at, or the newest point if at is
+// nil. The point stays open until the command exits. If the backup is not a repository, FindPoint
+// returns nil, or a usage error if at is given.
 func (r *Reader) FindPoint(name string, at *moment.Moment) (*repo.Point, error) {
 	var until time.Time
 	if at != nil {
@@ -56,7 +63,8 @@ func (r *Reader) FindPoint(name string, at *moment.Moment) (*repo.Point, error) 
 	return point, nil
 }
 
-// noteChoice says if a point may not be the one that the user means. at can be zero.
+// noteChoice warns if point may not be the point that the user means. at is the requested time, or
+// zero for the newest point.
 func (r *Reader) noteChoice(name string, point *repo.Point, at time.Time) {
 	const usualGap = 5 * time.Minute // an idle database gets a point each minute
 	r.NoteRival(name, point.Time, point.Rival)
@@ -77,7 +85,13 @@ func (r *Reader) noteChoice(name string, point *repo.Point, at time.Time) {
 	}
 }
 
-// NoteRival names a point that could pass for the newest one: see repo.Report.Rival.
+// NoteRival names a point that could be mistaken for the newest one. newest and rival are the times
+// of the two points. If rival is zero, it prints nothing.
+//
+// The newest point is the one that was saved last, which need not have the latest time. If a point
+// is saved at 14:30, the clock is set back, and the next point is saved at 14:05, then the point of
+// 14:05 is the newest, and that of 14:30 is its rival. A rival that is not later than the newest
+// point is the last point of another repository, whose chains were copied into the same directory.
 func (r *Reader) NoteRival(name string, newest, rival time.Time) {
 	switch {
 	case rival.IsZero():
@@ -89,8 +103,8 @@ func (r *Reader) NoteRival(name string, newest, rival time.Time) {
 	}
 }
 
-// RepositoryError adds advice. It replaces the usual advice on corruption, which concerns a
-// database.
+// RepositoryError adds advice to an error from reading a repository. It does not wrap
+// kv.ErrCorrupt, because the usual advice on corruption concerns a database directory.
 func RepositoryError(name string, err error) error {
 	if _, inDoubt := errors.AsType[*repo.OrderError](err); inDoubt {
 		return failure.Hint(err, "Choose a point with --at. \"kv verify %s\" lists them.", ui.Quoted(name))
@@ -101,7 +115,8 @@ func RepositoryError(name string, err error) error {
 	return fmt.Errorf("the point cannot be read: %v\n\"kv verify %s\" lists the intact points, which --at selects.", err, ui.Quoted(name))
 }
 
-// ExplainAccess adds to an error how to access the backup of another user.
+// ExplainAccess adds advice to a permission error if the backup belongs to another user. It returns
+// other errors unchanged.
 func ExplainAccess(name string, err error) error {
 	if !errors.Is(err, fs.ErrPermission) {
 		return err
@@ -122,7 +137,9 @@ func ExplainAccess(name string, err error) error {
 		"Run the command as that user, and pass --dir instead of KV_DIR: sudo -u %s kv ...", ui.Quoted(owner))
 }
 
-// checkCurrent returns an error if a point lacks the state that a bucket had then.
+// checkCurrent returns an error if bucket is stale in point. The point of 14:00 can hold the bucket
+// as it was at 11:00, when it was last readable, and a rollback to "14:00" would then silently undo
+// three more hours.
 func checkCurrent(point *repo.Point, bucket string) error {
 	for _, stale := range point.Stale {
 		if stale.Bucket != bucket {

@@ -13,18 +13,26 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/ui"
 )
 
-// A ReusableBackup is a backup that a long-running command reads many times. Each reading sees its present
-// contents, and has temporary files and notes of its own.
+// A ReusableBackup is a backup that a long-running command, "kv ui", reads many times.
+//
+// Opening the backup once would not do: a repository gains points and is pruned while the command
+// runs, and the temporary files and notes of a [Reader] accumulate until the command exits. Each
+// call of Read therefore opens the backup again by its name, with a Reader of its own, and cleans
+// up before it returns. A point that is saved at 14:05 is thus available to a page that was started
+// at 14:00.
+//
+// Standard input and pipes can be read only once. Their archive is copied to a temporary file at
+// the start, and all calls of Read share that file.
 type ReusableBackup struct {
 	Name string // as on the command line
 
 	target Target
-	piped  *Backup       // the copy of an archive that cannot be opened again, or nil
-	lock   chan struct{} // is full during a reading, because a copy is not safe for concurrent use
+	piped  *Backup       // the archive from standard input or a pipe, or nil
+	lock   chan struct{} // serializes Read, because piped is not safe for concurrent use
 }
 
-// NewReusableBackup checks that a backup exists. If that is standard input or a pipe, it copies and
-// verifies it.
+// NewReusableBackup checks that a backup exists. If the backup is standard input or a pipe,
+// NewReusableBackup also copies and verifies it.
 func (r *Reader) NewReusableBackup(name string) (*ReusableBackup, error) {
 	b := &ReusableBackup{Name: name, target: r.target, lock: make(chan struct{}, 1)}
 	if _, err := IsRepository(name); err != nil {
@@ -49,8 +57,9 @@ func (r *Reader) NewReusableBackup(name string) (*ReusableBackup, error) {
 // HasPoints reports whether the backup is a repository.
 func (b *ReusableBackup) HasPoints() bool { return b.piped == nil && KindOf(b.Name) == Repository }
 
-// Read calls f with the result of [Reader.FindBackup] for a bucket, and returns the lines that a
-// command would have printed. It is safe for concurrent use.
+// Read calls f with the result of [Reader.FindBackup] for a bucket. It returns the notes and
+// warnings that a command would have printed. It is safe for concurrent use: calls run one at a
+// time, and ctx limits the wait.
 func (b *ReusableBackup) Read(ctx context.Context, bucket string, at *moment.Moment, f func(*Reader, Backup) error) (notes []string, err error) {
 	select {
 	case b.lock <- struct{}{}:

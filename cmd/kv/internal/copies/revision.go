@@ -14,12 +14,26 @@ import (
 	"github.com/revkv/kv/store/filestore"
 )
 
-// AtRevision returns the state of a bucket at a revision between two points. It is a temporary
-// directory with the wanted keys of one of those points, without their later revisions. The records
-// in states replace those of their keys, and nil stands for a key without a value.
+// AtRevision returns a backup with the state of a bucket at a revision between two points of a
+// repository. It copies the wanted keys of point, which is one of the two, to a temporary
+// directory, and omits their records after revision. A record in states replaces all records of its
+// key. A nil entry means that the key had no value.
 //
-// The directory is written below the engine, which would remove expired values. Their keys would
-// then look new, and a rollback would delete the leases that have been renewed.
+// A mistake rarely begins exactly at a point. In this example, revision 5 is the first faulty
+// write:
+//
+//	first point    1 put a   2 put b
+//	second point   3 put a   4 put c   5 put b
+//
+// A rollback to the first point would also undo the correct writes 3 and 4, and the second point
+// already contains the mistake. The state at revision 4 is the first point with the states {a: 3,
+// c: 4}. It is also the second point without revision 5, provided that this point has kept revision
+// 2 in the history of b. The caller chooses the point and computes states, and must check that the
+// repository has all the writes that this needs: see revert_between.go in package keys.
+//
+// The directory is written directly through the file store, because the engine would remove expired
+// values. Their keys would then look new, and a rollback would delete the leases that have been
+// renewed since. For the same reason, a key with a nil entry in states keeps its expired values.
 func (r *Reader) AtRevision(point Backup, revision uint64, states map[string]*store.Record) (Backup, error) {
 	dir, err := r.temporaryDirectory()
 	if err != nil {
@@ -52,11 +66,13 @@ type stateCopier struct {
 	states   map[string]*store.Record
 
 	target store.Log
-	batch  []store.Record // is not appended yet
-	size   int            // of batch
+	batch  []store.Record // records that are not appended yet
+	size   int            // of batch, in bytes
 }
 
-// copyBucket copies the bucket with a name, which can differ from its name in the store.
+// copyBucket copies the bucket with the given name. It finds the bucket by its configuration,
+// because the name of its log in the store can differ. It skips unfinished imports, and buckets
+// that a newer one of the same name has replaced.
 func (c *stateCopier) copyBucket(from, to store.Backend, name string) error {
 	buckets, err := from.Buckets()
 	if err != nil {
@@ -90,7 +106,7 @@ func (c *stateCopier) copyBucket(from, to store.Backend, name string) error {
 
 // copyRecords merges the records of the point with c.states, in order of their revisions.
 func (c *stateCopier) copyRecords(source store.ValueReader, ttl time.Duration) error {
-	var records []store.Record // those of the point have no values yet
+	var records []store.Record // the values of the point's records are read below, one at a time
 	for r, err := range source.Records() {
 		if err != nil {
 			return err
@@ -122,7 +138,7 @@ func (c *stateCopier) copyRecords(source store.ValueReader, ttl time.Duration) e
 	return c.target.Append(c.batch, nil)
 }
 
-// add adds a record to the batch, and appends that once it is large.
+// add adds a record to the batch, and appends the batch to the log once it is large.
 func (c *stateCopier) add(r store.Record) error {
 	const batchSize = 1 << 20
 	c.batch = append(c.batch, r)

@@ -13,7 +13,18 @@ import (
 	"github.com/revkv/kv/internal/seam"
 )
 
-// salvage imports the intact part of a rejected stream.
+// A corrupt stream in a server store normally fails its import. Skipping the corrupt records by
+// default would hide the loss: if k has the revisions 7 and 9, and the record of 9 is corrupt, k
+// would silently have its older value again. But the store may be the only copy that is left, so
+// "kv repair" must be able to read the rest.
+//
+// The import is therefore always strict at first. If a lenient import could help, because the files
+// are corrupt or the stream has settings that no bucket can have, the error is a
+// *seam.SalvageableError. If the command has set Reader.OnDamage, ImportBackup then repeats the
+// import leniently. It reports each skipped part as damage, and each setting that it had to change
+// or assume as a caveat. Other commands fail, and advise "kv repair".
+
+// salvage imports the intact part of a stream whose strict import has failed with rejected.
 func (r *Reader) salvage(db *kv.DB, rejected *seam.SalvageableError, opts seam.ImportOptions) (*kv.Bucket, error) {
 	bucket, err := rejected.Salvage(seam.WithImportOptions(r.task.Ctx, opts))
 	if err != nil {
@@ -22,7 +33,9 @@ func (r *Reader) salvage(db *kv.DB, rejected *seam.SalvageableError, opts seam.I
 	return db.Bucket(r.task.Ctx, bucket)
 }
 
-// repairAdvice returns a further line for the error of a stream, or "" if a repair cannot help.
+// repairAdvice returns a line with a "kv repair" command, to be appended to the error of a stream.
+// It returns "" if a repair cannot help. The suggested directory does not exist yet, and is in the
+// temporary directory if the working directory belongs to the store.
 func (r *Reader) repairAdvice(stream string, err error) string {
 	if _, ok := errors.AsType[*seam.SalvageableError](err); !ok {
 		return ""

@@ -25,10 +25,19 @@ import (
 	"github.com/revkv/kv/store/filestore"
 )
 
-// This file imports one stream of a NATS server: its backup, or its directory in the store.
+// This file imports one stream of a NATS server, from a server backup or from its directory in a
+// server store. natskv.ImportBackup decodes both formats, and this file adds what the user is told.
 
-// ImportBackup creates a bucket from a backup. It reports the progress and the expired values, and
-// the caveats unless opts takes them.
+// ImportBackup creates a bucket in db from the stream in dir. The bucket is named as, or keeps its
+// name if as is "". If the stream is corrupt and r.OnDamage is set, ImportBackup salvages it.
+//
+// An import that succeeds can still differ from the bucket that the server had, so ImportBackup
+// shows its progress and then prints:
+//
+//   - The caveats, for example that the stream is one of three replicas and can lag behind the
+//     others. If opts.OnCaveat is set, that function receives them instead.
+//   - The number of values that have expired, and are therefore left out.
+//   - With r.MovesSettings, the settings and consumers of the stream that the bucket lacks.
 func (r *Reader) ImportBackup(db *kv.DB, as, dir string, opts seam.ImportOptions) (*kv.Bucket, error) {
 	var caveats []string
 	if opts.OnCaveat == nil {
@@ -58,7 +67,7 @@ func (r *Reader) ImportBackup(db *kv.DB, as, dir string, opts seam.ImportOptions
 	opts.Progress = r.task.UI.LaterProgress("read " + filepath.Base(dir))
 	b, err := natskv.ImportBackup(seam.WithImportOptions(r.task.Ctx, opts), db, as, dir)
 	if rejected, ok := errors.AsType[*seam.SalvageableError](err); ok && r.OnDamage != nil {
-		expired = 0
+		expired = 0 // the salvage reads all records again
 		b, err = r.salvage(db, rejected, opts)
 	}
 	if err != nil {
@@ -75,13 +84,15 @@ func (r *Reader) ImportBackup(db *kv.DB, as, dir string, opts seam.ImportOptions
 	if !r.MovesSettings {
 		return b, nil
 	}
+	// A marker TTL that opts.TakeMarkerTTL has withheld is restored later, so it is not lost.
 	cfg := b.Config()
 	cfg.LimitMarkerTTL = max(cfg.LimitMarkerTTL, markerTTL)
 	return b, r.noteLostSettings(cfg, dir)
 }
 
-// explainImport returns the error for a stream that cannot be imported. It does not wrap errors whose
-// usual advice would concern the directory of the command.
+// explainImport returns the error for a stream that cannot be imported. Where it reports a corrupt
+// or incomplete stream, it does not wrap err, because the command would then add its usual advice,
+// which concerns its own database directory.
 func (r *Reader) explainImport(dir string, err error) error {
 	inside, _ := filepath.Glob(filepath.Join(dir, "*", "backup.json"))
 	streamFiles, _ := fs.Glob(os.DirFS(dir), "*.s2") // the pattern is valid
@@ -107,7 +118,8 @@ func (r *Reader) explainImport(dir string, err error) error {
 	return fmt.Errorf("the server's stream %s cannot be read: %w%s", filepath.Base(dir), explainStoreAccess(err), r.repairAdvice(dir, err))
 }
 
-// explainStoreAccess adds to an error how to read the files of a server that has another user.
+// explainStoreAccess adds advice to a permission error, because a server's files usually belong to
+// another user. It returns other errors unchanged.
 func explainStoreAccess(err error) error {
 	if !errors.Is(err, fs.ErrPermission) {
 		return err
@@ -115,7 +127,8 @@ func explainStoreAccess(err error) error {
 	return failure.Hint(err, "If these are the files of a NATS server, run the command as its user.")
 }
 
-// noteLostSettings says what an imported bucket lacks of its stream.
+// noteLostSettings prints the settings of the stream in dir that differ in cfg, the configuration
+// of the imported bucket. It also reports replicas and consumers that are not imported.
 func (r *Reader) noteLostSettings(cfg kv.Config, dir string) error {
 	backup, err := ReadDescription(dir)
 	if err != nil {
@@ -134,8 +147,8 @@ func (r *Reader) noteLostSettings(cfg kv.Config, dir string) error {
 	return nil
 }
 
-// ExportBackup converts a backup to an export in a temporary file. An empty name keeps that of the
-// bucket.
+// ExportBackup converts the stream in dir to the format of "kv export", in a temporary file. as and
+// dir are as in [Reader.ImportBackup].
 func (r *Reader) ExportBackup(as, dir string) (*os.File, error) {
 	export, err := r.task.TemporaryFile()
 	if err != nil {

@@ -16,11 +16,21 @@ import (
 	"github.com/revkv/kv/store/filestore"
 )
 
-// The files of a NATS server are read by importing them into a temporary directory. A store can have
-// many streams, and serverbackup.go imports each.
+// The engine cannot open the files of a NATS server, which have another format. Starting a server
+// on them would modify them, although they may be the only copy after a failure. So they are
+// unpacked: each stream is imported into a temporary database, which the command then reads like
+// any other. A server store has this layout, and the user can name any directory on the path:
+//
+//	<store_dir>/jetstream/<account>/streams/KV_<bucket>
+//
+// Importing a whole store for one read would be slow, so only the selected bucket and keys are
+// unpacked. "kv get shop color --dir <store_dir>" reads only the stream KV_shop, and needs to
+// import only the revisions of color.
 
-// StreamsIn returns the directories for natskv.ImportBackup: dir itself, or those below it that
-// hold a bucket, or any bucket if the name is empty.
+// StreamsIn returns the directories to pass to [Reader.ImportBackup]. If dir is a single stream, or
+// is not in a server store, that is dir itself. Otherwise they are the streams below dir that hold
+// the given bucket, or any bucket if bucket is "". It fails if those streams belong to several
+// accounts, because bucket names are unique only within an account.
 func (r *Reader) StreamsIn(dir, bucket string) ([]string, error) {
 	if KindOf(dir) != ServerStore || natsstore.IsStream(dir) {
 		return []string{dir}, nil
@@ -32,7 +42,7 @@ func (r *Reader) StreamsIn(dir, bucket string) ([]string, error) {
 	streams = slices.DeleteFunc(streams, func(s natsstore.Stream) bool { return bucket != "" && s.Bucket != bucket })
 	accounts := slices.Compact(ui.Converted(streams, func(s natsstore.Stream) string { return ui.Quoted(s.Account) }))
 	switch {
-	case len(accounts) > 1: // names are unique only in an account
+	case len(accounts) > 1:
 		return nil, fmt.Errorf("%s has buckets of several accounts, so name one of these instead:\n  %s", dir, strings.Join(accounts, "\n  "))
 	case listErr != nil && len(streams) == 0:
 		return nil, explainStoreAccess(listErr)
@@ -46,8 +56,13 @@ func (r *Reader) StreamsIn(dir, bucket string) ([]string, error) {
 	return ui.Converted(streams, func(s natsstore.Stream) string { return s.Dir }), nil
 }
 
-// UnpackBuckets copies a bucket from the files of a server to a temporary directory, or all if
-// that is "". It adds what the command has selected to opts.
+// UnpackBuckets imports a bucket from the files of a server into a temporary directory, or all
+// buckets if bucket is "". It adds r.IgnoreTTL to opts, and r.Wants if [Reader.UnpacksSelection]
+// allows it.
+//
+// If only some streams are unreadable, r.OnUnreadable decides whether the command continues with
+// the others. Caveats are printed at the end, each once with all its buckets, because one crash of
+// a server gives most of its streams the same caveat.
 func (r *Reader) UnpackBuckets(dir, bucket string, opts seam.ImportOptions) (temporary string, err error) {
 	streams, err := r.StreamsIn(dir, bucket)
 	if err != nil {
@@ -57,7 +72,7 @@ func (r *Reader) UnpackBuckets(dir, bucket string, opts seam.ImportOptions) (tem
 		opts.Wants = r.Wants
 	}
 	opts.IgnoreTTL = r.IgnoreTTL
-	caveats := map[string][]string{} // the buckets for each reason, which most of them share
+	caveats := map[string][]string{} // the names of the buckets, by caveat
 	defer func() {
 		for _, reason := range slices.Sorted(maps.Keys(caveats)) {
 			r.noteCaveat(reason, caveats[reason]...)
@@ -86,7 +101,7 @@ func (r *Reader) UnpackBuckets(dir, bucket string, opts seam.ImportOptions) (tem
 				caveats[reason] = append(caveats[reason], b.Name())
 			}
 			if isStore {
-				description, _ := readStoredDescription(stream) // only a salvage can lack it
+				description, _ := readStoredDescription(stream) // fails only for a salvaged stream
 				c.created = description.created
 				corrections[b.Name()] = c
 			}
@@ -102,7 +117,7 @@ func (r *Reader) UnpackBuckets(dir, bucket string, opts seam.ImportOptions) (tem
 	return temporary, correctCatalog(temporary, corrections)
 }
 
-// noteCaveat says why buckets can differ from those that a server had.
+// noteCaveat prints a caveat that applies to one or more buckets.
 func (r *Reader) noteCaveat(reason string, buckets ...string) {
 	const maxShown = 10
 	names := "bucket " + buckets[0]
@@ -115,13 +130,24 @@ func (r *Reader) noteCaveat(reason string, buckets ...string) {
 	r.Notef("Note on %s: %s", names, reason)
 }
 
-// A correction has what the temporary copy of a stream gets only after it is closed.
+// A correction has the two properties of a stream in a server store that its unpacked bucket gets
+// only after the temporary database is closed, by an edit of the stored configuration.
+//
+// An unpacked store should show what the server had, but an import creates a new bucket that
+// behaves like a live one. Its creation time is that of the import. And if it has a LimitMarkerTTL,
+// it writes limit markers for the values that have expired since the server stopped. A stream with
+// two such values and the newest revision 2 would get the revisions 3 and 4, which the server never
+// wrote. So the bucket is imported without its LimitMarkerTTL. Later the directory is only read, so
+// restoring the setting adds no markers, and "kv info" shows it.
+//
+// A server backup gets no correction, so it shows what "kv import" would create.
 type correction struct {
-	created   time.Time
-	markerTTL time.Duration // until then, the copy would write markers that the server never had
+	created   time.Time     // of the stream; zero if unknown
+	markerTTL time.Duration // the LimitMarkerTTL of the stream
 }
 
-// correctCatalog applies corrections to the buckets of a temporary directory, by their names.
+// correctCatalog writes corrections, which are keyed by bucket name, to the stored configuration of
+// the buckets in dir. The database must be closed.
 func correctCatalog(dir string, corrections map[string]correction) (err error) {
 	if len(corrections) == 0 {
 		return nil

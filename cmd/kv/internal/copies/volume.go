@@ -13,9 +13,14 @@ import (
 	"github.com/revkv/kv/store/filestore/format"
 )
 
-// VolumeError says what to name instead of a directory or an archive that contains the store of a
-// server, or that kv cannot unpack. It returns nil for other files. It searches them, so call it only
-// after a failure.
+// VolumeError returns an error with advice if name is a volume, or a file in an archive format that
+// kv cannot read, such as zip. It returns nil for other paths. It searches the directory or the
+// archive, so call it only after opening name has failed.
+//
+// Users often have the volume of a container, or a tar file of it, in which the server store is a
+// few levels down, as in volume.tgz with data/nats/jetstream. [KindOf] takes that for a database or
+// for an archive of "kv backup", so the ordinary error would call intact data corrupt or missing.
+// VolumeError gives the path of the store instead, and for an archive the commands that extract it.
 func VolumeError(name string) error {
 	switch kind := KindOf(name); {
 	case kind == Archive:
@@ -30,6 +35,7 @@ func VolumeError(name string) error {
 	return fmt.Errorf("%s contains %v, so name that directory instead:\n  %s", name, ServerStore, strings.Join(stores, "\n  "))
 }
 
+// packedVolumeError is VolumeError for a file.
 func packedVolumeError(name string) error {
 	if packing := foreignPackingOf(name); packing != "" {
 		return fmt.Errorf("%s is packed with %s, which kv does not read: unpack it first", name, packing)
@@ -43,10 +49,11 @@ func packedVolumeError(name string) error {
 		ui.Quoted("mkdir", dir), ui.Quoted("tar", "-xf", name, "-C", dir), ui.Quoted("ls", "--dir", filepath.Join(dir, store)))
 }
 
-// foreignPackings are the formats of archives that kv does not read, by their first bytes.
+// foreignPackings names the archive and compression formats that kv cannot read, by their magic
+// bytes.
 var foreignPackings = map[string]string{"PK\x03\x04": "zip", "BZh": "bzip2", "\xfd7zXZ": "xz", "(\xb5/\xfd": "zstd"}
 
-// foreignPackingOf returns the format of such an archive, or "".
+// foreignPackingOf returns the format of a file if it is in foreignPackings, and otherwise "".
 func foreignPackingOf(name string) string {
 	if info, err := os.Stat(name); err != nil || !info.Mode().IsRegular() { // a pipe could block
 		return ""
