@@ -12,14 +12,21 @@ import (
 	"github.com/revkv/kv/natskv/internal/jserr"
 )
 
-// A group commits independent transactions as one atomic batch, with one message ID and in one turn.
-// It shares only a success or an unknown outcome among its members:
+// A group commits independent transactions as one atomic batch, with one message ID and in one
+// turn. lane.go explains how it is formed.
 //
-//	a member has a conflict, or is cancelled    the others form a new group
-//	any other error                             each commits alone, and so finds its own error
+// The server rejects a batch as a whole, but a caller must not get an error that another
+// transaction has caused, such as that for an oversized value. So the members share only two
+// results, a success and an unknown outcome. After any other result they try again:
 //
-// Both require the proof that the batch is not stored. The group looks for the outcome of a send for
-// as long as any member is waiting.
+//	a member has a conflict, or is cancelled    the others form a new group (errRegroup)
+//	any other error                             each commits alone, for its own result (errAlone)
+//
+// Both require certainty that the batch is not stored, or a member could be applied twice. The
+// group therefore looks for the outcome of a send for as long as any member is waiting.
+//
+// After a success, each member takes its part of the revisions. If T1 has two writes, T2 has one,
+// and the batch ends at revision 12, then T1 returns 11 and T2 returns 12.
 type group struct {
 	commit  *commit
 	members []*member
@@ -55,7 +62,8 @@ func (g *group) run(l *lane) {
 	g.last, g.err = g.store(awaited)
 	g.commit.Release()
 	close(g.decided)
-	if g.err == nil { // or the next stream guard would fail
+	// The next leader needs a cache that has this commit, or its stream guard would fail.
+	if g.err == nil {
 		d.bucket.awaitChange(awaited, g.last-1, conflictPause)
 	}
 	l.passOn()

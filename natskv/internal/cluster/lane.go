@@ -13,10 +13,27 @@ import (
 	"github.com/revkv/kv/internal/onserver"
 )
 
-// A server accepts one stream guard per round trip, and one guard of a key at a time. So the
-// transactions of a database that would exclude each other wait in a lane. The first is the leader:
-// it takes the independent ones behind it into a group, which shares one commit (group.go).
-// A leader that finds none commits as if there were no lanes.
+// Lanes implement group commit for the transactions of one database. Most commits are simply sent
+// concurrently, but some would fail each other's guards although they do not conflict:
+//
+//   - Of all commits with a stream guard for the same revision, only the first succeeds.
+//   - A cluster rejects a key guard while another guard of that key is in flight, even if neither
+//     commit writes the key.
+//
+// Sent separately, such commits succeed at a rate of one per round trip. So they wait in a queue,
+// the lane. The first is the lane's leader, which has nothing to do with the stream's leader. It
+// takes the waiting transactions that are independent into a group, which is sent as one atomic
+// batch with the guards of all (group.go). A transaction is independent if it neither reads nor
+// writes a key that an earlier member writes, so the group is equivalent to its members in order.
+//
+// For example, three transactions arrive while an earlier commit occupies the lane:
+//
+//	T1 lists "prices.*", writes order.1     leads
+//	T2 lists "prices.*", writes order.2     joins: one stream guard covers T1 and T2
+//	T3 lists "order.*", writes total        waits, because T1 writes a key that it has listed
+//
+// A leader that finds no other member commits as if there were no lanes. commitToOneReplica has a
+// third use of a lane.
 
 const (
 	// maxGroupBytes limits the values of a group.
@@ -31,8 +48,10 @@ const (
 	maxLoneBatches = 3
 	crowdedFor     = 100 * time.Millisecond
 
-	// expiryHorizon outlasts an election. A commit is not sent again once a value that it has read has
-	// expired, so a transaction with an earlier deadline could make the outcome of others unknown.
+	// A transaction joins no group if a value that it has read expires within expiryHorizon, which
+	// outlasts an election. After a lost response, a commit with a stream guard is not sent again
+	// once such a value has expired. One member could thus make the outcome of all the others
+	// unknown.
 	expiryHorizon = 15 * time.Second
 )
 
@@ -42,12 +61,13 @@ var (
 	errRegroup = errors.New("the group has lost a member")
 )
 
-// lanes are separate, so that key guards never become a stream guard, which plain clients can starve.
+// lanes are the two lanes of a bucket: for commits with a stream guard, and for those with only key
+// guards. In a common lane, the latter would share a stream guard, which plain clients can starve.
 type lanes struct {
 	stream, keys lane
 
 	mu        sync.Mutex
-	users     map[string]int // how many attempts only read each key, or with one replica write it
+	users     map[string]int // for each key, how many attempts have registered it: see addKeys
 	batches   int            // the attempts in commitToOneReplica
 	crowdedAt time.Time      // when these were last more than maxLoneBatches
 }
@@ -67,7 +87,9 @@ type member struct {
 	offset   int         // of its writes in those of the group
 }
 
-// addKeys registers the keys of an attempt, and reports whether another attempt has registered one.
+// addKeys registers keys of an attempt, and reports whether another attempt has registered one of
+// them. In a replicated bucket, an attempt registers the keys that it reads and does not write.
+// With one replica, it registers the keys that it writes.
 func (l *lanes) addKeys(keys []string) (contended bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -109,8 +131,8 @@ func (l *lanes) removeBatch() {
 	l.batches--
 }
 
-// canShare reports whether a proposal may be in a group. With evictions, a write could remove what
-// the next member has read.
+// canShare reports whether a proposal may be in a group. A bucket that evicts has no groups,
+// because the write of one member could evict a key that the next member has read.
 func (b *bucket) canShare(p *mvcc.Proposal) bool {
 	s := b.settings.Load()
 	if !s.stream.AllowAtomicPublish || s.evicts() || len(p.Writes) >= maxBatch {
@@ -144,13 +166,14 @@ func (c *commit) commitAttempt(ctx context.Context) (last uint64, err error) {
 	return c.commitAlone(ctx)
 }
 
-// commitToOneReplica commits an attempt with key guards to a bucket with one replica, where no guard
-// is in flight.
+// commitToOneReplica commits an attempt with key guards to a bucket with one replica. Without
+// replication, no guard is ever in flight, so guards need no lane.
 //
-// If such a bucket is in files, nats-server creates and syncs files for each atomic batch, one batch
-// at a time. That takes milliseconds, so many concurrent batches are faster as one group. A few are
-// not: a lane has one commit in flight, so the server would be idle during each round trip
-// (BenchmarkClusterTransact). Nor does a group help our own server, which has group commit.
+// A lane helps for another reason. If such a bucket is in files, nats-server creates and syncs
+// files for each atomic batch, one batch at a time. That takes milliseconds, so many concurrent
+// batches are faster as one group. A few are not: a lane has one commit in flight, so the server
+// would be idle during each round trip (BenchmarkClusterTransact). Nor does a group help our own
+// server, which has group commit.
 func (c *commit) commitToOneReplica(ctx context.Context) (last uint64, err error) {
 	b, p := c.bucket, c.proposal
 	if len(p.Writes) <= 1 || b.settings.Load().stream.Storage != jetstream.FileStorage {
@@ -177,7 +200,8 @@ func (c *commit) commitToOneReplica(ctx context.Context) (last uint64, err error
 // commitThrough tries the groups of a lane, and finally commits alone.
 func (c *commit) commitThrough(ctx context.Context, l *lane) (last uint64, err error) {
 	for range maxGroups {
-		if c.turn != nil || !c.bucket.canShare(c.proposal) { // the leader may be waiting for that turn
+		// The holder of a turn stays out of the lane, whose leader may be waiting for that turn.
+		if c.turn != nil || !c.bucket.canShare(c.proposal) {
 			break
 		}
 		last, err := c.commitInLane(ctx, l)
@@ -196,8 +220,8 @@ func (c *commit) commitInLane(ctx context.Context, l *lane) (last uint64, err er
 	if _, err := c.proposal.Validate(); err != nil {
 		return 0, err
 	}
-	c.whole = l == &c.bucket.lanes.stream
-	if c.whole {
+	c.guardsStream = l == &c.bucket.lanes.stream
+	if c.guardsStream {
 		if err := c.awaitRemovals(ctx); err != nil { // now, or the request would hold up the lane
 			return 0, err
 		}
@@ -217,8 +241,8 @@ func (c *commit) commitInLane(ctx context.Context, l *lane) (last uint64, err er
 	return g.result(c, m)
 }
 
-// formGroup starts a group, and hands it the leader's turn and lane. It returns nil if
-// the leader stays alone, also if it has an error that its commit will report.
+// formGroup starts a group, which takes over the leader's turn and the lane. It returns nil if the
+// leader must commit alone. That includes a leader with an error, which its own commit will report.
 func (c *commit) formGroup(l *lane, leader *member) *group {
 	b := c.bucket
 	if !leader.isReady(b) {
@@ -240,7 +264,8 @@ func (c *commit) formGroup(l *lane, leader *member) *group {
 	return g
 }
 
-// isReady reports whether a member would not stop a group at once.
+// isReady reports whether a member can join a group: it has no conflict yet, is not cancelled, and
+// may share a commit.
 func (m *member) isReady(b *bucket) bool {
 	_, err := m.proposal.Validate()
 	return err == nil && m.ctx.Err() == nil && b.canShare(m.proposal)

@@ -21,7 +21,8 @@ const (
 	maxSubject = 4096 - 256
 )
 
-// message returns the message of a write. Repeated says that the commit has written its key before.
+// message returns the message of the write with index i. repeated says that an earlier write of the
+// commit has the same key.
 func (p *plan) message(i int, repeated bool) (*nats.Msg, error) {
 	w := &p.writes[i]
 	m := nats.NewMsg(p.bucket.prefix + w.Key)

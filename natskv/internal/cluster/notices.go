@@ -128,23 +128,23 @@ func (b *bucket) noteReconnect() uint64 {
 	return n
 }
 
-// A doubt counts the reasons to believe that the cache lacks a change, and how many of them a check
+// A staleFlag counts the reasons to believe that the cache lacks a change, and how many of them a check
 // has followed.
-type doubt struct{ raised, settled atomic.Uint64 }
+type staleFlag struct{ raised, settled atomic.Uint64 }
 
-func (d *doubt) raise() { d.raised.Add(1) }
+func (f *staleFlag) raise() { f.raised.Add(1) }
 
-func (d *doubt) isOpen() bool { return d.settled.Load() < d.raised.Load() }
+func (f *staleFlag) isRaised() bool { return f.settled.Load() < f.raised.Load() }
 
 // settle waits for a check if a doubt was raised since the last one.
-func (b *bucket) settle(ctx context.Context, d *doubt) error {
-	raised, settled := d.raised.Load(), d.settled.Load()
+func (b *bucket) settle(ctx context.Context, f *staleFlag) error {
+	raised, settled := f.raised.Load(), f.settled.Load()
 	if settled >= raised {
 		return nil
 	}
 	if err := b.refresh(ctx); err != nil {
 		return err
 	}
-	d.settled.CompareAndSwap(settled, raised)
+	f.settled.CompareAndSwap(settled, raised)
 	return nil
 }

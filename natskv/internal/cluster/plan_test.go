@@ -58,8 +58,8 @@ func TestEveryPremiseIsGuarded(t *testing.T) {
 				first[key] = m
 			}
 		}
-		whole := p.addGuards(first, c.removed)
-		assert.Equal(t, strings.Contains(c.want[0], "stream"), whole, name)
+		guardsStream := p.addGuards(first, c.removed)
+		assert.Equal(t, strings.Contains(c.want[0], "stream"), guardsStream, name)
 		for i, m := range p.messages {
 			assert.Equal(t, c.want[i], guardsOf(m), "%s: message %d", name, i)
 		}

@@ -24,8 +24,8 @@ func TestOnlyALaterRevisionOfAKeyIsBeyondDispute(t *testing.T) {
 		return &jetstream.APIError{ErrorCode: jetstream.JSErrCodeStreamWrongLastSequence, Description: description}
 	}
 	for name, c := range map[string]struct {
-		err         error
-		whole, want bool
+		err                error
+		guardsStream, want bool
 	}{
 		"no rejection":     {nats.ErrTimeout, true, false},
 		"later revision":   {conflictAt(validated + 1), false, false},
@@ -34,7 +34,7 @@ func TestOnlyALaterRevisionOfAKeyIsBeyondDispute(t *testing.T) {
 		"stream guard":     {conflictAt(validated + 1), true, true},
 		"no conflict":      {rejectionWith(codeSealed), false, true},
 	} {
-		d := &delivery{plan: &plan{whole: c.whole, premises: mvcc.Premises{Revision: validated}}}
+		d := &delivery{plan: &plan{guardsStream: c.guardsStream, premises: mvcc.Premises{Revision: validated}}}
 		assert.Equal(t, c.want, d.isDisputable(c.err), name)
 	}
 }
@@ -72,6 +72,6 @@ func TestWhichRejectionsAllLeadersShare(t *testing.T) {
 		"usage":              {codeNoResources, 3, 1, false},
 	} {
 		d := &delivery{plan: planOn(c.replicas), sent: c.sent}
-		assert.Equal(t, c.want, d.isShared(rejectionWith(c.code)), name)
+		assert.Equal(t, c.want, d.isUnanimous(rejectionWith(c.code)), name)
 	}
 }

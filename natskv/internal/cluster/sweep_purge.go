@@ -84,7 +84,7 @@ func (a *purgeAccess) deny(canWrite bool) (first bool) {
 
 // mayPurge reports whether the database has the permission to purge. A server does not respond to
 // a request that it denies, so the test is the first purge of the batch, followed by a ping.
-func (x *batch) mayPurge(ctx context.Context, u urgency) bool {
+func (x *sweepBatch) mayPurge(ctx context.Context, u urgency) bool {
 	b, access := x.bucket, &x.bucket.sweeper.access
 	if access.isGranted() {
 		return true
@@ -110,7 +110,7 @@ func (b *bucket) purgeMessage(request jetstream.StreamPurgeRequest) *nats.Msg {
 }
 
 // noteDenial records that the database must not purge, and finds out whether it may write.
-func (x *batch) noteDenial(ctx context.Context, denial error) {
+func (x *sweepBatch) noteDenial(ctx context.Context, denial error) {
 	b := x.bucket
 	canWrite := b.sweeper.hasWritten.Load() || b.remote.findDenialOf(ctx, newProbe(b.prefix+x.markers[0].Key)) == nil
 	if !b.sweeper.access.deny(canWrite) {
@@ -125,7 +125,7 @@ func (x *batch) noteDenial(ctx context.Context, denial error) {
 
 // purgeMarkers erases the keys of the batch up to their markers, which spares every later write. It
 // begins no round after batchCtx is done, but waits for as long as responses arrive.
-func (x *batch) purgeMarkers(ctx, batchCtx context.Context, u urgency) (result sweepResult, err error) {
+func (x *sweepBatch) purgeMarkers(ctx, batchCtx context.Context, u urgency) (result sweepResult, err error) {
 	b := x.bucket
 	swept := map[string]uint64{}
 	defer func() { b.reportSwept(swept) }()
@@ -172,7 +172,7 @@ func (x *batch) purgeMarkers(ctx, batchCtx context.Context, u urgency) (result s
 
 // noteFailure follows a purge without a result. An account that does not export the request has no
 // responder for it.
-func (x *batch) noteFailure(ctx context.Context, err error) {
+func (x *sweepBatch) noteFailure(ctx context.Context, err error) {
 	if errors.Is(err, nats.ErrPermissionViolation) || errors.Is(err, nats.ErrNoResponders) {
 		x.noteDenial(ctx, err)
 		return
