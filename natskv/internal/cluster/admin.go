@@ -42,8 +42,9 @@ func (r *remote) Create(ctx context.Context, cfg kv.Config) error {
 	return fmt.Errorf("%w (the bucket was created)", err)
 }
 
-// followNew is Follow for a stream that may have been created a moment ago. A member of a cluster can
-// still report that as missing, so only a lasting absence means that it has been deleted again.
+// followNew is Follow for a stream that may have been created a moment ago. A member of a cluster
+// can still report such a stream as missing, so only a lasting absence means that it has been
+// deleted again.
 func (r *remote) followNew(ctx context.Context, name string) error {
 	const maxRetries = 25
 	for retries := 0; ; retries++ {
@@ -122,8 +123,8 @@ func (r *remote) edit(ctx context.Context, op, name string, change func(*jetstre
 	return r.updateStream(ctx, op, name, info)
 }
 
-// updateStream gives a stream the configuration in an info. It repeats the request only while the
-// stream is the same, so that it does not change a successor.
+// updateStream gives a stream the configuration in target. Before it repeats the request, it checks
+// that the stream has not been recreated, so that it does not change a new bucket of the same name.
 func (r *remote) updateStream(ctx context.Context, op, name string, target *jetstream.StreamInfo) error {
 	if err := r.interruption(ctx); err != nil {
 		return err
@@ -168,8 +169,9 @@ func (r *remote) Delete(ctx context.Context, name string) error {
 	return bucketError(op, name, err)
 }
 
-// deleteStream deletes the stream of a bucket. It repeats a request without a response only while
-// the stream is the same, so that it does not delete a successor.
+// deleteStream deletes the stream of a bucket. Before it repeats a request without a response, it
+// checks that the stream has not been recreated, so that it does not delete a new bucket of the
+// same name.
 func (r *remote) deleteStream(ctx context.Context, op, name string) error {
 	target, err := r.info(ctx, name)
 	if err != nil {

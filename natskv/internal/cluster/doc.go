@@ -5,8 +5,8 @@
 // of one key. The message's subject names the key, and its sequence number is the revision. Any
 // number of databases (each a kv.DB, usually in a process of its own) can write to the stream, and
 // so can plain clients, which are NATS clients that do not use this package. Unlike etcd, the
-// server has no transactions and no linearizable reads. This package builds both from a local cache
-// and from conditional writes.
+// server cannot evaluate a transaction, and offers no linearizable read. This package builds both
+// from a local cache and from conditional writes.
 //
 // # How the cache follows the stream
 //
@@ -19,8 +19,8 @@
 //     current first asks the stream's leader for its last revision (read.go).
 //   - The feed skips a message that was removed before its delivery, for example because its key
 //     was overwritten. Until the overwrite arrives, the cache may be in a state that the stream
-//     never had. Otherwise the cache is called exact. The function of a transaction sees only exact
-//     states.
+//     never had. A state that the stream is known to have had is called exact, and the function
+//     passed to Transact sees only such states.
 //   - The stream has no message for a purge, an eviction, a new configuration, or its own
 //     replacement by another stream. The replicator finds these by a check, which compares the
 //     cache with the server's report on the stream, the stream info. Checks run periodically, and
@@ -49,8 +49,8 @@
 //	B's cache receives revision 8         a conflict, so B's function runs again
 //	B sends n=3 if n is at revision 8     stored as revision 9
 //
-// These conditions alone make transactions serializable. Turns (turns.go) and lanes (lane.go) only
-// improve progress and throughput under contention.
+// Serializability rests on these conditions. Turns (turns.go) and lanes (lane.go) only improve
+// progress and throughput under contention.
 //
 // # After a lost response
 //
@@ -68,7 +68,7 @@
 //
 //	atomic batch   messages that a server stores together or not at all
 //	in flight      sent, and perhaps accepted by the leader, but not stored yet
-//	member         a server that stores a replica of the stream
+//	member         of a stream, a server that stores a replica of it
 //	marker         a revision that deletes its key; a purge marker also removes the key's history
 //	rollup         a message with a header that removes all older messages of its key
 //	limit marker   a purge marker that the server writes when the last message of a key expires
@@ -76,7 +76,7 @@
 //
 // These are our own:
 //
-//	origin         the engine's name for what decides the writes of a cache: [mvcc.Origin]
+//	origin         the engine's name for what decides the writes of a cache: mvcc.Origin
 //	attempt        one run of a transaction's function; it can take several plans and sends
 //	premise        a fact on which an attempt depends, such as "n is at revision 7"
 //	guard          a header that makes the server check a premise, like a Compare of etcd
@@ -85,19 +85,19 @@
 //	disturbance    the failure of a stream guard; the bucket then counts as busy for a second
 //	proof          a key guard of 0 that is no premise, and only records that the key was new
 //	probe          a message that is never stored, sent to learn from the server's response
-//	receipt        what the feed has seen of a commit since it was sent: [replica.Receipt]
+//	receipt        what the feed has seen of a commit since it was sent: replica.Receipt
 //	refusal        a rejection that concurrent writes do not explain
 //	disputed       rejected by one server, but possibly stored by another
 //	turn           an advisory lease on keys, during which other writers delay their writes
 //	lane           a queue in which the transactions of one database wait for group commit
-//	group          the transactions of a lane that share one atomic batch
+//	group          the transactions of a lane that share one atomic batch; each is a member
 //	due            about to be expired by the server
 //	suspect        a stored write that its own rollup may have removed
 //	sweep          to remove from the stream the keys whose delete markers have expired
 //	pin            a record of the stream in which revisions were read, checked before a purge
 //	notice         a message that tells other databases to check their caches
 //	hint           a message that tells their checks which keys were purged
-//	settle         to wait for a check if the cache is flagged as stale: [staleFlag]
+//	settle         to wait for a check if the cache is flagged as stale: see staleFlag
 //	draft          the stream of a bucket that is being moved in, which accepts no writes yet
 //
 // # Files

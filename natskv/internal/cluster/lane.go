@@ -39,12 +39,13 @@ const (
 	// maxGroupBytes limits the values of a group.
 	maxGroupBytes = 1 << 20
 
-	// maxGroups is how many groups a transaction joins in one attempt. It then commits alone, so the
-	// conflicts and cancellations of others cannot starve it.
+	// maxGroups is how many groups a transaction joins in one attempt. It then commits alone, so
+	// the conflicts and cancellations of others cannot starve it.
 	maxGroups = 3
 
-	// A bucket with one replica uses a lane once it has more than maxLoneBatches concurrent batches.
-	// It continues for crowdedFor, because their number drops briefly whenever a group returns.
+	// A bucket with one replica uses a lane once it has more than maxLoneBatches concurrent
+	// batches. It continues for crowdedFor, because their number drops briefly whenever a group
+	// returns.
 	maxLoneBatches = 3
 	crowdedFor     = 100 * time.Millisecond
 
@@ -179,7 +180,8 @@ func (c *commit) commitToOneReplica(ctx context.Context) (last uint64, err error
 	if len(p.Writes) <= 1 || b.settings.Load().stream.Storage != jetstream.FileStorage {
 		return c.commitAlone(ctx)
 	}
-	// Commits that write the same key cannot share a group, so a lane would send one per round trip.
+	// Commits that write the same key cannot share a group, so a lane would send one per round
+	// trip.
 	written := p.Written()
 	overlaps := b.lanes.addKeys(written)
 	defer b.lanes.removeKeys(written)

@@ -8,14 +8,22 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// A stream info involves no quorum: a member without a leader responds too, and so does a leader
-// that a partition has deposed. But the info says when the leader last heard from each peer, which
-// responds to a heartbeat every second. It has all acknowledged writes in two cases:
+// A linearizable read needs the last revision from the current leader. But a stream info involves
+// no quorum: a member without a leader responds too, and so does a leader that a partition has
+// deposed, which lacks the writes of its successor. The name of the leader in the info therefore
+// proves nothing.
 //
-//   - Every peer was heard within the lease. None of them can have called an election, which takes
-//     four seconds without a heartbeat.
-//   - A majority was heard after the read began. One silent peer is enough to need this, because
-//     the others would vote for it at once. In a quiet bucket, it takes until the next heartbeat.
+// The info also says when the leader last heard from each peer, and peers respond to a heartbeat
+// every second. The responding leader has all acknowledged writes in two cases:
+//
+//   - It has heard from every peer within leaderLease. None of them can have called an election,
+//     which takes four seconds without a heartbeat.
+//   - It has heard from a majority after the read began. In a quiet bucket, the read must wait for
+//     the next heartbeat for that.
+//
+// A majority within the lease would not be enough. Suppose that the leader A heard from B half a
+// second ago, and from C five seconds ago. C may have called an election since, and B would vote
+// for it at once, although B has just heard from A. So one silent peer forces the second case.
 
 const (
 	leaderLease = 2500 * time.Millisecond
@@ -29,7 +37,8 @@ func (b *bucket) leaderInfo(ctx context.Context) (*jetstream.StreamInfo, error) 
 	return b.leaderInfoSince(ctx, time.Now())
 }
 
-// leaderInfoSince returns the stream info of a server that was the leader at a time or later.
+// leaderInfoSince returns the stream info of a server that was the leader at the time began or
+// later.
 func (b *bucket) leaderInfoSince(ctx context.Context, began time.Time) (*jetstream.StreamInfo, error) {
 	for pause := time.Millisecond; ; pause = min(2*pause, maxQuorumPause) {
 		elapsed := time.Since(began)
@@ -43,8 +52,8 @@ func (b *bucket) leaderInfoSince(ctx context.Context, began time.Time) (*jetstre
 	}
 }
 
-// isFromLeader reports whether a stream info is current for a read that began some time before its
-// request.
+// isFromLeader reports whether a stream info is current for a read. elapsed is the time from the
+// beginning of the read to the request of this info.
 func isFromLeader(info *jetstream.StreamInfo, elapsed time.Duration) bool {
 	c := info.Cluster
 	if c == nil {

@@ -52,9 +52,10 @@ func withRemedy(err error) error {
 	return err
 }
 
-// lacksInbox reports whether a request has timed out because the server has rejected the subscription
-// to responses. The connection's error names no subscription. If it was known before the request, it
-// counts only after several timeouts.
+// lacksInbox reports whether a request of an opening database has timed out because
+// max_subscriptions has made the server reject the subscription to responses. The connection's
+// error does not say which subscription was rejected. So if the connection had that error before
+// the request (known), it counts only after several timeouts.
 func (r *remote) lacksInbox(known error, timeout time.Duration) bool {
 	isRejected := r.isOpening() && r.nc.LastError() == nats.ErrMaxSubscriptionsExceeded
 	return isRejected && (known != nats.ErrMaxSubscriptionsExceeded || timeout >= 2*firstTimeout)
@@ -63,15 +64,17 @@ func (r *remote) lacksInbox(known error, timeout time.Duration) bool {
 // wantedReplicas returns how many servers of a cluster should store a new bucket.
 func (r *remote) wantedReplicas() int { return cmp.Or(r.Replicas, defaultReplicas) }
 
-// isSingleServer reports whether the rejection of a new, replicated stream comes from a server
-// without a cluster. Only that server can tell: the connection can be to a leaf node.
+// isSingleServer reports whether a request for a new, replicated stream was rejected by a server
+// without a cluster, so that it should be repeated with one replica. The connection's own server
+// cannot tell, because it can be a leaf node.
 func (r *remote) isSingleServer(ctx context.Context, stream jetstream.StreamConfig, rejection error) bool {
 	limits := []jetstream.ErrorCode{jserr.CodeStorageExceeded, codeNoTier, codeTooManyStreams, codeMaxBytesRequired, codeMaxBytesTooLarge}
 	if !hasCode(rejection, limits...) {
 		return hasCode(rejection, jserr.CodeReplicasUnsupported)
 	}
-	// A single server checks the account's limits before the configuration, and a cluster after it.
-	// So they reject an invalid configuration with different errors.
+	// Either kind of server can report a limit of the account. But a single server checks those
+	// limits before the configuration, and a cluster after it. So only a single server still
+	// reports the limit for a configuration that is invalid.
 	stream.Duplicates = -1
 	_, err := retry(ctx, r, "STREAM.CREATE."+stream.Name, func(ctx context.Context) (jetstream.Stream, error) {
 		return r.js.CreateStream(ctx, stream)

@@ -18,8 +18,10 @@ import (
 	"github.com/revkv/kv/natskv/internal/streamcfg"
 )
 
-// A client cannot choose the revision or the time of a message, but a restore keeps both. So a
-// bucket enters a cluster as the backup of a stream, and leaves it as an export:
+// A moved bucket must keep its revisions and their times, on which conditions, positions and
+// deadlines depend. Publishing its values would lose both, because the server numbers and stamps
+// each message: the revisions 3, 7 and 8 would become 1, 2 and 3. Only the restore of a stream's
+// backup keeps them. So a bucket enters a cluster as such a backup, and leaves it as an export:
 //
 //	move_backup.go     converts a bucket to a backup
 //	move_restore.go    lets the server restore it, completely or not at all
@@ -147,7 +149,8 @@ func releaseAdvice(name string) string {
 func movedStream(cfg kv.Config) (jetstream.StreamConfig, error) {
 	recorded := streamcfg.ServerConfig(&cfg)
 	if onserver.HasSettings(cfg.Metadata) {
-		// The bucket has been the stream of a cluster database, on a server of natskv or in a backup.
+		// The bucket has been the stream of a cluster database, on a server of natskv or in a
+		// backup.
 		var err error
 		cfg, err = recordingConfig(recorded)
 		if err != nil {
@@ -164,9 +167,10 @@ func movedStream(cfg kv.Config) (jetstream.StreamConfig, error) {
 	return s, nil
 }
 
-// recordingConfig is configOf with the other settings of the stream in its metadata, where a local
-// bucket keeps them. It omits the settings that every new stream gets, so that the configuration of
-// an ordinary bucket is the same in all places.
+// recordingConfig is configOf, but also records the stream's settings that kv.Config has no field
+// for. They go into the metadata, where a local bucket keeps them. It omits the settings that every
+// new stream gets, so that an ordinary bucket has the same configuration on a cluster and in a
+// directory.
 func recordingConfig(s jetstream.StreamConfig) (kv.Config, error) {
 	cfg, err := configOf(&s)
 	if err != nil {

@@ -13,13 +13,22 @@ import (
 	"github.com/revkv/kv/natskv/internal/streamcfg"
 )
 
-// Restored messages are not in the Raft log: each new replica fetches them from the leader. The
-// leader reports that as lag only from the replica's request until it has sent the last message, so
-// a replica that is reported as current may store nothing.
+// A move must not return while only one server has the data, or the loss of that server would lose
+// the bucket. Raft does not ensure that here, because restored messages are not in the Raft log:
+// each new replica fetches them from the leader. The obvious test is to wait until the stream info
+// reports the replicas as current. But the leader reports lag only from a replica's request until
+// it has sent the last message. Before and after that, a replica that is reported as current may
+// store nothing.
 //
-// A probe asks the replica itself. It is an unreplicated consumer of new messages, which the cluster
-// places on a random replica, and which starts after the last message in that replica's store. A
-// replica stores messages in order, and cannot lead until it has fetched all of them.
+// So the move asks the replicas themselves. In this file, a probe is an unreplicated consumer of
+// new messages. The cluster places it on a random replica, and it starts after the last message in
+// that replica's store, which the response reveals. If the backup ends at revision 900 and a probe
+// on server B starts after 900, then B has all messages, because a replica stores them in order.
+// With the leader, that is a majority of three. A replica cannot lead until it has fetched all
+// messages.
+//
+// A user who cannot create probes has to trust the leader's report, once it has held for
+// catchUpDelay.
 
 const (
 	quorumInterval = 50 * time.Millisecond

@@ -10,11 +10,14 @@ import (
 	"github.com/revkv/kv/natskv/internal/jserr"
 )
 
-// Positions contain the creation time of the stream, on which its servers disagree if it is restored
-// with several replicas: see replica.Identity. So a draft is restored with one, and then scaled up.
+// A move could restore the stream with all its replicas at once. But the servers then disagree on
+// the stream's creation time: the one that has received the backup reports another time than its
+// peers (see [replica.Identity]). The positions from which followers resume contain that time, so
+// it should not change with the leader. A draft is therefore restored with one replica, and then
+// scaled up. Only if the account's limits reject one replica is it restored with all.
 
-// errNoCluster is what a single server reports for a new stream. It accepts an update to any number
-// of replicas.
+// errNoCluster is the error with which a single server rejects a new stream with several replicas.
+// Such a server accepts an update to any number of replicas, so replicate returns the error itself.
 var errNoCluster = &jetstream.APIError{
 	Code: 500, ErrorCode: jserr.CodeReplicasUnsupported, Description: "replicas > 1 not supported in non-clustered mode",
 }

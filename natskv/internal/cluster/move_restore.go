@@ -22,13 +22,16 @@ import (
 	"github.com/revkv/kv/natskv/internal/streamcfg"
 )
 
-// nats-server creates the stream of a restore with the first chunk, and keeps what it has received
-// if the restore fails. So the stream is restored as a draft: see streamcfg.Draft. One update then
-// commits it:
+// A move must create the whole bucket or none. But nats-server creates the stream of a restore with
+// the first chunk, and keeps what it has received if the restore fails. Clients could open that
+// stream, and take a part of the data for the bucket. So the stream is restored as a draft, with a
+// configuration that no client accepts as a bucket, and that accepts no writes of keys: see
+// [streamcfg.Draft]. One update then gives it the real configuration, which commits the move:
 //
 //	STREAM.RESTORE   chunk ... chunk   empty chunk   add the replicas   STREAM.UPDATE
 //
-// After a failure the draft is deleted. A server of natskv restores atomically, and needs no draft.
+// After a failure the draft is deleted. It has a random ID, by which the move tells it from the
+// stream of another client. A server of natskv restores atomically, and needs no draft.
 
 const (
 	maxChunk = 256 << 10
@@ -115,7 +118,8 @@ func (r *remote) outlast(ctx context.Context, by time.Duration) (context.Context
 	return patient, cancel
 }
 
-// run checks ctx between its steps, and waits with patient for the response to each.
+// run performs the restore. It checks ctx between the steps, but waits for each response with
+// patient, which outlasts ctx, so that a cancelled move knows what it has to clean up.
 func (t *restore) run(ctx, patient context.Context) error {
 	if err := t.remote.interruption(ctx); err != nil {
 		return err
@@ -221,7 +225,8 @@ func (t *restore) deliver(ctx context.Context, subject string, request []byte) (
 	}
 }
 
-// withInnerCode gives the error of a failed restore the code of its cause, with which its text ends.
+// withInnerCode gives the error of a failed restore the code of its cause, with which its text
+// ends.
 func withInnerCode(err *jetstream.APIError) error {
 	for _, code := range append(slices.Collect(maps.Keys(remedies)), jserr.CodeRestoreNameInUse) {
 		if strings.HasSuffix(err.Description, fmt.Sprintf("(%d)", code)) {
@@ -276,6 +281,7 @@ func (t *restore) abandon(ctx context.Context, cause error) error {
 	isRejection := errors.As(cause, new(*jetstream.APIError))
 	switch {
 	case t.committing && !isRejection && (isOther || err != nil):
+		// The update removes the ID of the draft, so the stream may be the result of this move.
 		return outcomeUnknown(opMove, name, cause)
 	case isOther:
 		return &kv.BucketError{Op: opMove, Bucket: name, Err: kv.ErrBucketExists}

@@ -11,10 +11,24 @@ import (
 	"github.com/revkv/kv/natskv/internal/broker"
 )
 
-// A stream has no message for a new configuration, an erasure, or its own deletion. The replicator
-// finds them within seconds. Two sources report them at once: the advisories of the server, and the
-// notices that databases publish on the subject of their turns. Both can be lost, and only ever
-// cause a check. The report of a sweep saves one: see replica.Replicator.Swept.
+// A stream has no message for a new configuration, an erasure, or its own deletion, so the feed
+// does not deliver them. The replicator's periodic check finds them, but only after some seconds.
+// Until then, a database would return an erased value, or write to a recreated bucket with the
+// revisions of the old one.
+//
+// Two sources report such changes at once: the advisories that the server publishes, and the
+// notices that databases publish on the subject of their turns. Both can be lost, so they never
+// change the cache. They only start a check, or raise a [staleFlag], which makes the calls that
+// depend on the change wait for that check. A reconnect raises a flag too, because reports may have
+// been missed.
+//
+// For example, database A erases a key, and publishes the notice "removed". Database B raises
+// bucket.removals and starts a check. A fresh read in B waits until the check has dropped the key
+// from the cache. An ordinary read does not wait.
+//
+// Two more messages make checks cheaper. A hint names purged keys, so that a check need not search
+// for them. The report of a sweep needs no check at all, because reads hide its keys already: see
+// [replica.Replicator.Swept].
 
 const (
 	// peerSubject carries turns and notices. The name of the bucket follows.
@@ -38,10 +52,11 @@ type peerMessage struct {
 	turn
 	Notice notice `json:"notice,omitempty"`
 
-	// Purged is for Replicator.Hint. Versions that do not know it see the end of a turn that never ran.
+	// Purged is for Replicator.Hint. Versions that do not know it see the end of a turn that never
+	// ran.
 	Purged map[string]uint64 `json:"purged,omitempty"`
-	// Swept says that the server has acknowledged these purges, which were of expired delete markers.
-	// Versions that do not know it see a hint.
+	// Swept says that the server has acknowledged these purges, which were of expired delete
+	// markers. Versions that do not know it see a hint.
 	Swept bool `json:"swept,omitempty"`
 }
 
@@ -117,8 +132,8 @@ func (b *bucket) onAdvisory(m *nats.Msg) {
 	}
 }
 
-// noteReconnect raises a doubt if notices may have been missed since the last call, and returns the
-// number of reconnects.
+// noteReconnect flags the stream as possibly replaced if the connection has reconnected since the
+// last call, because notices may have been missed. It returns the number of reconnects.
 func (b *bucket) noteReconnect() uint64 {
 	n := b.remote.nc.Stats().Reconnects
 	if n != b.reconnects.Load() {
@@ -128,15 +143,16 @@ func (b *bucket) noteReconnect() uint64 {
 	return n
 }
 
-// A staleFlag counts the reasons to believe that the cache lacks a change, and how many of them a check
-// has followed.
+// A staleFlag records that the cache may lack a change of the stream. It has two counters instead
+// of a bool, because a check covers only the reports that preceded it: raised counts the reports,
+// and settled is the value that raised had before a check that has completed.
 type staleFlag struct{ raised, settled atomic.Uint64 }
 
 func (f *staleFlag) raise() { f.raised.Add(1) }
 
 func (f *staleFlag) isRaised() bool { return f.settled.Load() < f.raised.Load() }
 
-// settle waits for a check if a doubt was raised since the last one.
+// settle waits for a check of the cache if the flag is raised, and returns at once otherwise.
 func (b *bucket) settle(ctx context.Context, f *staleFlag) error {
 	raised, settled := f.raised.Load(), f.settled.Load()
 	if settled >= raised {

@@ -10,8 +10,16 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// A leaf node keeps its clients connected while its hub is away, and reports that their requests have
-// no responders. Calls then wait, as for an interrupted connection.
+// A leaf node is a server that forwards the requests of its clients to a cluster, its hub. While
+// the hub is away, the leaf node keeps its clients connected, and reports that their requests have
+// no responders. Returning that error would make calls fail at once in an outage, whereas they wait
+// if the connection itself is interrupted. But the same error can also be permanent, as with a
+// wrong JetStream domain.
+//
+// So after such an error, an open database polls the account info until JetStream responds, and
+// then repeats the request. If JetStream responds but the request keeps finding no responder, the
+// call fails. A database that is still opening has never seen JetStream respond, so it waits only
+// briefly, and only if it names a domain.
 
 const (
 	outagePause = 200 * time.Millisecond
@@ -29,8 +37,8 @@ func isUnserved(err error) bool {
 // isOpening reports whether JetStream has yet to respond for the first time.
 func (r *remote) isOpening() bool { return r.db == nil }
 
-// awaitService follows a request that was unserved for the nth time. It returns nil when the request
-// should be sent again.
+// awaitService is called when a request has found no responder for the nth time. It returns nil
+// when the request should be sent again.
 func (r *remote) awaitService(ctx context.Context, cause error, n int) error {
 	if r.isOpening() {
 		return r.awaitDomain(ctx, cause, n)

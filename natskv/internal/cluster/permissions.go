@@ -11,14 +11,22 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
-// A server never responds to a request that it denies. It reports the denial asynchronously, and
-// the client keeps only the last such error. So a missing permission is found after a timeout.
+// A server never responds to a request that it denies, so a denied request looks like a lost one,
+// and would be retried forever. The server does report the denial, but asynchronously and to the
+// connection, and the client keeps only the last such error. So a caller notes the connection's
+// last error before its request. After a timeout, it looks for a newer error that names its
+// subject.
+//
+// If commits to the keys a and b are both denied, the error for b can replace that for a. The first
+// commit then sees a new denial that is not its own. It provokes its own again, by a probe to the
+// subject of a and a ping, which makes the server report any denial before the pong.
 
 // publishDenial precedes the subject in the error of a message that a server has discarded.
 const publishDenial = "Publish to "
 
-// denial returns the last error of the connection if it denies one of the subjects and is newer
-// than the error known, or if it denies the subscription to responses.
+// denial returns the last error of the connection if that explains a missing response, and
+// otherwise nil. The error must either deny the subscription to responses, or deny one of the
+// subjects and differ from known, which was the last error before the request.
 func (r *remote) denial(known error, subjects ...string) error {
 	err := r.nc.LastError()
 	if !errors.Is(err, nats.ErrPermissionViolation) {
@@ -79,8 +87,10 @@ func (r *remote) findDenialOf(ctx context.Context, messages ...*nats.Msg) error 
 	return r.denial(known, subjects...)
 }
 
-// deniedError returns the error of a commit without a response, given a denial. That proves nothing
-// if it concerns the response, or if the commit was sent over an earlier connection.
+// deniedError returns the error of a commit that has had no response, and for which a denial was
+// found. The commit is certainly not written only if publishing was denied, on the connection over
+// which the commit was sent. If the subscription to responses was denied, or the client has
+// reconnected since, the outcome is unknown.
 func (d *delivery) deniedError(denial error) error {
 	sameConnection := d.bucket.remote.nc.Stats().Reconnects == d.reconnects
 	if sameConnection && strings.Contains(denial.Error(), publishDenial) {

@@ -43,11 +43,12 @@ const (
 
 var errNoResponse = errors.New("the server has not responded")
 
-// longer returns the timeout after one that has expired. It grows in case the link is slow.
+// longer returns the timeout for the next try after a timeout has expired. It grows in case the
+// link is slow.
 func longer(timeout time.Duration) time.Duration { return min(timeout+timeout/8, maxTimeout) }
 
-// retry repeats an idempotent request until it has a response, its permission is denied, ctx is done
-// or the database closes. The subject of the request is api, without the prefix of the API.
+// retry repeats an idempotent request until it has a response, its permission is denied, ctx is
+// done or the database closes. The subject of the request is api, without the prefix of the API.
 func retry[T any](ctx context.Context, r *remote, api string, send func(context.Context) (T, error)) (T, error) {
 	for attempts := newAttempts(); ; {
 		result, err := request(ctx, r, api, attempts.timeout, send)
@@ -65,7 +66,8 @@ func isTransient(err error) bool {
 	return errors.Is(err, errNoResponse) || isUnserved(err) || hasCode(err, codeUnavailable, codeStreamOffline)
 }
 
-// attempts are the repetitions of a request.
+// attempts is the retry state of one request of the JetStream API. It is unrelated to the attempts
+// of a transaction.
 type attempts struct {
 	timeout  time.Duration // of the next one
 	unserved int
@@ -73,7 +75,8 @@ type attempts struct {
 
 func newAttempts() *attempts { return &attempts{timeout: firstTimeout} }
 
-// awaitNext follows a transient error, and returns nil when the request should be sent again.
+// awaitNext backs off after a transient error, and returns nil when the request should be sent
+// again.
 func (a *attempts) awaitNext(ctx context.Context, r *remote, cause error) error {
 	if errors.Is(cause, errNoResponse) {
 		a.timeout = longer(a.timeout)
@@ -133,7 +136,8 @@ func request[T any](
 	return result, errNoResponse
 }
 
-// stir ends the rest of the cache whose stream a request has named, and may have changed.
+// stir wakes the resting cache of the stream that a request has named, because the request may have
+// changed the stream. See Options.MayRest.
 func (r *remote) stir(api string) {
 	if !r.MayRest {
 		return
@@ -183,8 +187,8 @@ func hasCode(err error, codes ...jetstream.ErrorCode) bool {
 	return ok && slices.Contains(codes, api.ErrorCode)
 }
 
-// bucketError translates an error of the JetStream API. Those of package kv and of contexts, and
-// nil, stay as they are.
+// bucketError translates an error of the JetStream API. It returns nil, the errors of package kv
+// and those of contexts unchanged.
 func bucketError(op, name string, err error) error {
 	api, _ := errors.AsType[*jetstream.APIError](err)
 	_, isTranslated := errors.AsType[*kv.BucketError](err)

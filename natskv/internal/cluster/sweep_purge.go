@@ -13,10 +13,23 @@ import (
 	"github.com/revkv/kv/natskv/internal/replica"
 )
 
+// A sweep normally sends one purge for each key. It has two problems to solve.
+//
+// A server executes one purge at a time, and locks the stream for it. One purge per round trip
+// would be too slow on a distant server, but hundreds at once would stall all other calls. So
+// purges are sent in rounds, whose size, the window, adapts as in congestion control. In the
+// background, the window grows from 1 to 4, 16 and so on while a round takes little longer than the
+// fastest one, and is halved otherwise. A sweep for which a caller waits uses the largest window at
+// once.
+//
+// The permission to purge is optional, and a server does not respond to a request that it denies.
+// Instead of waiting for a timeout in every sweep, a database tests the permission (mayPurge), and
+// remembers the result (purgeAccess).
+
 const (
-	// A server locks the stream for each purge, so other calls wait for those that are open. In the
-	// background, their number grows for as long as a round takes little longer than the fastest
-	// one: it fills a slow link, but not the server. See BenchmarkExpiringMarkers.
+	// The window grows by the factor sweepGrowth, up to maxSweepWindow, while a round takes at most
+	// maxRoundFactor times as long as the fastest one. It then fills a slow link, but builds no
+	// queue in the server. See BenchmarkExpiringMarkers.
 	maxSweepWindow = 128
 	sweepGrowth    = 4
 	maxRoundFactor = 1.5
@@ -170,8 +183,9 @@ func (x *sweepBatch) purgeMarkers(ctx, batchCtx context.Context, u urgency) (res
 	return result, nil
 }
 
-// noteFailure follows a purge without a result. An account that does not export the request has no
-// responder for it.
+// noteFailure records what a failed purge says about the permission. A missing responder counts as
+// a denial, because that is the response if the account does not export the request. After any
+// other error, the permission is tested again.
 func (x *sweepBatch) noteFailure(ctx context.Context, err error) {
 	if errors.Is(err, nats.ErrPermissionViolation) || errors.Is(err, nats.ErrNoResponders) {
 		x.noteDenial(ctx, err)

@@ -6,11 +6,17 @@ import (
 	"github.com/revkv/kv/internal/onserver"
 )
 
-// A full bucket rejects a rollup like any other message, so only a purge could ever make room in it.
-// A database that must not purge therefore leaves room for one rollup. Concurrent commits and other
-// clients can still take that room.
+// A full bucket rejects a rollup like any other message, even though the rollup would free space.
+// If a database that must not purge filled its bucket to the last byte, it could never sweep again,
+// and the bucket would stay full after all its keys had been deleted and their markers had expired.
+//
+// Such a database therefore leaves room for one rollup, the reserve. It treats the bucket as full
+// if a commit would use that room. To avoid a request for each commit, it estimates the size of the
+// stream from the cache, and asks the server only near the limit. Concurrent commits and other
+// clients can still take the reserve.
 
-// A usage is the size of the stream at a revision, with that of the keys and values in the cache.
+// A usage is the last measurement of a bucket, from which estimateSize extrapolates: the stream's
+// last revision and its bytes, and the bytes of the keys and values in the cache at that time.
 type usage struct {
 	revision       uint64
 	stream, cached int64
@@ -57,8 +63,8 @@ func (p *plan) addsRevisions() bool {
 	return false
 }
 
-// lacksPurges tests the permission to purge, with a subject that no key has. Concurrent writes share the
-// result.
+// lacksPurges reports whether the permission to purge is denied. It tests that by purging a subject
+// that no key has. Concurrent writes share the result.
 func (b *bucket) lacksPurges(ctx context.Context) bool {
 	if b.sweeper.testing.LockContext(ctx) != nil {
 		return false // the commit reports its own errors
