@@ -13,10 +13,23 @@ import (
 	"github.com/revkv/kv/natskv/internal/replica"
 )
 
+// A sweep normally sends one purge for each key. It has two problems to solve.
+//
+// A server executes one purge at a time, and locks the stream for it. One purge per round trip
+// would be too slow on a distant server, but hundreds at once would stall all other calls. So
+// purges are sent in rounds, whose size, the window, adapts as in congestion control. In the
+// background, the window grows from 1 to 4, 16 and so on while a round takes little longer than the
+// fastest one, and is halved otherwise. A sweep for which a caller waits uses the largest window at
+// once.
+//
+// The permission to purge is optional, and a server does not respond to a request that it denies.
+// Instead of waiting for a timeout in every sweep, a database tests the permission (mayPurge), and
+// remembers the result (purgeAccess).
+
 const (
-	// A server locks the stream for each purge, so other calls wait for those that are open. In the
-	// background, their number grows for as long as a round takes little longer than the fastest
-	// one: it fills a slow link, but not the server. See BenchmarkExpiringMarkers.
+	// The window grows by the factor sweepGrowth, up to maxSweepWindow, while a round takes at most
+	// maxRoundFactor times as long as the fastest one. It then fills a slow link, but builds no
+	// queue in the server. See BenchmarkExpiringMarkers.
 	maxSweepWindow = 128
 	sweepGrowth    = 4
 	maxRoundFactor = 1.5
@@ -84,7 +97,7 @@ func (a *purgeAccess) deny(canWrite bool) (first bool) {
 
 // mayPurge reports whether the database has the permission to purge. A server does not respond to
 // a request that it denies, so the test is the first purge of the batch, followed by a ping.
-func (x *batch) mayPurge(ctx context.Context, u urgency) bool {
+func (x *sweepBatch) mayPurge(ctx context.Context, u urgency) bool {
 	b, access := x.bucket, &x.bucket.sweeper.access
 	if access.isGranted() {
 		return true
@@ -110,7 +123,7 @@ func (b *bucket) purgeMessage(request jetstream.StreamPurgeRequest) *nats.Msg {
 }
 
 // noteDenial records that the database must not purge, and finds out whether it may write.
-func (x *batch) noteDenial(ctx context.Context, denial error) {
+func (x *sweepBatch) noteDenial(ctx context.Context, denial error) {
 	b := x.bucket
 	canWrite := b.sweeper.hasWritten.Load() || b.remote.findDenialOf(ctx, newProbe(b.prefix+x.markers[0].Key)) == nil
 	if !b.sweeper.access.deny(canWrite) {
@@ -125,7 +138,7 @@ func (x *batch) noteDenial(ctx context.Context, denial error) {
 
 // purgeMarkers erases the keys of the batch up to their markers, which spares every later write. It
 // begins no round after batchCtx is done, but waits for as long as responses arrive.
-func (x *batch) purgeMarkers(ctx, batchCtx context.Context, u urgency) (result sweepResult, err error) {
+func (x *sweepBatch) purgeMarkers(ctx, batchCtx context.Context, u urgency) (result sweepResult, err error) {
 	b := x.bucket
 	swept := map[string]uint64{}
 	defer func() { b.reportSwept(swept) }()
@@ -170,9 +183,10 @@ func (x *batch) purgeMarkers(ctx, batchCtx context.Context, u urgency) (result s
 	return result, nil
 }
 
-// noteFailure follows a purge without a result. An account that does not export the request has no
-// responder for it.
-func (x *batch) noteFailure(ctx context.Context, err error) {
+// noteFailure records what a failed purge says about the permission. A missing responder counts as
+// a denial, because that is the response if the account does not export the request. After any
+// other error, the permission is tested again.
+func (x *sweepBatch) noteFailure(ctx context.Context, err error) {
 	if errors.Is(err, nats.ErrPermissionViolation) || errors.Is(err, nats.ErrNoResponders) {
 		x.noteDenial(ctx, err)
 		return
