@@ -302,7 +302,8 @@ func TestResultEndsGoroutine(t *testing.T) {
 // However many writers there are, a group expires only a portion.
 func TestGroupExpiresPortion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, log := durable(Config{Depth: 1, MarkerTTL: time.Hour}) // not started: only writes expire anything
+		// It is not started, so only writes expire anything. They need no space.
+		s, log := durable(Config{Depth: 1, MarkerTTL: time.Hour, MaxBytes: 2 * maxGroup})
 		for i := range 4 * maxBatch {
 			put(t, s, fmt.Sprint(i), time.Second)
 		}

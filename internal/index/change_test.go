@@ -3,8 +3,10 @@ package index
 import (
 	"fmt"
 	"math"
+	"runtime"
 	"slices"
 	"testing"
+	"weak"
 
 	"github.com/stretchr/testify/require"
 
@@ -78,4 +80,37 @@ func TestChangeEvictsOneBatchOfALargeExcess(t *testing.T) {
 	c.Evict(10, math.MaxInt64, maxBatch)
 	c.Evict(10, math.MaxInt64, maxBatch) // for the next commit of the group
 	require.Len(t, c.Dropped, maxBatch)
+}
+
+func TestResetFreesTheMemoryOfALargeChange(t *testing.T) {
+	c := changeAfter(1)
+	plan(c, store.Put, numbered(2000)...)
+	c.Reset()
+	require.Equal(t, c.index.NewChange(), *c)
+}
+
+// The engine reuses one change, which must not keep a version or its value alive.
+func TestResetChangeRetainsNoVersion(t *testing.T) {
+	for name, use := range map[string]func(*Change){
+		"rolled back": func(c *Change) {
+			before := c.Savepoint()
+			plan(c, store.Put, "a")
+			c.RollBack(before)
+		},
+		"beside a removal": func(c *Change) {
+			c.Remove(c.index.Newest("b"))
+			plan(c, store.Put, "a")
+			apply(c)
+		},
+	} {
+		c := changeAfter(1, "a", "b")
+		overwritten := weak.Make(c.index.Newest("a"))
+		use(c)
+		c.Reset()
+		write(c.index, store.Put, "a")
+
+		runtime.GC()
+		require.Nil(t, overwritten.Value(), name)
+		runtime.KeepAlive(c)
+	}
 }

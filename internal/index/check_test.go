@@ -50,5 +50,10 @@ func (x *Index) check() error {
 			return fmt.Errorf("block %d counts %d and %d versions, and has %d and %d", b.number, b.linked, b.kept(), used[b.number], live[b.number])
 		}
 	}
+	for kind := range x.ordered {
+		if lag := len(x.ordered[kind].changes); lag > x.maxChanges() {
+			return fmt.Errorf("tree %d retains %d changes for %d keys", kind, lag, x.table.count)
+		}
+	}
 	return nil
 }

@@ -17,13 +17,16 @@ import (
 func TestRandomChanges(t *testing.T) {
 	for seed := range testsize.Pick[uint64](40, 1000) {
 		m := &model{Rand: rand.New(rand.NewPCG(seed, 0)), index: newIndex(1 + int(seed%4))}
+		c := m.index.NewChange() // is reused, as in the engine
 		for range 100 {
 			before := slices.Clone(m.kept)
-			c := m.index.NewChange()
-			m.planChange(&c)
+			m.planChange(t, &c)
+			m.checkPlan(t, &c)
 			c.Finish()
 			m.openOrCloseSnapshot(t, before)
 			m.index.Apply(&c, Hooks{})
+			c.Reset()
+			require.False(t, c.Removes)
 
 			require.NoError(t, m.index.check(), "seed %d", seed)
 			for _, key := range modelKeys {
@@ -65,7 +68,7 @@ func (m *model) forget(versions ...*Version) {
 func (m *model) randomKey() string { return modelKeys[m.IntN(len(modelKeys))] }
 
 // planChange plans a random change, and applies it to the list.
-func (m *model) planChange(c *Change) {
+func (m *model) planChange(t *testing.T, c *Change) {
 	history := m.historyOf(m.randomKey())
 	switch n := m.IntN(10); {
 	case n == 0 && len(history) > 0:
@@ -78,11 +81,33 @@ func (m *model) planChange(c *Change) {
 		m.forget(older)
 	case n == 2:
 		m.planDepth(c, 1+m.IntN(4))
+	case n == 3: // a large change finds its keys in a map
+		for range 2 * fewAdditions {
+			m.planWrite(t, c)
+		}
 	default:
 		for range 1 + m.IntN(3) {
-			m.planWrite(c)
+			m.planWrite(t, c)
 		}
 	}
+}
+
+// checkPlan checks that a change finds the last addition of each key.
+func (m *model) checkPlan(t *testing.T, c *Change) {
+	last := map[string]*Version{}
+	for _, a := range c.Added {
+		last[a.Key] = a.Version
+	}
+	for _, key := range modelKeys {
+		require.Same(t, last[key], c.Last(key))
+	}
+}
+
+// checkOldest checks AppendOldest for the newest version of a key, which can be planned.
+func checkOldest(t *testing.T, newest *Version) {
+	want := slices.Collect(newest.KeptVersions())
+	slices.Reverse(want)
+	require.Equal(t, revisionsOf(want), revisionsOf(newest.AppendOldest(nil, len(want))))
 }
 
 func (m *model) planDepth(c *Change, depth int) {
@@ -96,15 +121,22 @@ func (m *model) planDepth(c *Change, depth int) {
 }
 
 // planWrite plans a write, which is sometimes rolled back, and sometimes evicts.
-func (m *model) planWrite(c *Change) {
+func (m *model) planWrite(t *testing.T, c *Change) {
 	ops := []store.Operation{store.Put, store.Put, store.Put, store.Delete, store.Purge}
 	key, op := m.randomKey(), ops[m.IntN(len(ops))]
 	before := c.Savepoint()
 	plan(c, op, key)
 	if m.IntN(10) == 0 {
+		plan(c, op, m.randomKey())
 		c.RollBack(before)
 		return
 	}
+	var previous uint64
+	if history := m.historyOf(key); len(history) > 0 {
+		previous = history[0].Revision
+		checkOldest(t, history[0])
+	}
+	require.Equal(t, previous, c.Added[len(c.Added)-1].Previous)
 	m.kept = append(m.kept, c.Last(key))
 	history, depth := m.historyOf(key), m.index.Depth()
 	if op == store.Purge {
