@@ -46,7 +46,7 @@ func TestEvictingAPlannedVersionInvalidatesItsPosition(t *testing.T) {
 	for _, key := range []string{"a", "b", "c"} { // the commits of one group
 		writes := []Write{{Op: store.Put, Key: key}}
 		e.prepare(writes)
-		_, err := e.accept(writes, origin{}, e.clock.now())
+		_, err := e.accept(writes, requester{}, e.clock.now())
 		require.NoError(t, err)
 	}
 	require.NoError(t, e.apply(&e.next))

@@ -32,8 +32,8 @@ type Write struct {
 	since    uint64 // Version.Since, if the key has expired unannounced
 }
 
-// An origin says on whose behalf writes are committed.
-type origin struct {
+// A requester says on whose behalf writes are committed.
+type requester struct {
 	tx        *Tx                // is validated first; nil outside of transactions
 	edit      *Edit              // may pass its turn to the next Edit of its key; can be nil
 	claim     *reservation.Claim // outranks younger reservations; can be nil
@@ -58,11 +58,11 @@ const (
 //
 // If ctx is done while Commit waits for other commits or for a reservation, nothing is written.
 func (e *Engine) Commit(ctx context.Context, writes []Write) (first uint64, err error) {
-	return e.commitAs(ctx, writes, origin{})
+	return e.commitAs(ctx, writes, requester{})
 }
 
-// commitAs is Commit for an origin.
-func (e *Engine) commitAs(ctx context.Context, writes []Write, from origin) (first uint64, err error) {
+// commitAs is Commit for a requester.
+func (e *Engine) commitAs(ctx context.Context, writes []Write, from requester) (first uint64, err error) {
 	if e.IsPartial() {
 		if err := e.needWrites(ctx, writes); err != nil {
 			return 0, err
@@ -95,7 +95,7 @@ func writtenKeys(writes []Write) []string {
 }
 
 // commitInMemory commits writes without a log, and so without the write queue.
-func (e *Engine) commitInMemory(ctx context.Context, writes []Write, from origin) (first uint64, err error) {
+func (e *Engine) commitInMemory(ctx context.Context, writes []Write, from requester) (first uint64, err error) {
 	e.prepare(writes)
 	now := time.Now().UnixNano() // while the slots are being prefetched (BenchmarkPut)
 	e.touch(writes)

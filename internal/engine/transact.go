@@ -194,7 +194,7 @@ func (tx *Tx) run(ctx context.Context, f func(*Tx) error) (last uint64, err erro
 		}
 		defer w.queuedKeys.leave(tx)
 	}
-	from := origin{tx: tx}
+	from := requester{tx: tx}
 	if tx.lease != nil && !tx.overran {
 		from.claim = tx.lease.claim
 	}

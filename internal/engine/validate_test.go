@@ -217,7 +217,7 @@ func TestLeaseKeepsItsSnapshotAfterAKeyThatItReadWasCreated(t *testing.T) {
 			hasFirst := tx.Get("first") != nil
 			if attempt == 1 {
 				both := []Write{{Op: store.Put, Key: "first"}, {Op: store.Put, Key: "second"}}
-				_, err := e.commitAs(t.Context(), both, origin{claim: older})
+				_, err := e.commitAs(t.Context(), both, requester{claim: older})
 				require.NoError(t, err)
 			}
 			require.Equal(t, hasFirst, tx.Get("second") != nil)

@@ -105,7 +105,7 @@ func putValue(env *cli.Env, args []string, w backend.Write, mayBeRevision bool) 
 	}
 	ignoresInput := isArgument && (args[2] == paths.Stdio || mayBeRevision) && hasInput(env.UI)
 	return env.Write(func(b backend.Bucket) error {
-		dooms := w.HasTTL && w.Method != backend.Create && backend.WouldDoom(env.Ctx, b, w.Key)
+		expiresPermanent := w.HasTTL && w.Method != backend.Create && backend.WouldExpirePermanentValue(env.Ctx, b, w.Key)
 		revision, err := b.Write(env.Ctx, w)
 		if err != nil && mayBeRevision {
 			return revisionAdvice(env, w, ignoresInput, err)
@@ -113,8 +113,8 @@ func putValue(env *cli.Env, args []string, w backend.Write, mayBeRevision bool) 
 		if err != nil {
 			return writeAdvice(env, w, isArgument && !ignoresInput, err)
 		}
-		if dooms {
-			noteDoomed(env, w.Key, b.Config())
+		if expiresPermanent {
+			notePermanentValueExpires(env, w.Key, b.Config())
 		}
 		if ignoresInput {
 			env.UI.Remarkf("Note: the value is the argument %s, and standard input was ignored. To store the input, omit that argument.", args[2])
@@ -133,8 +133,8 @@ func putValue(env *cli.Env, args []string, w backend.Write, mayBeRevision bool) 
 	})
 }
 
-// noteDoomed says what a TTL means for a key whose value was permanent.
-func noteDoomed(env *cli.Env, key string, cfg kv.Config) {
+// notePermanentValueExpires says what a TTL means for a key whose value was permanent.
+func notePermanentValueExpires(env *cli.Env, key string, cfg kv.Config) {
 	env.UI.Remarkf("Note: %s had a permanent value. When the key expires, it is removed with its history, so that value is lost too.", ui.Quoted(key))
 	if rule.KeepsHistory(int(cfg.History)) {
 		env.UI.Remarkf("To restore it before the key expires: %s", writingLine(env, "undo", env.Bucket, key))

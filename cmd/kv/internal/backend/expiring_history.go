@@ -13,10 +13,10 @@ func ExpiresWithHistory(b Bucket) bool {
 	return !isRemote || !remote.keepsHistory() || remote.isServed() || remote.isDatabase
 }
 
-// WouldDoom reports whether a key has a permanent value, which a write with a TTL would remove with
-// its history when it expires. On a server it reads the key only if the bucket has a history, and
-// [Remote.HistoryNote] would be silent about it.
-func WouldDoom(ctx context.Context, b Bucket, key string) bool {
+// WouldExpirePermanentValue reports whether a key has a permanent value, which a write with a TTL
+// would remove with its history when it expires. On a server it reads the key only if the bucket
+// has a history, and [Remote.HistoryNote] would be silent about it.
+func WouldExpirePermanentValue(ctx context.Context, b Bucket, key string) bool {
 	remote, isRemote := b.(*Remote)
 	if isRemote && (!remote.keepsHistory() || !remote.isServed() || remote.isDatabase) {
 		return false
