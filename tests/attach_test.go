@@ -56,11 +56,13 @@ func TestAttachments(t *testing.T) {
 			read("")
 			require.NoError(t, db.Close())
 			require.ErrorIs(t, b.Attach(ctx, "position", nil), kv.ErrClosed)
+			if name == "directory" {
+				names, err := disk.List("db")
+				require.NoError(t, err)
+				require.Len(t, names, 5, "the marker, the two files of the reserve, the progress and the new bucket")
+			}
 		})
 	}
-	names, err := disk.List("db")
-	require.NoError(t, err)
-	require.Len(t, names, 5, "the marker, the two files of the reserve, the progress and the new bucket")
 }
 
 // A program finds its buckets by configuration and attachments. The order is that of the names.
