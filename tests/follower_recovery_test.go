@@ -311,6 +311,21 @@ func TestCopyAcceptsAMissingKeyOnlyAfterAFailure(t *testing.T) {
 	}
 }
 
+// After a successful retry of set, the view certainly holds the key.
+func TestCopyReportsAMissingKeyAfterASuccessfulRetry(t *testing.T) {
+	ctx := t.Context()
+	b := apitest.NewBucket(t, kv.New(), kv.Config{})
+	outcome := errRejected
+	c := b.Copy(">", func(kv.Entry) error { return outcome }, func(string) error { return os.ErrNotExist })
+	assign(t, b, "retried=1")
+	require.ErrorIs(t, c.Update(ctx), errRejected)
+	outcome = nil
+	require.NoError(t, c.Update(ctx))
+
+	require.NoError(t, errOf(b.Delete(ctx, "retried")))
+	require.ErrorIs(t, c.Update(ctx), os.ErrNotExist)
+}
+
 func TestResumedCopyDropsOtherKeysAfterAFailure(t *testing.T) {
 	ctx := t.Context()
 	b := apitest.NewBucket(t, kv.New(), kv.Config{})
