@@ -16,6 +16,39 @@ import (
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 
+// An empty batch is not a write, so it succeeds in a database that rejects writes.
+func TestEmptyBatchFailsOnlyAfterClose(t *testing.T) {
+	disk := diskWith(t, kv.Config{}, func(*kv.Bucket) {})
+	db, err := kv.OpenReadOnly("db", kv.FileSystem(disk))
+	require.NoError(t, err)
+	b := bucketB(t, db)
+	revisions, err := b.Apply(t.Context())
+	require.NoError(t, err)
+	require.Empty(t, revisions)
+
+	require.NoError(t, db.Close())
+	require.ErrorIs(t, errOf(b.Apply(t.Context())), kv.ErrClosed)
+}
+
+// A revert needs a revision from before the batch, which the earlier operations have not trimmed.
+func TestBatchRevertsOnlyToAnOlderKeptRevision(t *testing.T) {
+	for name, ops := range map[string][]kv.Op{
+		"written by the batch": {kv.PutOp("k", []byte("new")), kv.RevertOp("k", 2)},
+		"purged by the batch":  {kv.PurgeOp("k"), kv.RevertOp("k", 1)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			apitest.Everywhere(t, func(t *testing.T, db *kv.DB) {
+				b := apitest.NewBucket(t, db, kv.Config{History: 5})
+				apitest.Put(t, b, "k")
+				_, err := b.Apply(t.Context(), ops...)
+				require.ErrorIs(t, err, kv.ErrKeyNotFound)
+				require.ErrorContains(t, err, "the key does not have revision")
+				require.Equal(t, "1 k=v1\n", apitest.Dump(t, b))
+			})
+		})
+	}
+}
+
 // Submitted writes are applied in order, in memory and on a disk, and conditions see the writes
 // before.
 func TestSubmitInOrder(t *testing.T) {

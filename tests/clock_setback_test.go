@@ -74,6 +74,7 @@ func TestRevisionAtAfterTheClockWasSetBack(t *testing.T) {
 		},
 		"late write after the correction": {[]int{1, 130, 160, 190, 300, 290}, 400, map[int]int{45: 1, 200: inDoubt, 310: 6}},
 		"ahead from the start":            {[]int{5, 7, 9, 11, 13, 15, 10, 20}, 30, map[int]int{6: 1, 12: inDoubt, 16: 7}},
+		"set back before the creation":    {[]int{5, -30, -20, 10}, 30, map[int]int{-25: inDoubt, 15: 4}},
 	} {
 		for place, open := range openers {
 			t.Run(name+"/"+place, func(t *testing.T) {

@@ -13,7 +13,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/apitest"
 	"github.com/revkv/kv/internal/testsize"
+	"github.com/revkv/kv/store/filestore"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 
@@ -117,4 +119,22 @@ func TestCompactUnderContinuousWrites(t *testing.T) {
 			}
 		})
 	}
+}
+
+// DeleteBucket deletes the bucket in the store first, and then closes it. A compaction can run
+// between these steps.
+func TestCompactDuringDeletionReportsTheDeletion(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		backend, err := filestore.Open("db", filestore.Options{FS: crashfs.New()})
+		require.NoError(t, err)
+		db, err := kv.OpenBackend(backend)
+		require.NoError(t, err)
+		defer db.Close()
+		b := apitest.NewBucket(t, db, kv.Config{})
+		apitest.Put(t, b, "k", "k")
+		synctest.Wait()
+
+		require.NoError(t, backend.Delete("B"))
+		require.ErrorIs(t, b.Compact(t.Context()), kv.ErrBucketDeleted)
+	})
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/revkv/kv/internal/apitest"
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
+	"github.com/revkv/kv/store/memstore"
 )
 
 // order returns an order in JSON of at least size bytes, with random identifiers and amounts.
@@ -222,6 +223,54 @@ func TestWritersReuseTheirValues(t *testing.T) {
 		})
 	}
 	writers.Wait()
+}
+
+// A compressingLog offers to compress values in advance, and records its calls.
+type compressingLog struct {
+	store.Log
+	calls []string
+}
+
+func (l *compressingLog) Precompress([]byte)       { l.calls = append(l.calls, "compress") }
+func (l *compressingLog) DropPrecompressed([]byte) { l.calls = append(l.calls, "drop") }
+
+func (l *compressingLog) Append(records []store.Record, trim []uint64) error {
+	l.calls = append(l.calls, "append")
+	return l.Log.Append(records, trim)
+}
+
+// A compressingBackend holds one bucket, in a compressingLog.
+type compressingBackend struct {
+	store.Backend
+	log compressingLog
+}
+
+func (b *compressingBackend) Create(name string, config []byte) (_ store.Log, err error) {
+	b.log.Log, err = b.Backend.Create(name, config)
+	return &b.log, err
+}
+
+// Appends are serialized, so a writer compresses its value first. The log recognizes the value by
+// its memory, and must forget it before the caller can reuse that memory.
+func TestValueIsCompressedBeforeItsAppendAndDroppedAfterIt(t *testing.T) {
+	for name, write := range map[string]func(*kv.Bucket, kv.Op, func(uint64, error)){
+		"Write":  func(b *kv.Bucket, op kv.Op, done func(uint64, error)) { done(b.Write(t.Context(), op)) },
+		"Submit": func(b *kv.Bucket, op kv.Op, done func(uint64, error)) { b.Submit(t.Context(), op, done) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			backend := &compressingBackend{Backend: memstore.New()}
+			db, err := kv.OpenBackend(backend)
+			require.NoError(t, err)
+			defer db.Close()
+			b := apitest.NewBucket(t, db, kv.Config{Compression: true})
+			result := make(chan error, 1)
+			write(b, kv.PutOp("k", []byte(repetitive)), func(_ uint64, err error) {
+				assert.Equal(t, []string{"compress", "append", "drop"}, backend.log.calls)
+				result <- err
+			})
+			require.NoError(t, <-result)
+		})
+	}
 }
 
 // BenchmarkCompression measures the cost of compression for JSON. With several processors, the

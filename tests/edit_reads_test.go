@@ -119,6 +119,26 @@ func TestRevertWithinEdit(t *testing.T) {
 	})
 }
 
+// Unlike a revert, a put reads nothing, so Submit need not wait for the pending write of its key.
+func TestSubmitWithinEditDoesNotWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, _ := slowDisk(t, kv.Config{})
+		result := make(chan error, 1)
+		submitted := false
+		errs := editInLine(t, b, 5, func(i int, old kv.Entry) ([]byte, error) {
+			if i == firstTurn && !submitted {
+				submitted = true
+				began := time.Now()
+				b.Submit(t.Context(), kv.PutOp(old.Key, []byte("0")), func(_ uint64, err error) { result <- err })
+				assert.Zero(t, time.Since(began))
+			}
+			return increment(old)
+		})
+		require.NoError(t, errors.Join(errs...))
+		require.NoError(t, <-result)
+	})
+}
+
 // A function that has received one key of a pending batch finds the other key too.
 func TestEditSeesWholeBatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -127,6 +127,17 @@ func TestHeadersCount(t *testing.T) {
 	})
 }
 
+// The headers of a marker are not a value that a revert could write, or find too large.
+func TestRevertToAMarkerWithHeadersFindsNoValue(t *testing.T) {
+	apitest.Everywhere(t, func(t *testing.T, db *kv.DB) {
+		b := apitest.NewBucket(t, db, kv.Config{})
+		marker, err := b.Delete(t.Context(), "k", kv.Headers(headers{"Reason": {"obsolete"}}))
+		require.NoError(t, err)
+		require.NoError(t, errOf(db.UpdateBucket(t.Context(), kv.Config{Bucket: "B", MaxValueSize: 1})))
+		require.ErrorIs(t, errOf(b.Revert(t.Context(), "k", marker)), kv.ErrKeyNotFound)
+	})
+}
+
 var foreignKeys = []string{"user:1", "a@b", "größe", "x*", "latin.\xe9"}
 
 // Keys that only a server accepts need an option to be written, and none to be read or removed.
@@ -220,7 +231,9 @@ func TestErrorsOfForeignKeys(t *testing.T) {
 		require.Equal(t, context.Canceled, errOf(b.Get(ended, "user:1")))
 		require.Equal(t, context.Canceled, errOf(b.History(ended, "user:1")))
 		require.Equal(t, context.Canceled, errOf(b.Delete(ended, "user:1")))
+		require.Equal(t, context.Canceled, errOf(b.Purge(ended, "user:1")))
 		require.ErrorIs(t, errOf(b.Put(ended, "user:1", nil)), kv.ErrInvalidKey)
+		require.ErrorIs(t, errOf(b.Delete(ended, "a b")), kv.ErrInvalidKey, "no server accepts it")
 
 		_, err = b.Apply(t.Context(), kv.DeleteOp("user:1"), kv.DeleteOp("user:2"))
 		rejected, ok := errors.AsType[*kv.BatchError](err)

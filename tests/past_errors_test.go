@@ -58,3 +58,49 @@ func TestGetAtDoesNotDenyAnExpiredValue(t *testing.T) {
 		}
 	})
 }
+
+// No value can have followed a marker that is still the newest revision of its key.
+func TestGetAtDeniesAValueAfterTheNewestMarker(t *testing.T) {
+	b := apitest.NewBucket(t, kv.New(), kv.Config{History: 5})
+	apitest.Put(t, b, "deleted")
+	require.NoError(t, errOf(b.Delete(t.Context(), "deleted")))
+	later := revise(t, b, "other", "")
+	require.ErrorContains(t, errOf(b.GetAt(t.Context(), "deleted", later)), "it had no value at revision 3")
+}
+
+// Expired revisions are hidden at once, but trimmed only after the commit in progress. Until then
+// no revision is missing, which does not prove that a key had no value.
+func TestGetAtDoesNotDenyAValueWhoseTrimmingIsDelayed(t *testing.T) {
+	const ttl = time.Minute
+	for name, c := range map[string]struct {
+		bucketTTL time.Duration
+		second    kv.Op
+		want      string
+	}{
+		"the value has expired":       {ttl, kv.PutOp("other", nil), "or it has expired"},
+		"the newer value has expired": {0, kv.PutOp("k", nil, kv.KeyTTL(ttl)), "is unknown"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				disk := crashfs.New()
+				db, err := kv.Open("db", kv.FileSystem(disk))
+				require.NoError(t, err)
+				defer db.Close()
+				b := apitest.NewBucket(t, db, kv.Config{History: 5, TTL: c.bucketTTL})
+				first := revise(t, b, "k", "first")
+				require.NoError(t, errOf(b.Write(t.Context(), c.second)))
+
+				recovered := make(chan struct{})
+				defer close(recovered)
+				disk.Before(func(call crashfs.Call) {
+					if call.Kind == crashfs.Sync {
+						<-recovered
+					}
+				})
+				b.Submit(t.Context(), kv.PutOp("stalled", nil), nil)
+				sleepAndSettle(2 * ttl)
+				require.ErrorContains(t, errOf(b.GetAt(t.Context(), "k", first)), c.want)
+			})
+		})
+	}
+}

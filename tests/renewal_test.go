@@ -59,6 +59,10 @@ func TestExpiredKeyDoesNotReturn(t *testing.T) {
 		"Get":     func(ctx context.Context, b *kv.Bucket) error { return errOf(b.Get(ctx, "session")) },
 		"Newest":  func(ctx context.Context, b *kv.Bucket) error { return errOf(b.Newest(ctx, "session")) },
 		"History": func(ctx context.Context, b *kv.Bucket) error { return errOf(b.History(ctx, "session")) },
+		"GetRevision": func(ctx context.Context, b *kv.Bucket) error {
+			const renewal = 4
+			return errOf(b.GetRevision(ctx, "session", renewal))
+		},
 		"Keys": func(ctx context.Context, b *kv.Bucket) error {
 			for _, err := range b.Keys(ctx, ">", kv.After("permanent")) {
 				return err
