@@ -105,6 +105,7 @@ func (s *segment) truncate() error {
 	release, err := s.holdDescriptor()
 	if err != nil {
 		s.needsTruncate = errors.Is(err, vfs.ErrUnopened)
+		s.allocated = allocationStopped // so that writeIndex truncates, if no append follows
 		return err
 	}
 	defer release()
