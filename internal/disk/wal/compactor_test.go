@@ -2,11 +2,14 @@ package wal
 
 import (
 	"testing"
+	"testing/synctest"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore/format"
+	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 
 // A copy omits dead records, and keeps only the tombstones of records that remain in a file.
@@ -41,4 +44,32 @@ func TestCopyNamesUnreadableInput(t *testing.T) {
 	var c compactor
 	require.ErrorIs(t, c.copy(copyJob{inputs: inputs, output: output, sealed: inputs}), store.ErrCorrupt)
 	require.Same(t, inputs[1], c.unreadable)
+}
+
+// Until a directory is synced, the rename of the manifest can survive a power cut without the
+// earlier names.
+func TestManifestListsOnlyDurableSegments(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := newTestDisk(t)
+		l := createLog(t, newTestEnv(disk, syncAlways))
+		require.NoError(t, commit(l, recordsOf(1, 2), 1))
+		var images []*crashfs.FS
+		disk.Before(func(c crashfs.Call) {
+			if c.Kind != crashfs.Rename {
+				return
+			}
+			image := disk.Strict()
+			manifest, err := disk.ReadFile(c.Name)
+			assert.NoError(t, err)
+			assert.NoError(t, image.WriteFile(c.To, manifest))
+			images = append(images, image)
+		})
+
+		require.NoError(t, l.Compact(t.Context()))
+
+		require.Len(t, images, 2, "of the rotation, and of the step")
+		for _, image := range images {
+			requireHolds(t, image, 2)
+		}
+	})
 }

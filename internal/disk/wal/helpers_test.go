@@ -2,7 +2,6 @@ package wal
 
 import (
 	"fmt"
-	"log/slog"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -14,13 +13,7 @@ import (
 
 // newTestSet returns an empty set of segments in memory.
 func newTestSet(t *testing.T) *segmentSet {
-	env := &Env{
-		FS:           crashfs.New(),
-		Logger:       slog.New(slog.DiscardHandler),
-		SyncInterval: -1,
-		SegmentSize:  1 << 20,
-		GarbageRatio: 0.25,
-	}
+	env := newTestEnv(crashfs.New(), syncNever)
 	require.NoError(t, env.FS.MakeDir("1-b"))
 	return newSegmentSet(newDirectory(env, "1-b", &format.Manifest{Bucket: "b"}))
 }

@@ -1,0 +1,105 @@
+package wal
+
+import (
+	"strings"
+	"syscall"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv/internal/disk/reserve"
+	"github.com/revkv/kv/store"
+	"github.com/revkv/kv/store/filestore/vfs/crashfs"
+)
+
+// logWithReserve returns a log with revision 1, in a database whose reserve is full.
+func logWithReserve(t *testing.T) (*Log, *testDisk) {
+	const otherBuckets, theirSegment = 1 << 20, 2 * reserve.MinSize // bytes
+	disk := newTestDisk(t)
+	env := newTestEnv(disk, syncNever)
+	env.Reserve = reserve.New(disk, disk, testRoot, env.SegmentSize)
+	env.Reserve.Account(otherBuckets, theirSegment)
+	env.Reserve.Refill()
+	l := createLog(t, env)
+	require.NoError(t, commit(l, paddedRecord(1, 1000))) // so that its frame does not count as garbage
+	return l, disk
+}
+
+// fill leaves no free space.
+func (d *testDisk) fill() { d.SetCapacity(d.sizeOf("")) }
+
+// markersOf returns delete markers of about a kilobyte each.
+func markersOf(first uint64, n int) []store.Record {
+	recs := make([]store.Record, n)
+	for i := range recs {
+		recs[i] = store.Record{Revision: first + uint64(i), Operation: store.Delete, Key: strings.Repeat("k", 1000)}
+	}
+	return recs
+}
+
+// The reserve is lent in steps, and the markers need several.
+func TestMarkersBorrowFromTheReserveUntilTheyFit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const markers = 50
+		l, disk := logWithReserve(t)
+		disk.fill()
+
+		require.NoError(t, commit(l, markersOf(2, markers), 1))
+
+		require.NoError(t, l.Sync())
+		reopened, _ := loadLog(t, newReaderEnv(disk.Strict()))
+		require.EqualValues(t, 1+markers, reopened.Newest())
+	})
+}
+
+func TestValuesGetTheSpaceOfGarbage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const valueSize = 5000
+		l, disk := logWithReserve(t)
+		require.NoError(t, commit(l, paddedRecord(2, 2*valueSize), 2))
+		disk.fill()
+
+		require.NoError(t, commit(l, paddedRecord(3, valueSize)))
+
+		require.NoError(t, l.Sync())
+		requireHolds(t, disk.Strict(), 1, 3)
+	})
+}
+
+func TestReserveIsKeptIfAnAppendCannotUseIt(t *testing.T) {
+	full := segmentFault(crashfs.WriteAt, syscall.ENOSPC)
+	for name, c := range map[string]struct {
+		recs   []store.Record
+		faults []fault
+		want   error
+	}{
+		"a value on a full disk": {recordsOf(2), []fault{full}, syscall.ENOSPC},
+		"an invalid marker":      {markersOf(1, 1), nil, store.ErrOrder},
+		"a marker on a bad disk": {markersOf(2, 1), []fault{segmentFault(crashfs.WriteAt, syscall.EIO)}, syscall.EIO},
+		"a marker in doubt":      {markersOf(2, 1), []fault{full, segmentFault(crashfs.Sync, syscall.ENOSPC)}, store.ErrFailed},
+	} {
+		runInBubble(t, name, func(t *testing.T) {
+			l, disk := logWithReserve(t)
+			ballast := disk.sizeOf(reserve.BallastName)
+			disk.inject(t, c.faults...)
+
+			require.ErrorIs(t, commit(l, c.recs), c.want)
+
+			require.Equal(t, ballast, disk.sizeOf(reserve.BallastName))
+		})
+	}
+}
+
+// The log has no garbage, but the compaction of another bucket can free space at any time.
+func TestValueIsAcceptedIfSpaceBecomesFreeDuringItsAppend(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, disk := logWithReserve(t)
+		require.True(t, l.env.Reserve.Lend())
+		disk.inject(t, fault{kind: crashfs.WriteAt, suffix: reserve.BallastName, err: syscall.ENOSPC})
+
+		require.NoError(t, commit(l, recordsOf(2)))
+
+		requireHolds(t, disk.Everything(), 1, 2)
+	})
+}
