@@ -18,8 +18,9 @@ import (
 // A rollback to revision 3 would restore a value that had been deleted. Instead, the read reports
 // that the state of a at revisions 2 and 3 is unknown. It learns that from one of two records:
 //
-//   - An end is exact: "revision 1 ended at 2". The engine records it when the marker expires
-//     (past_ends.go).
+//   - An end concerns one value: "revision 1 ended at 2". The engine records it when the marker
+//     expires (past_ends.go). It proves that revision 1 was not the state at 2 or 3. The read still
+//     does not answer "no value", because an end can also stand for a marker that is only assumed.
 //   - A loss of markers, also called a deletion, stands in where the ends are unknown, as in an
 //     import. It names a set of keys and a range of revisions, and says that any missing revision
 //     in the range may have been a marker of such a key. In the example, the read finds that

@@ -40,8 +40,8 @@ const lookAhead = 32 * maxBatch
 //
 //	1 put a   (2 is missing)   3 put a, expired   4 put a
 //
-// Revision 2 may have deleted a, so without revision 3 the state of a is unknown until 4. The loss
-// may stop at 3, however. The end "1 ended at 3" covers the rest.
+// Revision 2 may have deleted a. Once revision 3 counts as never written, the state of a is unknown
+// at both 2 and 3. The loss may cover only revision 2, so the end "1 ended at 3" covers revision 3.
 func (e *Engine) noteEnd(v *Version) {
 	if v.Op == store.Put && !e.gaps.Deletions().Covers(v.Key, v.Revision-1) {
 		return

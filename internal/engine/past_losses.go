@@ -29,12 +29,13 @@ import (
 //	write                   history   horizon   loss
 //	1 put                   1         never
 //	2 put, expires at 10    1 2       never
-//	3 put, expires at 20    2 3       10        from 1 to 2, for ever
+//	3 put, expires at 20    2 3       10        the state at revision 1, for ever
 //	4 put, expires at 30    3 4       20
 //
 // Write 3 trims the permanent revision 1, which outlives the horizon 10. Write 4 trims revision 2,
 // which expires before the horizon 20 and needs no record. At time 20 the history is just revision
 // 4, and looks complete. Only the loss then keeps a rollback to revision 1 from deleting the key.
+// A rollback to revision 2 or 3 does delete it, because the values of that time have expired.
 //
 // Expiry records a loss too, if a version expires before an older value of its key. Keys whose
 // versions expire in the order of their revisions, or never, have no losses, except by a purge

@@ -64,9 +64,9 @@ func withoutWritten(ctx context.Context, b backend.Bucket, changes []kv.Change) 
 // revertSingly is RevertUnlessWritten on a server. It sends each change as a conditional write of
 // its own, so each conflict is attributed to its key.
 //
-// Retrying the whole batch would be wrong, because b.RevertChanges is not atomic on a server. If it
-// reverted a and then failed at b, both keys would have new revisions, and a would be reported as
-// written by another client.
+// Retrying the whole batch would be wrong. On a server b.RevertChanges is not atomic: it writes key
+// by key, like any NATS client. If it reverted a and then failed at b, both keys would have new
+// revisions, and a would be reported as written by another client.
 func revertSingly(ctx context.Context, b backend.Bucket, changes []kv.Change, stamp *backend.Stamp) (done int, written []string, err error) {
 	const inFlight = 128 // limit of concurrent requests
 	var mu sync.Mutex    // guards done and written

@@ -23,7 +23,8 @@
 //   - The deadline of a value is the absolute time at which it expires. Its own deadline comes from
 //     a TTL of that write, and not from the TTL of the bucket.
 //   - The end of a rollback is the last revision that it undoes, as given with --until. A rollback
-//     without an end undoes all writes up to the present.
+//     without an end undoes all writes up to the present. The engine's records named ends are
+//     unrelated.
 //   - A key is spared if the rollback leaves it alone because it was, or may have been, written
 //     after the end: see [Spared].
 //   - A key is renewed if its value in the backup has expired and it has a value now, like a lease
