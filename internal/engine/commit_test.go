@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"runtime"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -16,6 +18,7 @@ import (
 	"github.com/revkv/kv/internal/engine/position"
 	"github.com/revkv/kv/internal/rule"
 	"github.com/revkv/kv/internal/subject"
+	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/internal/watch"
 	"github.com/revkv/kv/store"
 )
@@ -156,6 +159,38 @@ func TestReaderInMemoryWaitsOnlyForARenewal(t *testing.T) {
 		renewed := commit(t, e, append([]Write{renewal}, manyPuts("k", largeCommit, 0)...)...)
 		require.Equal(t, renewed, revisionOf(<-found))
 	})
+}
+
+// The key expires while its renewal is on its way to the lock. No hook runs there, so this test
+// needs the real clock: it adapts the TTL until about half of the renewals come too late.
+func TestKeyThatAReaderInMemoryFoundExpiredIsNotRenewed(t *testing.T) {
+	e := inMemory(Config{Depth: 1})
+	writes := manyPuts("k", largeCommit, 0) // the more writes, the longer the way
+	lease := writes[0].Key
+	ttl := time.Millisecond
+	for range testsize.Pick(100, 1000) {
+		var isDone, wasMissing atomic.Bool
+		writes[0].If = rule.IfNewest
+		writes[0].Revision = put(t, e, lease, ttl)
+		var reader sync.WaitGroup
+		reader.Go(func() {
+			for !isDone.Load() && !wasMissing.Load() {
+				v, _, _ := e.Get(t.Context(), lease)
+				wasMissing.Store(v == nil)
+			}
+		})
+		_, err := e.Commit(t.Context(), writes)
+		isDone.Store(true)
+		reader.Wait()
+
+		if err != nil {
+			require.Equal(t, Conflict, err.(*Rejection).Reason)
+			ttl += ttl / 10
+			continue
+		}
+		require.False(t, wasMissing.Load())
+		ttl -= ttl / 10
+	}
 }
 
 func TestObserverLearnsWhichRevisionAWriteSucceeds(t *testing.T) {

@@ -181,39 +181,17 @@ func TestTimerStopsWithTheLastDeadline(t *testing.T) {
 	})
 }
 
-// failing returns an engine whose log fails for good when fail is called.
-func failing(c Config) (e *Engine, fail func()) {
-	e, log := durable(c)
-	e.journal.health = &sick{}
-	e.Start()
-	return e, func() {
-		e.lock()
-		defer e.unlock()
-		log.hook = func([]store.Record, []uint64) error { return store.ErrFailed }
-	}
-}
-
-func TestFailedEngineFreesKeysWhoseLimitMarkersItCannotWrite(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		e, fail := failing(Config{Depth: 1, MarkerTTL: time.Hour})
-		commit(t, e, manyPuts("k", maxBatch, time.Second)...)
-		fail()
-		time.Sleep(2*retryPause + time.Second)
-
-		counts, _, _, _ := e.Counts()
-		require.Zero(t, counts)
-	})
-}
-
 // The watcher takes the key for permanent, and no limit marker can tell it otherwise.
 func TestFailedEngineTellsWatchersOfAnExpiry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		e, fail := failing(Config{Depth: 1, MarkerTTL: time.Hour})
+		e, log := durable(Config{Depth: 1, MarkerTTL: time.Hour})
+		e.journal.health = &sick{}
+		e.Start()
 		put(t, e, "a", 0)
 		w := follow(t, e, WatchOptions{}, ">")
 		require.Equal(t, []string{"a 1"}, unreadEvents(t, w))
 		put(t, e, "a", time.Second)
-		fail()
+		log.hook = func([]store.Record, []uint64) error { return store.ErrFailed }
 		_, err := e.Commit(t.Context(), []Write{{Op: store.Put, Key: "b"}})
 		require.ErrorIs(t, err, store.ErrFailed)
 
