@@ -168,6 +168,7 @@ func TestKeyThatAReaderInMemoryFoundExpiredIsNotRenewed(t *testing.T) {
 	writes := manyPuts("k", largeCommit, 0) // the more writes, the longer the way
 	lease := writes[0].Key
 	ttl := time.Millisecond
+	renewals := 0
 	for range testsize.Pick(100, 1000) {
 		var isDone, wasMissing atomic.Bool
 		writes[0].If = rule.IfNewest
@@ -189,8 +190,10 @@ func TestKeyThatAReaderInMemoryFoundExpiredIsNotRenewed(t *testing.T) {
 			continue
 		}
 		require.False(t, wasMissing.Load())
+		renewals++
 		ttl -= ttl / 10
 	}
+	require.Positive(t, renewals)
 }
 
 func TestObserverLearnsWhichRevisionAWriteSucceeds(t *testing.T) {
@@ -240,7 +243,7 @@ func unreadEvents(t *testing.T, w *Watcher) (events []string) {
 
 func TestCountersCountEachEventOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		e, _ := durable(Config{Depth: 1, MaxBytes: 4, Evict: true}) // for two keys
+		e, _ := durable(Config{Depth: 1, MaxBytes: 4, Evict: true}) // MaxBytes has room for two keys
 		e.Start()
 		put(t, e, "a", 0)
 		put(t, e, "b", time.Second)

@@ -181,7 +181,7 @@ func TestTimerStopsWithTheLastDeadline(t *testing.T) {
 	})
 }
 
-// The watcher takes the key for permanent, and no limit marker can tell it otherwise.
+// The watcher has read only the permanent first value, and a failed log cannot append a limit marker.
 func TestFailedEngineTellsWatchersOfAnExpiry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e, log := durable(Config{Depth: 1, MarkerTTL: time.Hour})

@@ -85,7 +85,7 @@ func (e *Engine) currentDeletions() gap.List {
 		return e.unrecordedDeletions()
 	}
 	saved := g.Losses.Active(e.index.Published(), e.lastCreated, e.clock.now()).Deletions()
-	if g.Losses.HasDeletions() {
+	if g.Losses.RecordsDeletions() {
 		return saved
 	}
 	return append(saved, e.unrecordedDeletions()...)
@@ -176,7 +176,7 @@ func (e *Engine) AssumeExpiredMarkers() {
 // completeDeletions is completeLosses for expired markers. If the earlier writer of the log has not
 // recorded them, it records the losses of markers that the log may have had.
 func (e *Engine) completeDeletions() {
-	if e.gaps.HasDeletions() {
+	if e.gaps.RecordsDeletions() {
 		return
 	}
 	if !e.ends.markers.IsEmpty() { // the engine saw these ends while it was a replica

@@ -41,7 +41,8 @@ import (
 // versions expire in the order of their revisions, or never, have no losses, except by a purge
 // marker that expires. Evicted values share one loss for the whole bucket: see [gap.Eviction].
 //
-// A loss is saved before the append that drops its value, so a crash leaves nothing to guess.
+// Before the append that drops a value, the engine saves its loss, or an open loss that covers it.
+// If that save fails, the engine still appends: see [gap.Tracker.SaveLosses].
 //
 // Histories in this file are oldest first, and include expired versions that are not dropped yet.
 

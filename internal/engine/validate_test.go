@@ -124,7 +124,8 @@ func TestKeyThatHadExpiredIsNoConflictBeforeItIsDropped(t *testing.T) {
 	})
 }
 
-// Tx.History has shown which versions the writes would keep.
+// Even an attempt that has read nothing conflicts. Another one may have learned from Tx.History
+// which versions its writes would keep.
 func TestNewDepthConflicts(t *testing.T) {
 	e := inMemory(Config{Depth: 1})
 	conflict := conflictOfAttempt(t, e, false, func(*Tx) { configure(t, e, Config{Depth: 2}) })

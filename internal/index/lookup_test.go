@@ -106,7 +106,8 @@ func TestReaderOfATrimmedVersionRetainsNoNewerOnes(t *testing.T) {
 	runtime.KeepAlive(held)
 }
 
-// The tree of markers lags behind many keys that have entered and left it. Then only values go.
+// Keys that are deleted and put again leave unmerged changes in the tree of markers. Removing the
+// keys must free those too, although it removes only values.
 func TestRemovedKeysLeaveTheChangesOfBothTrees(t *testing.T) {
 	x, keys := newIndex(1), numbered(3*quickMerge)
 	write(x, store.Put, keys...)
