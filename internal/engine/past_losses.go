@@ -42,7 +42,7 @@ import (
 // marker that expires. Evicted values share one loss for the whole bucket: see [gap.Eviction].
 //
 // Before the append that drops a value, the engine saves its loss, or an open loss that covers it.
-// If that save fails, the engine still appends: see [gap.Tracker.SaveLosses].
+// If that save fails, the engine still appends, and retries the save: see [gap.Tracker.SaveLosses].
 //
 // Histories in this file are oldest first, and include expired versions that are not dropped yet.
 
