@@ -102,3 +102,26 @@ func TestClusterKeepsAnIndexUniqueInSharedBatches(t *testing.T) {
 		assert.EqualValues(c, 2*8, c.lastRevision())
 	})
 }
+
+func TestClusterPipelinesBatchesThatAreTooLargeToShare(t *testing.T) {
+	for _, batch := range []struct{ writes, size int }{{300, 0}, {2, 150_000}} {
+		onCluster(t, func(c *clusterTest) {
+			b := c.distant(kv.Config{})
+			saveAll := func(writers int) time.Duration { // in fake time, which counts round trips
+				began := time.Now()
+				var saves sync.WaitGroup
+				for writer := range writers {
+					var ops []kv.Op
+					for i := range batch.writes {
+						ops = append(ops, kv.PutOp(fmt.Sprint(writer, ".", i), make([]byte, batch.size)))
+					}
+					saves.Go(func() { assert.NoError(c, errOf(b.Apply(c.ctx, ops...))) })
+				}
+				saves.Wait()
+				return time.Since(began)
+			}
+			alone := saveAll(1)
+			require.Less(c, saveAll(12), 3*alone, batch)
+		})
+	}
+}
