@@ -203,9 +203,11 @@ func bucketError(op, name string, err error) error {
 	return fmt.Errorf("kv: %s %q: %w", op, name, withRemedy(err))
 }
 
-// isInterruption reports whether err is a result of remote.interruption.
+// isInterruption reports whether err is a result of remote.interruption, or a deadline to which
+// bucket.explain has added its cause.
 func isInterruption(err error) bool {
-	return err == context.Canceled || err == context.DeadlineExceeded || err == kv.ErrClosed
+	isExplained := errors.Is(err, replica.ErrLeaderLacksWrites)
+	return err == context.Canceled || err == context.DeadlineExceeded || err == kv.ErrClosed || isExplained
 }
 
 // outcomeUnknown returns the error of a change that was sent. It hides the cause from errors.Is,

@@ -1,0 +1,66 @@
+package replica
+
+import (
+	"errors"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+)
+
+// A stream can end inside an atomic batch for longer than it takes to store one. The replicator must
+// then decide whether to publish that part, or to wait for the rest:
+//
+//   - With one replica, a full server has dropped the rest. And a server before 2.12 stores the
+//     headers of a batch like any others. The part is all there is, so it is published after maxHold.
+//   - A cluster commits a batch whole before any member stores it. But a leader whose disk is full
+//     can forget its last writes, and continue to respond until the next write deposes it. Its
+//     successor has the rest, so the replicator waits, and tells its callers why.
+//
+// The stream of a cluster can also have a part from when it had one replica, or older servers. So
+// a leader that was elected after the last message is believed.
+
+// maxBatchPause is the longest pause between two requests for the end of a batch.
+const maxBatchPause = time.Second
+
+// ErrLeaderLacksWrites is why a replicator waits for the next leader.
+var ErrLeaderLacksWrites = errors.New("the leader of the bucket lacks its last writes, or the end of an atomic batch, " +
+	"as when its disk is full: make room, and let it step down")
+
+// Stall returns ErrLeaderLacksWrites while the replicator waits for that reason, and otherwise nil.
+func (r *Replicator) Stall() error { return r.snapshot().stall }
+
+// noteStall records whether the server of an info has lacked writes for maxHold. Only the leader of
+// a cluster counts: a member without a leader can lag, and a single server has no successor.
+func (s *session) noteStall(info *jetstream.StreamInfo, lacksWrites bool) {
+	var stall error
+	if lacksWrites && isReplicated(info) && !isLeaderless(info) {
+		stall = ErrLeaderLacksWrites
+	}
+	if stall != s.Stall() {
+		s.update(func(st *status) { st.stall = stall })
+	}
+}
+
+// overdueBefore returns the server's time before which a batch should have been stored whole.
+func overdueBefore(info *jetstream.StreamInfo) int64 { return info.TimeStamp.Add(-maxHold).UnixNano() }
+
+// tornBefore returns the server's time before which the last message of a stream must have been
+// written, so that the rest of its batch will never come.
+func tornBefore(info *jetstream.StreamInfo) int64 {
+	if info.Config.Replicas <= 1 || !info.Config.AllowAtomicPublish {
+		return overdueBefore(info)
+	}
+	if info.Cluster == nil || info.Cluster.LeaderSince == nil {
+		return 0
+	}
+	return min(overdueBefore(info), info.Cluster.LeaderSince.UnixNano())
+}
+
+// settlePause returns how long the feed may be silent before settle asks for another stream info.
+// The wait for the end of a batch backs off, by a quarter of the silence so far.
+func (t *gapTracker) settlePause(now time.Time) time.Duration {
+	if !t.batches.isInside(t.received) {
+		return gapSilence
+	}
+	return min(max(now.Sub(t.lastArrival)/4, gapSilence), maxBatchPause)
+}

@@ -1,0 +1,49 @@
+package replica
+
+import (
+	"testing"
+	"time"
+
+	"github.com/nats-io/nats.go/jetstream"
+	"github.com/stretchr/testify/assert"
+)
+
+func TestOnlyALaterLeaderEndsAReplicatedBatch(t *testing.T) {
+	written := time.Unix(1e9, 0)
+	earlier, later := written.Add(-time.Minute), written.Add(time.Minute)
+	for name, c := range map[string]struct {
+		age       time.Duration
+		replicas  int
+		noBatches bool
+		elected   *time.Time
+		torn      bool
+	}{
+		"a single server may still be storing":     {age: maxHold, replicas: 1},
+		"a single server has dropped the rest":     {age: time.Hour, replicas: 1, torn: true},
+		"old servers have stored only the headers": {age: time.Hour, replicas: 3, noBatches: true, torn: true},
+		"the other members have the rest":          {age: time.Hour, replicas: 3, elected: &earlier},
+		"a member without a leader has responded":  {age: time.Hour, replicas: 3},
+		"replicas were added later":                {age: time.Hour, replicas: 3, elected: &later, torn: true},
+	} {
+		before := tornBefore(&jetstream.StreamInfo{
+			TimeStamp: written.Add(c.age),
+			Config:    jetstream.StreamConfig{Replicas: c.replicas, AllowAtomicPublish: !c.noBatches},
+			Cluster:   &jetstream.ClusterInfo{LeaderSince: c.elected},
+		})
+		assert.Equal(t, c.torn, written.UnixNano() < before, name)
+	}
+}
+
+func TestTheWaitForTheEndOfABatchBacksOff(t *testing.T) {
+	began := time.Unix(1e9, 0)
+	requestsInAMinute := func(inside bool) (n int) {
+		g := newGapTracker(0, false)
+		g.observe(&delivery{revision: 1, arrived: began, batch: batchPlace{"a", inside}})
+		for now := began; now.Sub(began) < time.Minute; now = now.Add(g.settlePause(now)) {
+			n++
+		}
+		return n
+	}
+	assert.Less(t, requestsInAMinute(true), 100)
+	assert.EqualValues(t, time.Minute/gapSilence, requestsInAMinute(false))
+}
