@@ -60,7 +60,7 @@
 // asks the server for it. If neither knows the ID, the commit is sent again only if the cache
 // proves that it is not stored. Without that evidence, the caller gets kv.ErrOutcomeUnknown
 // (resolve.go). Even a rejection can need confirmation, because it can come from a deposed leader
-// (rejection.go).
+// (rejection.go). And with one replica, a full server can store only a part of a batch (torn.go).
 //
 // # Terms
 //
@@ -88,6 +88,7 @@
 //	receipt        what the feed has seen of a commit since it was sent: replica.Receipt
 //	refusal        a rejection that concurrent writes do not explain
 //	disputed       rejected by one server, but possibly stored by another
+//	torn           of an atomic batch, stored only in part
 //	turn           an advisory lease on keys, during which other writers delay their writes
 //	lane           a queue in which the transactions of one database wait for group commit
 //	group          the transactions of a lane that share one atomic batch; each is a member
@@ -128,6 +129,7 @@
 //	recover.go         prepares the next send after a rejection
 //	resolve.go         finds the outcome after a lost response
 //	rejection.go       finds the outcome after a rejection by a leader that may be deposed
+//	torn.go            tells a whole batch from the part that a full server has stored
 //	turns.go           keeps other writers from starving a transaction
 //	lane.go            gathers independent transactions; group.go commits them in one batch
 //	new_keys.go        records that a key was new, for rollbacks
