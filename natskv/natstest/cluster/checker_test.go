@@ -79,3 +79,13 @@ func TestCheckerKnowsAnomalies(t *testing.T) {
 		})
 	}
 }
+
+func TestCheckerAllowsOnlyUnknownCallsToTear(t *testing.T) {
+	for batch, want := range map[string]error{"3 4 unknown a:=a1 b:=b1": nil, "3 4 ok a:=a1@3 b:=b1@4": errNotSerializable} {
+		h := &history{start: time.Now(), mayTear: true}
+		for _, text := range []string{"1 2 ok a:=a0@1 b:=b0@2", batch, "5 6 ok a=a1@3 b=b0@2"} {
+			h.calls = append(h.calls, parseCall(t, text))
+		}
+		assert.ErrorIs(t, h.check(4), want, batch)
+	}
+}

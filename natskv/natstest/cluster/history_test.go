@@ -63,6 +63,13 @@ func (c *call) String() string {
 type history struct {
 	start time.Time
 
+	// mayTear allows a call with an unknown outcome to take effect in part, as on a full server with
+	// one replica.
+	mayTear bool
+
+	// mayForget allows stale reads and false conditions, as under a leader whose disk is full.
+	mayForget bool
+
 	mu      sync.Mutex // guards the fields below
 	calls   []*call
 	watched []version // delivered to a watcher
@@ -99,7 +106,11 @@ func (h *history) watch(v version) {
 func (h *history) check(last uint64) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return errors.Join(h.checkAtMostOnce(last), h.checkSnapshots(), h.checkMonotonic(), h.checkSerializable())
+	err := errors.Join(h.checkAtMostOnce(last), h.checkSnapshots())
+	if h.mayForget {
+		return err
+	}
+	return errors.Join(err, h.checkMonotonic(), h.checkSerializable())
 }
 
 // checkAtMostOnce checks that every stored value has one revision, and comes from a call that may
@@ -268,7 +279,7 @@ func (h *history) operations() (operations []porcupine.Operation) {
 			acknowledged[w.value] = c.ended
 		}
 	}
-	for _, c := range h.calls {
+	for _, c := range h.atomicCalls() {
 		switch {
 		case c.outcome == fresh:
 			ended := max(c.ended, cmp.Or(acknowledged[c.reads[0].value], never))
@@ -280,6 +291,34 @@ func (h *history) operations() (operations []porcupine.Operation) {
 		}
 	}
 	return append(operations, porcupine.Operation{Input: (*call)(nil), Call: never - 1, Return: never})
+}
+
+// atomicCalls returns the calls, and splits those that may be torn. The first part has the reads.
+// Writes that the same calls have read stay together, which keeps the search small.
+func (h *history) atomicCalls() (calls []*call) {
+	readers := map[string][]*call{} // by value
+	for _, c := range h.calls {
+		for _, r := range c.reads {
+			readers[r.value] = append(readers[r.value], c)
+		}
+	}
+	for _, c := range h.calls {
+		if !h.mayTear || c.outcome != unknown {
+			calls = append(calls, c)
+			continue
+		}
+		for rest := *c; len(rest.writes) > 0; rest.reads = nil {
+			n := 1
+			for n < len(rest.writes) && slices.Equal(readers[rest.writes[n].value], readers[rest.writes[0].value]) {
+				n++
+			}
+			part := rest
+			part.writes = rest.writes[:n]
+			calls = append(calls, &part)
+			rest.writes = rest.writes[n:]
+		}
+	}
+	return calls
 }
 
 // describeDeadEnd shows the end of the longest serial order, and the call that cannot follow it.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -76,6 +77,8 @@ type run struct {
 	random  *rand.Rand
 	history *history
 	sites   []*site
+
+	mayBeFull atomic.Bool // the server may reject writes for lack of space
 
 	stopped chan struct{}
 	running sync.WaitGroup
@@ -161,6 +164,7 @@ func (r *run) startClient(s *site, name string, work func(context.Context, *clie
 			assert.False(r.t, expired, "%s: an unknown outcome matches a context error: %v", name, err)
 		case expired:
 			assert.Error(r.t, ctx.Err(), "%s: a context error before the deadline: %v", name, err)
+		case errors.Is(err, kv.ErrNotWritten) && r.mayBeFull.Load():
 		case !errors.Is(err, kv.ErrConflict) && !errors.Is(err, kv.ErrRevisionMismatch):
 			assert.NoError(r.t, err, name)
 		}

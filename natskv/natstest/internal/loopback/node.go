@@ -29,6 +29,7 @@ type Node struct {
 	// Of the running process:
 	kill   context.CancelFunc
 	input  io.Writer
+	pid    int
 	exited chan struct{} // nil if there is none
 }
 
@@ -56,7 +57,7 @@ func (n *Node) writeConfig(cluster string) error {
 	if err := os.MkdirAll(n.dir, 0o777); err != nil {
 		return err
 	}
-	const format = "server_name: %s\nlisten: \"127.0.0.1:-1\"\nports_file_dir: %q\njetstream { store_dir: %q }\n%s\n"
+	const format = "server_name: %s\nlisten: \"127.0.0.1:-1\"\nports_file_dir: %q\nSTORE: %q\njetstream { store_dir: $STORE }\n%s\n"
 	return os.WriteFile(n.configFile(), fmt.Appendf(nil, format, n.Name, n.portsDir(), n.dir, cluster), 0o666)
 }
 
@@ -113,6 +114,7 @@ func (n *Node) spawn() error {
 	exited := make(chan struct{})
 	n.kill = kill
 	n.input = input
+	n.pid = cmd.Process.Pid
 	n.exited = exited
 	go func() {
 		defer close(exited)
