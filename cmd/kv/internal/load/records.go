@@ -2,6 +2,7 @@ package load
 
 import (
 	"encoding/json"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -100,15 +101,43 @@ func (f *File) nextKey(line int, column func(i int) string) ([]string, error) {
 	if f.Number {
 		key = append(key, strconv.Itoa(f.records))
 	}
+	var padded string // a part that has outer spaces
 	for _, i := range f.key {
-		part := strings.TrimSpace(column(i))
+		text := column(i)
+		part := strings.TrimSpace(text)
 		if part == "" {
 			return nil, f.suggestKeys(lineErrorf(line, "the key is missing: %s has neither text nor a number", quote(f.names[i])))
 		}
+		if part != text {
+			padded = text
+		}
 		key = append(key, part)
+	}
+	if f.Encode && padded != "" {
+		f.countTrimmedKey(line, padded)
 	}
 	f.keyParts = key
 	return key, nil
+}
+
+func (f *File) countTrimmedKey(line int, text string) {
+	if f.trimmedKeys == 0 {
+		f.firstTrimmed = fmt.Sprintf("%s in line %d", quote(text), line)
+	}
+	f.trimmedKeys++
+}
+
+// TrimNote says which keys of records have lost outer spaces that Options.Encode could have kept,
+// or returns "". It is valid after Each.
+func (f *File) TrimNote() string {
+	if f.trimmedKeys == 0 {
+		return ""
+	}
+	note := "--encode-keys drops the outer spaces of the key " + f.firstTrimmed
+	if f.trimmedKeys > 1 {
+		note += fmt.Sprintf(", and of %d more", f.trimmedKeys-1)
+	}
+	return note
 }
 
 func (f *File) missingValueError(line int) error {
