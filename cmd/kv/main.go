@@ -8,4 +8,6 @@
 // has a map of the packages.
 package main
 
+import _ "time/tzdata" // for TZ in images without zone files
+
 func main() { program.Main() }

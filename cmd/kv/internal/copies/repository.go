@@ -21,8 +21,7 @@ import (
 // down from 09:00 to 15:00, then --at 14:02 yields the state of 09:00, and a rollback to it undoes
 // five more hours than intended. Failing would be wrong too, because that point may be the best one
 // there is. So FindPoint opens the point, and prints each reason to doubt the choice: the point is
-// much older than the time, the time is in the future, points are missing or unreadable, or another
-// point could be the newest.
+// much older than the time, points are missing or unreadable, or another point could be the newest.
 
 // IsRepository reports whether the backup with the given name is a repository. It returns an error
 // if the path is missing or unreadable.
@@ -76,9 +75,6 @@ func (r *Reader) noteChoice(name string, point *repo.Point, at time.Time) {
 	}
 	if at.IsZero() {
 		return
-	}
-	if time.Until(at) > time.Minute { // the present minute stands for its end
-		r.task.UI.Remarkf("Note: %s is in the future. A time without a date means today, and \"yesterday 23:50\" the day before.", ui.Time(at))
 	}
 	if gap := min(at.Sub(point.Time), time.Since(point.Time)); gap > usualGap {
 		r.task.UI.Remarkf("Warning: the last point up to that time is %v older: it has the state of %s", gap.Round(time.Second), ui.ExactTime(point.Time))

@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"strings"
+	"time"
 
 	"github.com/revkv/kv/cmd/kv/internal/moment"
 	"github.com/revkv/kv/cmd/kv/internal/paths"
@@ -70,6 +71,10 @@ func (b *ReusableBackup) Read(ctx context.Context, bucket string, at *moment.Mom
 	var printed strings.Builder
 	t := &task.Task{Ctx: ctx, UI: &ui.Screen{Out: bufio.NewWriter(io.Discard), Err: &printed}}
 	r := NewReader(t, b.target)
+	// Package dispatch prints this note for a command line. The present minute stands for its end.
+	if at != nil && time.Until(at.Time) > time.Minute {
+		t.UI.Remarkf("Note: %s is in the future. %s", ui.Time(at.Time), moment.FutureHint)
+	}
 	source, err := b.find(r, bucket, at)
 	if err == nil {
 		err = f(r, source)

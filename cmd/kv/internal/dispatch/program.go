@@ -88,7 +88,7 @@ func buildCommand(env *cli.Env, group string, define cli.Definition) *cobra.Comm
 	define(env, c)
 	c.Args = func(_ *cobra.Command, args []string) error {
 		c.RecordFlags(markValues(c.Root(), commandFirst(c.Root(), env.Line)))
-		noteMinutes(env)
+		noteTimes(env)
 		err := checkArguments(c, args)
 		return explainSplitTime(c, args, err)
 	}

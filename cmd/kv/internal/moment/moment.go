@@ -32,6 +32,17 @@ func ParseStart(text string, now time.Time) (Moment, error) {
 	return parse(text, now, func(start time.Time, _ time.Duration) time.Time { return start })
 }
 
+// FutureHint explains the usual cause of a time in the future.
+const FutureHint = `A time without a date means today, and "yesterday 23:50" the day before.`
+
+// IsFuture reports whether text is a time that has not begun, so the present day or minute is not
+// in the future. Nor is a time that was copied from a server whose clock is a few seconds ahead.
+func IsFuture(text string, now time.Time) bool {
+	const clockSkew = 10 * time.Second
+	m, err := ParseStart(text, now)
+	return err == nil && m.Time.Sub(now) > clockSkew
+}
+
 // endOf returns the last instant of a day, minute or second.
 func endOf(start time.Time, length time.Duration) time.Time {
 	switch {

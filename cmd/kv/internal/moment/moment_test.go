@@ -40,3 +40,13 @@ func TestParseStart(t *testing.T) {
 		require.Equal(t, want, m.Time.Format(time.RFC3339Nano), text)
 	}
 }
+
+func TestTimeIsInTheFutureUntilItBegins(t *testing.T) {
+	now := time.Date(2026, 12, 22, 8, 0, 30, 0, time.FixedZone("", 3600))
+	for _, text := range []string{"23:00", "08:01", "07:30 UTC", "2026-12-23"} {
+		require.True(t, IsFuture(text, now), text)
+	}
+	for _, text := range []string{"today", "08:00", "08:00:33", "now", "10m", "yesterday 23:00", "08:30+02", "2300", "soon"} {
+		require.False(t, IsFuture(text, now), text)
+	}
+}

@@ -3,6 +3,7 @@ package moment
 import (
 	"fmt"
 	"regexp"
+	"strings"
 	"time"
 )
 
@@ -16,6 +17,10 @@ var (
 	// of the zone, and can add a reading of the monotonic clock.
 	endsWithOffset = regexp.MustCompile(`^(.*?:[0-9]{2}(?:[.,][0-9]+)?) *([+-][0-9:]+)` +
 		`(?: [a-z]{3,5}| [+-][0-9]{2,4})?(?: m=[+-][0-9.]+)?$`)
+
+	// meansUTC matches the values of TZ for which UTC is the right zone, although package time does
+	// not load them: no name, a missing file of the system's zone, and POSIX forms such as UTC0.
+	meansUTC = regexp.MustCompile(`(?i)^:?(|/etc/localtime|utc|gmt|([a-z]+|<.*>)[+-]?0[0:]*)$`)
 )
 
 // cutZone splits a text in lower case into a time and its zone. If the text does not end with a
@@ -32,6 +37,19 @@ func cutZone(text string) (rest string, zone *time.Location) {
 		return parts[1], time.UTC
 	}
 	return text, nil
+}
+
+// IsLocal reports whether text is a date or a time of day without a zone.
+func IsLocal(text string) bool {
+	m, err := parseTime(strings.ToLower(strings.TrimSpace(text)), time.Now(), endOf)
+	return err == nil && m.Time.Location() == time.Local
+}
+
+// IsUnknownZone reports whether package time has replaced the zone tz, a value of TZ, with UTC. It
+// does so silently for a misspelled name, and for a POSIX form such as CET-1. The argument local is
+// [time.Local].
+func IsUnknownZone(tz string, local *time.Location) bool {
+	return local.String() == "UTC" && !meansUTC.MatchString(tz)
 }
 
 // IsAmbiguous reports whether the clocks in the location of t show its time twice, because they are

@@ -77,3 +77,22 @@ func TestRepeatedTimeNeedsItsOffset(t *testing.T) {
 	}
 	requireParsed(t, "2026-11-02 04:59:59.999999999", "2026-11-01", nowIn(t, "America/Havana")) // its midnight is repeated
 }
+
+func TestOnlyTimesWithoutAZoneAreLocal(t *testing.T) {
+	for _, text := range []string{"14:18", "Yesterday", " 2026-12-22T14:18:03 "} {
+		require.True(t, IsLocal(text), text)
+	}
+	for _, text := range []string{"7", "10m", "now", "14:18Z", "14:18+00:00", "today UTC", "--at"} {
+		require.False(t, IsLocal(text), text)
+	}
+}
+
+func TestZoneIsUnknownOnlyIfUTCIsWrong(t *testing.T) {
+	for _, tz := range []string{"CET-1", "UTC+2", "UTC+10", "UTC-0:30", "GMT0BST,M3.5.0/1,M10.5.0", "Europe/Berln", ":/missing"} {
+		require.True(t, IsUnknownZone(tz, time.UTC), tz)
+	}
+	for _, tz := range []string{"", ":", "UTC", ":UTC", "utc", "UTC0", "UTC+00:00", "<+00>0", ":/etc/localtime"} {
+		require.False(t, IsUnknownZone(tz, time.UTC), tz)
+	}
+	require.False(t, IsUnknownZone("Europe/Berlin", time.FixedZone("Europe/Berlin", 3600)))
+}
