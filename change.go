@@ -129,6 +129,7 @@ func (b *Bucket) ChangesSince(ctx context.Context, pattern string, revision uint
 	}
 	past := l.view.Past(revision)
 	trimmed := &TrimmedError{Op: op, Bucket: b.name, Revision: revision, Gone: past.MayOmit(l.keys.Pattern, l.prefix)}
+	trimmed.isOfKey = l.keys.Pattern.Exact
 	var changes []Change
 	for now := range past.Changed(&l.keys) {
 		if err := ctx.Err(); err != nil {
