@@ -35,6 +35,8 @@
 //	rollback.go  plans a rollback to a backup, and drops differences that no write can remove
 //	until.go     the end of a rollback: which keys are spared, and where the range begins
 //	apply.go     applies a plan with an end, and skips the keys that were written since the plan
+//	undo.go      finds the revisions that a rollback has written, so that it can be undone
+//	evict.go     predicts and lists the keys that the writes of a rollback evict
 //	kinds.go     classifies, orders and counts the changes for a preview
 //	headers.go   names the headers that a rollback copies, for a preview
 package rollback

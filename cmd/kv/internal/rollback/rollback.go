@@ -45,6 +45,10 @@ type Plan struct {
 	Renewed []string // keys that are left alone because their values in the backup have expired
 	Spared  *Spared  // nil if the rollback has no end
 
+	// WasEmpty means that no selected key had a value in the earlier state. If there are no changes
+	// either, the user has probably mistyped the pattern.
+	WasEmpty bool
+
 	// Bucket identifies the target, so that the plan is not applied to a bucket that was deleted
 	// and created again in the meantime. It is zero on a server.
 	Bucket share.Identity
@@ -121,6 +125,7 @@ func (r Request) compare(ctx context.Context, p backend.Backend, target backend.
 	if err != nil {
 		return plan, err
 	}
+	plan.WasEmpty = r.selectsNoKey(ctx, old)
 	keepOwnDeadlines(plan.Changes, old.Config())
 	plan.Changes = r.Stamp.WithoutReverted(plan.Changes, target.Config())
 	if _, isDirectory := p.(backend.Files); isDirectory {
@@ -138,6 +143,14 @@ func (r Request) compare(ctx context.Context, p backend.Backend, target backend.
 		err = r.OnCompared(&plan, b, old)
 	}
 	return plan, err
+}
+
+// selectsNoKey reports whether b is known to have no selected key with a value.
+func (r Request) selectsNoKey(ctx context.Context, b *kv.Bucket) bool {
+	for range b.Keys(ctx, r.Pattern, r.Options...) {
+		return false
+	}
+	return true
 }
 
 // removeInstructions removes from the earlier values the protocol headers that must not be written

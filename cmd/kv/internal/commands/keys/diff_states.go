@@ -94,10 +94,14 @@ func (c *comparison) compareHistory(env *cli.Env, at moment.Moment, until *momen
 			first := func(key string) (kv.Entry, error) { return then.GetAt(env.Ctx, key, then.Revision) }
 			err = c.endAt(env, cli.PastState{Bucket: then.Bucket, Revision: end.Until}, first)
 		}
-		if err == nil && len(c.Changes) == 0 && then.Revision < c.Status.Newest && backend.MayHaveExpired(env.Ctx, then.Bucket) {
+		if err != nil || len(c.Changes) > 0 {
+			return err
+		}
+		c.WasEmpty = hadNoMatch(env, then, c.keys.pattern)
+		if then.Revision < c.Status.Newest && backend.MayHaveExpired(env.Ctx, then.Bucket) {
 			env.UI.Remarkf("Values that have expired are not compared.")
 		}
-		return err
+		return nil
 	})
 }
 
@@ -173,7 +177,9 @@ func (c *comparison) changesSince(env *cli.Env, then cli.PastState) ([]kv.Change
 	if earlier := c.trimmed; earlier != nil {
 		keys := slices.Concat(earlier.Keys, trimmed.Keys)
 		slices.Sort(keys)
-		trimmed = &kv.TrimmedError{Op: earlier.Op, Bucket: earlier.Bucket, Revision: earlier.Revision, Keys: slices.Compact(keys)}
+		trimmed = &kv.TrimmedError{
+			Op: earlier.Op, Bucket: earlier.Bucket, Revision: earlier.Revision, Keys: slices.Compact(keys), Gone: earlier.Gone || trimmed.Gone,
+		}
 	}
 	c.trimmed = trimmed
 	return changes, nil
@@ -271,6 +277,8 @@ func (c *comparison) show(env *cli.Env) error {
 		nothing := "Nothing"
 		if len(c.Renewed) > 0 {
 			nothing = "Nothing else"
+		} else if c.WasEmpty {
+			noteNoMatch(env, c.keys.pattern)
 		}
 		return failure.Unchangedf("%s differs between %s and %s", nothing, c.first, c.second)
 	}

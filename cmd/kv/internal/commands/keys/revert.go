@@ -16,7 +16,6 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/moment"
 	"github.com/revkv/kv/cmd/kv/internal/rollback"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
-	"github.com/revkv/kv/internal/rule"
 	"github.com/revkv/kv/internal/share"
 )
 
@@ -30,8 +29,9 @@ With --at, restore all keys to their state at a time or at a revision of the
 bucket. A key, a pattern or --prefix selects some of them, and --except leaves
 some out. A value that had a TTL keeps its original deadline, and is not
 restored once that has passed. The command shows the changes and asks for
-confirmation. It writes new revisions, so it can be reverted in the same way,
-unless the history of the bucket is 1.
+confirmation. It writes new revisions, and prints the command that undoes only
+those, unless the history of the bucket is 1. In a full bucket that evicts, it
+warns first, and names the evicted keys afterwards.
 
 With --until, undo only the writes up to that moment. A key that was written or
 deleted later is left alone and named, even if that happens while the command
@@ -174,15 +174,24 @@ type revertPlan struct {
 
 	leftOut        bool // --partial has skipped keys whose state at the target is unknown
 	mayHaveExpired bool // there are no changes, but values may have expired since the target
+	mayEvict       bool // the bucket is too full for the changes
+}
+
+// leavesOut reports whether a plan omits keys that may differ, at the request of the user.
+func (p *revertPlan) leavesOut() bool {
+	return len(p.excepted) > 0 || p.Spared != nil && len(p.Spared.Later)+len(p.Spared.Unmarked) > 0
 }
 
 // nothing begins the sentence that a plan has no changes.
 func (p *revertPlan) nothing() string {
-	if len(p.excepted) > 0 || p.Spared != nil && len(p.Spared.Later)+len(p.Spared.Unmarked) > 0 {
+	if p.leavesOut() {
 		return "Nothing else"
 	}
 	return "Nothing"
 }
+
+// selectsNoKey reports whether a plan without changes has found no key in either state.
+func (p *revertPlan) selectsNoKey() bool { return p.WasEmpty && !p.leavesOut() && len(p.Renewed) == 0 }
 
 // identify is backend.Identify for the result of Engine, which on a server is a copy.
 func identify(env *cli.Env, b *kv.Bucket) share.Identity {
@@ -206,7 +215,10 @@ func revertAll(env *cli.Env, keys scope, at moment.Moment, partial, dryRun bool)
 		return err
 	}
 	if len(plan.Changes) == 0 {
-		return explainNoChanges(env, plan)
+		return explainNoChanges(env, keys, plan)
+	}
+	if err := warnOfEviction(env, &plan); err != nil {
+		return err
 	}
 	if dryRun {
 		return nil
@@ -214,16 +226,19 @@ func revertAll(env *cli.Env, keys scope, at moment.Moment, partial, dryRun bool)
 	if err := confirmRevert(env, plan); err != nil {
 		return err
 	}
-	return applyRevert(env, plan)
+	return applyRevert(env, keys, plan)
 }
 
 // explainNoChanges stops a rollback that has nothing to write.
-func explainNoChanges(env *cli.Env, plan revertPlan) error {
-	if plan.leftOut {
+func explainNoChanges(env *cli.Env, keys scope, plan revertPlan) error {
+	if plan.leftOut || plan.Spared != nil && plan.Spared.Unnamed {
 		return failure.Unchangedf("No key can be restored to revision %d", plan.target)
 	}
 	if plan.mayHaveExpired {
 		env.UI.Remarkf("Values that have expired are not compared, and cannot be restored.")
+	}
+	if plan.selectsNoKey() {
+		noteNoMatch(env, keys.pattern)
 	}
 	return failure.Unchangedf("%s is different since revision %d", plan.nothing(), plan.target)
 }
@@ -236,33 +251,6 @@ func confirmRevert(env *cli.Env, plan revertPlan) error {
 		return env.Confirm("Change %s in bucket %s?", keys, env.Bucket)
 	}
 	return env.Confirm("Change %s in bucket %s (%v)?", keys, env.Bucket, counts)
-}
-
-// applyRevert writes the changes of a plan, and says how to undo them.
-func applyRevert(env *cli.Env, plan revertPlan) error {
-	if plan.Spared != nil {
-		return applyUntil(env, plan)
-	}
-	err := writePlanned(env, plan.Bucket, func(b backend.Bucket) error { return revertChanges(env, b, plan.Changes) })
-	if err != nil {
-		return err
-	}
-	noteReverted(env, plan, len(plan.Changes), "--at", fmt.Sprint(plan.Status.Newest))
-	return nil
-}
-
-// noteReverted says how many keys have changed, and how to undo that with some flags.
-func noteReverted(env *cli.Env, plan revertPlan, changed int, flags ...string) {
-	keys := ui.Count(changed, "key")
-	if !rule.KeepsHistory(int(plan.Status.Config.History)) { // the replaced revisions are trimmed, so there is no undo
-		env.UI.Remarkf("Changed %s", keys)
-		return
-	}
-	undo := slices.Concat(env.Words, flags, env.GivenFlags("except"))
-	if env.Prefix != "" {
-		undo = append(undo, "--prefix", env.Prefix)
-	}
-	env.UI.Remarkf("Changed %s. To undo that: %s", keys, writingLine(env, undo...))
 }
 
 // planRevert lists the changes since a moment. It fails if the state at that moment is unknown.
@@ -284,8 +272,9 @@ func planRevert(env *cli.Env, keys scope, at moment.Moment, partial bool) (plan 
 			plan.Changes = plan.Spared.Filter(plan.Changes)
 			err = plan.Spared.FilterTrimmed(env.Ctx, p.Bucket, err)
 		}
-		if len(plan.Changes) == 0 && p.Revision < plan.Status.Newest {
-			plan.mayHaveExpired = backend.MayHaveExpired(env.Ctx, p.Bucket)
+		if len(plan.Changes) == 0 {
+			plan.WasEmpty = hadNoMatch(env, p, keys.pattern)
+			plan.mayHaveExpired = p.Revision < plan.Status.Newest && backend.MayHaveExpired(env.Ctx, p.Bucket)
 		}
 		return err
 	})

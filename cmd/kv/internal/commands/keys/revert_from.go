@@ -51,7 +51,13 @@ func revertFrom(env *cli.Env, keys scope, name string, at *moment.Moment, dryRun
 	}
 	noteRenewed(env, plan.Renewed)
 	if len(plan.Changes) == 0 {
+		if plan.selectsNoKey() {
+			noteNoMatch(env, keys.pattern)
+		}
 		return failure.Unchangedf("%s is different from %s", plan.nothing(), source.Title)
+	}
+	if err := warnOfEviction(env, &plan); err != nil {
+		return err
 	}
 	if dryRun {
 		return nil
@@ -64,7 +70,7 @@ func revertFrom(env *cli.Env, keys scope, name string, at *moment.Moment, dryRun
 	if len(plan.Changes) == 0 {
 		return failure.Unchangedf("The values in %s have expired", source.Title)
 	}
-	return applyRevert(env, plan)
+	return applyRevert(env, keys, plan)
 }
 
 // findBackup opens a backup. In a repository, at can also be a revision of the bucket. A time

@@ -199,6 +199,9 @@ func (m *incident) undone(a, b int, pattern string) (state map[string]string, sp
 
 func (m *incident) checkRevert() {
 	a, b, pattern, words := m.choose("revert")
+	if m.random.IntN(3) == 0 { // without an end
+		words, b = append(words[:5], "--json"), len(m.writes)
+	}
 	fromBackup := m.random.IntN(2) == 0
 	if fromBackup {
 		words = append(words, "--from", m.backups)
@@ -225,8 +228,10 @@ func (m *incident) checkRevert() {
 	if m.accepts(clitest.RunWith(m.T, append(clitest.Words(strings.TrimSpace(undo)), "--force"), ""), false) {
 		m.catchUp(want, undo)
 	}
-	m.accepts(m.Try(words...), fromBackup) // a repetition writes nothing
-	m.catchUp(m.stateAt(len(m.writes), ">"), words)
+	if slices.Contains(words, "--until") {
+		m.accepts(m.Try(words...), fromBackup) // a repetition writes nothing
+		m.catchUp(m.stateAt(len(m.writes), ">"), words)
+	}
 }
 
 func TestRangesOfWritesAreUndoneAndComparedAsInAModel(t *testing.T) {

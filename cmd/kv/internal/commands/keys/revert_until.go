@@ -1,10 +1,6 @@
 package keys
 
 import (
-	"fmt"
-
-	"github.com/revkv/kv"
-	"github.com/revkv/kv/cmd/kv/internal/backend"
 	"github.com/revkv/kv/cmd/kv/internal/cli"
 	"github.com/revkv/kv/cmd/kv/internal/failure"
 	"github.com/revkv/kv/cmd/kv/internal/moment"
@@ -52,31 +48,4 @@ func noteSpared(env *cli.Env, s rollback.Spared) {
 	if s.Unnamed {
 		env.UI.Remarkf("Note: if a key has disappeared without a delete marker, it is not restored. --from can name such keys.")
 	}
-}
-
-// applyUntil is applyRevert for --until. The undo that it advises has --until too, so that it spares
-// the writes that follow the rollback.
-func applyUntil(env *cli.Env, plan revertPlan) error {
-	var before, after kv.Status
-	var done int
-	meanwhile := rollback.Spared{Until: plan.Spared.Until}
-	err := writePlanned(env, plan.Bucket, func(b backend.Bucket) (err error) {
-		if before, err = b.Status(env.Ctx); err != nil {
-			return err
-		}
-		done, meanwhile.Later, err = rollback.RevertUnlessWritten(env.Ctx, b, plan.Changes, &env.Stamp)
-		if err == nil {
-			after, err = b.Status(env.Ctx)
-		}
-		return withWritten(err, done)
-	})
-	noteSpared(env, meanwhile)
-	switch {
-	case err != nil:
-		return err
-	case done == 0:
-		return failure.Unchangedf("No other key is left to change")
-	}
-	noteReverted(env, plan, done, "--at", fmt.Sprint(before.Newest), "--until", fmt.Sprint(after.Newest))
-	return nil
 }

@@ -1,0 +1,109 @@
+package keys
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/backend"
+	"github.com/revkv/kv/cmd/kv/internal/cli"
+	"github.com/revkv/kv/cmd/kv/internal/failure"
+	"github.com/revkv/kv/cmd/kv/internal/rollback"
+	"github.com/revkv/kv/cmd/kv/internal/ui"
+	"github.com/revkv/kv/internal/rule"
+)
+
+// warnOfEviction says if the writes of a plan may evict keys, and records that in the plan.
+func warnOfEviction(env *cli.Env, plan *revertPlan) error {
+	if !rollback.CanEvict(plan.Status.Config) {
+		return nil
+	}
+	return env.Read(func(b backend.Bucket) (err error) {
+		plan.mayEvict, err = rollback.MayEvict(env.Ctx, b, plan.Changes, &env.Stamp)
+		if plan.mayEvict {
+			env.UI.Remarkf("Warning: the bucket is too full for these writes, so they can evict its oldest keys. To prevent that: %s",
+				env.CommandLine("edit", env.Bucket, "--max-bucket-size", "<size>"))
+		}
+		return err
+	})
+}
+
+// applyRevert writes the changes of a plan, and says how to undo them.
+func applyRevert(env *cli.Env, keys scope, plan revertPlan) error {
+	var reverted []kv.Change
+	var advice string
+	err := writePlanned(env, plan.Bucket, func(b backend.Bucket) (err error) {
+		if plan.mayEvict {
+			census, err := rollback.TakeCensus(env.Ctx, b, plan.Changes)
+			if err != nil {
+				return err
+			}
+			defer noteEvicted(env, b, census) // a rollback that fails midway evicts too
+		}
+		reverted, err = writeChanges(env, b, plan)
+		// With a history of 1, the writes have trimmed the values that an undo would need.
+		if len(reverted) > 0 && rule.KeepsHistory(int(plan.Status.Config.History)) {
+			advice = ". " + undoAdvice(env, b, keys, plan.Status.Newest, reverted)
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	if len(reverted) == 0 {
+		return failure.Unchangedf("No other key is left to change")
+	}
+	env.UI.Remarkf("Changed %s%s", ui.Count(len(reverted), "key"), advice)
+	return nil
+}
+
+// writeChanges reverts the changes of a plan, and returns them. If the plan has an end, it skips and
+// names the keys that were written since.
+func writeChanges(env *cli.Env, b backend.Bucket, plan revertPlan) ([]kv.Change, error) {
+	if plan.Spared == nil {
+		if err := revertChanges(env, b, plan.Changes); err != nil {
+			return nil, err
+		}
+		return plan.Changes, nil
+	}
+	done, written, err := rollback.RevertUnlessWritten(env.Ctx, b, plan.Changes, &env.Stamp)
+	noteSpared(env, rollback.Spared{Until: plan.Spared.Until, Later: written})
+	if err != nil {
+		return nil, withWritten(err, done)
+	}
+	slices.Sort(written)
+	return slices.DeleteFunc(plan.Changes, func(c kv.Change) bool {
+		_, isSkipped := slices.BinarySearch(written, c.Now.Key)
+		return isSkipped
+	}), nil
+}
+
+// noteEvicted names the keys that the bucket has evicted since a census.
+func noteEvicted(env *cli.Env, b backend.Bucket, census rollback.Census) {
+	evicted, err := census.Evicted(env.Ctx, b)
+	if err != nil {
+		env.UI.Remarkf("Note: the bucket is full, and may have evicted keys. They cannot be listed: %v", err)
+	} else if len(evicted) > 0 {
+		env.UI.Remarkf("Note: the bucket is full, and has evicted %s: %s", ui.Count(len(evicted), "key"), keyList(evicted))
+	}
+}
+
+// undoAdvice returns a sentence with the command that undoes a rollback and no other write, or with
+// the reason why there is none. planned is the revision of the bucket when the plan was made.
+func undoAdvice(env *cli.Env, b backend.Bucket, keys scope, planned uint64, reverted []kv.Change) string {
+	const maxExceptions = 10
+	span, err := rollback.FindSpan(env.Ctx, b, keys.pattern, env.Prefix, planned, reverted)
+	if err != nil {
+		return fmt.Sprintf("No command undoes that, because %v.", err)
+	}
+	others := slices.DeleteFunc(span.Others, keys.spares)
+	if len(others) > maxExceptions || slices.ContainsFunc(others, cli.IsPattern) { // --except cannot name such a key
+		return fmt.Sprintf("No short command undoes only that, because other clients have written %s between its revisions %d and %d.",
+			ui.Count(len(others), "key"), span.After+1, span.Until)
+	}
+	flags := []string{"--at", fmt.Sprint(span.After), "--until", fmt.Sprint(span.Until)}
+	for _, key := range others {
+		flags = append(flags, "--except", key)
+	}
+	return "To undo that: " + writingLine(env, slices.Concat(env.Words, flags, env.GivenFlags("except", "prefix"))...)
+}
