@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"context"
 	"errors"
 	"time"
 
@@ -16,15 +17,18 @@ import (
 //     can forget its last writes, and continue to respond until the next write deposes it. Its
 //     successor has the rest, so the replicator waits, and tells its callers why.
 //
+// That next write may never come, because transactions wait too. So after settleTimeout, the
+// replicator of an owner asks the leader to step down.
+//
 // The stream of a cluster can also have a part from when it had one replica, or older servers. So
-// a leader that was elected after the last message is believed.
+// the part is published if the leader was elected after its last message.
 
 // maxBatchPause is the longest pause between two requests for the end of a batch.
 const maxBatchPause = time.Second
 
 // ErrLeaderLacksWrites is why a replicator waits for the next leader.
 var ErrLeaderLacksWrites = errors.New("the leader of the bucket lacks its last writes, or the end of an atomic batch, " +
-	"as when its disk is full: make room, and let it step down")
+	`as when its disk is full: make room, and run "nats stream cluster step-down" for its stream`)
 
 // Stall returns ErrLeaderLacksWrites while the replicator waits for that reason, and otherwise nil.
 func (r *Replicator) Stall() error { return r.snapshot().stall }
@@ -39,6 +43,16 @@ func (s *session) noteStall(info *jetstream.StreamInfo, lacksWrites bool) {
 	if stall != s.Stall() {
 		s.update(func(st *status) { st.stall = stall })
 	}
+}
+
+// deposeLeader asks the leader of the stream to step down. Without the permission, the stall lasts
+// until another client writes, or an operator makes that request.
+func (s *session) deposeLeader(ctx context.Context) {
+	s.log.Warn(s.kind()+": asking the leader to step down", "reason", ErrLeaderLacksWrites)
+	ctx, cancel := context.WithTimeout(ctx, s.timing.request)
+	defer cancel()
+	subject := APIPrefix(s.js.Options()) + ".STREAM.LEADER.STEPDOWN." + s.link.stream
+	_, _ = s.js.Conn().RequestWithContext(ctx, subject, nil) // the next check shows the result
 }
 
 // overdueBefore returns the server's time before which a batch should have been stored whole.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -163,7 +164,7 @@ func readAll(keys []string) func(*attempt) error {
 }
 
 // The leader of a quiet bucket acknowledges a batch, fails to flush its last write, and forgets that
-// write. It stays the leader until it is asked to step down.
+// write. No other write deposes it, so the databases must ask it to step down.
 func TestNoReaderSeesTheHalfBatchOfAFullLeader(t *testing.T) {
 	t.Parallel()
 	c, ctx, cfg := startNetwork(t, 3), patient(t), kv.Config{Bucket: "b"}
@@ -179,9 +180,9 @@ func TestNoReaderSeesTheHalfBatchOfAFullLeader(t *testing.T) {
 		ops = append(ops, kv.PutOp(key, nil))
 	}
 	ops = append(ops, kv.PutOp(keys[len(keys)-1], make([]byte, 200_000))) // the log of Raft compresses it
-	brief, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	_, _ = writer.Apply(brief, ops...) // its outcome may be unknown
+	var writing sync.WaitGroup
+	defer writing.Wait()
+	writing.Go(func() { _, _ = writer.Apply(ctx, ops...) }) // it waits for its cache, and its outcome may be unknown
 	await(t, "the leader has forgotten the last write", func() bool {
 		return c.info(t, cfg.Bucket).State.LastSeq == uint64(len(keys)-1) || isDeposed()
 	})
@@ -195,25 +196,25 @@ func TestNoReaderSeesTheHalfBatchOfAFullLeader(t *testing.T) {
 		})
 		return seen, err
 	}
-	for name, read := range map[string]func(context.Context) error{
-		"an open bucket": func(ctx context.Context) error { return errorOf(count(ctx, earlier)) },
-		"a new bucket":   func(ctx context.Context) error { return errorOf(later.Bucket(ctx, cfg.Bucket)) },
+	var readers sync.WaitGroup
+	for _, read := range []func(context.Context) error{
+		func(ctx context.Context) error { return errorOf(count(ctx, earlier)) },
+		func(ctx context.Context) error { return errorOf(later.Bucket(ctx, cfg.Bucket)) },
 	} {
-		await(t, "the error of "+name+" names the cause", func() bool {
-			brief, cancel := context.WithTimeout(ctx, 2*time.Second)
-			defer cancel()
-			err := read(brief)
-			return errors.Is(err, context.DeadlineExceeded) && strings.Contains(err.Error(), "disk is full") || isDeposed()
+		readers.Go(func() {
+			for !isDeposed() {
+				brief, cancel := context.WithTimeout(ctx, 2*time.Second)
+				err := read(brief)
+				cancel()
+				if errors.Is(err, context.DeadlineExceeded) && strings.Contains(err.Error(), "disk is full") {
+					return
+				}
+			}
+			t.Log("the leader was deposed before an error named the cause")
 		})
 	}
+	readers.Wait()
 
-	await(t, "another server leads", func() bool {
-		if isDeposed() {
-			return true
-		}
-		c.stepDown(cfg.Bucket)
-		return false
-	})
 	for _, b := range []*kv.Bucket{writer, earlier, ensureBucket(t, later, cfg)} {
 		seen, err := count(ctx, b)
 		require.NoError(t, err)
