@@ -14,6 +14,19 @@
 //
 // The command "kv lock" uses this package, so scripts and programs can share a key.
 //
+// # Contention
+//
+// Waiting candidates watch the key, and take a released lease roughly in the order of their
+// arrival. A handover among 16 of them costs about 10 requests. The limits are:
+//
+//   - The order is approximate. A candidate with a faster link can overtake, and candidates that
+//     arrive together race.
+//   - Each waiter receives every change of the key: two per handover, and the renewals. One key
+//     therefore suits dozens of candidates, not thousands.
+//   - Candidates of earlier versions get fewer turns, and so do those that may not watch the key.
+//   - Where keys can have a TTL, "kv lock" stores only its name. Waiters cannot derive an order
+//     from that, so they race, with one request each.
+//
 // # Failures
 //
 // Every request has its own timeout and is retried, and a holder recognizes its own write after a

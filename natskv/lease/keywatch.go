@@ -59,7 +59,7 @@ func watchKey(ctx context.Context, c *client, updatesOnly bool) *keyWatch {
 func (k *keyWatch) watch(ctx context.Context, c *client, updatesOnly bool) error {
 	var opts []jetstream.WatchOpt
 	if updatesOnly {
-		opts = append(opts, jetstream.UpdatesOnly(), jetstream.MetaOnly())
+		opts = append(opts, jetstream.UpdatesOnly())
 	}
 	// The context of Watch also stops the watcher, so it limits only the request.
 	lifetime, cancel := context.WithCancel(context.WithoutCancel(ctx))
@@ -103,11 +103,21 @@ func (k *keyWatch) send(ctx context.Context, e jetstream.KeyValueEntry) {
 	}
 }
 
-// discardEntries drops the entries that have already arrived.
-func (k *keyWatch) discardEntries() {
-	for range len(k.entries) {
-		<-k.entries
+// next returns the next entry after a revision. It returns nil if none arrives within the timeout or
+// the poll interval, or if changes may have been missed. A backlog takes precedence over the timeout.
+func (k *keyWatch) next(ctx context.Context, revision uint64, timeout time.Duration) jetstream.KeyValueEntry {
+	ctx, cancel := context.WithTimeout(ctx, min(timeout, k.pollInterval()))
+	defer cancel()
+	for ctx.Err() == nil || len(k.entries) > 0 {
+		select {
+		case e := <-k.entries:
+			if e == nil || e.Revision() > revision {
+				return e
+			}
+		case <-ctx.Done():
+		}
 	}
+	return nil
 }
 
 // pollInterval returns how long a caller may rely on the keyWatch without reading the key.
