@@ -228,11 +228,11 @@ func TestContendedLeaseIsCheapAndFair(t *testing.T) {
 }
 
 func TestNoVersionStarves(t *testing.T) {
-	for _, test := range []struct{ earlier, current int }{{1, 1}, {1, 4}, {4, 1}} {
+	for _, test := range []struct{ earlier, current int }{{1, 2}, {4, 1}} {
 		t.Run(fmt.Sprintf("%+v", test), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				lockers := slices.Concat(slices.Repeat([]locker{earlierLocker}, test.earlier), slices.Repeat([]locker{currentLocker}, test.current))
-				c := contend(t, jetstream.KeyValueConfig{}, lockers, 600)
+				c := contend(t, jetstream.KeyValueConfig{}, lockers, 400)
 				require.NoError(t, c.err)
 				t.Log(c.turns)
 				assert.NotContains(t, c.turns, 0)

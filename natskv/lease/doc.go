@@ -25,7 +25,7 @@
 //     therefore suits dozens of candidates, not thousands.
 //   - Candidates of earlier versions get fewer turns, and so do those that may not watch the key.
 //   - Where keys can have a TTL, "kv lock" stores only its name. Waiters cannot derive an order
-//     from that, so they race, with one request each.
+//     from that, so they race, usually with one request each.
 //
 // # Failures
 //

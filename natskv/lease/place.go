@@ -38,7 +38,8 @@ func (p *place) follow(missed int) {
 	p.ahead = max(missed-p.releases, 0)
 }
 
-// pause returns how long the candidate leaves a released key to others.
+// pause returns how long the candidate leaves a released key to others. trip is the duration of a
+// request, and open the result of isOpenRace.
 func (p *place) pause(trip time.Duration, open bool) time.Duration {
 	trips := 2 * bits.Len(uint(p.ahead))
 	if open && p.ahead > 0 {
