@@ -79,8 +79,8 @@ func currentLocker(ctx context.Context, b jetstream.KeyValue) (func(context.Cont
 	return l.Release, nil
 }
 
-// earlierLocker acts as earlier versions do: after each change it reads the key, and creates it if it
-// is free.
+// earlierLocker acts as earlier versions do: after each change it reads the key, and creates it if
+// it is free.
 func earlierLocker(ctx context.Context, b jetstream.KeyValue) (func(context.Context) error, error) {
 	w, err := b.Watch(ctx, "k", jetstream.UpdatesOnly(), jetstream.MetaOnly())
 	if err != nil {
@@ -113,8 +113,8 @@ type contest struct {
 	err                  error
 }
 
-// contend gives each locker a connection of its own, and lets all repeat: acquire, work, release. It
-// must run in a bubble.
+// contend gives each locker a connection of its own, and lets all repeat: acquire, work, release.
+// It must run in a bubble.
 func contend(t *testing.T, config jetstream.KeyValueConfig, lockers []locker, handovers int64) contest {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()

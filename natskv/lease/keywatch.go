@@ -103,8 +103,9 @@ func (k *keyWatch) send(ctx context.Context, e jetstream.KeyValueEntry) {
 	}
 }
 
-// next returns the next entry after a revision. It returns nil if none arrives within the timeout or
-// the poll interval, or if changes may have been missed. A backlog takes precedence over the timeout.
+// next returns the next entry after a revision. It returns nil if none arrives within the timeout
+// or the poll interval, or if changes may have been missed. A backlog takes precedence over the
+// timeout.
 func (k *keyWatch) next(ctx context.Context, revision uint64, timeout time.Duration) jetstream.KeyValueEntry {
 	ctx, cancel := context.WithTimeout(ctx, min(timeout, k.pollInterval()))
 	defer cancel()

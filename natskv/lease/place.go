@@ -52,9 +52,10 @@ func (p *place) pause(trip time.Duration, open bool) time.Duration {
 	return pause
 }
 
-// isOpenRace selects one marker in 16, after which the first in line uses Get and Create. Candidates
-// of earlier versions always do, and would otherwise lose every race. All candidates agree on the
-// hash, and unlike a remainder it also selects among revisions that rise in regular steps.
+// isOpenRace selects one marker in 16, after which the first in line uses Get and Create.
+// Candidates of earlier versions always do, and would otherwise lose every race. All candidates
+// agree on the hash, and unlike a remainder it also selects among revisions that rise in regular
+// steps.
 func isOpenRace(marker uint64) bool {
 	const fibonacciHash = 0x9e3779b97f4a7c15
 	return marker*fibonacciHash>>60 == 0
