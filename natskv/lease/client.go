@@ -49,6 +49,8 @@ type client struct {
 	// a lost message is retried early, and a slow link still makes progress.
 	minTimeout, maxTimeout time.Duration
 	lastDuration           time.Duration
+
+	roundTrip time.Duration // the duration of the fastest request so far
 }
 
 // newClient returns a client for a candidate. The logger may be nil.
@@ -86,6 +88,9 @@ func (c *client) do(ctx context.Context, request func(context.Context) error) er
 	began := time.Now()
 	err := request(limited)
 	c.lastDuration = time.Since(began)
+	if c.roundTrip == 0 || c.lastDuration < c.roundTrip {
+		c.roundTrip = c.lastDuration
+	}
 	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
 		if violation := c.violation(); violation != nil && violation != earlier {
 			return violation

@@ -20,12 +20,15 @@
 // arrival. A handover among 16 of them costs about 10 requests. The limits are:
 //
 //   - The order is approximate. A candidate with a faster link can overtake, and candidates that
-//     arrive together race.
+//     arrive together race. If the candidates ahead have left, one handover can take a few more
+//     round trips.
 //   - Each waiter receives every change of the key: two per handover, and the renewals. One key
 //     therefore suits dozens of candidates, not thousands.
-//   - Candidates of earlier versions get fewer turns, and so do those that may not watch the key.
-//   - Where keys can have a TTL, "kv lock" stores only its name. Waiters cannot derive an order
-//     from that, so they race, usually with one request each.
+//   - Some candidates read the key before they write it, and can win only one handover in 16
+//     while others wait: those of earlier versions, those that lack the permission to watch, and
+//     those whose clock differs from the server's by half a second.
+//   - In a bucket with a LimitMarkerTTL, "kv lock" stores only its host name and process ID.
+//     Waiters cannot derive an order from that, so they race, usually with one request each.
 //
 // # Failures
 //

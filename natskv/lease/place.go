@@ -16,11 +16,11 @@ const (
 //
 // If all waiters write after a release, a handover costs a request for each of them, and some never
 // win. No queue is stored, because a crashed waiter would block it. Instead each holder publishes
-// how many releases it has missed, and about one candidate arrives per release. So if the holder
-// has missed 15 and this candidate 12, about 3 others have waited longer. After the next release,
-// this candidate pauses for 4 round trips, two for each binary digit of 3. The first in line does
-// not pause, and its write ends the pauses of the others. If those ahead have left, the logarithm
-// keeps the delay short. BenchmarkContention measures the result.
+// how many releases it has missed, that is, lost to others. About one candidate arrives per
+// release. So if the holder has missed 15 and this candidate 12, about 3 others have waited longer.
+// After the next release, this candidate pauses for 4 round trips, two for each binary digit of 3.
+// The first in line does not pause, and its write ends the pauses of the others. If those ahead
+// have left, the logarithm keeps the delay short. BenchmarkContention measures the result.
 type place struct {
 	releases int // that the candidate has watched
 	ahead    int // the estimated number of candidates that have waited longer
@@ -53,9 +53,9 @@ func (p *place) pause(trip time.Duration, open bool) time.Duration {
 }
 
 // isOpenRace selects one marker in 16, after which the first in line uses Get and Create.
-// Candidates of earlier versions always do, and would otherwise lose every race. All candidates
-// agree on the hash, and unlike a remainder it also selects among revisions that rise in regular
-// steps.
+// Candidates of earlier versions always use those, and would otherwise lose every race. All
+// candidates agree on the hash, and unlike a remainder it also selects among revisions that rise in
+// regular steps.
 func isOpenRace(marker uint64) bool {
 	const fibonacciHash = 0x9e3779b97f4a7c15
 	return marker*fibonacciHash>>60 == 0

@@ -151,3 +151,43 @@ func TestWaiterRecognizesItsWriteAfterMissedReleases(t *testing.T) {
 		})
 	}
 }
+
+// The lease in the new bucket has the revision of the marker in the old one.
+func TestLateMarkerOfADeletedBucketDoesNotFreeTheKey(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, js, config := t.Context(), natskvtest.JetStream(t), jetstream.KeyValueConfig{Bucket: "b"}
+		b, err := js.CreateKeyValue(ctx, config)
+		require.NoError(t, err)
+		putHolder(t, b, 0)
+		standby := standBy(t, faults.Wrap(b, faults.Each("Event", faults.Delay(time.Second))))
+		require.NoError(t, b.Delete(ctx, "k"))
+		time.Sleep(roundTrip)
+
+		require.NoError(t, js.DeleteKeyValue(ctx, "b"))
+		b, err = js.CreateKeyValue(ctx, config)
+		require.NoError(t, err)
+		_, err = b.Put(ctx, "other", nil)
+		require.NoError(t, err)
+		bob, err := lease.Acquire(ctx, b, "k", lease.Options{})
+		require.NoError(t, err)
+		time.Sleep(3 * time.Second)
+		require.Empty(t, standby)
+		require.NoError(t, bob.Release(ctx))
+		require.NoError(t, (<-standby).Release(ctx))
+		time.Sleep(time.Minute) // the delayed events arrive
+	})
+}
+
+func TestOneSlowResponseDoesNotDelayAStandby(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := natskvtest.Bucket(t, jetstream.KeyValueConfig{})
+		putHolder(t, b, 15)
+		slow := faults.Expect(t, faults.Nth(2, "Get", faults.Delay(300*time.Millisecond)))
+		standby := standBy(t, faults.Wrap(b, slow, counting(new(atomic.Int32))))
+		released := time.Now()
+		require.NoError(t, b.Delete(t.Context(), "k"))
+		l := <-standby
+		require.LessOrEqual(t, time.Since(released), 4*roundTrip)
+		require.NoError(t, l.Release(t.Context()))
+	})
+}
