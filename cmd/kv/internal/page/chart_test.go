@@ -4,7 +4,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/chromedp/chromedp"
@@ -230,6 +232,50 @@ func TestBrowserRevertsABurstInTheChart(t *testing.T) {
 			w.shows("Left alone 1 key with later writes: jam.")
 			require.Equal(t, map[string]string{"jam": "later", "tea": "good"}, s.values(""))
 		})
+	}
+}
+
+// pointsAfter returns a repository with a first point, and a point with one write after each pause.
+func pointsAfter(t *testing.T, pauses []time.Duration) string {
+	dir := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		db, err := kv.Open(t.TempDir(), kv.SyncNever())
+		require.NoError(t, err)
+		for _, pause := range append([]time.Duration{0}, pauses...) {
+			time.Sleep(pause)
+			bucket(t, db, "shop", 1, "a", "1")
+			savePoint(t, db, dir)
+		}
+		require.NoError(t, db.Close())
+	})
+	return dir
+}
+
+// Of 200 s, an outage takes 45 s, and two idle points take 2 min. The label of a pause of 15 s
+// would overlap that of the outage.
+func TestBrowserShowsTheTimeThatPointsCover(t *testing.T) {
+	t.Parallel()
+	browser := openBrowser(t)
+	pauses := slices.Repeat([]time.Duration{time.Second}, 24)
+	pauses[0] = 15 * time.Second
+	pauses[2] = 45 * time.Second
+	pauses[20] = time.Minute
+	pauses[21] = time.Minute
+	s := newSite(t, func(db *kv.DB) { bucket(t, db, "shop", 1, "a", "1") })
+	s.useBackup(pointsAfter(t, pauses), nil)
+	for _, width := range []int64{1280, 390} {
+		w := open(t, browser, s.URL()+"#bucket=shop&pane=chart")
+		w.do(chromedp.EmulateViewport(width, 800))
+		w.until(`width => innerWidth === Number(width)`, fmt.Sprint(width))
+		w.until(`want => [...document.querySelectorAll('.scale text')].map(label => label.textContent).join() === want`, "45 s,2 min")
+		w.until(`want => document.querySelectorAll('.scale .long').length === Number(want)`, "4")
+
+		w.do(chromedp.MouseClickXY(w.barAt(2)))
+		w.shows("1 write selected. The selection spans 45 s.")
+		w.until(`want => {
+			const [scale, band] = ['.scale', '.scale .selected'].map(selector => document.querySelector(selector).getBoundingClientRect())
+			return (100 * (band.right - scale.left) / scale.width).toFixed(1) === want
+		}`, "30.5") // the outage ends after 61 s
 	}
 }
 

@@ -7,6 +7,7 @@ import { h, svg, valueOf } from './dom.js'
 import { button } from './parts.js'
 import { bucket, link, load, readRoute, set, state } from './state.js'
 import { count, fullTime, visible } from './text.js'
+import { duration, timeScale } from './timescale.js'
 
 /** @typedef {import('./api.js').Chart} Chart */
 /** @typedef {import('./api.js').Edge} Edge */
@@ -64,8 +65,10 @@ function content(chart) {
   const unit = chart.points ? 'one restore point of the backup' : `about ${duration((last.time - first.time) / (edges.length - 1))}`
   return [
     h('div', { class: 'drawing', 'data-id': 'drawing' },
-      h('p', { class: 'quiet' }, `Each bar is ${unit}. The highest has ${count(highest, 'write')}.`),
+      h('p', { class: 'quiet' }, `Each bar is ${unit}. The highest has ${count(highest, 'write')}.`,
+        chart.points && ' The bands show the durations.'),
       drawing(chart, highest),
+      chart.points && timeScale(edges, selectedBars(chart)),
       h('p', { class: 'quiet axis' }, h('span', {}, timeText(first.time)), h('span', {}, timeText(last.time)))),
     edges.some(({ restarts }) => restarts) && h('p', { class: 'problem' }, 'A red bar means that the bucket was deleted or restored.'),
     h('div', { class: 'line', 'data-id': 'zoom' },
@@ -79,14 +82,6 @@ function content(chart) {
       h('a', { href: previewLink(chart, begin, end), class: 'button primary' }, 'Revert these writes…'),
       h('span', { class: 'quiet' }, 'You get a preview. Keys that were written later stay as they are.')),
   ]
-}
-
-/** @param {number} microseconds */
-function duration(microseconds) {
-  /** @type {[string, number][]} */
-  const units = [['d', 86_400e6], ['h', 3600e6], ['min', 60e6], ['s', 1e6], ['ms', 1e3]]
-  const [name, length] = units.find(([, n]) => microseconds >= n) ?? ['µs', 1]
-  return `${Number((microseconds / length).toPrecision(2))} ${name}`
 }
 
 /**
@@ -108,6 +103,7 @@ function selectionText(chart) {
   const isExact = ends.every(({ time }) => edges.some(edge => edge.time === time))
   return [
     h('strong', {}, isExact ? `${writes} selected.` : `The selected bars in view have ${writes}.`),
+    isExact && ` The selection spans ${duration(ends[1].time - ends[0].time)}.`,
     points
       ? ' If bars at the ends do not belong to the burst, select it again without them.'
       : ' They can include good writes, so zoom in and select again, until the burst stands apart.',
@@ -185,7 +181,7 @@ function drawing(chart, highest) {
     return Math.max(0, Math.min(bars - 1, Math.floor((event.clientX - left) / width * bars)))
   }
   return svg('svg', {
-    viewBox: `0 0 ${bars} ${height}`, preserveAspectRatio: 'none', role: 'img', 'aria-label': 'Bar chart of the writes',
+    class: 'bars', viewBox: `0 0 ${bars} ${height}`, preserveAspectRatio: 'none', role: 'img', 'aria-label': 'Bar chart of the writes',
     onpointerdown: /** @param {PointerEvent} event */ event => {
       if (event.button !== 0) return
       press = { bar: barAt(event), moved: false }
@@ -212,7 +208,7 @@ function drawing(chart, highest) {
   ...edges.slice(1).map(({ time, writes, restarts }, i) => {
     const length = restarts ? height : writes && Math.max(minHeight, height * writes / highest)
     return svg('g', { class: restarts ? 'restart' : selected.includes(i) && 'selected' },
-      svg('title', {}, `${timeText(edges[i].time)} to ${timeText(time)}: ${count(writes, 'write')}`),
+      svg('title', {}, `${timeText(edges[i].time)} to ${timeText(time)}: ${count(writes, 'write')} in ${duration(time - edges[i].time)}`),
       svg('rect', { class: 'column', x: i, width: 1, height }),
       svg('rect', { x: i + 0.1, width: 0.8, y: height - length, height: length }))
   }))
