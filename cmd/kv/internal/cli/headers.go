@@ -12,22 +12,30 @@ import (
 
 const headerUsage = "add this `header` to each write, such as 'Author: ann'; can be repeated"
 
-// addHeader parses a value of --header. It accepts only headers that every place stores unchanged.
-func (env *Env) addHeader(text string) error {
+// ParseHeader parses a value of --header. It accepts only headers that every place stores unchanged.
+func ParseHeader(text string) (name, value string, err error) {
 	name, value, ok := strings.Cut(text, ":")
 	name = strings.TrimSpace(name)
 	value = strings.TrimSpace(value)
 	switch {
 	case !ok || name == "":
-		return errors.New("a header is a name, a colon and a value, such as 'Author: ann'")
+		err = errors.New("a header is a name, a colon and a value, such as 'Author: ann'")
 	case !onserver.IsValidName(name):
-		return errors.New("the name of a header is like one of HTTP, such as Changed-By")
+		err = errors.New("the name of a header is like one of HTTP, such as Changed-By")
 	case onserver.IsReserved(name):
-		return fmt.Errorf("the header %s belongs to the NATS protocol", name)
+		err = fmt.Errorf("the header %s belongs to the NATS protocol", name)
 	case value == "": // usually from an unset shell variable
-		return errors.New("the value of the header is empty")
+		err = errors.New("the value of the header is empty")
 	case strings.ContainsAny(value, "\r\n"):
-		return errors.New("the value of the header has a line break")
+		err = errors.New("the value of the header has a line break")
+	}
+	return name, value, err
+}
+
+func (env *Env) addHeader(text string) error {
+	name, value, err := ParseHeader(text)
+	if err != nil {
+		return err
 	}
 	if env.Stamp.Given == nil {
 		env.Stamp.Given = map[string][]string{}

@@ -80,13 +80,10 @@ func (s *Server) changesFromBackup(r *request, p *preview) ([]kv.Change, error) 
 	from.Notes, err = s.Backup.Read(r.Context(), target.Name(), at, func(reader *copies.Reader, source copies.Backup) (err error) {
 		from.Saved = source.Saved()
 		request := rollback.Request{
-			Copies: reader, Source: source, Pattern: cmp.Or(r.key, ">"),
-			Options: []kv.ListOption{kv.Prefix(r.Get("prefix")), kv.AnyKey()}, Stamp: &r.stamp, Until: until,
+			Copies: reader, Source: source, Pattern: cmp.Or(r.key, ">"), Prefix: r.Get("prefix"), AnyKey: true, Stamp: &r.stamp, Until: until,
 		}
-		if until != nil {
-			request.OnCompared = func(plan *rollback.Plan, _, old *kv.Bucket) error {
-				return plan.DropEarlier(r.Context(), old, from.Saved)
-			}
+		if s.Backup.HasPoints() {
+			request.Repository = s.Backup.Name
 		}
 		plan, err = request.Plan(r.Context(), s.source.Backend, target)
 		return err

@@ -7,6 +7,7 @@
 //   - Plan: list a [kv.Change] for each key whose present state, Now, differs from its earlier
 //     state, Before. If the earlier state is in the bucket's own history, the caller gets the
 //     changes from [kv.Bucket.ChangesSince]. If it is in a backup, the caller uses [Request.Plan].
+//     To undo the writes of one writer, it uses [Selection.Plan].
 //   - Preview: show the changes, and ask the user to confirm them. Other clients can write during
 //     that time.
 //   - Apply: write each earlier value again, or delete the key if it had none. Each write is a
@@ -25,6 +26,9 @@
 //   - The end of a rollback is the last revision that it undoes, as given with --until. A rollback
 //     without an end undoes all writes up to the present. The engine's records named ends are
 //     unrelated.
+//   - A writer is a header that marks the writes of one program. The run of a key is its last
+//     revisions, as far as all of them are in the range and have that header.
+//   - A hole is a revision that the bucket or the repository lacks.
 //   - A key is spared if the rollback leaves it alone because it was, or may have been, written
 //     after the end: see [Spared].
 //   - A key is renewed if its value in the backup has expired and it has a value now, like a lease
@@ -32,11 +36,15 @@
 //
 // # Files
 //
-//	rollback.go  plans a rollback to a backup, and drops differences that no write can remove
-//	until.go     the end of a rollback: which keys are spared, and where the range begins
-//	apply.go     applies a plan with an end, and skips the keys that were written since the plan
-//	undo.go      finds the revisions that a rollback has written, so that it can be undone
-//	evict.go     predicts and lists the keys that the writes of a rollback evict
-//	kinds.go     classifies, orders and counts the changes for a preview
-//	headers.go   names the headers that a rollback copies, for a preview
+//	rollback.go   plans a rollback to a backup, and drops differences that no write can remove
+//	until.go      the end of a rollback: which keys are spared, and where the range begins
+//	selection.go  finds the keys that a range or a writer has written, in the history of the bucket
+//	by.go         plans a rollback by writer
+//	by_saved.go   finds the same in a repository, and by_proof.go takes trimmed states from there
+//	writers.go    counts the headers of writes, so that the user can select one
+//	apply.go      applies a plan with an end, and skips the keys that were written since the plan
+//	undo.go       finds the revisions that a rollback has written, so that it can be undone
+//	evict.go      predicts and lists the keys that the writes of a rollback evict
+//	kinds.go      classifies, orders and counts the changes for a preview
+//	headers.go    names the headers that a rollback copies, for a preview
 package rollback

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
@@ -24,14 +23,17 @@ type Request struct {
 	Copies  *copies.Reader
 	Source  copies.Backup // opened by Copies
 	Pattern string
-	Options []kv.ListOption
+	Prefix  string
+	AnyKey  bool           // see kv.AnyKey
 	Stamp   *backend.Stamp // the headers that the user adds to each write
 
 	// Until is the end of the rollback, or nil if it has none: see [Spared].
 	Until *moment.Moment
-	// After is the time from which the user wants writes undone, or zero. It matters only with
-	// Until, and only if Source is older than that time: see Request.spare.
-	After time.Time
+	// After is the moment from which the user wants writes undone, or zero for that of Source. It
+	// matters only with Until: see Request.precedesRange.
+	After moment.Moment
+	// Repository is the name of Source if that is in a repository, or else "".
+	Repository string
 
 	OnlyLists  bool   // the plan will not be applied, so errors do not speak of a rollback
 	OnVerified func() // if not nil, is called between verification and comparison
@@ -86,6 +88,13 @@ func (r Request) Plan(ctx context.Context, p backend.Backend, target backend.Buc
 	return plan, r.Source.UnlessModified(err)
 }
 
+func (r Request) options() []kv.ListOption {
+	if r.AnyKey {
+		return []kv.ListOption{kv.Prefix(r.Prefix), kv.AnyKey()}
+	}
+	return []kv.ListOption{kv.Prefix(r.Prefix)}
+}
+
 // withOldBucket verifies the backup, and calls f with its bucket of the given name.
 func (r Request) withOldBucket(ctx context.Context, name string, f func(*kv.Bucket) error) error {
 	db, err := r.Copies.Mount(r.Source)
@@ -121,7 +130,7 @@ func (r Request) compare(ctx context.Context, p backend.Backend, target backend.
 	if err != nil {
 		return plan, err
 	}
-	plan.Changes, err = b.ChangesFrom(ctx, r.Pattern, old, r.Options...)
+	plan.Changes, err = b.ChangesFrom(ctx, r.Pattern, old, r.options()...)
 	if err != nil {
 		return plan, err
 	}
@@ -147,7 +156,7 @@ func (r Request) compare(ctx context.Context, p backend.Backend, target backend.
 
 // selectsNoKey reports whether b is known to have no selected key with a value.
 func (r Request) selectsNoKey(ctx context.Context, b *kv.Bucket) bool {
-	for range b.Keys(ctx, r.Pattern, r.Options...) {
+	for range b.Keys(ctx, r.Pattern, r.options()...) {
 		return false
 	}
 	return true

@@ -26,7 +26,7 @@ import (
 //	a    2 put, 9 put             gets the value of revision 2
 //	b    7 put                    is deleted
 //	c    3 put, 8 put, 12 put     is spared (Later), although the job has written it
-//	d    4 put, 13 delete         is spared (Later)
+//	d    4 put, 13 delete         is spared (Outside)
 //	e    1 put, ? delete          is spared (Unmarked), because its marker is gone
 //
 // The target has no revision of e any more, so nothing tells whether the job or a later client has
@@ -36,7 +36,13 @@ import (
 // Spared names the keys that a rollback leaves alone because of its end.
 type Spared struct {
 	Until uint64   // the end: the last revision that the rollback undoes
-	Later []string // keys that were written or deleted after Until
+	By    Writer   // if it is not zero, the end of each key is the last write of this writer instead
+	Later []string // keys that were written or deleted after the end
+
+	// [Selection.Narrow] moves keys from Later to these lists, so that the remaining ones were written
+	// both within the range and after it.
+	Outside []string // were not written within the range
+	Unsure  []string // have lost revisions that may have been within the range
 
 	// Unmarked has the keys that have no revision in the target, not even a marker. They may have
 	// been deleted after Until.
@@ -44,6 +50,18 @@ type Spared struct {
 	// Unnamed means that further keys may have disappeared without a marker. The target does not
 	// know their names, so only a rollback from a backup can list them.
 	Unnamed bool
+}
+
+// IsEmpty reports whether s has no keys.
+func (s *Spared) IsEmpty() bool {
+	return len(s.Later)+len(s.Outside)+len(s.Unsure)+len(s.Unmarked) == 0
+}
+
+// DeleteFunc removes the keys for which del returns true.
+func (s *Spared) DeleteFunc(del func(key string) bool) {
+	for _, keys := range []*[]string{&s.Later, &s.Outside, &s.Unsure, &s.Unmarked} {
+		*keys = slices.DeleteFunc(*keys, del)
+	}
 }
 
 // Until resolves end, a time or a revision, to a revision of b. It returns a Spared with that end
@@ -126,12 +144,6 @@ func (s *Spared) record(key string, newest uint64) bool {
 
 // spare limits a plan from a backup to the writes between r.After and r.Until. b is the local
 // bucket through which target is read.
-//
-// The backup can be older than the beginning of the range, if the repository lacks the writes that
-// lead up to it. Suppose that the range begins at 14:00:30, and the nearest known state is the
-// point of 14:00:00. A key that was last written at 14:00:10 differs from that point, but the user
-// has not asked to undo that write. spare drops such a change, and does not record the key as
-// spared.
 func (r Request) spare(ctx context.Context, plan *Plan, target backend.Bucket, b, old *kv.Bucket) (err error) {
 	if r.Until.Time.IsZero() {
 		if err := checkSameNumbering(ctx, target, old); err != nil {
@@ -142,34 +154,41 @@ func (r Request) spare(ctx context.Context, plan *Plan, target backend.Bucket, b
 	if err != nil {
 		return err
 	}
-	plan.Changes = plan.Spared.Filter(plan.Changes)
-	if r.After.After(r.Source.Saved()) {
-		plan.Changes = slices.DeleteFunc(plan.Changes, func(c kv.Change) bool { return !c.Now.Created.After(r.After) })
-	}
-	return nil
-}
-
-// DropEarlier removes the changes of keys that were last written before the old bucket was saved.
-// The page of "kv ui" calls it for a rollback with an end, whose range begins at the time saved.
-//
-// Such a key usually equals its state in the backup, but not if the database was restored to a
-// still earlier point since then. Suppose that key a is written at 13:00 and 13:50, a point is
-// saved at 14:00, and at 14:10 the database is restored to 13:30. Key a now has its value of 13:00,
-// and differs from the point. But no write between 14:00 and 14:20 has touched it, so a rollback of
-// that range must not change it.
-//
-// The time alone is not enough. A revision above the newest one of the old bucket is not in the
-// backup, so its change is kept even if its time is before saved: it was written while the point
-// was being saved, or the server's clock is behind.
-func (p *Plan) DropEarlier(ctx context.Context, old *kv.Bucket, saved time.Time) error {
-	status, err := old.Status(ctx)
+	saved, err := old.Status(ctx)
 	if err != nil {
 		return err
 	}
-	p.Changes = slices.DeleteFunc(p.Changes, func(c kv.Change) bool {
-		return !c.Now.Created.After(saved) && c.Now.Revision <= status.Newest
-	})
+	plan.Changes = plan.Spared.Filter(plan.Changes)
+	plan.Changes = slices.DeleteFunc(plan.Changes, func(c kv.Change) bool { return r.precedesRange(c.Now, saved.Newest) })
+	writes := Selection{After: r.After, Until: r.Until, Pattern: r.Pattern, Prefix: r.Prefix, Repository: r.Repository}
+	if r.After.Time.IsZero() && (r.After.Revision == 0 || !r.Until.Time.IsZero()) { // the revisions may differ
+		writes.After = moment.Moment{Time: saved.NewestCreated}
+	}
+	writes.Narrow(ctx, b, plan.Spared)
 	return nil
+}
+
+// precedesRange reports whether a key was last written before the range, although it differs from the
+// old bucket, whose newest revision is given. The user has not asked to undo such a write. There are
+// two causes.
+//
+// The backup can be older than the range, if the repository lacks the writes that lead up to it.
+// Suppose that the range begins at 14:00:30, and the nearest known state is the point of 14:00:00. A
+// key that was last written at 14:00:10 differs from that point.
+//
+// Or the database was restored to a still earlier point. Suppose that key a is written at 13:00 and
+// 13:50, a point is saved at 14:00, and at 14:10 the database is restored to 13:30. Key a now has its
+// value of 13:00, and differs from the point, but no write since 14:00 has touched it.
+//
+// If the range begins at the point, its time alone is not enough. A revision that the point has not
+// reached is in the range even if its time is earlier: it was written while the point was being
+// saved, or the server's clock is behind.
+func (r Request) precedesRange(now kv.Entry, newestSaved uint64) bool {
+	saved := r.Source.Saved()
+	if r.After.Time.After(saved) {
+		return !now.Created.After(r.After.Time)
+	}
+	return !now.Created.After(saved) && now.Revision <= newestSaved
 }
 
 // checkSameNumbering returns an error if target was created after the old bucket, because the two

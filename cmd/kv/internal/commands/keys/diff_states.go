@@ -297,6 +297,6 @@ func (c *comparison) showTable(env *cli.Env) {
 		}
 	}
 	table := env.UI.NewTable("Differences in "+ui.Count(len(c.Changes), "key"), "Key", "From", "To")
-	addChanges(env, table, append(rows, sameValue...), c.Status.Config, "(no value)")
+	addChanges(env, table, append(rows, sameValue...), c.Status.Config, "(no value)", false)
 	table.ShowOf(len(c.Changes))
 }

@@ -34,9 +34,15 @@ those, unless the history of the bucket is 1. In a full bucket that evicts, it
 warns first, and names the evicted keys afterwards.
 
 With --until, undo only the writes up to that moment. A key that was written or
-deleted later is left alone and named, even if that happens while the command
-runs. A deleted key whose marker is gone stays deleted, because the time of its
-deletion is unknown.
+deleted later is left alone, even if that happens while the command runs. It is
+named if it was written within the range too. A deleted key whose marker is gone
+stays deleted, because the time of its deletion is unknown.
+
+With --by, undo only the writes since --at that have a header. If the last
+writes of a key have it, the key returns to its state before them. If another
+write has followed, the key is left alone and named. With --from, a repository
+supplies the states that the bucket has trimmed. An edit that has copied the
+header counts as such a write, so check the times in the preview.
 
 If the history of a key does not reach back that far, the command fails. With
 --partial it skips such keys, and succeeds even if no other key is left.
@@ -58,10 +64,12 @@ A restored value keeps its headers, except those that --header replaces.
 		"  kv revert Bucket1 'orders.>' --at '2026-12-22 14:18' --dry-run\n" +
 		"  kv revert Bucket1 'orders.>' --at 120 --except orders.7\n" +
 		"  kv revert Bucket1 'orders.>' --at 120 --until 450\n" +
+		"  kv revert Bucket1 --at 1h --by 'Job: sweeper' --from /backups/app\n" +
 		"  kv revert Bucket1 'orders.>' --from monday.tar\n" +
 		"  kv revert Bucket1 'orders.>' --from /backups/app --at 10m"
 	at := cli.Option(c, "at", "restore the state at this `moment`: yesterday, 10m, or a revision", cli.ParseMoment)
 	until := cli.Option(c, "until", "spare the keys that were written after this `moment`", cli.ParseMoment)
+	by := cli.Option(c, "by", "undo only the writes with this `header`, such as 'Job: sweeper'", parseWriter)
 	from := cli.Option(c, "from", "restore the state in this `backup`", cli.NotEmpty)
 	dryRun := c.Flags().Bool("dry-run", false, "show the changes, and write nothing")
 	partial := c.Flags().Bool("partial", false, "skip keys whose history does not reach back that far")
@@ -83,6 +91,13 @@ A restored value keeps its headers, except those that --header replaces.
 		switch {
 		case at.Given && len(args) == 3:
 			return failure.Usagef("--at and a revision of the key cannot be used together")
+		case by.Given && !at.Given:
+			return failure.Usagef("--by needs --at, such as --at 1h for the writes of the last hour")
+		case by.Given:
+			writes := keys.selection(env, at.Value)
+			writes.By = by.Value
+			writes.Repository = from.Value
+			return revertBy(env, keys, writes, *partial, *dryRun)
 		case from.Given && *partial:
 			return failure.Usagef("--from needs no history, so --partial does not apply")
 		case from.Given && len(args) == 3:
@@ -179,7 +194,7 @@ type revertPlan struct {
 
 // leavesOut reports whether a plan omits keys that may differ, at the request of the user.
 func (p *revertPlan) leavesOut() bool {
-	return len(p.excepted) > 0 || p.Spared != nil && len(p.Spared.Later)+len(p.Spared.Unmarked) > 0
+	return len(p.excepted) > 0 || p.Spared != nil && !p.Spared.IsEmpty()
 }
 
 // nothing begins the sentence that a plan has no changes.
@@ -210,18 +225,20 @@ func revertAll(env *cli.Env, keys scope, at moment.Moment, partial, dryRun bool)
 	if err != nil {
 		return err
 	}
-	target := revertTarget{title: fmt.Sprint("revision ", plan.target), at: fmt.Sprint(plan.target), until: keys.until}
+	target := revertTarget{title: fmt.Sprint("revision ", plan.target), at: fmt.Sprint(plan.target), until: keys.until, offersWriters: true}
 	if err := showPlan(env, plan, target, dryRun); err != nil {
 		return err
 	}
 	if len(plan.Changes) == 0 {
 		return explainNoChanges(env, keys, plan)
 	}
-	if err := warnOfEviction(env, &plan); err != nil {
+	return finishRevert(env, keys, plan, dryRun)
+}
+
+// finishRevert asks whether to apply a plan whose changes are shown, and does so.
+func finishRevert(env *cli.Env, keys scope, plan revertPlan, dryRun bool) error {
+	if err := warnOfEviction(env, &plan); err != nil || dryRun {
 		return err
-	}
-	if dryRun {
-		return nil
 	}
 	if err := confirmRevert(env, plan); err != nil {
 		return err
@@ -271,6 +288,7 @@ func planRevert(env *cli.Env, keys scope, at moment.Moment, partial bool) (plan 
 		if plan.Spared != nil {
 			plan.Changes = plan.Spared.Filter(plan.Changes)
 			err = plan.Spared.FilterTrimmed(env.Ctx, p.Bucket, err)
+			keys.selection(env, at).Narrow(env.Ctx, p.Bucket, plan.Spared)
 		}
 		if len(plan.Changes) == 0 {
 			plan.WasEmpty = hadNoMatch(env, p, keys.pattern)

@@ -67,7 +67,7 @@ func writeChanges(env *cli.Env, b backend.Bucket, plan revertPlan) ([]kv.Change,
 		return plan.Changes, nil
 	}
 	done, written, err := rollback.RevertUnlessWritten(env.Ctx, b, plan.Changes, &env.Stamp)
-	noteSpared(env, rollback.Spared{Until: plan.Spared.Until, Later: written})
+	noteSpared(env, rollback.Spared{Until: plan.Spared.Until, By: plan.Spared.By, Later: written})
 	if err != nil {
 		return nil, withWritten(err, done)
 	}

@@ -72,7 +72,7 @@ func (s *window) addByTime(w *repo.Write, at time.Time) {
 	}
 	isOfNext := s.next.IsZero() || w.Saved.Equal(s.next)
 	switch {
-	case !isOfNext, s.following > 0, isPlaceholder(w):
+	case !isOfNext, s.following > 0, copies.IsPlaceholder(w):
 	case !time.Unix(0, w.Created).After(at):
 		s.revision = w.Revision
 	case w.Revision <= s.revision: // a recreated bucket counts anew
@@ -94,7 +94,7 @@ func (s *window) addLater(w *repo.Write) {
 		s.nextNewest = w.Newest
 		s.first = w.Revision
 	}
-	if !w.Saved.Equal(s.next) || isPlaceholder(w) {
+	if !w.Saved.Equal(s.next) || copies.IsPlaceholder(w) {
 		return
 	}
 	if w.Revision > s.revision {
@@ -118,13 +118,6 @@ func (s *window) addLater(w *repo.Write) {
 		state.Value = bytes.Clone(w.Value)
 		s.states[state.Key] = &state
 	}
-}
-
-// isPlaceholder reports whether a write only records the newest revision of a log, in place of a
-// write that was never stored. The engine purges an unused key "newest" for that, and trims the
-// marker.
-func isPlaceholder(w *repo.Write) bool {
-	return w.Operation == store.Purge && w.Superseded && strings.TrimRight(w.Key, "_") == "newest"
 }
 
 // lastLost returns the last revision up to the wanted one that the next point has not added, or 0.

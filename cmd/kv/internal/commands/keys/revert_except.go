@@ -7,6 +7,7 @@ import (
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/cli"
 	"github.com/revkv/kv/cmd/kv/internal/moment"
+	"github.com/revkv/kv/cmd/kv/internal/rollback"
 	"github.com/revkv/kv/internal/subject"
 )
 
@@ -29,6 +30,11 @@ func (s *scope) addException(pattern string) error {
 	return nil
 }
 
+// selection returns the writes of all writers to the scope since a moment. It ignores --except.
+func (s *scope) selection(env *cli.Env, at moment.Moment) *rollback.Selection {
+	return &rollback.Selection{After: at, Until: s.until, Pattern: s.pattern, Prefix: env.Prefix, Copies: env.Copies}
+}
+
 // spares reports whether --except leaves a key out.
 func (s *scope) spares(key string) bool {
 	return slices.ContainsFunc(s.exceptions, func(pattern string) bool { return subject.Match(pattern, key) })
@@ -38,8 +44,7 @@ func (s *scope) spares(key string) bool {
 func (p *revertPlan) spare(keys scope) {
 	p.Renewed = slices.DeleteFunc(p.Renewed, keys.spares)
 	if p.Spared != nil {
-		p.Spared.Later = slices.DeleteFunc(p.Spared.Later, func(key string) bool { return p.recordIfSpared(keys, key) })
-		p.Spared.Unmarked = slices.DeleteFunc(p.Spared.Unmarked, func(key string) bool { return p.recordIfSpared(keys, key) })
+		p.Spared.DeleteFunc(func(key string) bool { return p.recordIfSpared(keys, key) })
 	}
 	p.Changes = slices.DeleteFunc(p.Changes, func(c kv.Change) bool { return p.recordIfSpared(keys, c.Now.Key) })
 }

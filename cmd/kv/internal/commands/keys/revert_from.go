@@ -32,14 +32,14 @@ func revertFrom(env *cli.Env, keys scope, name string, at *moment.Moment, dryRun
 	if err != nil {
 		return err
 	}
-	plan, err := planRevertFrom(env, keys, source, at)
+	plan, err := planRevertFrom(env, keys, name, source, at)
 	if errors.Is(err, input.ErrFileChanged) && source.File != nil {
 		plan, err = planAgain(env, keys, name, plan)
 	}
 	if err != nil {
 		return err
 	}
-	target := revertTarget{title: source.Title, until: keys.until}
+	target := revertTarget{title: source.Title, until: keys.until, offersWriters: at != nil}
 	if saved := source.Saved(); !saved.IsZero() {
 		target.at = ui.ExactTime(saved)
 	}
@@ -99,17 +99,20 @@ func momentText(m moment.Moment) string {
 // requestOf returns the request that compares the keys of a scope with a backup.
 func requestOf(env *cli.Env, keys scope, source copies.Backup) rollback.Request {
 	return rollback.Request{
-		Copies: env.Copies, Source: source, Pattern: keys.pattern, Options: []kv.ListOption{kv.Prefix(env.Prefix)},
+		Copies: env.Copies, Source: source, Pattern: keys.pattern, Prefix: env.Prefix,
 		Stamp: &env.Stamp, Until: keys.until, OnVerified: func() { env.UI.Progress("compare", 0) },
 	}
 }
 
 // planRevertFrom lists the differences from a backup, which at has selected unless it is nil.
-func planRevertFrom(env *cli.Env, keys scope, source copies.Backup, at *moment.Moment) (plan revertPlan, err error) {
+func planRevertFrom(env *cli.Env, keys scope, name string, source copies.Backup, at *moment.Moment) (plan revertPlan, err error) {
 	defer task.CollectEagerly()()
 	request := requestOf(env, keys, source)
 	if at != nil {
-		request.After = at.Time
+		request.After = *at
+	}
+	if copies.KindOf(name) == copies.Repository {
+		request.Repository = name
 	}
 	err = withTarget(env, func(p backend.Backend, target backend.Bucket) (err error) {
 		plan.Plan, err = request.Plan(env.Ctx, p, target)
@@ -126,7 +129,7 @@ func planAgain(env *cli.Env, keys scope, name string, first revertPlan) (revertP
 	if err != nil {
 		return first, err
 	}
-	plan, err := planRevertFrom(env, keys, source, nil)
+	plan, err := planRevertFrom(env, keys, name, source, nil)
 	isSame := func(c, d kv.Change) bool { return c.Now.Key == d.Now.Key && reflect.DeepEqual(c.Before, d.Before) }
 	if err != nil || !slices.EqualFunc(first.Changes, plan.Changes, isSame) {
 		return first, input.InFile(name, input.ErrFileChanged)
@@ -192,7 +195,10 @@ func noteRenewed(env *cli.Env, keys []string) {
 // keyList names the first of some keys, and counts the others.
 func keyList(keys []string) string {
 	const maxShown = 100
-	keys = slices.Sorted(slices.Values(keys))
+	return namesUpTo(slices.Sorted(slices.Values(keys)), maxShown)
+}
+
+func namesUpTo(keys []string, maxShown int) string {
 	names := ui.Converted(keys[:min(len(keys), maxShown)], func(key string) string { return ui.Quoted(key) })
 	if more := len(keys) - maxShown; more > 0 {
 		names = append(names, fmt.Sprintf("and %d more", more))

@@ -1,7 +1,9 @@
 package keys
 
 import (
+	"cmp"
 	"slices"
+	"time"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
@@ -19,6 +21,9 @@ type revertTarget struct {
 	at    string // the value of --at that selects it at any later time, or "" if none is needed
 
 	until *moment.Moment // the end of the rollback, or nil
+
+	offersWriters bool // --by can be added to the command
+	showsTimes    bool // the preview says when each present value was written
 }
 
 // showPlan previews a rollback.
@@ -38,6 +43,9 @@ func showPlan(env *cli.Env, plan revertPlan, target revertTarget, dryRun bool) e
 	}
 	if dryRun || !env.Force { // otherwise the note of the write follows at once
 		noteCopiedHeaders(env, plan.Changes)
+		if target.offersWriters {
+			offerWriters(env, plan.Changes)
+		}
 	}
 	return nil
 }
@@ -83,11 +91,19 @@ func showChanges(env *cli.Env, plan revertPlan, target revertTarget) error {
 	isCut := len(shown) > maxShown
 	if isCut {
 		shown = slices.Clone(shown)
-		rollback.SortByKind(shown)
+		if target.showsTimes { // a later correction that has copied the header must not be cut
+			slices.SortFunc(shown, func(a, b kv.Change) int { return cmp.Compare(b.Now.Revision, a.Now.Revision) })
+		} else {
+			rollback.SortByKind(shown)
+		}
 		shown = shown[:maxShown]
 	}
-	table := env.UI.NewTable("Back to "+target.title, "Key", "Now", "Becomes")
-	addChanges(env, table, shown, plan.Status.Config, "(deleted)")
+	columns := []any{"Key", "Now", "Becomes"}
+	if target.showsTimes {
+		columns = []any{"Key", "Written", "Now", "Becomes"}
+	}
+	table := env.UI.NewTable("Back to "+target.title, columns...)
+	addChanges(env, table, shown, plan.Status.Config, "(deleted)", target.showsTimes)
 	table.ShowOf(len(plan.Changes))
 	if isCut {
 		env.UI.Remarkf("In all: %v. To list them: %s", rollback.Count(plan.Changes), listingLine(env, target))
@@ -104,20 +120,23 @@ func listingLine(env *cli.Env, target revertTarget) string {
 	if target.until != nil {
 		at = append(at, "--until", momentText(*target.until))
 	}
-	if env.GivenFlags("until", "except", "prefix", "partial", "header") != nil { // diff would list other keys
+	if env.GivenFlags("by", "until", "except", "prefix", "partial", "header") != nil { // diff would list other keys
 		return env.CorrectedLine(env.Words[1:], append(at, "--dry-run", "--json")...)
 	}
 	return env.CommandLine(slices.Concat([]string{"diff"}, env.Words[1:], at, env.GivenFlags("from"))...)
 }
 
 // addChanges adds a row for each change: its key, Now and Before. A state without a value is shown as
-// the string absent.
-func addChanges(env *cli.Env, table *ui.Table, changes []kv.Change, cfg kv.Config, absent string) {
+// the string absent. With withTimes, the time of Now follows the key.
+func addChanges(env *cli.Env, table *ui.Table, changes []kv.Change, cfg kv.Config, absent string, withTimes bool) {
 	keyWidth := len("Key")
 	for _, c := range changes {
 		keyWidth = max(keyWidth, len(c.Now.Key))
 	}
 	width := env.UI.ShareWidth(2, keyWidth)
+	if withTimes {
+		width = env.UI.ShareWidth(2, keyWidth, len(time.DateTime))
+	}
 	for _, c := range changes {
 		now, before := contrast.Cells(c.Now.Value, c.Before.Value, width)
 		if c.Now.Operation != kv.Put {
@@ -129,7 +148,11 @@ func addChanges(env *cli.Env, table *ui.Table, changes []kv.Change, cfg kv.Confi
 		case rollback.KeepsValue:
 			before = sameValueText(c, cfg)
 		}
-		table.Add(c.Now.Key, now, before)
+		if withTimes {
+			table.Add(c.Now.Key, ui.Time(c.Now.Created), now, before)
+		} else {
+			table.Add(c.Now.Key, now, before)
+		}
 	}
 }
 

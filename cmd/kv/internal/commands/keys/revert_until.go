@@ -1,6 +1,9 @@
 package keys
 
 import (
+	"fmt"
+	"slices"
+
 	"github.com/revkv/kv/cmd/kv/internal/cli"
 	"github.com/revkv/kv/cmd/kv/internal/failure"
 	"github.com/revkv/kv/cmd/kv/internal/moment"
@@ -37,15 +40,36 @@ func untilAfter(env *cli.Env, then cli.PastState, until *moment.Moment) (*rollba
 	return spared, err
 }
 
-// noteSpared names the keys that --until leaves alone.
+// noteSpared names the keys that --until or --by leaves alone although they can hold the data of the
+// undone writes. It counts the others.
 func noteSpared(env *cli.Env, s rollback.Spared) {
-	if n := len(s.Later); n > 0 {
-		env.UI.Remarkf("Left alone, because written after revision %d (%s): %s", s.Until, ui.Count(n, "key"), keyList(s.Later))
+	later, unsure := slices.Sorted(slices.Values(s.Later)), slices.Sorted(slices.Values(s.Unsure))
+	if s.By == (rollback.Writer{}) {
+		noteKeys(env, fmt.Sprint("Left alone, because written after revision ", s.Until), slices.Concat(later, unsure))
+		if len(unsure) > 0 {
+			env.UI.Remarkf("Note: for the last %s of these, the history does not show whether the range has written them.", ui.Count(len(unsure), "key"))
+		}
+	} else {
+		noteKeys(env, "Left alone, because written after "+ui.Quoted(s.By.String()), later)
+		noteKeys(env, "Left alone, and the history does not show whether an earlier write had the header", unsure)
 	}
-	if n := len(s.Unmarked); n > 0 {
-		env.UI.Remarkf("Left alone, because deleted at an unknown time (%s): %s", ui.Count(n, "key"), keyList(s.Unmarked))
+	noteKeys(env, "Left alone, because deleted at an unknown time", slices.Sorted(slices.Values(s.Unmarked)))
+	if n := len(s.Outside); n > 0 {
+		env.UI.Remarkf("Not affected, because written only after revision %d: %s", s.Until, ui.Count(n, "key"))
 	}
 	if s.Unnamed {
 		env.UI.Remarkf("Note: if a key has disappeared without a delete marker, it is not restored. --from can name such keys.")
+	}
+}
+
+// noteKeys lists keys that the user has to look at, if there are any. With --json it lists all.
+func noteKeys(env *cli.Env, title string, keys []string) {
+	const maxShown = 1000
+	switch count := ui.Count(len(keys), "key"); {
+	case len(keys) == 0:
+	case env.JSON || len(keys) <= maxShown:
+		env.UI.Remarkf("%s (%s): %s", title, count, namesUpTo(keys, len(keys)))
+	default:
+		env.UI.Remarkf("%s (%s): %s. With --json, all are named.", title, count, namesUpTo(keys, maxShown))
 	}
 }

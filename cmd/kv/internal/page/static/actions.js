@@ -4,7 +4,7 @@
 import * as api from './api.js'
 import { backupLink, keysIn } from './scope.js'
 import { defaultRows, link, load, newSelection, rollbackParameters, set, state } from './state.js'
-import { count, earlierState, exactTime, names } from './text.js'
+import { count, earlierState, exactTime, names, visible } from './text.js'
 
 /** The number of keys that a notice names. */
 const maxNamed = 3
@@ -128,10 +128,13 @@ export const applyRollback = plan => attempt(async () => {
   location.hash = link({ at: 0, key: '' })
   const leftOut = (preview?.count ?? 0) - plan.length
   const unknown = preview?.unknown.length ?? 0
-  const later = result.spared?.later ?? []
-  const unmarked = result.spared?.unmarked ?? []
+  // The request has no search, so its result also has the keys that the preview has left out.
+  const { later: shownLater = [], unmarked: shownUnmarked = [], unsure = [] } = preview?.spared ?? {}
+  const shown = new Set([...shownLater, ...shownUnmarked, ...unsure, ...plan.map(({ key }) => key)])
+  const later = [...result.spared?.later ?? [], ...result.spared?.unsure ?? []].filter(key => shown.has(key))
+  const unmarked = (result.spared?.unmarked ?? []).filter(key => shown.has(key))
   const text = [
-    `Reverted ${keysIn(result.count, route)} to ${earlierState(at, result)}.`,
+    `Reverted ${keysIn(result.count, route)} to ${route.by ? visible(`the state before “${route.by}”`) : earlierState(at, result)}.`,
     later.length > 0 && `Left alone ${count(later.length, 'key')} with later writes: ${names(later, maxNamed)}.`,
     unmarked.length > 0 && `Left alone ${count(unmarked.length, 'key')} deleted at an unknown time: ${names(unmarked, maxNamed)}.`,
     leftOut > 0 && `Left out ${count(leftOut, 'key')}.`,

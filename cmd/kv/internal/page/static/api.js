@@ -21,7 +21,9 @@
 /** @typedef {{key: string, fingerprint: string, kind: number}} Step */
 /** @typedef {{changes: Change[], count: number, unknown: string[], gone: boolean, newest: number,
  *   note?: string, in_values?: boolean, unsearched?: number, plan?: Step[],
- *   undo?: {at: number, plan: Step[]}, copied?: string[], spared?: {later?: string[], unmarked?: string[]},
+ *   undo?: {at: number, plan: Step[]}, copied?: string[], mixed?: string[], may_evict?: boolean,
+ *   spared?: {later?: string[], unmarked?: string[], unsure?: string[], outside?: number},
+ *   writers?: {header: string, keys: number}[],
  *   backup?: {saved?: string, renewed?: string[], notes?: string[]}}} Preview */
 /** @typedef {{times: string[], count: number, first?: string, last?: string, earlier?: string,
  *   later?: string}} Points */

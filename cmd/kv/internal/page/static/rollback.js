@@ -2,11 +2,12 @@
 
 import { applyRollback, keepsHistory } from './actions.js'
 import { pointsLink } from './backup.js'
-import { chartLink, selection, timeText } from './chart.js'
+import { chartLink } from './chart.js'
 import { h } from './dom.js'
-import { backupOffer, button, contrast, copyNote, hasMore, keyLink, maxDifferences, writeAttributes } from './parts.js'
+import { button, contrast, hasMore, keyLink, maxDifferences, writeAttributes } from './parts.js'
+import { rollbackNotes } from './rollback_notes.js'
 import { isWholeBucket, keysIn, scopeLink, scopeName, subfolders } from './scope.js'
-import { bucket, isSelected, link, load, maxRows, set, state } from './state.js'
+import { isSelected, link, load, maxRows, set, state } from './state.js'
 import { count, earlierState, exactTime, fullTime, headerText, names, visible } from './text.js'
 
 /** @typedef {import('./api.js').Change} Change */
@@ -19,62 +20,53 @@ export function rollbackPane(preview) {
   const plan = preview.plan ?? []
   const whole = isWholeBucket(route)
   return h('section', { class: 'rollback', 'data-id': 'rollback', 'aria-label': 'Revert', 'data-autofocus': true, tabindex: -1 },
-    h('h2', {}, route.until
-      ? `Revert the selected writes in ${scopeName(route)}`
-      : `Revert ${scopeName(route)} to ${earlierState(route.at, preview)}`),
-    preview.backup ? backupNotes(preview.backup) : pointsLink(),
-    h('p', { class: whole && plan.length > 0 && !route.until && 'caution', 'data-id': 'scope' }, scopeText(preview)),
-    preview.spared && sparedKeys(preview.spared),
-    narrowerScopes(plan),
-    unknownKeys(preview),
-    copyNote('This copies', preview.copied ?? []),
+    h('h2', {}, title(preview)),
+    preview.backup ? backupPoint(preview.backup) : pointsLink(),
+    h('p', { class: whole && plan.length > 0 && !route.until && !route.by && 'caution', 'data-id': 'scope' }, scopeText(preview)),
+    writers(preview),
+    rollbackNotes(preview, narrowerScopes(plan)),
     plan.length === 0 ? nothingToRevert(preview) : [toolbar(plan, preview.changes.length), list(preview)])
 }
 
+/** @param {Preview} preview */
+function title(preview) {
+  const { route } = state
+  if (route.by) return `Revert the writes of “${visible(route.by)}” in ${scopeName(route)}`
+  if (route.until) return `Revert the selected writes in ${scopeName(route)}`
+  return `Revert ${scopeName(route)} to ${earlierState(route.at, preview)}`
+}
+
 /**
- * backupNotes describes the backup of a rollback.
+ * backupPoint names the backup of a rollback.
  * @param {NonNullable<Preview['backup']>} backup
  */
-function backupNotes({ saved, renewed = [], notes = [] }) {
-  const maxNamed = 20
-  const lines = [...notes]
-  if (renewed.length > 0) lines.push(`Left alone, because the value in the backup has expired: ${names(renewed, maxNamed)}`)
-  return [
-    h('p', { class: 'line quiet', 'data-id': 'point' },
-      h('span', {}, visible(state.server?.backup?.name ?? '')),
-      saved && h('time', { class: 'exact' }, exactTime(saved)),
-      pointsLink()),
-    lines.length > 0 && h('div', { class: 'conflict', 'data-id': 'notes' }, lines.map(line => h('p', {}, visible(line)))),
-  ]
-}
+const backupPoint = ({ saved }) => h('p', { class: 'line quiet', 'data-id': 'point' },
+  h('span', {}, visible(state.server?.backup?.name ?? '')),
+  saved && h('time', { class: 'exact' }, exactTime(saved)),
+  pointsLink())
 
 /** scopeText says which keys the rollback covers. @param {Preview} preview */
 function scopeText({ in_values: inValues }) {
-  const { bucket: name, folder, search, only } = state.route
+  const { bucket: name, folder, search, only, by } = state.route
   if (only) return 'Other keys stay as they are.'
   if (search) {
     const match = inValues ? 'name, current value or earlier value contains' : 'name matches'
     return visible(`This covers the keys whose ${match} “${search}”. Other keys stay as they are.`)
   }
   if (folder) return visible(`This covers the keys that begin with “${folder}”. Other keys stay as they are.`)
+  if (by) return 'Each key returns to its state before its last writes with this header. Other keys stay as they are.'
   const period = state.route.until ? 'in the selected period' : 'since then'
   return [h('strong', {}, `This covers every key of the bucket ${name},`), ` so it also reverts the good writes ${period}.`]
 }
 
-/**
- * sparedKeys names the keys that the end of a rollback leaves alone.
- * @param {NonNullable<Preview['spared']>} spared
- */
-function sparedKeys({ later = [], unmarked = [] }) {
-  const maxNamed = 20
-  const [, end] = selection()
-  const after = end ? timeText(end.time) : state.route.until
-  /** @type {(keys: string[], reason: string) => HTMLElement | false} */
-  const line = (keys, reason) => keys.length > 0 &&
-    h('p', {}, h('strong', {}, `Left alone: ${count(keys.length, 'key')} ${reason}: `), h('span', { class: 'key' }, names(keys, maxNamed)))
-  return h('div', { class: 'headline', 'data-id': 'spared' },
-    line(later, `written after ${after}`) || h('p', {}, visible(`No key that differs was written after ${after}.`)),
-    line(unmarked, 'deleted at an unknown time'))
+/** writers links to the rollback of each frequent header, or back to that of all writes. @param {Preview} preview */
+function writers({ writers = [], count: all, backup }) {
+  const { route } = state
+  if (route.by) return h('p', { 'data-id': 'writers' }, h('a', { href: link({ ...route, by: '' }) }, 'Show the writes of all writers'))
+  const hasWrites = !backup || state.server?.backup?.has_points
+  return hasWrites && writers.length > 0 && h('p', { class: 'line', 'data-id': 'writers' }, 'Revert only the writes of:',
+    writers.map(({ header, keys }) => h('a', { href: link({ ...route, by: header }), class: 'button scoped offer' },
+      `${visible(header)} (${keys.toLocaleString('en')} of ${count(all, 'key')})`)))
 }
 
 /**
@@ -90,33 +82,12 @@ function narrowerScopes(plan) {
       h('a', { href: scopeLink({ folder: subfolder, search }), class: 'key' }, visible(subfolder)), ` ${count(n, 'key')}`)))
 }
 
-/** unknownKeys names the keys whose history is too short. @param {Preview} preview */
-function unknownKeys({ unknown, gone, unsearched = 0 }) {
-  const maxNamed = 20
-  const history = count(bucket()?.history ?? 1, 'revision')
-  const [their, stay] = unknown.length === 1 ? ['its', 'It stays as it is.'] : ['their', 'They stay as they are.']
-  const only = state.server?.backup?.has_points && unknown.length === 1 ? unknown[0] : '' // its saved history shows the last good point
-  const fromBackup = backupOffer({ only, folder: state.route.folder })
-  return [
-    unknown.length > 0 && h('div', { class: 'conflict', 'data-id': 'unknown' },
-      h('p', {},
-        h('strong', {}, `${count(unknown.length, 'key')} cannot be reverted: `),
-        h('span', { class: 'key' }, names(unknown, maxNamed))),
-      h('p', {}, `The bucket keeps ${history} of each key, and does not know ${their} state at revision ${state.route.at}. `,
-        `${stay} `, fromBackup)),
-    gone && h('p', { class: 'quiet', 'data-id': 'gone' },
-      'The bucket cannot rule out that it had more keys then, whose history was removed. ', unknown.length === 0 && fromBackup),
-    unsearched > 0 && h('p', { class: 'quiet', 'data-id': 'unsearched' },
-      `The earlier value of ${count(unsearched, 'other key')} is unknown, and could not be searched.`),
-  ]
-}
-
 /** @param {Preview} preview */
 function nothingToRevert({ unknown, gone, unsearched, spared }) {
-  const isCertain = unknown.length === 0 && !gone && !unsearched && !spared?.later && !spared?.unmarked
+  const isCertain = unknown.length === 0 && !gone && !unsearched && Object.keys(spared ?? {}).length === 0
   return h('div', { class: 'line', 'data-id': 'nothing' },
     h('strong', {}, isCertain ? 'None of these keys is different now.' : 'Nothing can be reverted.'),
-    spared?.later && h('span', {}, 'If the burst has written these keys again, select a later end.'),
+    state.route.until && (spared?.later || spared?.unsure) && h('span', {}, 'If the burst has written these keys again, select a later end.'),
     h('span', { class: 'quiet' }, 'Values that have expired are not compared.'),
     button('Compare again', compareAgain),
     cancelLink())

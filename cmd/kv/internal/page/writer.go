@@ -1,0 +1,82 @@
+package page
+
+import (
+	"cmp"
+	"errors"
+	"strings"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/copies"
+	"github.com/revkv/kv/cmd/kv/internal/moment"
+	"github.com/revkv/kv/cmd/kv/internal/rollback"
+)
+
+// A writerShare offers a header as the parameter "by" of a rollback.
+type writerShare struct {
+	Header string `json:"header"`
+	Keys   int    `json:"keys"` // whose current revision has it
+}
+
+func writersOf(changes []kv.Change) (shares []writerShare) {
+	for _, share := range rollback.Writers(changes) {
+		shares = append(shares, writerShare{share.Writer.String(), share.Count})
+	}
+	return shares
+}
+
+// changesBy returns the changes that undo the writes with the header "by". The range begins at the
+// point of the time "backup", or else at revision "at", and can end with "until".
+func (s *Server) changesBy(r *request, p *preview) ([]kv.Change, error) {
+	name, value, _ := strings.Cut(r.Get("by"), ":")
+	writes := rollback.Selection{
+		By:    rollback.Writer{Name: strings.TrimSpace(name), Value: strings.TrimSpace(value)},
+		After: moment.Moment{Revision: r.at}, Pattern: cmp.Or(r.key, ">"), Prefix: r.Get("prefix"),
+	}
+	if writes.By.Name == "" || writes.By.Value == "" {
+		return nil, requestErrorf("A header is a name, a colon and a value.")
+	}
+	if r.Has("until") {
+		until, err := moment.Parse(r.Get("until"), r.browserTime())
+		if err != nil {
+			return nil, requestErrorf("%v", err)
+		}
+		writes.Until = &until
+	}
+	plan, err := s.planWriter(r, &writes, p)
+	if _, ok := errors.AsType[*rollback.NoWriterError](err); ok {
+		return nil, requestErrorf("%v", err)
+	}
+	p.Unknown = append(p.Unknown, plan.Unknown...)
+	p.Mixed = plan.Mixed
+	p.setSpared(plan.Spared)
+	return plan.Changes, err
+}
+
+// planWriter plans a rollback by writer, with the repository if the request names a time in it.
+func (s *Server) planWriter(r *request, writes *rollback.Selection, p *preview) (plan rollback.WriterPlan, err error) {
+	target, err := s.source.Bucket(r.Context(), r.bucket.Name())
+	if err != nil {
+		return plan, err
+	}
+	if !r.Has("backup") {
+		return writes.Plan(r.Context(), target, r.bucket.Bucket)
+	}
+	at, err := s.backupTime(r, "backup")
+	if err != nil {
+		return plan, err
+	}
+	if !s.Backup.HasPoints() {
+		return plan, requestErrorf("The backup is not a repository, so it lacks the writes.")
+	}
+	p.Backup = new(restored)
+	p.Backup.Notes, err = s.Backup.Read(r.Context(), target.Name(), at, func(reader *copies.Reader, source copies.Backup) (err error) {
+		p.Backup.Saved = source.Saved()
+		writes.After = moment.Moment{Time: source.Saved()}
+		writes.Repository = s.Backup.Name
+		writes.Copies = reader
+		plan, err = writes.Plan(r.Context(), target, r.bucket.Bucket)
+		return err
+	})
+	p.Backup.Renewed = plan.Renewed
+	return plan, err
+}

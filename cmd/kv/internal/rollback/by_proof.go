@@ -1,0 +1,156 @@
+package rollback
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/backend"
+	"github.com/revkv/kv/cmd/kv/internal/expiry"
+	"github.com/revkv/kv/cmd/kv/internal/moment"
+	"github.com/revkv/kv/internal/mvcc"
+	"github.com/revkv/kv/internal/seam"
+)
+
+// planSaved adds keys to the plan whose state before their run is trimmed, given their newest
+// revisions. by_saved.go explains the proof.
+func (v *survey) planSaved(ctx context.Context, plan *WriterPlan, target backend.Bucket, trimmed []kv.Entry) error {
+	if err := v.runChecks(ctx, trimmed); err != nil {
+		return err
+	}
+	var changes []kv.Change
+	for _, now := range trimmed {
+		t := v.trails[now.Key].saved
+		if !t.leadsTo(now) {
+			plan.Unknown = append(plan.Unknown, now.Key)
+			continue
+		}
+		c, hasExpired := t.change(now)
+		switch {
+		case c.Before.Operation == kv.Put:
+			changes = append(changes, c)
+		case now.Operation != kv.Put:
+		case hasExpired:
+			plan.Renewed = append(plan.Renewed, now.Key)
+		default:
+			changes = append(changes, c)
+		}
+	}
+	if _, isRemote := target.(*backend.Remote); isRemote {
+		removeInstructions(changes, target)
+	}
+	plan.Changes = append(plan.Changes, withoutRestored(changes, target)...)
+	return nil
+}
+
+// leadsTo reports whether the saved run has no hole, and ends with a revision. t can be nil.
+func (t *savedTrail) leadsTo(now kv.Entry) bool {
+	return t != nil && !t.isHidden && t.last.revision == now.Revision
+}
+
+// change returns the change from the state before the run to now. If that state was a value that has
+// expired since the run began, it reports so, and Before has no value.
+func (t *savedTrail) change(now kv.Entry) (c kv.Change, hasExpired bool) {
+	c = kv.Change{Before: kv.Entry{Bucket: now.Bucket, Key: now.Key, Operation: kv.Purge}, Now: now}
+	if t.before == nil {
+		return c, false
+	}
+	r := *t.before
+	if r.Deadline == mvcc.Exempt {
+		r.Deadline = 0
+	}
+	if t.hasExpired() {
+		return c, expiry.Deadline(&r, t.ttl).After(t.run.created)
+	}
+	c.Before.Operation = kv.Put
+	c.Before.Revision = r.Revision
+	c.Before.Created = time.Unix(0, r.Created)
+	c.Before.Expires = expiry.Deadline(&r, 0) // the TTL of the bucket starts again
+	c.Before.Headers, c.Before.Value = r.Split()
+	c.Before.Size = len(c.Before.Value)
+	seam.SetDeadline(&c, r.Deadline)
+	return c, false
+}
+
+func (t *savedTrail) hasExpired() bool {
+	return t.before.Deadline != mvcc.Exempt && expiry.IsExpiredValue(t.before, t.ttl)
+}
+
+// A keyCheck is a check without its point.
+type keyCheck struct {
+	key      string
+	revision uint64
+}
+
+// runChecks opens each point that the proofs of some keys need, and corrects their saved trails.
+func (v *survey) runChecks(ctx context.Context, trimmed []kv.Entry) error {
+	trails := map[string]*savedTrail{}
+	var beforeRuns time.Time // selects the last point before all runs
+	for _, now := range trimmed {
+		t := v.trails[now.Key].saved
+		if !t.leadsTo(now) {
+			continue
+		}
+		trails[now.Key] = t
+		if beforeRuns.IsZero() || !t.run.point.After(beforeRuns) {
+			beforeRuns = t.run.point.Add(-time.Nanosecond)
+		}
+	}
+	byPoint := map[int64][]keyCheck{}
+	add := func(point time.Time, key string, revision uint64) {
+		byPoint[point.UnixNano()] = append(byPoint[point.UnixNano()], keyCheck{key, revision})
+	}
+	for key, t := range trails {
+		for _, c := range t.checks {
+			add(c.point, key, c.revision)
+		}
+		switch {
+		case t.before == nil, t.hasExpired(): // a point hides an expired value
+		case t.beforeDoubt.After(beforeRuns):
+			add(t.beforeDoubt, key, t.before.Revision)
+		case !t.beforePoint.After(beforeRuns):
+			add(beforeRuns, key, t.before.Revision)
+		}
+	}
+	for _, point := range slices.Sorted(maps.Keys(byPoint)) {
+		if err := v.checkPoint(ctx, time.Unix(0, point), byPoint[point]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkPoint runs the checks of the last point up to a time.
+func (v *survey) checkPoint(ctx context.Context, at time.Time, checks []keyCheck) error {
+	point, err := v.Copies.FindBackup(v.Repository, v.bucket.Name(), &moment.Moment{Time: at})
+	if err != nil {
+		return err
+	}
+	db, err := v.Copies.Mount(point)
+	if err != nil {
+		return point.Explain(err)
+	}
+	defer db.Close() // it is only read
+	old, err := db.Bucket(ctx, v.bucket.Name())
+	if err != nil {
+		return point.Explain(err)
+	}
+	for _, c := range checks {
+		newest, err := old.Newest(ctx, c.key)
+		if err != nil && !errors.Is(err, kv.ErrKeyNotFound) {
+			return point.Explain(err)
+		}
+		t := v.trails[c.key].saved
+		switch {
+		case newest.Revision == c.revision:
+		case newest.Revision == 0 && c.revision < t.run.revision && !t.mayBeDeleted:
+			t.before = nil
+		default:
+			t.isHidden = true
+		}
+	}
+	return nil
+}

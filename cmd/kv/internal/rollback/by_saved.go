@@ -1,0 +1,239 @@
+package rollback
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/revkv/kv/cmd/kv/internal/copies"
+	repo "github.com/revkv/kv/internal/repository"
+	"github.com/revkv/kv/store"
+)
+
+// A repository lacks a write that was trimmed and compacted before the next point, and nothing tells
+// the key of that hole. But the point limits the candidates. Either it has a later write of that key,
+// or it lacks the key altogether:
+//
+//	first point    1 put a   2 put b   3 put c
+//	second point   [4 put a]   5 is missing   [6 put b]
+//	third point    [7 put c]
+//
+// The state of a before its run is proved, because the hole follows the run. That of b is unknown:
+// revision 5 may be a correct write of b. That of c is proved if the second point still has revision
+// 3, so that point is opened.
+//
+// Erase and eviction remove a value without any revision. So the last point before the writer's first
+// write is opened too. A key that it lacks had no value, whatever the earlier points have saved.
+//
+// The revisions that are not saved yet come from the bucket, and count as one more point.
+
+// A savedTrail is what the repository knows about the run of a key.
+type savedTrail struct {
+	run, last listedWrite // the first write of the run, or zero; and the last write of the key
+	isHidden  bool        // a hole can be a write of the key within the run, or right before it
+	checks    []check     // must succeed for the run to be unbroken
+
+	before       *store.Record // the last value before the run, or nil if the key had none
+	ttl          time.Duration // of the bucket, for that value
+	beforePoint  time.Time     // has saved it
+	beforeDoubt  time.Time     // a later point that may lack it, or zero
+	mayBeDeleted bool          // a hole in the range lies between the value and the run
+}
+
+// beginsBefore reports whether the repository has writes of the run before a revision. t can be nil.
+func (t *savedTrail) beginsBefore(revision uint64) bool {
+	return t != nil && t.run.revision > 0 && t.run.revision < revision
+}
+
+// A listedWrite is a write with the point that has saved it.
+type listedWrite struct {
+	mark
+	point      time.Time
+	holdsUntil uint64 // the last revision of the bucket at which it is known to be the newest of its key
+	superseded bool   // see repository.Write
+}
+
+// A check demands that a revision is the newest one of its key in the last point up to a time.
+type check struct {
+	point    time.Time
+	revision uint64
+}
+
+// A savedScan reads the writes of a repository in the order of their revisions.
+type savedScan struct {
+	*survey
+	trails    map[string]*savedTrail
+	touched   map[string]bool // the keys with a selected write, and whether another write follows it
+	suspects  map[string]bool // the keys to which a hole in the range can belong
+	holes     holes
+	point     time.Time // the current one
+	pointHole uint64    // the last hole of that point, or 0
+	rangeHole uint64    // the last one of those that can be in the range, or 0
+	lastHoled time.Time // the last point with a hole
+
+	unmatched    []keptWrite // the revisions of the bucket that the scan has not reached
+	matches      bool        // the bucket and the repository share a write
+	hasDiverging bool        // they have different writes with the same revision
+}
+
+// addSaved adds the writes of the repository to the trails. After an error they are unchanged.
+func (v *survey) addSaved(ctx context.Context) error {
+	s, coverage, err := v.scanSaved(ctx, time.Time{})
+	if err == nil && len(coverage.Breaks) > 0 { // the earlier points belong to another past
+		s, coverage, err = v.scanSaved(ctx, coverage.Breaks[len(coverage.Breaks)-1].Time)
+	}
+	if err != nil {
+		return copies.ExplainAccess(v.Repository, err)
+	}
+	if coverage.First.IsZero() {
+		return fmt.Errorf("%s has no bucket %s", v.Repository, v.bucket.Name())
+	}
+	status, err := v.bucket.Status(ctx)
+	if err != nil {
+		return err
+	}
+	if s.hasDiverging || !s.matches && status.Created.After(coverage.Last) {
+		return fmt.Errorf("the revisions in %s are not those of bucket %s, which may have been recreated, restored or moved since\n"+
+			"Without --by, --from compares values instead.", v.Repository, v.bucket.Name())
+	}
+	s.addUnsaved(coverage.Last.Add(time.Nanosecond))
+	for key, isMixed := range s.touched {
+		if v.trails[key] == nil { // the bucket has lost the key
+			v.trails[key] = &trail{}
+		}
+		v.trails[key].isTouched = true
+		v.trails[key].isMixed = v.trails[key].isMixed || isMixed
+	}
+	for key, t := range v.trails {
+		t.saved = s.trails[key]
+		t.isUnsure = t.isUnsure && s.suspects[key]
+	}
+	v.isComplete = v.isComplete || s.holes.lastInRange == 0
+	return nil
+}
+
+// scanSaved reads the points from a time on.
+func (v *survey) scanSaved(ctx context.Context, since time.Time) (s *savedScan, _ *repo.Coverage, _ error) {
+	restart := func() {
+		s = &savedScan{
+			survey: v, unmatched: v.kept,
+			trails: map[string]*savedTrail{}, touched: map[string]bool{}, suspects: map[string]bool{},
+		}
+	}
+	restart()
+	query := repo.Query{Bucket: v.bucket.Name(), Wants: func(string) bool { return true }}
+	coverage, err := repo.ListWrites(ctx, v.Repository, query, func(w *repo.Write) error {
+		// A running backup can be ahead of the survey.
+		if w.Saved.Before(since) || w.Revision > v.holes.previous.revision || copies.IsPlaceholder(w) {
+			return nil
+		}
+		if w.Revision <= s.holes.previous.revision { // another branch of the repository begins
+			restart()
+		}
+		s.add(w)
+		return nil
+	})
+	return s, coverage, err
+}
+
+func (s *savedScan) add(w *repo.Write) {
+	for len(s.unmatched) > 0 && s.unmatched[0].revision <= w.Revision {
+		if kept := s.unmatched[0]; kept.revision == w.Revision {
+			s.matches = true
+			s.hasDiverging = s.hasDiverging || kept.created != w.Created
+		}
+		s.unmatched = s.unmatched[1:]
+	}
+	listed := listedWrite{mark: mark{w.Revision, time.Unix(0, w.Created)}, point: w.Saved, holdsUntil: w.Newest, superseded: w.Superseded}
+	if w.Superseded {
+		listed.holdsUntil = w.Revision
+	}
+	s.advance(listed)
+	if !s.hasKey(w.Key) {
+		return
+	}
+	isSelected := false
+	if s.overlaps(listed.mark, listed.mark) {
+		headers, _ := w.Split()
+		isSelected = s.selects(listed.mark, headers)
+	}
+	if _, isTouched := s.touched[w.Key]; isTouched != isSelected {
+		s.touched[strings.Clone(w.Key)] = isTouched
+	}
+	t := s.survey.trails[w.Key]
+	if t == nil {
+		return
+	}
+	saved := s.extend(w.Key, listed, isSelected)
+	if !isSelected && t.run > w.Revision && w.Operation.Kind() == store.Put {
+		saved.before = new(w.Record)
+		saved.before.Key = ""
+		saved.before.Value = bytes.Clone(w.Value)
+		saved.ttl = w.TTL
+	}
+}
+
+// addUnsaved adds the revisions of the bucket that follow the saved ones.
+func (s *savedScan) addUnsaved(point time.Time) {
+	for _, w := range s.unmatched {
+		listed := listedWrite{mark: w.mark(), point: point, holdsUntil: w.revision}
+		s.advance(listed)
+		if s.survey.trails[w.key] == nil {
+			continue
+		}
+		saved := s.extend(w.key, listed, w.isSelected)
+		saved.isHidden = saved.isHidden || !w.isSelected // only the bucket can prove that state
+	}
+}
+
+// advance notes the holes before a write of any key.
+func (s *savedScan) advance(w listedWrite) {
+	if !w.point.Equal(s.point) {
+		s.point = w.point
+		s.pointHole = 0
+		s.rangeHole = 0
+	}
+	if s.holes.add(s.Selection, w.mark) {
+		s.pointHole = s.holes.last
+		s.lastHoled = w.point
+		if s.holes.lastInRange == s.holes.last {
+			s.rangeHole = s.holes.last
+		}
+	}
+}
+
+// extend adds a write to the saved trail of its key.
+func (s *savedScan) extend(key string, w listedWrite, isSelected bool) *savedTrail {
+	saved := s.trails[key]
+	if saved == nil {
+		saved = new(savedTrail)
+		s.trails[strings.Clone(key)] = saved
+	}
+	previous := saved.last
+	if s.rangeHole > previous.holdsUntil {
+		s.suspects[strings.Clone(key)] = true
+	}
+	if !isSelected {
+		*saved = savedTrail{last: w}
+		return saved
+	}
+	saved.last = w
+	saved.isHidden = saved.isHidden || s.pointHole > previous.holdsUntil
+	var doubt time.Time // the point that must still have the previous write, if any
+	if s.holes.last > previous.holdsUntil {
+		doubt = s.lastHoled
+	} else if previous.superseded && !previous.point.Equal(w.point) { // it was removed without a revision
+		doubt = previous.point
+	}
+	if saved.run.revision == 0 {
+		saved.run = w
+		saved.beforePoint = previous.point
+		saved.beforeDoubt = doubt
+		saved.mayBeDeleted = s.holes.lastInRange > previous.holdsUntil
+	} else if !doubt.IsZero() {
+		saved.checks = append(saved.checks, check{doubt, previous.revision})
+	}
+	return saved
+}

@@ -1,0 +1,258 @@
+package rollback
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/backend"
+	"github.com/revkv/kv/cmd/kv/internal/copies"
+	"github.com/revkv/kv/cmd/kv/internal/moment"
+	"github.com/revkv/kv/cmd/kv/internal/ui"
+	"github.com/revkv/kv/internal/subject"
+)
+
+// A Selection describes the writes that a rollback undoes: those of a range to some keys, and
+// optionally only those of one writer.
+type Selection struct {
+	After           moment.Moment  // the range begins after it
+	Until           *moment.Moment // the end of the range, or nil
+	Pattern, Prefix string
+	By              Writer // or zero
+
+	// Repository, unless it is "", supplies the writes that the bucket has trimmed. Copies opens its
+	// points.
+	Repository string
+	Copies     *copies.Reader
+}
+
+// A mark is the place of a write in the log of a bucket.
+type mark struct {
+	revision uint64
+	created  time.Time
+}
+
+func (m mark) isAfter(other moment.Moment) bool {
+	if other.Time.IsZero() {
+		return m.revision > other.Revision
+	}
+	return m.created.After(other.Time)
+}
+
+// overlaps reports whether the range can contain a write between two marks, inclusive.
+func (s *Selection) overlaps(first, last mark) bool {
+	return last.isAfter(s.After) && (s.Until == nil || !first.isAfter(*s.Until))
+}
+
+func (s *Selection) hasKey(key string) bool {
+	return strings.HasPrefix(key, s.Prefix) && subject.Match(s.Pattern, key)
+}
+
+// holes finds the revisions that are missing from a sequence of writes. A hole has no key, so the
+// caller must consider each key that it can have belonged to.
+type holes struct {
+	previous mark // the last write
+
+	last                      uint64 // the last missing revision, or 0
+	firstInRange, lastInRange uint64 // of the gaps that overlap the range, or 0
+}
+
+// add takes the next write, and reports whether revisions are missing before it.
+func (h *holes) add(s *Selection, next mark) bool {
+	// A missing write has no time, so it gets those of its neighbours.
+	first := mark{h.previous.revision + 1, h.previous.created}
+	last := mark{next.revision - 1, next.created}
+	h.previous = next
+	if first.revision > last.revision {
+		return false
+	}
+	h.last = last.revision
+	if s.overlaps(first, last) {
+		h.lastInRange = last.revision
+		if h.firstInRange == 0 {
+			h.firstInRange = first.revision
+		}
+	}
+	return true
+}
+
+// A trail is what is known about the revisions of a key since the range began. The run of a key is
+// its last revisions, as far as all of them are selected.
+type trail struct {
+	// The revisions that the bucket keeps, or 0. The run can have begun before the revision run.
+	oldest, run, newest uint64
+	// resumed has the revisions of the run that follow a hole, except for the first one.
+	resumed       []uint64
+	followsMarker bool // the last kept revision that is not selected is a marker
+
+	isTouched bool // some revision is selected
+	isMixed   bool // a selected revision precedes one that is not
+	isUnsure  bool // no known revision is selected, but a missing one may be
+
+	saved *savedTrail // nil without a repository
+}
+
+// A survey collects the trails of a selection: first from the bucket, and then from the repository.
+type survey struct {
+	*Selection
+	bucket *kv.Bucket
+	after  uint64 // the revision at which the range begins
+	trails map[string]*trail
+	holes  holes       // of the bucket
+	kept   []keptWrite // all revisions of the bucket, if there is a repository
+
+	hasSelected bool
+	headers     tally // of the writes in the range, until one is selected
+	isComplete  bool  // every write of the range is known
+}
+
+// A keptWrite is a revision of the bucket.
+type keptWrite struct {
+	revision   uint64
+	created    int64
+	key        string
+	isSelected bool
+}
+
+func (w keptWrite) mark() mark { return mark{w.revision, time.Unix(0, w.created)} }
+
+// survey returns the trails that the history of b shows.
+func (s *Selection) survey(ctx context.Context, b *kv.Bucket) (_ *survey, err error) {
+	v := &survey{Selection: s, bucket: b, after: s.After.Revision, trails: map[string]*trail{}, headers: tally{}}
+	if !s.After.Time.IsZero() {
+		v.after, err = b.RevisionAt(ctx, s.After.Time)
+	}
+	if errors.Is(err, kv.ErrHistoryTrimmed) {
+		return nil, fmt.Errorf("the revision of bucket %s at %s is unknown, because the clock was set back\n"+
+			"Give --at a revision instead.", b.Name(), ui.Time(s.After.Time))
+	}
+	if err != nil {
+		return nil, err
+	}
+	// The revision of a time can be a hole, which may belong to the range. So the watch includes it.
+	from := max(v.after, 1)
+	if s.Repository != "" {
+		from = 1
+	}
+	v.holes.previous.revision = from - 1
+	// It has all keys, because the revisions of the others would look like holes.
+	for e, err := range (backend.Local{Bucket: b}).Watch(ctx, backend.Watch{Pattern: ">", From: from, MetaOnly: true}) {
+		if err != nil {
+			return nil, err
+		}
+		v.addKept(&e)
+	}
+	v.isComplete = v.holes.lastInRange == 0
+	return v, v.confirmUnsure(ctx)
+}
+
+// selects reports whether a write of a selected key is to be undone.
+func (v *survey) selects(at mark, headers map[string][]string) bool {
+	if !v.overlaps(at, at) {
+		return false
+	}
+	if v.By.wrote(headers) {
+		v.hasSelected = true
+		return true
+	}
+	if !v.hasSelected {
+		v.headers.add(headers)
+	}
+	return false
+}
+
+func (v *survey) addKept(e *kv.Entry) {
+	at := mark{e.Revision, e.Created}
+	v.holes.add(v.Selection, at)
+	w := keptWrite{key: e.Key, revision: e.Revision, created: e.Created.UnixNano()}
+	if at.isAfter(v.After) && v.hasKey(e.Key) {
+		w.isSelected = v.selects(at, e.Headers)
+		v.extend(e, w.isSelected)
+	}
+	if v.Repository != "" {
+		v.kept = append(v.kept, w)
+	}
+}
+
+// extend adds a kept revision to the trail of its key.
+func (v *survey) extend(e *kv.Entry, isSelected bool) {
+	t := v.trails[e.Key]
+	if t == nil {
+		t = &trail{oldest: e.Revision, isUnsure: v.holes.lastInRange > 0}
+		v.trails[e.Key] = t
+	}
+	switch {
+	case !isSelected:
+		t.run = 0
+		t.resumed = nil
+		t.followsMarker = e.Operation != kv.Put
+		t.isMixed = t.isTouched
+	case t.run == 0:
+		t.run = e.Revision
+		t.isTouched = true
+	case v.holes.last > t.newest:
+		t.resumed = append(t.resumed, e.Revision)
+	}
+	t.newest = e.Revision
+}
+
+// confirmUnsure clears isUnsure for the keys to which the holes cannot belong, because the bucket
+// knows their state before the range. It also does so for new keys, which hold no earlier data.
+func (v *survey) confirmUnsure(ctx context.Context) error {
+	for key, t := range v.trails {
+		if t.isTouched || !t.isUnsure || backend.IsFirst(v.bucket, kv.Entry{Key: key, Revision: t.oldest}) {
+			t.isUnsure = false
+			continue
+		}
+		_, isKnown, err := v.changeSince(ctx, key, v.after)
+		if err != nil {
+			return err
+		}
+		t.isUnsure = !isKnown
+	}
+	return nil
+}
+
+// changeSince returns the change of a key since a revision, or nil if it has the same state.
+func (v *survey) changeSince(ctx context.Context, key string, revision uint64) (c *kv.Change, isKnown bool, err error) {
+	changes, err := v.bucket.ChangesSince(ctx, key, revision, kv.AnyKey())
+	switch {
+	case errors.Is(err, kv.ErrHistoryTrimmed):
+		return nil, false, nil
+	case len(changes) == 0:
+		return nil, err == nil, err
+	}
+	return &changes[0], true, nil
+}
+
+// Narrow reduces the later keys of a rollback to those that were written within its range too. Only
+// those can still hold the data that it undoes. If the writes cannot be read, all keys remain.
+func (s *Selection) Narrow(ctx context.Context, b *kv.Bucket, spared *Spared) {
+	if len(spared.Later) == 0 {
+		return
+	}
+	v, err := s.survey(ctx, b)
+	if err != nil {
+		return
+	}
+	isUnsure := func(key string) bool { return v.trails[key] != nil && v.trails[key].isUnsure }
+	if s.Repository != "" && slices.ContainsFunc(spared.Later, isUnsure) {
+		_ = v.addSaved(ctx) // without the repository, those keys remain unsure
+	}
+	later := spared.Later
+	spared.Later = nil
+	for _, key := range later {
+		switch t := v.trails[key]; {
+		case t == nil || t.isTouched:
+			spared.Later = append(spared.Later, key)
+		case t.isUnsure:
+			spared.Unsure = append(spared.Unsure, key)
+		default:
+			spared.Outside = append(spared.Outside, key)
+		}
+	}
+}
