@@ -5,10 +5,12 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"sort"
 	"strings"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
+	"github.com/revkv/kv/internal/subject"
 )
 
 // The range of a faulty job also contains the correct writes of other clients. A rollback by writer
@@ -39,7 +41,7 @@ type WriterPlan struct {
 // Plan returns the changes that undo the run of each key. b is the local bucket through which target
 // is read. If no write has the header, the error is a [*NoWriterError].
 func (s *Selection) Plan(ctx context.Context, target backend.Bucket, b *kv.Bucket) (plan WriterPlan, err error) {
-	v, err := s.survey(ctx, b)
+	v, err := s.survey(ctx, b, func(key string) bool { return strings.HasPrefix(key, s.Prefix) && subject.Match(s.Pattern, key) })
 	if err == nil && s.Repository != "" {
 		err = v.addSaved(ctx)
 	}
@@ -50,6 +52,7 @@ func (s *Selection) Plan(ctx context.Context, target backend.Bucket, b *kv.Bucke
 		return plan, &NoWriterError{Writer: s.By, Others: v.headers.ranking(1), IsIncomplete: !v.isComplete}
 	}
 	plan.Spared = &Spared{By: s.By}
+	plan.Changes = make([]kv.Change, 0, len(v.trails))
 	var trimmed []kv.Entry // the newest revisions of the keys for which the history does not suffice
 	for _, key := range slices.Sorted(maps.Keys(v.trails)) {
 		now, err := v.planKey(ctx, &plan, key)
@@ -66,13 +69,17 @@ func (s *Selection) Plan(ctx context.Context, target backend.Bucket, b *kv.Bucke
 	if _, isRemote := target.(*backend.Remote); isRemote {
 		plan.Changes = withoutRestored(plan.Changes, target)
 	}
-	slices.SortFunc(plan.Changes, func(a, b kv.Change) int { return strings.Compare(a.Now.Key, b.Now.Key) })
+	sort.Slice(plan.Changes, func(i, j int) bool { return plan.Changes[i].Now.Key < plan.Changes[j].Now.Key })
 	for i := range plan.Changes {
 		if key := plan.Changes[i].Now.Key; v.trails[key].isMixed {
 			plan.Mixed = append(plan.Mixed, key)
 		}
 	}
-	plan.Spared.Unnamed, err = v.mayLackKeys(ctx)
+	if v.isComplete {
+		return plan, nil
+	}
+	start, err := v.pastAt(ctx, v.after)
+	plan.Spared.Unnamed = start.gone // a hole can be the writer's deletion of such a key
 	return plan, err
 }
 
@@ -88,14 +95,14 @@ func (v *survey) planKey(ctx context.Context, plan *WriterPlan, key string) (tri
 		}
 		return nil, nil
 	}
-	c, isKnown, err := v.changeOfRun(ctx, key, t)
+	f, err := v.stateBeforeRun(ctx, key, t)
 	switch {
 	case err != nil:
 		return nil, err
-	case isKnown && c == nil:
+	case f.isKnown && f.change == nil:
 		return nil, nil
-	case isKnown && c.Now.Revision == t.newest:
-		plan.Changes = append(plan.Changes, *c)
+	case f.isKnown && f.change.Now.Revision == t.newest:
+		plan.Changes = append(plan.Changes, *f.change)
 		return nil, nil
 	}
 	now, err := backend.Local{Bucket: v.bucket}.GetOrMarker(ctx, key)
@@ -107,60 +114,4 @@ func (v *survey) planKey(ctx context.Context, plan *WriterPlan, key string) (tri
 		return nil, nil
 	}
 	return &now, nil
-}
-
-// changeOfRun is changeSince for the state before the run of a key, according to the bucket alone.
-//
-// The bucket proves the state right before the first kept revision of the run. That is the wrong one
-// if a hole hides a marker, and nothing tells who has written that marker:
-//
-//	1 put a   2 delete a (gone)   [3 put a]      a looks new, but the job may have deleted it
-//	1 put a   [2 put a]   3 delete a (gone)   [4 put a]      the run may begin at 4
-func (v *survey) changeOfRun(ctx context.Context, key string, t *trail) (c *kv.Change, isKnown bool, err error) {
-	c, isKnown, err = v.changeSince(ctx, key, t.run-1)
-	if !isKnown {
-		return nil, false, err
-	}
-	for _, revision := range t.resumed {
-		step, isKnown, err := v.changeSince(ctx, key, revision-1)
-		if !isKnown || step != nil && step.Before.Revision == 0 {
-			return nil, false, err
-		}
-	}
-	hasPredecessor := t.followsMarker || c != nil && c.Before.Revision > 0
-	firstHole := max(v.holes.firstInRange, v.after)
-	if hasPredecessor || v.holes.firstInRange == 0 || firstHole >= t.run {
-		return c, true, nil
-	}
-	if c == nil && v.hasValue(ctx, key) { // the run has written the same value again
-		return nil, true, nil
-	}
-	if t.oldest < t.run || t.saved.beginsBefore(t.run) {
-		return nil, false, nil
-	}
-	// The bucket reports removed keys only for a revision before which it lacks a write.
-	for _, revision := range []uint64{v.after, firstHole} {
-		earlier, isKnown, err := v.changeSince(ctx, key, revision)
-		if !isKnown || earlier != nil && earlier.Before.Operation == kv.Put {
-			return nil, false, err
-		}
-	}
-	return c, true, nil
-}
-
-func (v *survey) hasValue(ctx context.Context, key string) bool {
-	newest, err := v.bucket.Newest(ctx, key)
-	return err == nil && newest.Operation == kv.Put
-}
-
-// mayLackKeys reports whether the writer may have removed keys that no trail names.
-func (v *survey) mayLackKeys(ctx context.Context) (bool, error) {
-	if v.isComplete {
-		return false, nil
-	}
-	_, err := v.bucket.ChangesSince(ctx, v.Pattern, v.after, kv.Prefix(v.Prefix), kv.AnyKey(), kv.Limit(1))
-	if trimmed, ok := errors.AsType[*kv.TrimmedError](err); ok {
-		return trimmed.Gone, nil
-	}
-	return false, err
 }

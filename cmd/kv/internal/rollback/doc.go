@@ -39,8 +39,8 @@
 //	rollback.go   plans a rollback to a backup, and drops differences that no write can remove
 //	until.go      the end of a rollback: which keys are spared, and where the range begins
 //	selection.go  finds the keys that a range or a writer has written, in the history of the bucket
-//	by.go         plans a rollback by writer
-//	by_saved.go   finds the same in a repository, and by_proof.go takes trimmed states from there
+//	by.go         plans a rollback by writer; by_history.go reads the earlier states from the bucket
+//	by_saved.go   finds the runs in a repository, and by_proof.go takes the trimmed states from there
 //	writers.go    counts the headers of writes, so that the user can select one
 //	apply.go      applies a plan with an end, and skips the keys that were written since the plan
 //	undo.go       finds the revisions that a rollback has written, so that it can be undone

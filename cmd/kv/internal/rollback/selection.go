@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/revkv/kv"
@@ -13,7 +12,6 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/copies"
 	"github.com/revkv/kv/cmd/kv/internal/moment"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
-	"github.com/revkv/kv/internal/subject"
 )
 
 // A Selection describes the writes that a rollback undoes: those of a range to some keys, and
@@ -46,10 +44,6 @@ func (m mark) isAfter(other moment.Moment) bool {
 // overlaps reports whether the range can contain a write between two marks, inclusive.
 func (s *Selection) overlaps(first, last mark) bool {
 	return last.isAfter(s.After) && (s.Until == nil || !first.isAfter(*s.Until))
-}
-
-func (s *Selection) hasKey(key string) bool {
-	return strings.HasPrefix(key, s.Prefix) && subject.Match(s.Pattern, key)
 }
 
 // holes finds the revisions that are missing from a sequence of writes. A hole has no key, so the
@@ -88,6 +82,7 @@ type trail struct {
 	// resumed has the revisions of the run that follow a hole, except for the first one.
 	resumed       []uint64
 	followsMarker bool // the last kept revision that is not selected is a marker
+	hasValue      bool // the newest revision is not a marker
 
 	isTouched bool // some revision is selected
 	isMixed   bool // a selected revision precedes one that is not
@@ -99,11 +94,14 @@ type trail struct {
 // A survey collects the trails of a selection: first from the bucket, and then from the repository.
 type survey struct {
 	*Selection
+	hasKey func(key string) bool // selects the keys that get a trail
 	bucket *kv.Bucket
 	after  uint64 // the revision at which the range begins
 	trails map[string]*trail
 	holes  holes       // of the bucket
 	kept   []keptWrite // all revisions of the bucket, if there is a repository
+
+	pasts map[uint64]*pastState // see pastAt
 
 	hasSelected bool
 	headers     tally // of the writes in the range, until one is selected
@@ -120,9 +118,12 @@ type keptWrite struct {
 
 func (w keptWrite) mark() mark { return mark{w.revision, time.Unix(0, w.created)} }
 
-// survey returns the trails that the history of b shows.
-func (s *Selection) survey(ctx context.Context, b *kv.Bucket) (_ *survey, err error) {
-	v := &survey{Selection: s, bucket: b, after: s.After.Revision, trails: map[string]*trail{}, headers: tally{}}
+// survey returns the trails of some keys, as far as the history of b shows them.
+func (s *Selection) survey(ctx context.Context, b *kv.Bucket, hasKey func(key string) bool) (_ *survey, err error) {
+	v := &survey{
+		Selection: s, hasKey: hasKey, bucket: b, after: s.After.Revision,
+		trails: map[string]*trail{}, pasts: map[uint64]*pastState{}, headers: tally{},
+	}
 	if !s.After.Time.IsZero() {
 		v.after, err = b.RevisionAt(ctx, s.After.Time)
 	}
@@ -198,6 +199,7 @@ func (v *survey) extend(e *kv.Entry, isSelected bool) {
 		t.resumed = append(t.resumed, e.Revision)
 	}
 	t.newest = e.Revision
+	t.hasValue = e.Operation == kv.Put
 }
 
 // confirmUnsure clears isUnsure for the keys to which the holes cannot belong, because the bucket
@@ -208,25 +210,13 @@ func (v *survey) confirmUnsure(ctx context.Context) error {
 			t.isUnsure = false
 			continue
 		}
-		_, isKnown, err := v.changeSince(ctx, key, v.after)
+		start, err := v.pastAt(ctx, v.after)
 		if err != nil {
 			return err
 		}
-		t.isUnsure = !isKnown
+		t.isUnsure = !start.of(key).isKnown
 	}
 	return nil
-}
-
-// changeSince returns the change of a key since a revision, or nil if it has the same state.
-func (v *survey) changeSince(ctx context.Context, key string, revision uint64) (c *kv.Change, isKnown bool, err error) {
-	changes, err := v.bucket.ChangesSince(ctx, key, revision, kv.AnyKey())
-	switch {
-	case errors.Is(err, kv.ErrHistoryTrimmed):
-		return nil, false, nil
-	case len(changes) == 0:
-		return nil, err == nil, err
-	}
-	return &changes[0], true, nil
 }
 
 // Narrow reduces the later keys of a rollback to those that were written within its range too. Only
@@ -235,7 +225,11 @@ func (s *Selection) Narrow(ctx context.Context, b *kv.Bucket, spared *Spared) {
 	if len(spared.Later) == 0 {
 		return
 	}
-	v, err := s.survey(ctx, b)
+	isLater := make(map[string]bool, len(spared.Later))
+	for _, key := range spared.Later {
+		isLater[key] = true
+	}
+	v, err := s.survey(ctx, b, func(key string) bool { return isLater[key] })
 	if err != nil {
 		return
 	}

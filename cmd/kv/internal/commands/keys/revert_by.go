@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/dustin/go-humanize"
+
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
 	"github.com/revkv/kv/cmd/kv/internal/cli"
@@ -111,6 +113,6 @@ func offerWriters(env *cli.Env, changes []kv.Change) {
 		env.UI.Remarkf("To undo only the writes with one header, add:")
 	}
 	for _, share := range shares {
-		env.UI.Remarkf("  --by %s  %d of %s", ui.Quoted(share.Writer.String()), share.Count, ui.Count(len(changes), "key"))
+		env.UI.Remarkf("  --by %s  %s of %s", ui.Quoted(share.Writer.String()), humanize.Comma(int64(share.Count)), ui.Count(len(changes), "key"))
 	}
 }

@@ -216,7 +216,11 @@ func (m *incident) checkRevert() {
 	}
 	m.catchUp(want, words)
 	for _, key := range spared {
-		require.Contains(m.T, r.Err, key)
+		if slices.ContainsFunc(m.writes[a:b], func(w modelWrite) bool { return w.key == key }) {
+			require.Contains(m.T, namedIn(r.Err, "Left alone"), key, "%q after %v: %s", words, m.writes, r.Err)
+		} else if !m.isTrimming {
+			require.NotContains(m.T, namedIn(r.Err, "Left alone"), key, "%q after %v: %s", words, m.writes, r.Err)
+		}
 	}
 	_, undo, isAdvised := strings.Cut(r.Err, "To undo that: kv ")
 	if !isAdvised {

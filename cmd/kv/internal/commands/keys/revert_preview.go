@@ -90,13 +90,7 @@ func showChanges(env *cli.Env, plan revertPlan, target revertTarget) error {
 	shown := plan.Changes
 	isCut := len(shown) > maxShown
 	if isCut {
-		shown = slices.Clone(shown)
-		if target.showsTimes { // a later correction that has copied the header must not be cut
-			slices.SortFunc(shown, func(a, b kv.Change) int { return cmp.Compare(b.Now.Revision, a.Now.Revision) })
-		} else {
-			rollback.SortByKind(shown)
-		}
-		shown = shown[:maxShown]
+		shown = firstChanges(shown, maxShown, target.showsTimes)
 	}
 	columns := []any{"Key", "Now", "Becomes"}
 	if target.showsTimes {
@@ -109,6 +103,22 @@ func showChanges(env *cli.Env, plan revertPlan, target revertTarget) error {
 		env.UI.Remarkf("In all: %v. To list them: %s", rollback.Count(plan.Changes), listingLine(env, target))
 	}
 	return nil
+}
+
+// firstChanges returns the n changes that a cut preview shows: the dangerous ones, or else the latest.
+// In a rollback by writer, those can be corrections that have copied the header.
+func firstChanges(changes []kv.Change, n int, byTime bool) []kv.Change {
+	if !byTime {
+		changes = slices.Clone(changes)
+		rollback.SortByKind(changes)
+		return changes[:n]
+	}
+	order := make([]*kv.Change, len(changes))
+	for i := range changes {
+		order[i] = &changes[i]
+	}
+	slices.SortFunc(order, func(a, b *kv.Change) int { return cmp.Compare(b.Now.Revision, a.Now.Revision) })
+	return ui.Converted(order[:n], func(c *kv.Change) kv.Change { return *c })
 }
 
 // listingLine returns a command that lists all keys of the running rollback, and writes nothing.

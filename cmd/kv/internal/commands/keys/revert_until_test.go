@@ -21,10 +21,14 @@ func steps(p *clitest.Place, lines ...string) {
 	}
 }
 
-// saveTo returns a new repository of a directory, and a function that adds a point to it.
+// saveTo returns a new repository of a place, and a function that adds a point to it.
 func saveTo(p *clitest.Place) (backups string, save func()) {
 	backups = filepath.Join(p.T.TempDir(), "backups")
-	return backups, func() { p.KV("backup", backups, "--keep", "1h") }
+	words := []string{"backup", backups, "--keep", "1h"}
+	if p.Dir == "" {
+		words = append(words, "--replica-dir", filepath.Join(p.T.TempDir(), "replicas"))
+	}
+	return backups, func() { p.KV(words...) }
 }
 
 // addBallast writes a large value, so that the bucket has too little garbage to compact.

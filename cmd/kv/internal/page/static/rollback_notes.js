@@ -32,15 +32,17 @@ export function rollbackNotes(preview, folders) {
 
 /** summary says what the folded notes contain. @param {Preview} preview */
 function summary({ spared = {}, backup = {}, unknown, gone, may_evict: mayEvict }) {
-  const leftAlone = [spared.later, spared.unsure, spared.unmarked, backup.renewed].reduce((n, keys) => n + (keys?.length ?? 0), 0)
+  const later = (spared.later?.length ?? 0) + (spared.unsure?.length ?? 0)
+  const others = (spared.unmarked?.length ?? 0) + (backup.renewed?.length ?? 0)
   const parts = [
-    mayEvict && 'keys can be evicted',
-    unknown.length > 0 && `${count(unknown.length, 'key')} cannot be reverted`,
-    leftAlone > 0 && `${count(leftAlone, 'key')} left alone`,
-    gone && 'deleted keys can be missing',
-    backup.notes && 'warnings about the backup',
-  ].filter(Boolean)
-  return parts.length > 0 ? `Notes: ${parts.join(', ')}` : 'Notes'
+    mayEvict && 'Keys can be evicted.',
+    unknown.length > 0 && `${count(unknown.length, 'key')} cannot be reverted.`,
+    later > 0 && `Left alone: ${count(later, 'key')} written after these writes.`,
+    others > 0 && `Not restored: ${count(others, 'deleted or expired key')}.`,
+    gone && 'Deleted keys can be missing.',
+    backup.notes && 'The backup has warnings.',
+  ]
+  return parts.filter(Boolean).join(' ') || 'Notes'
 }
 
 /** keyNames lists keys. A long list scrolls. @param {string[]} keys */
