@@ -12,7 +12,8 @@ import (
 
 const headerUsage = "add this `header` to each write, such as 'Author: ann'; can be repeated"
 
-// ParseHeader parses a value of --header. It accepts only headers that every place stores unchanged.
+// ParseHeader parses a value of --header. It accepts only headers that every place stores
+// unchanged.
 func ParseHeader(text string) (name, value string, err error) {
 	name, value, ok := strings.Cut(text, ":")
 	name = strings.TrimSpace(name)

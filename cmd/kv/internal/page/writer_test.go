@@ -16,8 +16,8 @@ import (
 	"github.com/revkv/kv"
 )
 
-// putAs gives keys the value "bad", with an author.
-func putAs(t *testing.T, b *kv.Bucket, name string, keys ...string) {
+// spoil gives keys the value "bad", with an author.
+func spoil(t *testing.T, b *kv.Bucket, name string, keys ...string) {
 	for _, key := range keys {
 		_, err := b.PutString(t.Context(), key, "bad", kv.Headers(author(name)))
 		require.NoError(t, err)
@@ -29,7 +29,7 @@ func TestRollbackByWriterSparesOtherWrites(t *testing.T) {
 		s := newSite(t, func(db *kv.DB) {
 			b := bucket(t, db, "shop", 5, "a", "old", "b", "old", "c", "old")
 			bucket(t, db, "shop", 5, "a", "good", "other", "good")
-			putAs(t, b, "job", "a", "b", "c", "new")
+			spoil(t, b, "job", "a", "b", "c", "new")
 			bucket(t, db, "shop", 5, "b", "good")
 		})
 		assert.Equal(t, []writerShare{{"Author: job", 3}}, s.preview(3).Writers)
@@ -88,7 +88,7 @@ func TestBrowserRevertsOneWriterFromTheBackupOnAPhone(t *testing.T) {
 		begin = savePoint(t, db, dir)
 		bucket(t, db, "shop", 1, "tea", "good", "order", "paid")
 		savePoint(t, db, dir)
-		putAs(t, b, job, "jam", "oil", "tea")
+		spoil(t, b, job, "jam", "oil", "tea")
 		savePoint(t, db, dir)
 		bucket(t, db, "shop", 1, "oil", "good")
 		savePoint(t, db, dir)

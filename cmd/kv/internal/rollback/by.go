@@ -25,21 +25,21 @@ import (
 //	e    4, 11            is neither changed nor named
 //	f    13, [14 delete]  gets the value of revision 13
 //
-// Filtering the plan of the range would not do. It returns b to revision 2, and lacks f, which has no
-// value in either state. So each key goes back to a revision of its own: the one before its run.
+// Filtering the plan of the range would not do. It returns b to revision 2, and lacks f, which has
+// no value in either state. So each key goes back to a revision of its own: the one before its run.
 
 // A WriterPlan is the plan of a rollback by writer. Its Spared is never nil.
 type WriterPlan struct {
 	Plan
 	// Unknown has the keys whose state before their run cannot be proved, in ascending order.
 	Unknown []string
-	// Mixed has the changed keys whose earlier state follows another write of the same writer, so that
-	// it can hold that writer's data.
+	// Mixed has the changed keys whose earlier state follows another write of the same writer, so
+	// that it can hold that writer's data.
 	Mixed []string
 }
 
-// Plan returns the changes that undo the run of each key. b is the local bucket through which target
-// is read. If no write has the header, the error is a [*NoWriterError].
+// Plan returns the changes that undo the run of each key. b is the local bucket through which
+// target is read. If no write has the header, the error is a [*NoWriterError].
 func (s *Selection) Plan(ctx context.Context, target backend.Bucket, b *kv.Bucket) (plan WriterPlan, err error) {
 	v, err := s.survey(ctx, b, func(key string) bool { return strings.HasPrefix(key, s.Prefix) && subject.Match(s.Pattern, key) })
 	if err == nil && s.Repository != "" {
@@ -71,8 +71,8 @@ func (s *Selection) Plan(ctx context.Context, target backend.Bucket, b *kv.Bucke
 	}
 	sort.Slice(plan.Changes, func(i, j int) bool { return plan.Changes[i].Now.Key < plan.Changes[j].Now.Key })
 	for i := range plan.Changes {
-		if key := plan.Changes[i].Now.Key; v.trails[key].isMixed {
-			plan.Mixed = append(plan.Mixed, key)
+		if c := &plan.Changes[i]; c.Before.Operation == kv.Put && v.trails[c.Now.Key].isMixed {
+			plan.Mixed = append(plan.Mixed, c.Now.Key)
 		}
 	}
 	if v.isComplete {
@@ -83,8 +83,8 @@ func (s *Selection) Plan(ctx context.Context, target backend.Bucket, b *kv.Bucke
 	return plan, err
 }
 
-// planKey adds a key to the plan. If the bucket does not know its earlier state, it returns the newest
-// revision instead.
+// planKey adds a key to the plan. If the bucket does not know its earlier state, it returns the
+// newest revision instead.
 func (v *survey) planKey(ctx context.Context, plan *WriterPlan, key string) (trimmed *kv.Entry, err error) {
 	t := v.trails[key]
 	if t.run == 0 {

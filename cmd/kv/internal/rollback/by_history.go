@@ -13,8 +13,8 @@ import (
 )
 
 // This file reads earlier states from the history of the bucket. A call of ChangesSince counts the
-// revisions of the bucket, so a call for each key takes quadratic time (BenchmarkRevertBy). Most keys
-// therefore share one call for the beginning of the range, or need only GetAt.
+// revisions of the bucket, so a call for each key takes quadratic time (BenchmarkRevertBy). Most
+// keys therefore share one call for the beginning of the range, or need only GetAt.
 
 // A pastState is the result of ChangesSince.
 type pastState struct {
@@ -80,8 +80,8 @@ func (v *survey) stateAt(ctx context.Context, key string, revision uint64) (find
 
 // stateBeforeRun returns the state of a key before its run, according to the bucket alone.
 //
-// The bucket proves the state right before the first kept revision of the run. That is the wrong one
-// if a hole hides a marker, because nothing tells who has written that marker:
+// The bucket proves the state right before the first kept revision of the run. That is the wrong
+// one if a hole hides a marker, because nothing tells who has written that marker:
 //
 //	1 put a   2 delete a (gone)   [3 put a]                  a looks new, but the job may have deleted it
 //	1 put a   [2 put a]   3 delete a (gone)   [4 put a]      the run may begin at 4

@@ -51,8 +51,8 @@ func (t *savedTrail) leadsTo(now kv.Entry) bool {
 	return t != nil && !t.isHidden && t.last.revision == now.Revision
 }
 
-// change returns the change from the state before the run to now. If that state was a value that has
-// expired since the run began, it reports so, and Before has no value.
+// change returns the change from the state before the run to now. If that state was a value that
+// has expired since the run began, it reports so, and Before has no value.
 func (t *savedTrail) change(now kv.Entry) (c kv.Change, hasExpired bool) {
 	c = kv.Change{Before: kv.Entry{Bucket: now.Bucket, Key: now.Key, Operation: kv.Purge}, Now: now}
 	if t.before == nil {

@@ -12,20 +12,21 @@ import (
 	"github.com/revkv/kv/store"
 )
 
-// A repository lacks a write that was trimmed and compacted before the next point, and nothing tells
-// the key of that hole. But the point limits the candidates. Either it has a later write of that key,
-// or it lacks the key altogether:
+// A repository lacks a write that was trimmed and compacted before the next point, and nothing
+// tells the key of that hole. But the point limits the candidates. Either it has a later write of
+// that key, or it lacks the key altogether:
 //
 //	first point    1 put a   2 put b   3 put c
 //	second point   [4 put a]   5 is missing   [6 put b]
 //	third point    [7 put c]
 //
 // The state of a before its run is proved, because the hole follows the run. That of b is unknown:
-// revision 5 may be a correct write of b. That of c is proved if the second point still has revision
-// 3, so that point is opened.
+// revision 5 may be a correct write of b. That of c is proved if the second point still has
+// revision 3, so that point is opened.
 //
-// Erase and eviction remove a value without any revision. So the last point before the writer's first
-// write is opened too. A key that it lacks had no value, whatever the earlier points have saved.
+// Erase and eviction remove a value without any revision. So the last point before the writer's
+// first write is opened too. A key that it lacks had no value, whatever the earlier points have
+// saved.
 //
 // The revisions that are not saved yet come from the bucket, and count as one more point.
 
@@ -42,7 +43,8 @@ type savedTrail struct {
 	mayBeDeleted bool          // a hole in the range lies between the value and the run
 }
 
-// beginsBefore reports whether the repository has writes of the run before a revision. t can be nil.
+// beginsBefore reports whether the repository has writes of the run before a revision. t can be
+// nil.
 func (t *savedTrail) beginsBefore(revision uint64) bool {
 	return t != nil && t.run.revision > 0 && t.run.revision < revision
 }

@@ -22,8 +22,8 @@ type Selection struct {
 	Pattern, Prefix string
 	By              Writer // or zero
 
-	// Repository, unless it is "", supplies the writes that the bucket has trimmed. Copies opens its
-	// points.
+	// Repository, unless it is "", supplies the writes that the bucket has trimmed. Copies opens
+	// its points.
 	Repository string
 	Copies     *copies.Reader
 }
@@ -134,7 +134,8 @@ func (s *Selection) survey(ctx context.Context, b *kv.Bucket, hasKey func(key st
 	if err != nil {
 		return nil, err
 	}
-	// The revision of a time can be a hole, which may belong to the range. So the watch includes it.
+	// The revision of a time can be a hole, which may belong to the range. So the watch includes
+	// it.
 	from := max(v.after, 1)
 	if s.Repository != "" {
 		from = 1

@@ -17,8 +17,8 @@ import (
 // if it leaves out the keys of other clients.
 type Span struct {
 	After, Until uint64
-	// Others has the keys that other clients have written within the range, in ascending order. In a
-	// directory it is empty, because the rollback is one commit.
+	// Others has the keys that other clients have written within the range, in ascending order. In
+	// a directory it is empty, because the rollback is one commit.
 	Others []string
 }
 

@@ -39,8 +39,8 @@ type Spared struct {
 	By    Writer   // if it is not zero, the end of each key is the last write of this writer instead
 	Later []string // keys that were written or deleted after the end
 
-	// [Selection.Narrow] moves keys from Later to these lists, so that the remaining ones were written
-	// both within the range and after it.
+	// [Selection.Narrow] moves keys from Later to these lists, so that the remaining ones were
+	// written both within the range and after it.
 	Outside []string // were not written within the range
 	Unsure  []string // have lost revisions that may have been within the range
 
@@ -168,17 +168,17 @@ func (r Request) spare(ctx context.Context, plan *Plan, target backend.Bucket, b
 	return nil
 }
 
-// precedesRange reports whether a key was last written before the range, although it differs from the
-// old bucket, whose newest revision is given. The user has not asked to undo such a write. There are
-// two causes.
+// precedesRange reports whether a key was last written before the range, although it differs from
+// the old bucket, whose newest revision is given. The user has not asked to undo such a write.
+// There are two causes.
 //
 // The backup can be older than the range, if the repository lacks the writes that lead up to it.
-// Suppose that the range begins at 14:00:30, and the nearest known state is the point of 14:00:00. A
-// key that was last written at 14:00:10 differs from that point.
+// Suppose that the range begins at 14:00:30, and the nearest known state is the point of 14:00:00.
+// A key that was last written at 14:00:10 differs from that point.
 //
 // Or the database was restored to a still earlier point. Suppose that key a is written at 13:00 and
-// 13:50, a point is saved at 14:00, and at 14:10 the database is restored to 13:30. Key a now has its
-// value of 13:00, and differs from the point, but no write since 14:00 has touched it.
+// 13:50, a point is saved at 14:00, and at 14:10 the database is restored to 13:30. Key a now has
+// its value of 13:00, and differs from the point, but no write since 14:00 has touched it.
 //
 // If the range begins at the point, its time alone is not enough. A revision that the point has not
 // reached is in the range even if its time is earlier: it was written while the point was being

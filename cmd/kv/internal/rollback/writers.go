@@ -19,7 +19,8 @@ type Writer struct{ Name, Value string }
 // String returns the header in the syntax of --by.
 func (w Writer) String() string { return w.Name + ": " + w.Value }
 
-// wrote reports whether the headers of a revision include w. The zero Writer stands for all writers.
+// wrote reports whether the headers of a revision include w. The zero Writer stands for all
+// writers.
 func (w Writer) wrote(headers map[string][]string) bool {
 	return w == Writer{} || slices.Contains(headers[w.Name], w.Value)
 }

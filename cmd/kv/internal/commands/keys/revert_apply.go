@@ -57,8 +57,8 @@ func applyRevert(env *cli.Env, keys scope, plan revertPlan) error {
 	return nil
 }
 
-// writeChanges reverts the changes of a plan, and returns them. If the plan has an end, it skips and
-// names the keys that were written since.
+// writeChanges reverts the changes of a plan, and returns them. If the plan has an end, it skips
+// and names the keys that were written since.
 func writeChanges(env *cli.Env, b backend.Bucket, plan revertPlan) ([]kv.Change, error) {
 	if plan.Spared == nil {
 		if err := revertChanges(env, b, plan.Changes); err != nil {

@@ -118,7 +118,8 @@ func TestAdvisedUndoChangesNoWriteOfAContinuousWriter(t *testing.T) {
 			if repair < 0 {
 				continue
 			}
-			// A write of the undo has the header too. If it changed another key, nothing would undo it.
+			// A write of the undo has the header too. If it changed another key, nothing would undo
+			// it.
 			if hasEnd {
 				require.Equal(t, "bad", history[repair-1].Value, "%v after %s", history, said)
 			}

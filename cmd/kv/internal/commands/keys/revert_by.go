@@ -85,7 +85,8 @@ func planWriter(env *cli.Env, writes *rollback.Selection) (plan rollback.WriterP
 	return plan, err
 }
 
-// checkRange returns an error if a range begins or ends at a revision that the bucket has not reached.
+// checkRange returns an error if a range begins or ends at a revision that the bucket has not
+// reached.
 func checkRange(env *cli.Env, b *kv.Bucket, status kv.Status, writes *rollback.Selection) error {
 	if writes.After.Revision > status.Newest {
 		return fmt.Errorf("--at %d is after the newest revision of bucket %s, which is %d", writes.After.Revision, env.Bucket, status.Newest)

@@ -14,8 +14,8 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/ui"
 )
 
-// BenchmarkRevertBy previews the rollback of a job that has overwritten every key: by its range and by
-// its header, from the history and from a repository.
+// BenchmarkRevertBy previews the rollback of a job that has overwritten every key: by its range and
+// by its header, from the history and from a repository.
 func BenchmarkRevertBy(b *testing.B) {
 	const keys = 200_000
 	for source, history := range map[string]int{"history": 5, "repository": 1} {

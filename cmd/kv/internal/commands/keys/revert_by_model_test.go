@@ -57,7 +57,8 @@ func (m *jobIncident) randomKey() string {
 	return fmt.Sprint([]string{"a.", "a.", "b."}[m.random.IntN(3)], m.random.IntN(6))
 }
 
-// write writes a random key. It sometimes saves a point, or removes all markers if mayRemove is set.
+// write writes a random key. It sometimes saves a point, or removes all markers if mayRemove is
+// set.
 func (m *jobIncident) write(isOfJob, mayRemove bool) {
 	w := jobWrite{m.randomKey(), fmt.Sprint("v", len(m.writes)+1), isOfJob}
 	words := []string{"put", "B", w.key, w.value}
@@ -107,8 +108,8 @@ func namedIn(said, beginning string) (keys []string) {
 	return keys
 }
 
-// check undoes the job beside a continuous writer, and returns the number of restored keys. If isExact
-// is set, the command must know every state.
+// check undoes the job beside a continuous writer, and returns the number of restored keys. If
+// isExact is set, the command must know every state.
 func (m *jobIncident) check(after, until int, pattern string, isExact bool, flags ...string) (restored int) {
 	t, before := m.T, m.state()
 	words := append([]string{"revert", "B", pattern, "--at", fmt.Sprint(after), "--by", jobHeader, "--force"}, flags...)

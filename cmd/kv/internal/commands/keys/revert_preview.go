@@ -105,8 +105,8 @@ func showChanges(env *cli.Env, plan revertPlan, target revertTarget) error {
 	return nil
 }
 
-// firstChanges returns the n changes that a cut preview shows: the dangerous ones, or else the latest.
-// In a rollback by writer, those can be corrections that have copied the header.
+// firstChanges returns the n changes that a cut preview shows: the dangerous ones, or else the
+// latest. In a rollback by writer, those can be corrections that have copied the header.
 func firstChanges(changes []kv.Change, n int, byTime bool) []kv.Change {
 	if !byTime {
 		changes = slices.Clone(changes)

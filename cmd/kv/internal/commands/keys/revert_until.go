@@ -40,8 +40,8 @@ func untilAfter(env *cli.Env, then cli.PastState, until *moment.Moment) (*rollba
 	return spared, err
 }
 
-// noteSpared names the keys that --until or --by leaves alone although they can hold the data of the
-// undone writes. It counts the others.
+// noteSpared names the keys that --until or --by leaves alone although they can hold the data of
+// the undone writes. It counts the others.
 func noteSpared(env *cli.Env, s rollback.Spared) {
 	later, unsure := slices.Sorted(slices.Values(s.Later)), slices.Sorted(slices.Values(s.Unsure))
 	if s.By == (rollback.Writer{}) {

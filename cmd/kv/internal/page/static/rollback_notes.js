@@ -24,7 +24,7 @@ export function rollbackNotes(preview, folders) {
     copyNote('This copies', preview.copied ?? []),
   ].filter(Boolean)
   if (notes.length === 0) return false
-  const body = h('div', { class: 'notes', 'data-id': 'all notes' }, notes)
+  const body = h('div', { class: 'remarks', 'data-id': 'all notes' }, notes)
   const isNarrow = matchMedia('(max-width: 42rem)').matches // as in style.css
   if (!isNarrow || preview.count === 0) return body
   return h('details', { 'data-id': 'folded notes' }, h('summary', {}, summary(preview)), body)
