@@ -57,8 +57,8 @@ func applyRevert(env *cli.Env, keys scope, plan revertPlan) error {
 	return nil
 }
 
-// writeChanges reverts the changes of a plan, and returns them. If the plan has an end, it skips and
-// names the keys that were written since.
+// writeChanges reverts the changes of a plan, and returns them. If the plan has an end, it skips
+// and names the keys that were written since.
 func writeChanges(env *cli.Env, b backend.Bucket, plan revertPlan) ([]kv.Change, error) {
 	if plan.Spared == nil {
 		if err := revertChanges(env, b, plan.Changes); err != nil {
@@ -67,7 +67,7 @@ func writeChanges(env *cli.Env, b backend.Bucket, plan revertPlan) ([]kv.Change,
 		return plan.Changes, nil
 	}
 	done, written, err := rollback.RevertUnlessWritten(env.Ctx, b, plan.Changes, &env.Stamp)
-	noteSpared(env, rollback.Spared{Until: plan.Spared.Until, Later: written})
+	noteSpared(env, rollback.Spared{Until: plan.Spared.Until, By: plan.Spared.By, Later: written})
 	if err != nil {
 		return nil, withWritten(err, done)
 	}

@@ -1,7 +1,9 @@
 package keys
 
 import (
+	"cmp"
 	"slices"
+	"time"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
@@ -19,6 +21,9 @@ type revertTarget struct {
 	at    string // the value of --at that selects it at any later time, or "" if none is needed
 
 	until *moment.Moment // the end of the rollback, or nil
+
+	offersWriters bool // --by can be added to the command
+	showsTimes    bool // the preview says when each present value was written
 }
 
 // showPlan previews a rollback.
@@ -38,6 +43,9 @@ func showPlan(env *cli.Env, plan revertPlan, target revertTarget, dryRun bool) e
 	}
 	if dryRun || !env.Force { // otherwise the note of the write follows at once
 		noteCopiedHeaders(env, plan.Changes)
+		if target.offersWriters {
+			offerWriters(env, plan.Changes)
+		}
 	}
 	return nil
 }
@@ -82,17 +90,35 @@ func showChanges(env *cli.Env, plan revertPlan, target revertTarget) error {
 	shown := plan.Changes
 	isCut := len(shown) > maxShown
 	if isCut {
-		shown = slices.Clone(shown)
-		rollback.SortByKind(shown)
-		shown = shown[:maxShown]
+		shown = firstChanges(shown, maxShown, target.showsTimes)
 	}
-	table := env.UI.NewTable("Back to "+target.title, "Key", "Now", "Becomes")
-	addChanges(env, table, shown, plan.Status.Config, "(deleted)")
+	columns := []any{"Key", "Now", "Becomes"}
+	if target.showsTimes {
+		columns = []any{"Key", "Written", "Now", "Becomes"}
+	}
+	table := env.UI.NewTable("Back to "+target.title, columns...)
+	addChanges(env, table, shown, plan.Status.Config, "(deleted)", target.showsTimes)
 	table.ShowOf(len(plan.Changes))
 	if isCut {
 		env.UI.Remarkf("In all: %v. To list them: %s", rollback.Count(plan.Changes), listingLine(env, target))
 	}
 	return nil
+}
+
+// firstChanges returns the n changes that a cut preview shows: the dangerous ones, or else the
+// latest. In a rollback by writer, those can be corrections that have copied the header.
+func firstChanges(changes []kv.Change, n int, byTime bool) []kv.Change {
+	if !byTime {
+		changes = slices.Clone(changes)
+		rollback.SortByKind(changes)
+		return changes[:n]
+	}
+	order := make([]*kv.Change, len(changes))
+	for i := range changes {
+		order[i] = &changes[i]
+	}
+	slices.SortFunc(order, func(a, b *kv.Change) int { return cmp.Compare(b.Now.Revision, a.Now.Revision) })
+	return ui.Converted(order[:n], func(c *kv.Change) kv.Change { return *c })
 }
 
 // listingLine returns a command that lists all keys of the running rollback, and writes nothing.
@@ -104,20 +130,23 @@ func listingLine(env *cli.Env, target revertTarget) string {
 	if target.until != nil {
 		at = append(at, "--until", momentText(*target.until))
 	}
-	if env.GivenFlags("until", "except", "prefix", "partial", "header") != nil { // diff would list other keys
+	if env.GivenFlags("by", "until", "except", "prefix", "partial", "header") != nil { // diff would list other keys
 		return env.CorrectedLine(env.Words[1:], append(at, "--dry-run", "--json")...)
 	}
 	return env.CommandLine(slices.Concat([]string{"diff"}, env.Words[1:], at, env.GivenFlags("from"))...)
 }
 
 // addChanges adds a row for each change: its key, Now and Before. A state without a value is shown as
-// the string absent.
-func addChanges(env *cli.Env, table *ui.Table, changes []kv.Change, cfg kv.Config, absent string) {
+// the string absent. With withTimes, the time of Now follows the key.
+func addChanges(env *cli.Env, table *ui.Table, changes []kv.Change, cfg kv.Config, absent string, withTimes bool) {
 	keyWidth := len("Key")
 	for _, c := range changes {
 		keyWidth = max(keyWidth, len(c.Now.Key))
 	}
 	width := env.UI.ShareWidth(2, keyWidth)
+	if withTimes {
+		width = env.UI.ShareWidth(2, keyWidth, len(time.DateTime))
+	}
 	for _, c := range changes {
 		now, before := contrast.Cells(c.Now.Value, c.Before.Value, width)
 		if c.Now.Operation != kv.Put {
@@ -129,7 +158,11 @@ func addChanges(env *cli.Env, table *ui.Table, changes []kv.Change, cfg kv.Confi
 		case rollback.KeepsValue:
 			before = sameValueText(c, cfg)
 		}
-		table.Add(c.Now.Key, now, before)
+		if withTimes {
+			table.Add(c.Now.Key, ui.Time(c.Now.Created), now, before)
+		} else {
+			table.Add(c.Now.Key, now, before)
+		}
 	}
 }
 
