@@ -11,6 +11,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/onserver"
 	"github.com/revkv/kv/natskv/internal/streamcfg"
 )
 
@@ -23,21 +24,21 @@ func bucketOf(stream string) (name string, ok bool) {
 	return name, ok && streamcfg.ValidName(name)
 }
 
-func (r *remote) Names(ctx context.Context) ([]string, error) {
-	names, err := retry(ctx, r, "STREAM.NAMES", func(ctx context.Context) (names []string, err error) {
-		list := r.js.StreamNames(ctx, jetstream.WithStreamListSubject(ofBuckets))
-		for stream := range list.Name() {
+func (r *remote) Names(ctx context.Context) (names []string, err error) {
+	err = onserver.ReadPages(func(offset int) (onserver.Page, error) {
+		page, err := callAPI[streamPage[string]](ctx, r, "STREAM.NAMES", map[string]any{"subject": ofBuckets, "offset": offset})
+		for _, stream := range page.Streams {
 			if name, ok := bucketOf(stream); ok {
 				names = append(names, name)
 			}
 		}
-		return names, list.Err()
+		return onserver.Page{Names: page.Streams, Total: page.Total, Limit: page.Limit}, err
 	})
 	if err != nil {
 		return nil, listError(err)
 	}
 	slices.Sort(names)
-	return names, nil
+	return slices.Compact(names), nil
 }
 
 func (r *remote) Configs(ctx context.Context) (configs []kv.Config, err error) {
@@ -53,32 +54,30 @@ func (r *remote) Configs(ctx context.Context) (configs []kv.Config, err error) {
 	return configs, nil
 }
 
-// A streamPage is a response to STREAM.LIST. The client's ListStreams ignores Missing.
-type streamPage struct {
+// A streamPage is a response to STREAM.LIST or STREAM.NAMES. The client's listings ignore Missing,
+// and can skip a stream: see [onserver.ReadPages].
+type streamPage[T any] struct {
 	Total, Limit int
-	Streams      []*jetstream.StreamInfo
+	Streams      []T
 	Missing      []string // these have no leader, or it has not responded in time
 }
 
 // streams returns the streams of all buckets by name. It waits for those that have no leader.
 func (r *remote) streams(ctx context.Context) (map[string]*jetstream.StreamInfo, error) {
 	streams := map[string]*jetstream.StreamInfo{}
-	for offset := 0; ; {
-		page, err := callAPI[streamPage](ctx, r, "STREAM.LIST", map[string]any{"subject": ofBuckets, "offset": offset})
+	err := onserver.ReadPages(func(offset int) (onserver.Page, error) {
+		page, err := callAPI[streamPage[*jetstream.StreamInfo]](ctx, r, "STREAM.LIST", map[string]any{"subject": ofBuckets, "offset": offset})
 		if err != nil {
-			return nil, err
+			return onserver.Page{}, err
 		}
+		names := slices.Clone(page.Missing)
 		for _, info := range page.Streams {
 			streams[info.Config.Name] = info
+			names = append(names, info.Config.Name)
 		}
-		if err := r.addMissing(ctx, streams, page.Missing); err != nil {
-			return nil, err
-		}
-		offset += page.Limit
-		if offset >= page.Total || page.Limit <= 0 {
-			return streams, nil
-		}
-	}
+		return onserver.Page{Names: names, Total: page.Total, Limit: page.Limit}, r.addMissing(ctx, streams, page.Missing)
+	})
+	return streams, err
 }
 
 func (r *remote) addMissing(ctx context.Context, streams map[string]*jetstream.StreamInfo, missing []string) error {

@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -191,23 +190,11 @@ func (set *ReplicaSet) removeExcept(names []string) {
 
 // namesWithMirrors lists all streams that are named like buckets. BucketNames lists by subject, so
 // it omits mirrors.
-func (s *Server) namesWithMirrors(ctx context.Context) (names []string, err error) {
+func (s *Server) namesWithMirrors(ctx context.Context) ([]string, error) {
 	if !s.conn.IsConnected() { // the request would wait for its timeout
 		return nil, s.connectionError()
 	}
-	ctx, timer, stop := s.withIdleTimeout(ctx)
-	defer stop()
-	list := s.js.StreamNames(ctx)
-	for stream := range list.Name() {
-		timer.Reset(s.timeout)
-		if name, isBucket := strings.CutPrefix(stream, streamPrefix); isBucket {
-			names = append(names, name)
-		}
-	}
-	if err := list.Err(); err != nil {
-		return nil, s.explain(timeoutCause(ctx, err))
-	}
-	return names, nil
+	return s.bucketNames(ctx, "")
 }
 
 // connectionError describes a connection that is down.

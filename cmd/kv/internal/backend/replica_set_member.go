@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -18,12 +19,8 @@ import (
 	"github.com/revkv/kv/natskv"
 )
 
-const (
-	// confirmPause is the time between a failed confirmation and the next attempt.
-	confirmPause = 500 * time.Millisecond
-	// peerSilence is how long a leader may not have heard from a peer, which responds every second.
-	peerSilence = 2500 * time.Millisecond
-)
+// confirmPause is the time between a failed confirmation and the next attempt.
+const confirmPause = 500 * time.Millisecond
 
 var (
 	errNoMajority  = errors.New("it has no leader with a majority of its servers")
@@ -144,7 +141,7 @@ func (m *setMember) confirm(ctx context.Context) error {
 		return m.skip(ctx, "its name is invalid: "+reason)
 	}
 	server, connection := m.set.server, m.set.connection()
-	stream, err := server.js.Stream(ctx, streamName(m.name))
+	info, isCurrent, err := server.leaderInfo(ctx, m.name)
 	wasMissing := m.wasMissing
 	m.wasMissing = errors.Is(err, jetstream.ErrStreamNotFound)
 	if m.wasMissing && wasMissing { // a server that is stopping can give this response once
@@ -153,18 +150,20 @@ func (m *setMember) confirm(ctx context.Context) error {
 	if err != nil {
 		return server.explain(err)
 	}
-	info := stream.CachedInfo()
 	if info.Config.Mirror != nil {
 		return m.skip(ctx, "it is a mirror, so back up its origin")
 	}
 	history := info.Config.MaxMsgsPerSubject
-	if (history < 1 || history > jetstream.KeyValueMaxHistory) && !m.hasReplica(ctx) {
+	if history < 1 && !m.hasReplica(ctx) {
 		return m.skip(ctx, "its stream is not a key-value bucket, or is still being imported")
 	}
 	m.isSkipped.Store(false)
+	if history > kv.MaxHistory { // clients still use such a bucket
+		return fmt.Errorf("its history is %d, and a backup can hold at most %d: lower it with \"kv edit --history\"", history, kv.MaxHistory)
+	}
 	// Refresh accepts the response of a server that is cut off from the others, and so can lack any
 	// number of writes. The replica must therefore reach the last revision of a leader with a majority.
-	if !hasMajority(info.Cluster) {
+	if !isCurrent {
 		return errNoMajority
 	}
 	if err := m.openReplica(ctx, info); err != nil {
@@ -191,20 +190,6 @@ func (m *setMember) confirmDeletion(ctx context.Context) error {
 		return errNotServed
 	}
 	return m.deleteReplica(ctx)
-}
-
-// hasMajority reports whether a stream is not replicated, or has a leader that hears from enough peers.
-func hasMajority(cluster *jetstream.ClusterInfo) bool {
-	if cluster == nil || len(cluster.Replicas) == 0 {
-		return true
-	}
-	silent := 0
-	for _, peer := range cluster.Replicas {
-		if peer.Offline || peer.Active > peerSilence {
-			silent++
-		}
-	}
-	return cluster.Leader != "" && 2*silent <= len(cluster.Replicas)
 }
 
 // openReplica makes sure that the replica is open, and was created for the stream of info.

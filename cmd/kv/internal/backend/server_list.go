@@ -11,13 +11,18 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/onserver"
 )
 
-// A streamPage is a response to STREAM.LIST. The client's listings ignore Missing.
-type streamPage struct {
+// ofBuckets selects the streams that accept writes of keys, which mirrors do not.
+const ofBuckets = "$KV.*.>"
+
+// A streamPage is a response to STREAM.LIST or STREAM.NAMES. The client's listings ignore Missing,
+// and can skip a stream: see [onserver.ReadPages].
+type streamPage[T any] struct {
 	Error        *jetstream.APIError
 	Total, Limit int
-	Streams      []*jetstream.StreamInfo
+	Streams      []T
 
 	// These have no leader, or it has not responded in time. If all servers of a stream are offline,
 	// it is also in Streams, with an empty state.
@@ -44,8 +49,7 @@ func (s *Server) List(ctx context.Context) (statuses []kv.Status, unavailable []
 		}
 	}
 	for _, stream := range missing {
-		name, isBucket := strings.CutPrefix(stream, streamPrefix)
-		if _, isListed := databases[name]; isBucket && !isListed {
+		if name, isBucket := strings.CutPrefix(stream, streamPrefix); isBucket {
 			unavailable = append(unavailable, name)
 		}
 	}
@@ -56,29 +60,58 @@ func (s *Server) List(ctx context.Context) (statuses []kv.Status, unavailable []
 
 // streams lists the streams that accept writes of keys.
 func (s *Server) streams(ctx context.Context) (streams []*jetstream.StreamInfo, missing []string, err error) {
-	for offset := 0; ; {
-		page, err := s.requestPage(ctx, offset)
-		if err != nil {
-			return nil, nil, err
-		}
+	byName := map[string]*jetstream.StreamInfo{} // nil for a missing stream
+	err = onserver.ReadPages(func(offset int) (onserver.Page, error) {
+		page, err := requestPage[*jetstream.StreamInfo](ctx, s, "STREAM.LIST", ofBuckets, offset)
+		names := slices.Clone(page.Missing)
 		for _, info := range page.Streams {
-			if !slices.Contains(page.Missing, info.Config.Name) {
-				streams = append(streams, info)
-			}
+			byName[info.Config.Name] = info
+			names = append(names, info.Config.Name)
 		}
-		missing = append(missing, page.Missing...)
-		offset += page.Limit
-		if offset >= page.Total || page.Limit <= 0 {
-			return streams, missing, nil
+		for _, name := range page.Missing {
+			byName[name] = nil
+		}
+		return onserver.Page{Names: names, Total: page.Total, Limit: page.Limit}, err
+	})
+	for name, info := range byName {
+		if info == nil {
+			missing = append(missing, name)
+		} else {
+			streams = append(streams, info)
 		}
 	}
+	return streams, missing, err
 }
 
-func (s *Server) requestPage(ctx context.Context, offset int) (page streamPage, err error) {
+// BucketNames implements [Backend].
+func (s *Server) BucketNames(ctx context.Context) ([]string, error) {
+	return s.bucketNames(ctx, ofBuckets)
+}
+
+// bucketNames lists the streams with a subject, or all for "", that are named like buckets. The
+// result has their bucket names in ascending order.
+func (s *Server) bucketNames(ctx context.Context, subject string) (names []string, err error) {
+	err = onserver.ReadPages(func(offset int) (onserver.Page, error) {
+		page, err := requestPage[string](ctx, s, "STREAM.NAMES", subject, offset)
+		for _, stream := range page.Streams {
+			if name, isBucket := strings.CutPrefix(stream, streamPrefix); isBucket {
+				names = append(names, name)
+			}
+		}
+		return onserver.Page{Names: page.Streams, Total: page.Total, Limit: page.Limit}, err
+	})
+	if err != nil {
+		return nil, s.explain(err)
+	}
+	slices.Sort(names)
+	return slices.Compact(names), nil
+}
+
+func requestPage[T any](ctx context.Context, s *Server, api, subject string, offset int) (page streamPage[T], err error) {
 	ctx, cancel := context.WithTimeout(ctx, s.timeout)
 	defer cancel()
-	subject := cmp.Or(s.apiPrefix, jetstream.DefaultAPIPrefix) + "STREAM.LIST"
-	reply, err := s.conn.RequestWithContext(ctx, subject, fmt.Appendf(nil, `{"subject": "$KV.*.>", "offset": %d}`, offset))
+	request := fmt.Appendf(nil, `{"subject":%q,"offset":%d}`, subject, offset)
+	reply, err := s.conn.RequestWithContext(ctx, cmp.Or(s.apiPrefix, jetstream.DefaultAPIPrefix)+api, request)
 	if err != nil {
 		return page, err
 	}
