@@ -15,6 +15,7 @@ import (
 	"github.com/revkv/kv/internal/seam"
 	"github.com/revkv/kv/natskv/internal/backup"
 	"github.com/revkv/kv/natskv/internal/broker"
+	"github.com/revkv/kv/natskv/internal/server"
 	"github.com/revkv/kv/natskv/internal/streamcfg"
 )
 
@@ -24,6 +25,7 @@ import (
 // backup keeps them. So a bucket enters a cluster as such a backup, and leaves it as an export:
 //
 //	move_backup.go     converts a bucket to a backup
+//	move_original.go   gives a bucket from the backup of a server its earlier settings
 //	move_restore.go    lets the server restore it, completely or not at all
 //	move_replicas.go   adds the replicas
 //	move_quorum.go     waits until a majority of them stores the messages
@@ -105,7 +107,8 @@ func (r *remote) moveIn(ctx context.Context, name string, export func(io.Writer)
 	if err != nil {
 		return bucketError(opMove, name, err)
 	}
-	b, err := newBackup(ctx, r.tempDir(), export, serverLimits{level: account.API.Level, maxPayload: r.nc.MaxPayload()}, p)
+	to := moveTarget{level: account.API.Level, maxPayload: r.nc.MaxPayload(), isOwnServer: r.nc.ConnectedServerId() == server.ID, upgrades: r.Upgrade}
+	b, err := newBackup(ctx, r.tempDir(), export, to, p)
 	if err != nil {
 		return err
 	}

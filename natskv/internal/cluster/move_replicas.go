@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strconv"
@@ -25,9 +26,15 @@ var errNoCluster = &jetstream.APIError{
 // tierOf returns the name of the account limits for streams with a number of replicas.
 func tierOf(replicas int) string { return "R" + strconv.Itoa(replicas) }
 
+// replicasFor returns how many servers of a cluster should store a moved bucket. The number in a
+// backup is only a default, so a single server accepts the bucket too.
+func (r *remote) replicasFor(b *streamBackup) int {
+	return cmp.Or(r.Replicas, b.replicas, defaultReplicas)
+}
+
 // replicate gives the draft the replicas that the bucket should have.
 func (t *restore) replicate(ctx context.Context) error {
-	wanted := t.remote.wantedReplicas()
+	wanted := t.remote.replicasFor(t.backup)
 	if t.backup.stream.Replicas == wanted {
 		return nil
 	}

@@ -81,7 +81,7 @@ func (r *remote) restore(ctx context.Context, b *streamBackup, p *progress) erro
 		return attempt("", max(r.Replicas, 1))
 	}
 	err = attempt(rand.Text(), 1) // see move_replicas.go
-	wanted := r.wantedReplicas()
+	wanted := r.replicasFor(b)
 	_, isRejected := errors.AsType[*jetstream.APIError](err)
 	_, hasTier := account.Tiers[tierOf(wanted)]
 	if isRejected && hasTier && b.stream.Replicas != wanted { // the tier of one replica can be missing or full

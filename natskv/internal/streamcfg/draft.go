@@ -17,7 +17,8 @@ func Draft(s jetstream.StreamConfig, move string) jetstream.StreamConfig {
 	const unlimited = -1
 	s.Subjects = []string{"_revkv.moving." + move}
 	s.MaxMsgsPerSubject = unlimited
-	s.MaxMsgSize = unlimited // values can be older than the limit
+	s.MaxMsgSize = unlimited       // values can be older than the limit
+	s.DiscardNewPerSubject = false // it needs a limit
 	s.Metadata = map[string]string{moveKey: move}
 	return s
 }

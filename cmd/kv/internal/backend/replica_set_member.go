@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/internal/onserver"
+	"github.com/revkv/kv/internal/seam"
 	"github.com/revkv/kv/internal/subject"
 	"github.com/revkv/kv/natskv"
 )
@@ -42,9 +44,10 @@ type setMember struct {
 	identifiedOn atomic.Uint64 // see ReplicaSet.SameStream
 
 	// Only the goroutine of run uses these.
-	replica    *replica          // nil unless it is open
-	identity   onserver.Identity // of the stream that replica follows
-	wasMissing bool              // whether the last attempt has found no stream
+	replica    *replica              // nil unless it is open
+	identity   onserver.Identity     // of the stream that replica follows
+	reached    *jetstream.StreamInfo // that the last attempt has confirmed, or nil
+	wasMissing bool                  // whether the last attempt has found no stream
 
 	mu        sync.Mutex // guards the fields below
 	requested uint64     // counts the requests
@@ -142,7 +145,8 @@ func (m *setMember) confirm(ctx context.Context) error {
 	}
 	server, connection := m.set.server, m.set.connection()
 	info, isCurrent, err := server.leaderInfo(ctx, m.name)
-	wasMissing := m.wasMissing
+	reached, wasMissing := m.reached, m.wasMissing
+	m.reached = nil
 	m.wasMissing = errors.Is(err, jetstream.ErrStreamNotFound)
 	if m.wasMissing && wasMissing { // a server that is stopping can give this response once
 		return m.confirmDeletion(ctx)
@@ -169,14 +173,25 @@ func (m *setMember) confirm(ctx context.Context) error {
 	if err := m.openReplica(ctx, info); err != nil {
 		return err
 	}
-	m.identifiedOn.Store(connection)
-	if err := server.refresh(ctx, m.replica); err != nil {
-		return err
+	wasIdentified := m.identifiedOn.Swap(connection) == connection
+	isIdle := wasIdentified && isUnchanged(reached, info) && m.replica.State().Connected
+	if !isIdle {
+		if err := server.refresh(ctx, m.replica); err != nil {
+			return err
+		}
 	}
 	if m.replica.State().Revision < info.State.LastSeq {
 		return errNotCaughtUp
 	}
+	m.reached = info
 	return nil
+}
+
+// isUnchanged reports whether a stream has had no write, removal or update between two responses. It
+// compares the whole state, because a purge takes no revision.
+func isUnchanged(before, now *jetstream.StreamInfo) bool {
+	return before != nil && before.Created.Equal(now.Created) &&
+		reflect.DeepEqual(before.State, now.State) && reflect.DeepEqual(before.Config, now.Config)
 }
 
 // confirmDeletion deletes the replica of a stream that is not found, unless the stream is still
@@ -218,7 +233,7 @@ func (m *setMember) openReplica(ctx context.Context, info *jetstream.StreamInfo)
 	if m.replica != nil {
 		return nil
 	}
-	r, err := natskv.OpenReplica(ctx, m.set.db, m.set.server.js, m.name)
+	r, err := natskv.OpenReplica(seam.ForBackup(ctx), m.set.db, m.set.server.js, m.name)
 	if err != nil {
 		return err
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/backend"
 	"github.com/revkv/kv/cmd/kv/internal/moment"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
+	"github.com/revkv/kv/internal/onserver"
 	"github.com/revkv/kv/natskv"
 )
 
@@ -45,7 +46,10 @@ func settingText(name, value string) string {
 	return cmp.Or(value, "none")
 }
 
-// Of returns the settings that a local bucket has on a server.
+// Of returns the settings that a local bucket has on a server. For a bucket from the backup of a
+// server, they include those that only its original stream had.
 func Of(cfg kv.Config) backend.Settings {
-	return backend.SettingsOf(natskv.StreamOfConfig(cfg))
+	s := backend.SettingsOf(natskv.StreamOfConfig(cfg))
+	_ = s.UnmarshalJSON([]byte(cfg.Metadata[onserver.OriginalKey])) // other buckets have no such record
+	return s
 }
