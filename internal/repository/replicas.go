@@ -39,8 +39,22 @@ func (a *attempt) catchUp() (behind map[string]error, err error) {
 // A replicaEntry is the part of a catalog entry that identifies a replica. A replica that has
 // downloaded its bucket again is stored under another name: see catalog.ReplacementName.
 type replicaEntry struct {
-	Bucket string `json:"bucket"`
+	Bucket   string            `json:"bucket"`
+	Metadata map[string]string `json:"metadata"`
 	catalog.Meta
+}
+
+func (e replicaEntry) isInMemory() bool {
+	return e.Metadata[onserver.LocalPrefix+"storage"] == "memory"
+}
+
+// isVolatile reports whether the restart of one server empties the bucket.
+func (e replicaEntry) isVolatile() bool {
+	var original struct {
+		Replicas int `json:"num_replicas"`
+	}
+	_ = json.Unmarshal([]byte(e.Metadata[onserver.OriginalKey]), &original) // earlier releases record nothing
+	return e.isInMemory() && original.Replicas == 1
 }
 
 // replicaOf returns the entry in a manifest, which can be nil. An unreadable one has only its name.
@@ -99,12 +113,17 @@ func (a *attempt) markBehind(byName map[string]*sourceBucket, behind map[string]
 //
 // A stream that returns from an older or empty disk keeps its identity, but is downloaded into a new
 // replica. Only that identity tells the loss from a bucket that was recreated on purpose.
+//
+// A bucket in the memory of one server is expected to return empty, and counts as recreated. One with
+// more replicas does not: it returns empty only if the cluster has restarted as a whole, and the
+// earlier points are then its last copy.
 func (a *attempt) compareServer(src *source) error {
 	saved := a.savedNames()
 	for _, b := range src.buckets {
 		now := replicaOf(b.name, b.manifest)
 		before := a.state.buckets[saved[now.Bucket]]
-		if b.err == nil && before != nil && b.newest < before.newest && now.sameStream(replicaOf(b.name, before.manifest)) {
+		hasShrunk := b.err == nil && before != nil && b.newest < before.newest
+		if hasShrunk && !now.isVolatile() && now.sameStream(replicaOf(b.name, before.manifest)) {
 			return wentBack(now.Bucket, before.newest, b.newest)
 		}
 	}
@@ -138,7 +157,9 @@ func (a *attempt) serverIsReplaced(src *source) bool {
 			continue
 		}
 		remaining[b.name] = true
-		if entry := replicaOf(b.name, b.manifest); b.err == nil && entry.Created != 0 {
+		entry := replicaOf(b.name, b.manifest)
+		provesNothing := entry.isInMemory() && b.newest == 0 // it looks the same after the loss of all memory
+		if b.err == nil && entry.Created != 0 && !provesNothing {
 			created = append(created, time.Unix(0, entry.Created))
 		}
 	}
