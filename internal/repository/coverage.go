@@ -10,6 +10,7 @@ type Coverage struct {
 	First, Last time.Time // of the points with the bucket; zero if there is none
 	Unsaved     uint64    // revisions between them, of any key, that the points of their branch lack
 	Stale       *Stale    // the bucket, if it was unreadable at the last point
+	IsReplica   bool      // whether the bucket of the point Last follows a server
 	Breaks      []Break
 	Missing     []Gap    // see Report.Missing
 	Damage      []error  // each matches store.ErrCorrupt, and has ended the listing of a chain or a branch
@@ -68,5 +69,6 @@ func (w *writeLister) notePoint(p *pointFile, b *storedBucket) {
 	}
 	if p.time().After(c.Last) {
 		c.Last = p.time()
+		c.IsReplica = b.entry.Source != nil
 	}
 }

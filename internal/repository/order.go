@@ -21,6 +21,16 @@ type line []*listing
 
 func (l line) end() *listing { return l[len(l)-1] }
 
+// lastBelow returns the time of the last point whose chain begins before a number, or zero.
+func (l line) lastBelow(number uint64) time.Time {
+	for _, c := range slices.Backward(l) {
+		if c.number < number {
+			return c.last().time()
+		}
+	}
+	return time.Time{}
+}
+
 // readLines sorts ascending chains into lines, in order of the times of their last points.
 func readLines(ctx context.Context, chains []chain, ls lister) ([]line, error) {
 	listings, err := ls.listAll(ctx, chains)

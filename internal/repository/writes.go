@@ -111,6 +111,7 @@ type bucketEntry struct {
 	TTL       time.Duration `json:"ttl"`
 	Created   int64         `json:"created"`
 	Importing bool          `json:"importing"`
+	Source    *[]byte       `json:"source"` // see catalog.Meta
 }
 
 func (w *writeLister) listLine(ctx context.Context, l line) error {

@@ -22,3 +22,9 @@ func (s *Server) WithCluster(ctx context.Context, f func(*kv.DB) error, opts ...
 
 // Received returns the bytes of all messages that the connection has received.
 func (s *Server) Received() int64 { return int64(s.conn.Stats().InBytes) }
+
+// IsOnCluster reports whether the bucket is on a cluster, and not on a single server.
+func (b *Remote) IsOnCluster() bool {
+	cluster := b.stream.CachedInfo().Cluster
+	return cluster != nil && cluster.Name != ""
+}

@@ -12,7 +12,7 @@ const (
 	StatusDone     = 0
 	StatusFailed   = 1
 	StatusUsage    = 2 // the command line is invalid, and nothing was done
-	StatusNotFound = 3 // there is no such key, revision, bucket or directory
+	StatusNotFound = 3 // there is no such key, revision, bucket, directory or backup
 	StatusConflict = 4 // the key or bucket exists, or has another revision
 )
 
@@ -22,7 +22,7 @@ func StatusOf(err error) int {
 		return StatusUsage
 	}
 	switch {
-	case failure.IsAny(err, kv.ErrKeyNotFound, kv.ErrFutureRevision, kv.ErrBucketNotFound, kv.ErrBucketDeleted, ErrNoDirectory):
+	case failure.IsAny(err, kv.ErrKeyNotFound, kv.ErrFutureRevision, kv.ErrBucketNotFound, kv.ErrBucketDeleted, ErrNoDirectory, ErrNoBackup):
 		return StatusNotFound
 	case failure.IsAny(err, kv.ErrKeyExists, kv.ErrRevisionMismatch, kv.ErrBucketExists):
 		return StatusConflict
@@ -32,3 +32,6 @@ func StatusOf(err error) int {
 
 // ErrNoDirectory means that the directory of the buckets does not exist.
 var ErrNoDirectory = errors.New("there is no directory")
+
+// ErrNoBackup means that nothing has been saved where a restore expects a backup.
+var ErrNoBackup = errors.New("there is no backup yet")

@@ -74,4 +74,5 @@
 //
 //	volume.go        a volume, or a file in an unsupported archive format
 //	export.go        the output of "kv export"
+//	mistaken.go      a backup for another command, or the directory above or inside one
 package copies

@@ -21,6 +21,7 @@ import (
 // few levels down, as in volume.tgz with data/nats/jetstream. [KindOf] takes that for a database or
 // for an archive of "kv backup", so the ordinary error would call intact data corrupt or missing.
 // VolumeError gives the path of the store instead, and for an archive the commands that extract it.
+// It does the same for a directory that is above or inside a backup.
 func VolumeError(name string) error {
 	switch kind := KindOf(name); {
 	case kind == Archive:
@@ -30,7 +31,7 @@ func VolumeError(name string) error {
 	}
 	stores := ui.Converted(natsstore.Below(name), func(store string) string { return ui.Quoted(store) })
 	if len(stores) == 0 {
-		return nil
+		return misplacedBackupError(name)
 	}
 	return fmt.Errorf("%s contains %v, so name that directory instead:\n  %s", name, ServerStore, strings.Join(stores, "\n  "))
 }

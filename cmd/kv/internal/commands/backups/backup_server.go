@@ -15,6 +15,7 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/cli"
 	"github.com/revkv/kv/cmd/kv/internal/output"
 	"github.com/revkv/kv/cmd/kv/internal/paths"
+	"github.com/revkv/kv/cmd/kv/internal/ui"
 	repo "github.com/revkv/kv/internal/repository"
 )
 
@@ -85,9 +86,19 @@ func requireCurrent(ctx context.Context, replicas *backend.ReplicaSet) error {
 	if err != nil || len(behind) == 0 {
 		return err
 	}
-	var reasons []string
+	buckets := map[string][]string{} // by reason, which is the same for all in an outage
 	for _, name := range slices.Sorted(maps.Keys(behind)) {
-		reasons = append(reasons, fmt.Sprintf("bucket %s (%v)", name, behind[name]))
+		reason := behind[name].Error()
+		buckets[reason] = append(buckets[reason], name)
 	}
+	var reasons []string
+	for reason, names := range buckets {
+		noun := "bucket"
+		if len(names) > 1 {
+			noun = "buckets"
+		}
+		reasons = append(reasons, fmt.Sprintf("%s %s (%s)", noun, ui.Names(names), reason))
+	}
+	slices.Sort(reasons)
 	return fmt.Errorf("no archive was written, because some buckets could not be backed up: %s", strings.Join(reasons, "; "))
 }

@@ -30,20 +30,29 @@ that was compressed with gzip are copied to a temporary file first.
 
 With a repository of "kv backup --keep", check every point, and show the times
 that can be restored. With --json, "newest" is the time of the newest point, and
-"age_seconds" its age. If that exceeds a few minutes plus the interval of the
-backup, the backup has stopped or keeps failing, even if the database is idle.
+"age_seconds" its age.
+
+--max-age is for a monitor. It reads no values, and fails if the newest point of
+a repository is older than that, is partial, or lacks a file. Allow a few
+minutes plus the interval of the backup: an idle database gets points too.
 
 The exit status is 1 if there is corruption, if a repository has no point or has
 lost the end of a chain, or if its newest point is in doubt or lacks the current
 state of a bucket. Chains that are missing as a whole are only named.`
-	c.Example = "  kv verify --dir /var/lib/app/buckets\n  kv verify monday.tar\n  kv verify /backups/app --json"
+	c.Example = "  kv verify --dir /var/lib/app/buckets\n  kv verify monday.tar\n  kv verify /backups/app --max-age 5m"
 	c.ReadOnly = true
 	c.AddFlags("json")
+	maxAge := cli.Option(c, "max-age", "only check that the newest point is complete, and at most this `duration` old", cli.ParseTTL)
 	c.Run = func(args []string) error {
 		if len(args) == 0 && env.DirKind().IsOwnBackup() {
 			args = []string{env.Where()}
 		}
-		if len(args) == 0 {
+		switch {
+		case maxAge.Given && len(args) == 0:
+			return failure.Usagef("--max-age needs a repository of \"kv backup --keep\" as the argument")
+		case maxAge.Given:
+			return verifyAge(env, args[0], maxAge.Value)
+		case len(args) == 0:
 			return verifyDirectory(env)
 		}
 		found, err := copies.IsRepository(args[0])
@@ -98,6 +107,9 @@ func ignoredInput(env *cli.Env) string {
 
 func verifyArchive(env *cli.Env, name string) error {
 	if name != paths.Stdio && paths.IsDirectory(name) {
+		if other := copies.NotOwnBackupError(name); other != nil {
+			return failure.Usagef("%v", other)
+		}
 		return failure.Usagef("%s is a directory, and not a backup; for the directory of the buckets: --dir %[1]s", ui.Quoted(name))
 	}
 	archive, _, err := input.OpenArchive(env.Task, name)

@@ -131,7 +131,9 @@ func (r *savedRows) columns(revision any, saved, created, op string) string {
 func noteCoverage(env *cli.Env, c *repo.Coverage, pattern string, rows *savedRows) {
 	if rows.shown > 0 && !env.JSON {
 		flags := []string{"--from", env.Where(), "--at", "<revision>"}
-		if env.DirFlag == "" { // KV_DIR is the repository, which cannot be the target
+		if c.IsReplica {
+			flags = append(flags, "--server", "<address>")
+		} else if env.DirFlag == "" { // KV_DIR is the repository, which cannot be the target
 			flags = append(flags, "--dir", "<directory>")
 		}
 		line := cli.PlainLine([]string{"revert", env.Bucket, pattern}, flags)

@@ -42,7 +42,16 @@ what such files cannot prove.
 
 With --from-dir, the argument is a bucket in that directory. Move it to the
 server with its revisions, times and deadlines, ready for natskv.OpenCluster.
-The directory is not changed. "kv export --to-dir" is the way back.
+The directory is not changed. "kv export --to-dir" is the way back. It can also
+be an archive of "kv backup", or a repository, whose newest point is taken.
+
+Without an argument, --from-dir moves all buckets. It skips those that the
+server already has, so a repetition continues an interrupted run. If the server
+has one with other contents, nothing is moved, and the exit status is 4. Of a
+partial point, the buckets are moved as saved, and the exit status is 1.
+
+A bucket from "kv backup --server" gets its earlier replicas and settings,
+unless you pass --replicas or --transactions. Its sources are not restored.
 
 With --into, write all lines to an existing bucket as new revisions, even over
 newer values. To write only what you have edited, use "kv load --edited".
@@ -52,12 +61,13 @@ last one. A line that you add at the end needs only a key and a value. With
 --into, any selection of lines works, even without the first and the last one.`
 	c.Example = "  kv import bucket1.jsonl --as Bucket2\n  kv import backup/KV_Bucket1\n  kv import /var/lib/nats/jetstream\n" +
 		"  kv import Bucket1 --from-dir data --server nats://127.0.0.1:4222\n" +
+		"  kv import --from-dir backups --server nats://127.0.0.1:4222\n" +
 		"  grep '\"key\":\"orders\\.' bucket1.jsonl | kv import --into Bucket2\n" +
 		"  echo '{\"key\":\"color\",\"value\":\"red\"}' | kv import --into Bucket2"
 	as := cli.Option(c, "as", "give the bucket another `name`", cli.NotEmpty)
 	c.Flags().Func("into", "write the lines to this `bucket`, as new revisions", cli.Parsed(&env.Bucket, cli.NotEmpty))
-	fromDir := cli.Option(c, "from-dir", "move a bucket from this `directory` to the server, with its revisions", cli.NotEmpty)
-	replicas := cli.Option(c, "replicas", "with --from-dir: store the bucket on this `number` of servers (default 3 in a cluster)", settings.ParseReplicas)
+	fromDir := cli.Option(c, "from-dir", "move buckets from this `directory` to the server, with their revisions", cli.NotEmpty)
+	replicas := cli.Option(c, "replicas", "with --from-dir: store the bucket on this `number` of servers (default 3, or as backed up)", settings.ParseReplicas)
 	transactions := c.Flags().Bool("transactions", false, settings.TransactionsUsage)
 	c.MarkFlagsMutuallyExclusive("transactions", "into")
 	c.MarkFlagsMutuallyExclusive("as", "into")
@@ -68,14 +78,15 @@ last one. A line that you add at the end needs only a key and a value. With
 		name := cli.Argument(args, 0, paths.Stdio)
 		env.Copies.MovesSettings = env.Bucket == ""
 		env.BeginPass()
+		m := &mover{env: env, replicas: replicas.Value, transactions: *transactions}
 		switch {
 		case replicas.Given && !fromDir.Given:
 			return failure.Usagef("--replicas needs --from-dir")
 		case fromDir.Given && len(args) == 0:
-			return failure.Usagef("the bucket to move is missing")
+			return m.moveAll(fromDir.Value)
 		case fromDir.Given:
 			env.Bucket = name
-			return moveToServer(env, fromDir.Value, replicas.Value)
+			return m.moveOne(fromDir.Value)
 		case env.Bucket != "":
 			into := func(name string) error { return importInto(env, name) }
 			return importAdvice(importEach(env, name, "--into", into))
@@ -127,6 +138,9 @@ func importOne(name string, f func(name string) error) error {
 	}
 	if volume := copies.VolumeError(name); volume != nil {
 		return volume
+	}
+	if own := copies.OwnBackupError(name); own != nil {
+		return own
 	}
 	return err
 }
@@ -234,10 +248,15 @@ func importToServer(env *cli.Env, as, name string, transactions bool) error {
 	if err := checkImport(env, server, cfg, in); err != nil {
 		return err
 	}
+	isCreated := false
 	err = server.Import(env.Ctx, cfg, replicas, func(b *backend.Remote) error {
+		isCreated = true
 		defer env.NoteChangedWrites(b)
 		return replay(env, b, in, &backend.Stamp{})
 	})
+	if err != nil && isCreated {
+		return failure.Hint(err, "Bucket %s is incomplete. Remove it before you repeat the import: %s", cfg.Bucket, env.CommandLine("del", cfg.Bucket, "--force"))
+	}
 	if err != nil {
 		return err
 	}
