@@ -88,6 +88,7 @@ func commandsOf(page string) (commands, names []string) {
 		for line := range strings.Lines(strings.ReplaceAll(block[2], "\\\n", "")) {
 			line = strings.TrimSpace(shellComment.ReplaceAllString(line, ""))
 			line = strings.TrimSuffix(strings.TrimPrefix(line, "$ "), " &")
+			line = strings.TrimSuffix(line, " &&")
 			if callsKV.MatchString(line) {
 				commands = append(commands, line)
 			}

@@ -25,7 +25,7 @@ func newUploader(t *testing.T) *uploader {
 	if _, err := exec.LookPath("rclone"); err != nil {
 		t.Skip("rclone is not installed")
 	}
-	commands := regexp.MustCompile(`(?m)^rclone .*`).FindAllString(documents(t)["docs/backup.md"], -1)
+	commands := regexp.MustCompile(`rclone (sync|copy) [^&\n]*`).FindAllString(documents(t)["docs/backup.md"], -1)
 	require.Len(t, commands, 2)
 	u := &uploader{T: t, work: t.TempDir(), upload: commands[0], download: commands[1]}
 	u.env = append(os.Environ(), "RCLONE_CONFIG="+filepath.Join(u.work, "rclone.conf"))

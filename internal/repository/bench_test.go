@@ -26,7 +26,7 @@ import (
 // These benchmarks report their own metrics. Run them with -benchtime 1x.
 var (
 	benchKeys   = flag.Int("keys", 1_000_000, "the number of keys in benchmarks")
-	benchPoints = flag.Int("points", 86_400, "the number of points in BenchmarkRestore and BenchmarkTimeline")
+	benchPoints = flag.Int("points", 86_400, "the number of points in BenchmarkRestore, BenchmarkMonitor and BenchmarkTimeline")
 	benchPhase  = flag.Duration("phase", 5*time.Second, "the length of each phase of BenchmarkService")
 )
 
@@ -204,6 +204,32 @@ func BenchmarkRestore(b *testing.B) {
 			b.ReportMetric(float64(pointTime)/float64(archiveTime), "time-ratio")
 		})
 	}
+}
+
+// BenchmarkMonitor compares Newest with Verify, on a point for each second of a day.
+func BenchmarkMonitor(b *testing.B) {
+	l := newWorkload(b, kv.SyncNever())
+	w := l.writer(false, unsynced)
+	for range *benchPoints {
+		l.overwrite(1)
+		l.save(w)
+	}
+	require.NoError(b, l.db.Close())
+	runtime.GC()
+	counter := &readCounter{FS: vfs.OS{}}
+	newestCPU, _ := cost(func() {
+		_, _, err := readNewest(b.Context(), counter, l.repo)
+		require.NoError(b, err)
+	})
+	verifyCPU, _ := cost(func() {
+		r, err := Verify(b.Context(), l.repo, nil)
+		require.NoError(b, err)
+		b.ReportMetric(float64(r.Bytes)/1e6, "repository-MB")
+	})
+	b.ReportMetric(float64(counter.opened), "newest-files")
+	b.ReportMetric(float64(counter.bytes)/1e3, "newest-kB")
+	b.ReportMetric(newestCPU.Seconds(), "newest-cpu-s")
+	b.ReportMetric(verifyCPU.Seconds(), "verify-cpu-s")
 }
 
 // BenchmarkService compares a writer that overwrites random keys as fast as it can, with a point

@@ -11,10 +11,10 @@ import (
 // that this point needs is missing, and otherwise as [Open] does. It lists only the last chain, and
 // reads only the trailers of the full copies and of that point.
 func Newest(ctx context.Context, dir string) (time.Time, []Stale, error) {
-	return newest(ctx, vfs.OS{}, dir)
+	return readNewest(ctx, vfs.OS{}, dir)
 }
 
-func newest(ctx context.Context, fsys vfs.FS, dir string) (time.Time, []Stale, error) {
+func readNewest(ctx context.Context, fsys vfs.FS, dir string) (time.Time, []Stale, error) {
 	chains, err := findChains(fsys, dir)
 	if err != nil {
 		return time.Time{}, nil, err

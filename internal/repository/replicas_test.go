@@ -2,7 +2,9 @@ package repository
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
+	"fmt"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -10,6 +12,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/onserver"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 
@@ -182,5 +186,48 @@ func TestLongDownloadIsNoStall(t *testing.T) {
 	withServer(t, func(f *serverFixture, _ time.Time) {
 		f.delay = 10 * stallLimit
 		f.saveBehind()
+	})
+}
+
+// download replaces a bucket by the replica of a stream that keeps its identity, and has some revisions.
+func (f *serverFixture) download(bucket, storage string, replicas int, revisions uint64) {
+	time.Sleep(time.Second)
+	if err := f.db.DeleteBucket(f.Context(), bucket); !errors.Is(err, kv.ErrBucketNotFound) {
+		require.NoError(f, err)
+	}
+	metadata := map[string]string{onserver.LocalPrefix + "storage": storage, onserver.OriginalKey: fmt.Sprintf(`{"num_replicas":%d}`, replicas)}
+	source, err := json.Marshal(onserver.Identity{Created: time.Unix(1, 0)})
+	require.NoError(f, err)
+	r, err := f.db.NewReplica(f.Context(), kv.Config{Bucket: bucket, Metadata: metadata}, source)
+	require.NoError(f, err)
+	require.NoError(f, r.Apply(&kv.ReplicaPart{Newest: revisions}))
+	require.NoError(f, errors.Join(r.Publish(), r.Close()))
+}
+
+func TestOnlyTheMemoryOfOneServerMayReturnEmpty(t *testing.T) {
+	for _, c := range []struct {
+		storage  string
+		replicas int
+		isHeld   bool
+	}{{"memory", 1, false}, {"memory", 3, true}, {"", 1, true}} {
+		withServer(t, func(f *serverFixture, _ time.Time) {
+			f.download("cache", c.storage, c.replicas, 5)
+			f.saveBehind()
+			f.download("cache", c.storage, c.replicas, 0)
+			assert.Equal(f, c.isHeld, errors.Is(f.saveBehind().Warning, ErrReplaced), c)
+		})
+	}
+}
+
+func TestEmptyBucketInMemoryProvesNoSurvival(t *testing.T) {
+	withServer(t, func(f *serverFixture, _ time.Time) {
+		f.download("empty", "memory", 1, 0)
+		f.download("cache", "memory", 1, 5)
+		f.saveBehind()
+		f.remove("a")
+		f.remove("b")
+		require.NoError(f, f.saveBehind().Warning)
+		f.download("cache", "memory", 1, 0)
+		assert.ErrorIs(f, f.saveBehind().Warning, ErrReplaced)
 	})
 }

@@ -13,10 +13,12 @@ type Stale struct {
 	Reason string
 }
 
+// few is how many buckets or reasons a line of an error spells out.
+const few = 3
+
 // PartialError returns an error that matches ErrPartial and describes the buckets, or nil if there
 // are none. It gives each reason once, because an outage makes all buckets stale.
 func PartialError(stale []Stale) error {
-	const maxInOneLine = 3
 	if len(stale) == 0 {
 		return nil
 	}
@@ -24,37 +26,37 @@ func PartialError(stale []Stale) error {
 	for _, sameReason := range groupBy(stale, func(s Stale) string { return s.Reason }) {
 		var states []string
 		for _, sameTime := range groupBy(sameReason, func(s Stale) int64 { return s.Time.UnixNano() }) {
-			states = append(states, describeState(sameTime))
+			states = append(states, describeStates(sameTime))
 		}
 		reasons = append(reasons, fmt.Sprintf("%s (%s)", strings.Join(states, ", "), sameReason[0].Reason))
 	}
-	if len(reasons) > maxInOneLine {
+	if len(reasons) > few {
 		return fmt.Errorf("%w:\n  %s", ErrPartial, strings.Join(reasons, "\n  "))
 	}
 	return fmt.Errorf("%w: %s", ErrPartial, strings.Join(reasons, "; "))
 }
 
-// describeState says what a point holds of buckets that have the same Time.
-func describeState(stale []Stale) string {
+// describeStates says what a point holds of buckets that have the same Time.
+func describeStates(stale []Stale) string {
 	const maxNamed = 10
+	ofOne, ofMany := "is missing", "are missing"
+	if at := stale[0].Time; !at.IsZero() {
+		ofOne, ofMany = "has its state of "+exact(at), "have their state of "+exact(at)
+	}
 	var names []string
-	for _, s := range stale[:min(len(stale), maxNamed)] {
+	for _, s := range stale {
 		names = append(names, s.Bucket)
 	}
-	list := strings.Join(names, ", ")
-	if len(stale) > maxNamed {
-		list += fmt.Sprintf(" and %d more", len(stale)-maxNamed)
+	switch {
+	case len(names) <= few:
+		for i, name := range names {
+			names[i] = fmt.Sprintf("bucket %s %s", name, ofOne)
+		}
+		return strings.Join(names, ", ")
+	case len(names) <= maxNamed:
+		return fmt.Sprintf("buckets %s %s", strings.Join(names, ", "), ofMany)
 	}
-	switch at := stale[0].Time; {
-	case len(stale) == 1 && at.IsZero():
-		return fmt.Sprintf("bucket %s is missing", list)
-	case len(stale) == 1:
-		return fmt.Sprintf("bucket %s has its state of %s", list, exact(at))
-	case at.IsZero():
-		return fmt.Sprintf("buckets %s are missing", list)
-	default:
-		return fmt.Sprintf("buckets %s have their state of %s", list, exact(at))
-	}
+	return fmt.Sprintf("buckets %s and %d more %s", strings.Join(names[:maxNamed], ", "), len(names)-maxNamed, ofMany)
 }
 
 // groupBy returns the buckets with equal keys, in the order of their first occurrence.

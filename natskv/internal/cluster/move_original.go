@@ -28,7 +28,7 @@ func (c *conversion) applyOriginal() {
 	if !needsDatabase {
 		c.stream = streamcfg.ServerConfig(&c.config)
 		c.stream.Metadata = streamcfg.UserMetadata(c.stream.Metadata)
-		c.stream.AllowMsgTTL = c.stream.AllowMsgTTL || c.deadlines > 0
+		c.stream.AllowMsgTTL = c.stream.AllowMsgTTL || c.hasDeadlines
 	}
 	if !c.target.isOwnServer { // it rejects settings that a local bucket cannot have
 		c.applyLimits(original)
@@ -45,9 +45,10 @@ func (c *conversion) applyLimits(original *jetstream.StreamConfig) {
 	if original.MaxMsgs > 0 && c.state.Msgs <= uint64(original.MaxMsgs) {
 		s.MaxMsgs = original.MaxMsgs
 	}
-	// If a message is exempt from the TTL of its stream, a replica has no TTL, and each of its
-	// revisions has a deadline instead.
-	if original.MaxAge > 0 && s.MaxAge == 0 && c.deadlines == c.state.Msgs {
+	// If a message is exempt from the TTL of its stream, a replica has no TTL, and each other
+	// revision has a deadline instead.
+	c.exemptsPermanent = original.MaxAge > 0 && s.MaxAge == 0 && s.AllowMsgTTL
+	if c.exemptsPermanent {
 		s.Duplicates = cmp.Or(original.Duplicates, onserver.ChangedWindow(s.Duplicates, 0, original.MaxAge))
 		s.MaxAge = original.MaxAge
 	}

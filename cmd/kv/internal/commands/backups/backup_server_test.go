@@ -229,7 +229,7 @@ func TestServerBackupSkipsStreamsThatAreNoBuckets(t *testing.T) {
 	t.Parallel()
 	b := newServerBackup(t, clitest.StartNATS(t, "").ClientURL())
 	b.on("add B", "put B k good")
-	streams := map[string]int64{"a+b": 1, "deep": 100, "unlimited": -1}
+	streams := map[string]int64{"a+b": 1, "unlimited": -1}
 	for name, history := range streams {
 		config := jetstream.StreamConfig{Name: "KV_" + name, Subjects: []string{"$KV." + name + ".>"}, MaxMsgsPerSubject: history}
 		_, err := connectTo(t, b.url).CreateStream(t.Context(), config)

@@ -24,6 +24,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/cli"
 	"github.com/revkv/kv/cmd/kv/internal/clitest"
 	"github.com/revkv/kv/natskv"
 )
@@ -68,6 +69,26 @@ func (d *disaster) startService() {
 		}
 		return err
 	})
+}
+
+// startPlainProgram is the start of a program that uses only the NATS client. It returns its setting,
+// which it initializes if there is none.
+func (d *disaster) startPlainProgram(initial string) (setting string) {
+	persist(d, func(ctx context.Context) error {
+		b, err := d.js.CreateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: "plain", History: 5, MaxValueSize: 1000, Replicas: 3})
+		if err != nil {
+			return err
+		}
+		if _, err := b.Create(ctx, "k", []byte(initial)); err != nil && !errors.Is(err, jetstream.ErrKeyExists) {
+			return err
+		}
+		e, err := b.Get(ctx, "k")
+		if err == nil {
+			setting = string(e.Value())
+		}
+		return err
+	})
+	return setting
 }
 
 // write writes new keys until ctx is done. Every other one has a deadline.
@@ -187,6 +208,7 @@ func TestClusterIsRestoredAfterEveryDisaster(t *testing.T) {
 	d := &disaster{serverBackup: newServerBackup(t, address), nodes: nodes, js: connectTo(t, address)}
 	d.startService()
 	d.setPrices("good")
+	d.startPlainProgram("first start")
 	writing, stopWriting := context.WithCancel(t.Context())
 	var writer sync.WaitGroup
 	defer writer.Wait()
@@ -269,19 +291,23 @@ func TestClusterIsRestoredAfterEveryDisaster(t *testing.T) {
 	require.NoError(t, d.db.Close())
 	assert.Contains(t, stopBackup().Err, "are kept until you delete them")
 	restored := d.restoreLost()
-	for bucket := range strings.FieldsSeq(clitest.Done(t, restored, "", "ls", "--names")) {
-		line, replicas := []string{"import", bucket, "--from-dir", restored}, 3
-		if bucket == "pair" { // its placement admits only two servers
-			line, replicas = append(line, "--replicas", "2"), 2
+	d.await("the import", func() bool {
+		r := clitest.RunOn(t, d.url, "", "import", "--from-dir", restored)
+		t.Log(r.Err)
+		if r.Status == cli.StatusConflict { // the service has created some buckets again
+			for _, advice := range clitest.Recommended(r.Err) {
+				clitest.RunWith(t, advice, "")
+			}
 		}
-		d.await("the import of "+bucket, func() bool {
-			clitest.RunOn(t, d.url, "", "del", bucket, "--force")
-			r := clitest.RunOn(t, d.url, "", line...)
-			t.Log(r.Err)
-			return r.Status == 0
-		})
+		if r.Status == 0 {
+			assert.Contains(t, r.Err, "fewer than three replicas, so the loss of one server can stop them: pair\n")
+		}
+		return r.Status == 0
+	})
+	for bucket, replicas := range map[string]int{"orders": 3, "prices": 3, "plain": 3, "pair": 2} {
 		d.leader(bucket, replicas)
 	}
+	assert.Equal(t, "first start", d.startPlainProgram("second start"))
 	d.startService()
 	assert.True(t, d.hasPrice("k", "good") && d.hasPrice("tea", "good"))
 	assert.Equal(t, ordersConfig.MaxValueSize, d.orders.Config().MaxValueSize)

@@ -1,0 +1,68 @@
+package repository
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv/store"
+	"github.com/revkv/kv/store/filestore/vfs"
+)
+
+// A readCounter counts the files that are opened for reading, and the bytes that are read.
+type readCounter struct {
+	vfs.FS
+	opened, bytes int
+}
+
+func (c *readCounter) Open(name string) (vfs.File, error) {
+	f, err := c.FS.Open(name)
+	c.opened++
+	return countedFile{f, c}, err
+}
+
+type countedFile struct {
+	vfs.File
+	counter *readCounter
+}
+
+func (f countedFile) ReadAt(p []byte, at int64) (int, error) {
+	f.counter.bytes += len(p)
+	return f.File.ReadAt(p, at)
+}
+
+func TestNewestOpensNoEarlierIncrement(t *testing.T) {
+	withServer(t, func(f *serverFixture, _ time.Time) {
+		f.outlive("a")
+		for i := range 50 {
+			f.put("a", "k", fmt.Sprint(i))
+			f.save()
+		}
+		saved := f.saveBehind("b")
+		counter := &readCounter{FS: f.target}
+		at, stale, err := readNewest(f.Context(), counter, repoDir)
+		require.NoError(f, err)
+		assert.True(f, at.Equal(saved.Time))
+		assert.Equal(f, f.report().Stale, stale)
+		assert.LessOrEqual(f, counter.opened, len(f.chains())+2)
+	})
+}
+
+func TestNewestNeedsEveryAncestor(t *testing.T) {
+	for lost := range 3 {
+		withServer(t, func(f *serverFixture, _ time.Time) {
+			for i := range 3 {
+				f.put("a", "k", fmt.Sprint(i))
+				f.save()
+			}
+			points, err := allPoints(f.target)
+			require.NoError(f, err)
+			require.NoError(f, f.target.Remove(f.chains()[0].path(points[lost])))
+			_, _, err = readNewest(f.Context(), f.target, repoDir)
+			assert.ErrorIs(f, err, store.ErrCorrupt, lost)
+		})
+	}
+}
