@@ -47,6 +47,11 @@ func KindOf(name string) Kind {
 	return Database
 }
 
+// IsDatabase reports whether a directory is known to be a database, unlike the result of KindOf.
+func IsDatabase(dir string) bool {
+	return dir != "" && paths.Exists(filepath.Join(dir, format.MarkerName))
+}
+
 // IsOwnBackup reports whether "kv backup" writes this kind.
 func (k Kind) IsOwnBackup() bool { return k == Archive || k == Repository }
 

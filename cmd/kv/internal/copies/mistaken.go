@@ -12,7 +12,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/revkv/kv/cmd/kv/internal/paths"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
 	"github.com/revkv/kv/store/filestore/format"
 )
@@ -38,7 +37,7 @@ func OwnBackupError(name string) error {
 	switch {
 	case kind == Repository, kind == Archive && isOwnArchive(name):
 		return fmt.Errorf("%s is %v, and not an export\nTo unpack it: kv restore %s --dir <new directory>\n%s", name, kind, quoted, move)
-	case kind == Database && name != "" && paths.Exists(filepath.Join(name, format.MarkerName)):
+	case IsDatabase(name):
 		return fmt.Errorf("%s is %v, and not an export\n%s", name, kind, move)
 	}
 	return nil
@@ -72,20 +71,24 @@ func misplacedBackupError(dir string) error {
 		return fmt.Errorf("%s is a part of %v, so name that directory instead: %s", dir, Repository, ui.Quoted(parent))
 	}
 	var found []string
+	hasBackup := false
 	for _, pattern := range []string{"*", "*/*"} {
 		names, _ := fs.Glob(os.DirFS(dir), pattern) // the patterns are valid
 		for _, name := range names[:min(len(names), maxSearched)] {
 			below := filepath.Join(dir, name)
-			if kind := KindOf(below); kind == ServerBackup || kind == Repository {
+			kind := KindOf(below)
+			isBackup := kind == ServerBackup || kind == Repository
+			hasBackup = hasBackup || isBackup
+			if isBackup || IsDatabase(below) { // the user may mean the database beside its backups
 				found = append(found, fmt.Sprintf("%s (%v)", ui.Quoted(below), kind))
 			}
 		}
 	}
-	if len(found) == 0 {
+	if !hasBackup {
 		return nil
 	}
 	if len(found) > maxShown {
 		found = append(found[:maxShown], "and "+ui.Count(len(found)-maxShown, "other"))
 	}
-	return fmt.Errorf("%s contains backups, so name one of them instead:\n  %s", dir, strings.Join(found, "\n  "))
+	return fmt.Errorf("%s is a directory above backups, so name one of these instead:\n  %s", dir, strings.Join(found, "\n  "))
 }

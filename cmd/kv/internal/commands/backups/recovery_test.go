@@ -39,6 +39,7 @@ func TestMaxAgeNeedsARecentCompletePoint(t *testing.T) {
 	}
 	fails("is older than 1ns", "1ns", points)
 	fails("is not a backup repository", "1h", data.Dir)
+	fails("is not a backup repository", "1h", clitest.ArchiveOf(t, data.Dir))
 
 	manifests, err := filepath.Glob(filepath.Join(data.Dir, "*-shop", "MANIFEST"))
 	require.NoError(t, err)
