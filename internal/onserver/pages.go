@@ -21,14 +21,14 @@ type Page struct {
 // the earlier ones. If more streams were deleted than overlap, the listing starts again.
 func ReadPages(request func(offset int) (Page, error)) error {
 	const overlapShare, maxRestarts = 8, 10
-	last := ""
+	last, overlap := "", 0
 	for offset, restarts := 0, 0; restarts <= maxRestarts; {
 		page, err := request(offset)
 		if err != nil {
 			return err
 		}
-		if offset > 0 && (len(page.Names) == 0 || slices.Min(page.Names) > last) {
-			offset = 0
+		if overlap > 0 && (len(page.Names) == 0 || slices.Min(page.Names) > last) {
+			offset, overlap = 0, 0
 			restarts++
 			continue
 		}
@@ -38,7 +38,8 @@ func ReadPages(request func(offset int) (Page, error)) error {
 		for _, name := range page.Names {
 			last = max(last, name)
 		}
-		offset += page.Limit - page.Limit/overlapShare
+		overlap = page.Limit / overlapShare // a server has at least 256 streams on a page
+		offset += page.Limit - overlap
 	}
 	return errors.New("streams are deleted faster than they can be listed")
 }

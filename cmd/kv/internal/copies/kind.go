@@ -90,5 +90,11 @@ func ReadOnlyError(name string, kind Kind) error {
 	return fmt.Errorf("%s is %v, and can only be read\nTo change its buckets: kv import %s --dir <new directory>", name, kind, ui.Quoted(name))
 }
 
+// AccountBackups returns the server backups in the subdirectories of dir.
+func AccountBackups(dir string) []string {
+	files, _ := filepath.Glob(filepath.Join(dir, "*", "backup.json")) // no matches on error
+	return ui.Converted(files, filepath.Dir)
+}
+
 // isServerBackup reports whether dir contains a backup from "nats backup stream".
 func isServerBackup(dir string) bool { return paths.Exists(filepath.Join(dir, "backup.json")) }

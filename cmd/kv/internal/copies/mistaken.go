@@ -36,7 +36,7 @@ func OwnBackupError(name string) error {
 		"To export one: kv export <bucket> --dir %[1]s", quoted)
 	switch {
 	case kind == Repository, kind == Archive && isOwnArchive(name):
-		return fmt.Errorf("%s is %v, and not an export\nTo unpack it: kv restore %s --dir <new directory>\n%s", name, kind, quoted, move)
+		return fmt.Errorf("%s is %v, which \"kv restore\" unpacks: kv restore %s --dir <new directory>\n%s", name, kind, quoted, move)
 	case IsDatabase(name):
 		return fmt.Errorf("%s is %v, and not an export\n%s", name, kind, move)
 	}

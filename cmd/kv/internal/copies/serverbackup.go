@@ -94,12 +94,12 @@ func (r *Reader) ImportBackup(db *kv.DB, as, dir string, opts seam.ImportOptions
 // or incomplete stream, it does not wrap err, because the command would then add its usual advice,
 // which concerns its own database directory.
 func (r *Reader) explainImport(dir string, err error) error {
-	inside, _ := filepath.Glob(filepath.Join(dir, "*", "backup.json"))
+	inside := AccountBackups(dir)
 	streamFiles, _ := fs.Glob(os.DirFS(dir), "*.s2") // the pattern is valid
 	isDamaged := failure.IsAny(err, kv.ErrCorrupt, fs.ErrNotExist)
 	switch {
 	case len(inside) > 0: // the backup of an account
-		return failure.Hint(err, "It has backups of other streams, for example: %s", r.target.CommandLine("import", filepath.Dir(inside[0])))
+		return failure.Hint(err, "It has backups of other streams, for example: %s", r.target.CommandLine("import", inside[0]))
 	case KindOf(dir) == Repository:
 		return fmt.Errorf("%s is %v, which \"kv restore\" unpacks", dir, Repository)
 	case errors.Is(err, fs.ErrPermission) && paths.IsUnlistable(dir):

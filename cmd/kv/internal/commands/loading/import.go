@@ -133,8 +133,8 @@ func importEach(env *cli.Env, name, needsOne string, f func(name string) error) 
 // importOne calls f with a file or a backup, and explains the failure for a volume.
 func importOne(name string, f func(name string) error) error {
 	err := f(name)
-	if err == nil {
-		return nil
+	if err == nil || len(copies.AccountBackups(name)) > 0 { // that error has its advice
+		return err
 	}
 	if volume := copies.VolumeError(name); volume != nil {
 		return volume
