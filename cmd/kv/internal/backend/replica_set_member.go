@@ -5,6 +5,8 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
+	"reflect"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -14,16 +16,13 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/internal/onserver"
+	"github.com/revkv/kv/internal/seam"
 	"github.com/revkv/kv/internal/subject"
 	"github.com/revkv/kv/natskv"
 )
 
-const (
-	// confirmPause is the time between a failed confirmation and the next attempt.
-	confirmPause = 500 * time.Millisecond
-	// peerSilence is how long a leader may not have heard from a peer, which responds every second.
-	peerSilence = 2500 * time.Millisecond
-)
+// confirmPause is the time between a failed confirmation and the next attempt.
+const confirmPause = 500 * time.Millisecond
 
 var (
 	errNoMajority  = errors.New("it has no leader with a majority of its servers")
@@ -45,9 +44,10 @@ type setMember struct {
 	identifiedOn atomic.Uint64 // see ReplicaSet.SameStream
 
 	// Only the goroutine of run uses these.
-	replica    *replica          // nil unless it is open
-	identity   onserver.Identity // of the stream that replica follows
-	wasMissing bool              // whether the last attempt has found no stream
+	replica    *replica              // nil unless it is open
+	identity   onserver.Identity     // of the stream that replica follows
+	reached    *jetstream.StreamInfo // that the last attempt has confirmed, or nil
+	wasMissing bool                  // whether the last attempt has found no stream
 
 	mu        sync.Mutex // guards the fields below
 	requested uint64     // counts the requests
@@ -144,8 +144,9 @@ func (m *setMember) confirm(ctx context.Context) error {
 		return m.skip(ctx, "its name is invalid: "+reason)
 	}
 	server, connection := m.set.server, m.set.connection()
-	stream, err := server.js.Stream(ctx, streamName(m.name))
-	wasMissing := m.wasMissing
+	info, isCurrent, err := server.leaderInfo(ctx, m.name)
+	reached, wasMissing := m.reached, m.wasMissing
+	m.reached = nil
 	m.wasMissing = errors.Is(err, jetstream.ErrStreamNotFound)
 	if m.wasMissing && wasMissing { // a server that is stopping can give this response once
 		return m.confirmDeletion(ctx)
@@ -153,31 +154,44 @@ func (m *setMember) confirm(ctx context.Context) error {
 	if err != nil {
 		return server.explain(err)
 	}
-	info := stream.CachedInfo()
 	if info.Config.Mirror != nil {
 		return m.skip(ctx, "it is a mirror, so back up its origin")
 	}
 	history := info.Config.MaxMsgsPerSubject
-	if (history < 1 || history > jetstream.KeyValueMaxHistory) && !m.hasReplica(ctx) {
+	if history < 1 && !m.hasReplica(ctx) {
 		return m.skip(ctx, "its stream is not a key-value bucket, or is still being imported")
 	}
 	m.isSkipped.Store(false)
+	if history > kv.MaxHistory { // clients still use such a bucket
+		return fmt.Errorf("its history is %d, and a backup can hold at most %d: lower it with \"kv edit --history\"", history, kv.MaxHistory)
+	}
 	// Refresh accepts the response of a server that is cut off from the others, and so can lack any
 	// number of writes. The replica must therefore reach the last revision of a leader with a majority.
-	if !hasMajority(info.Cluster) {
+	if !isCurrent {
 		return errNoMajority
 	}
 	if err := m.openReplica(ctx, info); err != nil {
 		return err
 	}
-	m.identifiedOn.Store(connection)
-	if err := server.refresh(ctx, m.replica); err != nil {
-		return err
+	wasIdentified := m.identifiedOn.Swap(connection) == connection
+	isIdle := wasIdentified && isUnchanged(reached, info) && m.replica.State().Connected
+	if !isIdle {
+		if err := server.refresh(ctx, m.replica); err != nil {
+			return err
+		}
 	}
 	if m.replica.State().Revision < info.State.LastSeq {
 		return errNotCaughtUp
 	}
+	m.reached = info
 	return nil
+}
+
+// isUnchanged reports whether a stream has had no write, removal or update between two responses. It
+// compares the whole state, because a purge takes no revision.
+func isUnchanged(before, now *jetstream.StreamInfo) bool {
+	return before != nil && before.Created.Equal(now.Created) &&
+		reflect.DeepEqual(before.State, now.State) && reflect.DeepEqual(before.Config, now.Config)
 }
 
 // confirmDeletion deletes the replica of a stream that is not found, unless the stream is still
@@ -191,20 +205,6 @@ func (m *setMember) confirmDeletion(ctx context.Context) error {
 		return errNotServed
 	}
 	return m.deleteReplica(ctx)
-}
-
-// hasMajority reports whether a stream is not replicated, or has a leader that hears from enough peers.
-func hasMajority(cluster *jetstream.ClusterInfo) bool {
-	if cluster == nil || len(cluster.Replicas) == 0 {
-		return true
-	}
-	silent := 0
-	for _, peer := range cluster.Replicas {
-		if peer.Offline || peer.Active > peerSilence {
-			silent++
-		}
-	}
-	return cluster.Leader != "" && 2*silent <= len(cluster.Replicas)
 }
 
 // openReplica makes sure that the replica is open, and was created for the stream of info.
@@ -233,7 +233,7 @@ func (m *setMember) openReplica(ctx context.Context, info *jetstream.StreamInfo)
 	if m.replica != nil {
 		return nil
 	}
-	r, err := natskv.OpenReplica(ctx, m.set.db, m.set.server.js, m.name)
+	r, err := natskv.OpenReplica(seam.ForBackup(ctx), m.set.db, m.set.server.js, m.name)
 	if err != nil {
 		return err
 	}

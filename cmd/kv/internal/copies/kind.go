@@ -47,6 +47,11 @@ func KindOf(name string) Kind {
 	return Database
 }
 
+// IsDatabase reports whether a directory is known to be a database, unlike the result of KindOf.
+func IsDatabase(dir string) bool {
+	return dir != "" && paths.Exists(filepath.Join(dir, format.MarkerName))
+}
+
 // IsOwnBackup reports whether "kv backup" writes this kind.
 func (k Kind) IsOwnBackup() bool { return k == Archive || k == Repository }
 
@@ -83,6 +88,12 @@ func ReadOnlyError(name string, kind Kind) error {
 		return fmt.Errorf("%s is %v, and can only be read\nTo change its bucket: kv import %s --dir <new directory>", name, kind, ui.Quoted(name))
 	}
 	return fmt.Errorf("%s is %v, and can only be read\nTo change its buckets: kv import %s --dir <new directory>", name, kind, ui.Quoted(name))
+}
+
+// AccountBackups returns the server backups in the subdirectories of dir.
+func AccountBackups(dir string) []string {
+	files, _ := filepath.Glob(filepath.Join(dir, "*", "backup.json")) // no matches on error
+	return ui.Converted(files, filepath.Dir)
 }
 
 // isServerBackup reports whether dir contains a backup from "nats backup stream".
