@@ -22,8 +22,8 @@ type Span struct {
 	Others []string
 }
 
-// FindSpan returns the revisions of b that have reverted some changes. These are after the revision
-// planned, and belong to keys that match a pattern and have a prefix.
+// FindSpan returns the revisions of b that have reverted some changes. They belong to keys that match
+// a pattern and have a prefix. planned is the revision of the bucket when the plan was made.
 //
 // Each write was conditional, so it is the first revision of its key after the one in the plan.
 func FindSpan(ctx context.Context, b backend.Bucket, pattern, prefix string, planned uint64, reverted []kv.Change) (Span, error) {

@@ -35,11 +35,15 @@ func noteNoMatch(env *cli.Env, pattern string) {
 
 // suggestFolder prints the running command for the keys below a name, as "kv ls" does.
 func suggestFolder(env *cli.Env, name string) {
+	var flags []string
+	if env.Force { // the command must not change a whole folder without a preview
+		flags = append(flags, "--dry-run")
+	}
 	switch {
 	case kv.CheckKey(name) != nil:
 	case !strings.HasSuffix(name, "/"):
-		env.UI.Remarkf("For the keys below it: %s", env.CorrectedLine([]string{env.Bucket, name + ".>"}))
+		env.UI.Remarkf("For the keys below it: %s", env.CorrectedLine([]string{env.Bucket, name + ".>"}, flags...))
 	case env.Words[0] == "revert": // diff has no --prefix
-		env.UI.Remarkf("For the keys below it: %s", env.CorrectedLine([]string{env.Bucket}, "--prefix", name))
+		env.UI.Remarkf("For the keys below it: %s", env.CorrectedLine([]string{env.Bucket}, append(flags, "--prefix", name)...))
 	}
 }

@@ -248,8 +248,15 @@ func finishRevert(env *cli.Env, keys scope, plan revertPlan, dryRun bool) error 
 
 // explainNoChanges stops a rollback that has nothing to write.
 func explainNoChanges(env *cli.Env, keys scope, plan revertPlan) error {
-	if plan.leftOut || plan.Spared != nil && plan.Spared.Unnamed {
+	if plan.leftOut {
 		return failure.Unchangedf("No key can be restored to revision %d", plan.target)
+	}
+	if plan.Spared != nil && plan.Spared.Unnamed {
+		if plan.selectsNoKey() && keys.pattern != ">" {
+			env.UI.Remarkf("Note: no key that the bucket still has matches %s.", ui.Quoted(keys.pattern))
+			suggestFolder(env, keys.pattern)
+		}
+		return failure.Unchangedf("No key that the bucket still has can be restored to revision %d", plan.target)
 	}
 	if plan.mayHaveExpired {
 		env.UI.Remarkf("Values that have expired are not compared, and cannot be restored.")

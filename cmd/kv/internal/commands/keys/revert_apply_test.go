@@ -107,6 +107,7 @@ func TestRollbackSaysThatDeletedKeysCanBeMissing(t *testing.T) {
 	said := p.Step("revert B milk --at 2 --until 5 --force")
 	assert.Contains(t, said, "without a delete marker")
 	assert.NotContains(t, said, "is different")
+	assert.Contains(t, p.Step("revert B typo --at 2 --until 5"), "no key that the bucket still has matches typo")
 	assert.NotContains(t, p.Step("!revert B new --at 2 --force"), "deleted keys", "the command is about one key")
 	assert.Regexp(t, `"new".*deleted keys whose markers are gone`, p.Step("!diff B --at 2 --until 3"))
 	assert.Regexp(t, `"new".*deleted keys whose markers are gone`, p.Step("revert B --at 2 --partial --force"))
@@ -134,6 +135,7 @@ func TestPatternThatSelectsNoKeyIsNoted(t *testing.T) {
 				assert.NotContains(t, run("db.url").Err, "no key matches")
 			}
 		}
+		assert.Contains(t, p.Step("revert B db --at 2 --force"), "--force --dry-run")
 		assert.Contains(t, p.Step("diff B late --at 2 --until 3"), "no key matches late")
 		assert.NotContains(t, p.Step("revert B late --at 2 --until 3"), "no key matches")
 		assert.Contains(t, p.Step("revert B --prefix dc --at 2"), "no key begins with dc")
