@@ -44,7 +44,7 @@ func Move(ctx context.Context, target *kv.DB, source *kv.Bucket, report func(don
 	export := func(w io.Writer) error { return exportWithSettings(ctx, source, p.countLines(w)) }
 	if r, ok := seam.RemoteOf(target).(*remote); ok {
 		p.begin(exportPhase)
-		err = r.moveIn(ctx, source.Name(), export, p)
+		err = r.moveIn(ctx, source, export, p)
 	} else {
 		p.begin(onlyPhase)
 		b, err = importLocally(ctx, target, export)
@@ -95,11 +95,12 @@ func (r *remote) stage(ctx context.Context, name string, export io.Reader) (_ st
 	if err != nil {
 		return "", err
 	}
-	return b.Name(), r.moveIn(ctx, b.Name(), func(w io.Writer) error { return b.Export(ctx, w) }, new(progress))
+	return b.Name(), r.moveIn(ctx, b, func(w io.Writer) error { return b.Export(ctx, w) }, new(progress))
 }
 
-// moveIn creates a bucket from a valid export.
-func (r *remote) moveIn(ctx context.Context, name string, export func(io.Writer) error, p *progress) error {
+// moveIn creates a bucket from a valid export of source.
+func (r *remote) moveIn(ctx context.Context, source *kv.Bucket, export func(io.Writer) error, p *progress) error {
+	name := source.Name()
 	if err := r.checkFree(ctx, name); err != nil {
 		return err
 	}
@@ -107,7 +108,10 @@ func (r *remote) moveIn(ctx context.Context, name string, export func(io.Writer)
 	if err != nil {
 		return bucketError(opMove, name, err)
 	}
-	to := moveTarget{level: account.API.Level, maxPayload: r.nc.MaxPayload(), isOwnServer: r.nc.ConnectedServerId() == server.ID, upgrades: r.Upgrade}
+	to := moveTarget{
+		level: account.API.Level, maxPayload: r.nc.MaxPayload(), isOwnServer: r.nc.ConnectedServerId() == server.ID,
+		upgrades: r.Upgrade, restores: source.IsReplica(),
+	}
 	b, err := newBackup(ctx, r.tempDir(), export, to, p)
 	if err != nil {
 		return err

@@ -12,7 +12,7 @@ import (
 // A bucket that moves in gets the stream of a database, which allows batches, TTLs and direct gets.
 // That is wrong for a bucket from the backup of a server: CreateKeyValue fails if the stream differs
 // in any setting, so its program would not start again. Such a bucket has a record of its original
-// stream, and returns as it was.
+// stream, and returns as it was. Once it is promoted, it is an ordinary local bucket.
 //
 // Sources are not restored. A new stream would fetch their messages again, and overwrite newer
 // values with them.
@@ -20,12 +20,11 @@ import (
 // applyOriginal gives the stream the settings that the backup of a server has recorded, if any.
 func (c *conversion) applyOriginal() {
 	original := streamcfg.OriginalOf(&c.config)
-	if original == nil {
+	if original == nil || !c.target.restores {
 		return
 	}
 	c.replicas = original.Replicas
-	needsDatabase := c.target.upgrades || c.config.DeleteMarkerTTL > 0 // set after a promotion
-	if !needsDatabase {
+	if !c.target.upgrades {
 		c.stream = streamcfg.ServerConfig(&c.config)
 		c.stream.Metadata = streamcfg.UserMetadata(c.stream.Metadata)
 		c.stream.AllowMsgTTL = c.stream.AllowMsgTTL || c.hasDeadlines
@@ -36,7 +35,7 @@ func (c *conversion) applyOriginal() {
 }
 
 // applyLimits restores the limits of the original stream, except those that would remove revisions.
-// The bucket can have been promoted and written since.
+// A replica can hold more than its stream for a moment.
 func (c *conversion) applyLimits(original *jetstream.StreamConfig) {
 	s := &c.stream
 	s.MaxConsumers = cmp.Or(original.MaxConsumers, s.MaxConsumers)

@@ -53,6 +53,10 @@ func (t *restore) replicate(ctx context.Context) error {
 		return err
 	}
 	_, err = t.update(ctx, t.draft())
+	if hasCode(err, codeNoPeers) && t.remote.Replicas == 0 && wanted > defaultReplicas { // the lost cluster was larger
+		t.backup.stream.Replicas = defaultReplicas
+		_, err = t.update(ctx, t.draft())
+	}
 	return err
 }
 

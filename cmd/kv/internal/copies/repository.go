@@ -82,14 +82,16 @@ func (r *Reader) noteChoice(name string, point *repo.Point, at time.Time) {
 	}
 }
 
-// NoteReplaced warns if the point that FindPoint has opened follows the loss of a database. After a
-// cluster has come back empty, the newest point is that of the empty cluster.
+// NoteReplaced says if the point that FindPoint has opened follows the loss of a database. After a
+// cluster has come back empty, the newest point is that of the empty cluster. But the loss can also
+// have been repaired long ago, which only the user knows.
 func (r *Reader) NoteReplaced(name string) {
 	if r.replaced.IsZero() {
 		return
 	}
-	r.task.UI.Remarkf("Warning: this point does not continue the earlier ones, as after a loss of data. To take the last of those instead, "+
-		"restore it to a directory for --from-dir: kv restore %s --at %s --dir <new directory>", ui.Quoted(name), r.replaced.Local().Format(repo.TimeLayout))
+	r.task.UI.Remarkf("Note: the data was replaced after %s, as by a loss or a restore. This point has the state since then.\n"+
+		"Only if that is the loss that you are repairing, pass the last point before it to --from-dir: kv restore %s --at %s --dir <new directory>",
+		ui.Time(r.replaced), ui.Quoted(name), r.replaced.Local().Format(repo.TimeLayout))
 }
 
 // NoteRival names a point that could be mistaken for the newest one. newest and rival are the times

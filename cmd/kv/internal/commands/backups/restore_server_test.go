@@ -87,7 +87,7 @@ func TestBucketsReturnWithTheirSettings(t *testing.T) {
 	assert.Contains(t, clitest.NewOwnServer(t).KV("import", "capped", "--from-dir", b.points).Err, "max_msgs from 10 to none")
 }
 
-func TestRecordedLimitRemovesNoRevision(t *testing.T) {
+func TestPromotedBucketMovesAsALocalOne(t *testing.T) {
 	t.Parallel()
 	b := newServerBackup(t, clitest.StartNATS(t, "").ClientURL())
 	b.on("add B", "put B k 1")
@@ -99,6 +99,7 @@ func TestRecordedLimitRemovesNoRevision(t *testing.T) {
 	restored.KV("put", "B", "other", "2")
 	assert.Contains(t, server.KV("import", "--from-dir", restored.Dir).Err, "max_msgs from 1 to none")
 	assert.Equal(t, "1", server.KV("get", "B", "k", "--raw").Out)
+	assert.True(t, streamConfig(t, server.JetStream(), "B").AllowAtomicPublish)
 }
 
 func TestPartialPointIsImportedWithAnError(t *testing.T) {
@@ -115,6 +116,7 @@ func TestPartialPointIsImportedWithAnError(t *testing.T) {
 	r := server.Try("import", "--from-dir", b.points)
 	assert.Equal(t, cli.StatusFailed, r.Status)
 	assert.Contains(t, r.Err, "some buckets could not be backed up")
+	assert.Contains(t, r.Err, "nothing to repeat")
 	assert.Equal(t, "good", server.KV("get", "B", "k", "--raw").Out)
 }
 
@@ -178,11 +180,11 @@ func TestIdleBucketCostsOneRequestForEachPoint(t *testing.T) {
 	require.NoError(t, err)
 	ctx, cancel := context.WithTimeout(t.Context(), clitest.ClusterPatience)
 	defer cancel()
-	counts := map[string]int{}
+	counts, began := map[string]int{}, time.Now()
 	for counts["$JS.API.STREAM.NAMES"] < rounds {
 		m, err := requests.NextMsgWithContext(ctx)
 		require.NoError(t, err)
 		counts[m.Subject]++
 	}
-	assert.Less(t, counts["$JS.API.STREAM.INFO.KV_B"], rounds*7/4) // the replica also checks by itself
+	assert.Less(t, counts["$JS.API.STREAM.INFO.KV_B"], rounds*3/2+int(time.Since(began)/(2*time.Second))) // the replica checks too
 }

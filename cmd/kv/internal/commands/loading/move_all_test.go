@@ -78,12 +78,22 @@ func TestMoveAllSkipsABucketWhoseKeysExpire(t *testing.T) {
 		archive := clitest.ArchiveOf(t, origin.Dir)
 		server.KV("import", "--from-dir", archive)
 		require.EventuallyWithT(t, func(c *assert.CollectT) {
-			assert.Contains(t, server.Try("import", "--from-dir", archive).Err, "Skipped bucket B")
 			_, err := server.Stream().GetMsg(t.Context(), 2)
 			assert.ErrorIs(c, err, jetstream.ErrMsgNotFound)
 		}, clitest.Patience, 200*time.Millisecond)
 		assert.Contains(t, server.KV("import", "--from-dir", archive).Err, "Skipped bucket B")
 	}
+}
+
+func TestMoveAllDoesNotSkipABucketWithPurgedHistory(t *testing.T) {
+	t.Parallel()
+	origin, server := clitest.NewDirectory(t), clitest.NewServer(t)
+	for _, step := range []string{"add B --history 5", "put B k 1", "put B k 2"} {
+		origin.Step(step)
+	}
+	server.KV("import", "--from-dir", origin.Dir)
+	require.NoError(t, server.Stream().Purge(t.Context(), jetstream.WithPurgeKeep(1)))
+	assert.Equal(t, cli.StatusConflict, server.Try("import", "--from-dir", origin.Dir).Status)
 }
 
 func TestMoveAllContinuesAfterARejectedBucket(t *testing.T) {
