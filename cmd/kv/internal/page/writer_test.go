@@ -101,7 +101,8 @@ func TestBrowserRevertsOneWriterFromTheBackupOnAPhone(t *testing.T) {
 	w.shows("Left alone: 1 key written after")
 	w.previews("jam bad old tea bad good")
 	w.until(`selector => document.querySelector(selector).getBoundingClientRect().bottom < innerHeight`, ".plan ins")
+	s.change(func(db *kv.DB) { bucket(t, db, "shop", 1, "jam", "late") })
 	w.press("Revert 2 keys in the whole bucket")
-	w.shows("Left alone 1 key with later writes: oil.")
-	require.Equal(t, map[string]string{"jam": "old", "oil": "good", "order": "paid", "tea": "good"}, s.values(""))
+	w.shows("Left alone 2 keys with later writes: jam, oil. Written since the preview: jam.")
+	require.Equal(t, map[string]string{"jam": "late", "oil": "good", "order": "paid", "tea": "good"}, s.values(""))
 }

@@ -78,9 +78,15 @@ func (s *Selection) Plan(ctx context.Context, target backend.Bucket, b *kv.Bucke
 	if v.isComplete {
 		return plan, nil
 	}
-	start, err := v.pastAt(ctx, v.after)
-	plan.Spared.Unnamed = start.gone // a hole can be the writer's deletion of such a key
-	return plan, err
+	// A hole can be the writer's deletion of a key that is gone.
+	for _, revision := range v.beginnings() {
+		p, err := v.pastAt(ctx, revision)
+		if err != nil {
+			return plan, err
+		}
+		plan.Spared.Unnamed = plan.Spared.Unnamed || p.gone
+	}
+	return plan, nil
 }
 
 // planKey adds a key to the plan. If the bucket does not know its earlier state, it returns the

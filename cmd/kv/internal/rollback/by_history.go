@@ -42,6 +42,10 @@ func (v *survey) pastAt(ctx context.Context, revision uint64) (p *pastState, err
 	return v.pasts[revision], err
 }
 
+// beginnings returns the revisions at which to look for keys that the range has removed. The bucket
+// reports them only for a revision up to which it lacks a write, so the first hole counts too.
+func (v *survey) beginnings() []uint64 { return []uint64{v.after, max(v.holes.firstInRange, v.after)} }
+
 // A finding is what the bucket knows about an earlier state of a key.
 type finding struct {
 	isKnown bool
@@ -99,7 +103,10 @@ func (v *survey) stateBeforeRun(ctx context.Context, key string, t *trail) (f fi
 			return f, err
 		}
 	}
-	f, err = v.stateAt(ctx, key, t.run-1)
+	hadNoValue := f.isKnown && f.change != nil && f.change.Before.Revision == 0
+	if !hadNoValue || !backend.IsFirst(v.bucket, kv.Entry{Key: key, Revision: t.run}) { // a new key needs no call
+		f, err = v.stateAt(ctx, key, t.run-1)
+	}
 	hasPredecessor := t.followsMarker || f.change != nil && f.change.Before.Revision > 0 || f.change == nil && t.hasValue
 	if err != nil || !f.isKnown || !followsHole || hasPredecessor {
 		return f, err
@@ -107,9 +114,8 @@ func (v *survey) stateBeforeRun(ctx context.Context, key string, t *trail) (f fi
 	if t.oldest < t.run || t.saved.beginsBefore(t.run) {
 		return finding{}, nil
 	}
-	// The key looks new, so it must have had no value since the range began. The bucket reports
-	// removed keys only for a revision up to which it lacks a write, so the first hole counts too.
-	for _, revision := range []uint64{v.after, max(v.holes.firstInRange, v.after)} {
+	// The key looks new, so it must have had no value since the range began.
+	for _, revision := range v.beginnings() {
 		p, err := v.pastAt(ctx, revision)
 		earlier := p.of(key)
 		hadValue := earlier.change != nil && earlier.change.Before.Operation == kv.Put || earlier.change == nil && t.hasValue

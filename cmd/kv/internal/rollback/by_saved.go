@@ -101,6 +101,7 @@ func (v *survey) addSaved(ctx context.Context) error {
 			"Without --by, --from compares values instead.", v.Repository, v.bucket.Name())
 	}
 	s.addUnsaved(coverage.Last.Add(time.Nanosecond))
+	s.holes.end(v.Selection, v.holes.previous.revision)
 	for key, isMixed := range s.touched {
 		if v.trails[key] == nil { // the bucket has lost the key
 			v.trails[key] = &trail{}

@@ -22,6 +22,10 @@ type Selection struct {
 	Pattern, Prefix string
 	By              Writer // or zero
 
+	// Reached is a revision that the bucket had before it was read, or 0. The copy of a server's
+	// bucket does not know the last revisions if they are gone.
+	Reached uint64
+
 	// Repository, unless it is "", supplies the writes that the bucket has trimmed. Copies opens
 	// its points.
 	Repository string
@@ -72,6 +76,14 @@ func (h *holes) add(s *Selection, next mark) bool {
 		}
 	}
 	return true
+}
+
+// end takes the newest revision of the bucket, which can be missing too.
+func (h *holes) end(s *Selection, newest uint64) {
+	if newest > h.previous.revision {
+		h.add(s, mark{newest + 1, time.Now()})
+		h.previous.revision = newest
+	}
 }
 
 // A trail is what is known about the revisions of a key since the range began. The run of a key is
@@ -141,6 +153,10 @@ func (s *Selection) survey(ctx context.Context, b *kv.Bucket, hasKey func(key st
 		from = 1
 	}
 	v.holes.previous.revision = from - 1
+	status, err := b.Status(ctx)
+	if err != nil {
+		return nil, err
+	}
 	// It has all keys, because the revisions of the others would look like holes.
 	for e, err := range (backend.Local{Bucket: b}).Watch(ctx, backend.Watch{Pattern: ">", From: from, MetaOnly: true}) {
 		if err != nil {
@@ -148,6 +164,7 @@ func (s *Selection) survey(ctx context.Context, b *kv.Bucket, hasKey func(key st
 		}
 		v.addKept(&e)
 	}
+	v.holes.end(s, max(status.Newest, s.Reached))
 	v.isComplete = v.holes.lastInRange == 0
 	return v, v.confirmUnsure(ctx)
 }
@@ -204,14 +221,14 @@ func (v *survey) extend(e *kv.Entry, isSelected bool) {
 }
 
 // confirmUnsure clears isUnsure for the keys to which the holes cannot belong, because the bucket
-// knows their state before the range. It also does so for new keys, which hold no earlier data.
+// knows their state at the first one. It also does so for new keys, which hold no earlier data.
 func (v *survey) confirmUnsure(ctx context.Context) error {
 	for key, t := range v.trails {
 		if t.isTouched || !t.isUnsure || backend.IsFirst(v.bucket, kv.Entry{Key: key, Revision: t.oldest}) {
 			t.isUnsure = false
 			continue
 		}
-		start, err := v.pastAt(ctx, v.after)
+		start, err := v.pastAt(ctx, max(v.after, v.holes.firstInRange))
 		if err != nil {
 			return err
 		}

@@ -43,11 +43,14 @@ func revertBy(env *cli.Env, keys scope, writes *rollback.Selection, partial, dry
 	}
 	noteRenewed(env, plan.Renewed)
 	noteKeys(env, "Left out, because the state before "+writer+" is unknown", unknown)
-	noteKeys(env, "Note: the restored state follows an earlier write with the header, and can hold its data", slices.DeleteFunc(found.Mixed, keys.spares))
-	switch {
-	case len(plan.Changes) > 0:
+	noteKeys(env, "Check afterwards, because the restored value was written on top of an earlier write with the header", slices.DeleteFunc(found.Mixed, keys.spares))
+	if len(plan.Changes) > 0 {
 		return finishRevert(env, keys, plan, dryRun)
-	case len(unknown) > 0 || plan.Spared.Unnamed:
+	}
+	if len(plan.Spared.Later) > 0 {
+		env.UI.Remarkf("Note: if this command has run before, the keys that it has restored are among those left alone.")
+	}
+	if len(unknown) > 0 || plan.Spared.Unnamed {
 		return failure.Unchangedf("No key can be restored")
 	}
 	return failure.Unchangedf("No write of %s is left to undo", writer)
@@ -62,6 +65,13 @@ func planWriter(env *cli.Env, writes *rollback.Selection) (plan rollback.WriterP
 		return plan, failure.Usagef("with --by, --from must be a repository, because other backups lack the writes")
 	}
 	err = env.WithBucket(cli.Reading, func(p backend.Backend, target backend.Bucket) error {
+		if env.OnServer() {
+			status, err := target.Status(env.Ctx)
+			if err != nil {
+				return err
+			}
+			writes.Reached = status.Newest
+		}
 		b, err := p.Engine(env.Ctx, env.Bucket)
 		if err != nil {
 			return err
@@ -103,7 +113,7 @@ func unknownStates(env *cli.Env, writes *rollback.Selection, keys []string) erro
 		reason = "neither the bucket nor the backup proves"
 		advice = "Without --by, --from restores a key to its state at --at."
 	}
-	return fmt.Errorf("%s the state before %s (%s): %s\nNothing was changed. To restore all other keys: --partial\n%s",
+	return fmt.Errorf("%s the state before %s (%s): %s\nNothing was changed. %s\nTo restore only the other keys: --partial",
 		reason, ui.Quoted(writes.By.String()), ui.Count(len(keys), "key"), keyList(keys), advice)
 }
 

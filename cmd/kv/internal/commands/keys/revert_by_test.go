@@ -57,7 +57,7 @@ func TestByUndoesOnlyTheLastRunOfAWriter(t *testing.T) {
 
 		said := confirming(t, p, clitest.Words(line), func(string) { p.Step("put B racing good") })
 		assert.Equal(t, []string{"edited", "racing"}, namedIn(said, "Left alone"))
-		assert.Equal(t, []string{"mixed"}, namedIn(said, "Note"))
+		assert.Equal(t, []string{"mixed"}, namedIn(said, "Check afterwards"))
 		assert.NotContains(t, said, "other")
 		assert.Equal(t, "deleted,old edited,good fresh,good mixed,good other,good racing,good skip,bad twice,old", p.Values())
 		assert.Contains(t, p.Step(line+" -f"), "is left to undo")
@@ -243,4 +243,35 @@ func TestRangeAfterARestoreDoesNotDependOnANanosecond(t *testing.T) {
 		assert.Contains(t, out, "price")
 		assert.NotContains(t, out, "other")
 	}
+}
+
+// No later revision shows that the last writes of the job are missing.
+func TestByNamesKeysThatTheLastWritesHaveRemoved(t *testing.T) {
+	t.Parallel()
+	s, p := serviceWithHistory(t, 5)
+	backups, save := saveTo(p)
+	steps(p, "put B a old", "put B b old")
+	save()
+	job(p, "put B a bad", "del B b -f")
+	save()
+	b, err := s.DB.Bucket(t.Context(), "B")
+	require.NoError(t, err)
+	require.NoError(t, b.PurgeDeletes(t.Context(), -time.Second))
+
+	const line = "revert B --at 1h --by Job:sweeper --dry-run"
+	assert.Contains(t, p.Step(line), "without a delete marker")
+	assert.Equal(t, []string{"b"}, namedIn(p.KV(append(clitest.Words(line), "--from", backups)...).Err, "Left alone"))
+}
+
+func TestByNamesAKeyWhoseTrimmedWriteMayBeOfTheJob(t *testing.T) {
+	t.Parallel()
+	inAllPlaces(t, func(t *testing.T, p *clitest.Place) {
+		steps(p, "add B --history 3", "put B a old", "put B quiet 1")
+		job(p, "put B a bad", "put B hot bad")
+		steps(p, "put B hot 1", "put B hot 2", "put B hot 3", "put B quiet 2")
+		for _, at := range []string{"1h", "2"} {
+			said := p.Step("revert B --by Job:sweeper --dry-run --at " + at)
+			assert.Equal(t, []string{"hot"}, namedIn(said, "Left alone"), at)
+		}
+	})
 }

@@ -3,7 +3,7 @@
 
 import * as api from './api.js'
 import { backupLink, keysIn } from './scope.js'
-import { defaultRows, link, load, newSelection, rollbackParameters, set, state } from './state.js'
+import { defaultRows, link, load, maxRows, newSelection, rollbackParameters, set, state } from './state.js'
 import { count, earlierState, exactTime, names, visible } from './text.js'
 
 /** The number of keys that a notice names. */
@@ -130,12 +130,15 @@ export const applyRollback = plan => attempt(async () => {
   const unknown = preview?.unknown.length ?? 0
   // The request has no search, so its result also has the keys that the preview has left out.
   const { later: shownLater = [], unmarked: shownUnmarked = [], unsure = [] } = preview?.spared ?? {}
-  const shown = new Set([...shownLater, ...shownUnmarked, ...unsure, ...plan.map(({ key }) => key)])
+  const planned = new Set(plan.map(({ key }) => key))
+  const shown = new Set([...shownLater, ...shownUnmarked, ...unsure, ...planned])
   const later = [...result.spared?.later ?? [], ...result.spared?.unsure ?? []].filter(key => shown.has(key))
   const unmarked = (result.spared?.unmarked ?? []).filter(key => shown.has(key))
+  const sincePreview = later.filter(key => planned.has(key)) // the preview has not named them
   const text = [
     `Reverted ${keysIn(result.count, route)} to ${route.by ? visible(`the state before “${route.by}”`) : earlierState(at, result)}.`,
     later.length > 0 && `Left alone ${count(later.length, 'key')} with later writes: ${names(later, maxNamed)}.`,
+    sincePreview.length > 0 && `Written since the preview: ${names(sincePreview, maxRows)}.`,
     unmarked.length > 0 && `Left alone ${count(unmarked.length, 'key')} deleted at an unknown time: ${names(unmarked, maxNamed)}.`,
     leftOut > 0 && `Left out ${count(leftOut, 'key')}.`,
     unknown > 0 && `Skipped ${count(unknown, 'key')} whose earlier state is unknown.`,

@@ -87,7 +87,7 @@ function nothingToRevert({ unknown, gone, unsearched, spared }) {
   const isCertain = unknown.length === 0 && !gone && !unsearched && Object.keys(spared ?? {}).length === 0
   return h('div', { class: 'line', 'data-id': 'nothing' },
     h('strong', {}, isCertain ? 'None of these keys is different now.' : 'Nothing can be reverted.'),
-    state.route.until && (spared?.later || spared?.unsure) && h('span', {}, 'If the burst has written these keys again, select a later end.'),
+    state.route.until && !state.route.by && (spared?.later || spared?.unsure) && h('span', {}, 'If the burst has written these keys again, select a later end.'),
     h('span', { class: 'quiet' }, 'Values that have expired are not compared.'),
     button('Compare again', compareAgain),
     cancelLink())

@@ -31,13 +31,14 @@ export function rollbackNotes(preview, folders) {
 }
 
 /** summary says what the folded notes contain. @param {Preview} preview */
-function summary({ spared = {}, backup = {}, unknown, gone, may_evict: mayEvict }) {
+function summary({ spared = {}, backup = {}, unknown, gone, mixed = [], may_evict: mayEvict }) {
   const later = (spared.later?.length ?? 0) + (spared.unsure?.length ?? 0)
   const others = (spared.unmarked?.length ?? 0) + (backup.renewed?.length ?? 0)
   const parts = [
     mayEvict && 'Keys can be evicted.',
     unknown.length > 0 && `${count(unknown.length, 'key')} cannot be reverted.`,
     later > 0 && `Left alone: ${count(later, 'key')} written after these writes.`,
+    mixed.length > 0 && `Check afterwards: ${count(mixed.length, 'key')}.`,
     others > 0 && `Not restored: ${count(others, 'deleted or expired key')}.`,
     gone && 'Deleted keys can be missing.',
     backup.notes && 'The backup has warnings.',
@@ -78,7 +79,7 @@ function sparedKeys({ later = [], unmarked = [], unsure = [], outside = 0 }, mix
     line(later, 'Left alone', `written after ${after}`),
     line(unsure, 'Left alone', by ? 'whose trimmed writes may have had the header' : `written after ${after}, and perhaps in the period too`),
     line(unmarked, 'Left alone', 'deleted at an unknown time'),
-    line(mixed, 'Check afterwards', 'whose restored state follows an earlier write with the header'),
+    line(mixed, 'Check afterwards', 'whose restored value was written on top of an earlier write with the header'),
     outside > 0 && h('p', { class: 'quiet' }, `Not affected: ${count(outside, 'key')} written only later.`))
 }
 
