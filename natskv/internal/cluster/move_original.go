@@ -35,7 +35,7 @@ func (c *conversion) applyOriginal() {
 }
 
 // applyLimits restores the limits of the original stream, except those that would remove revisions.
-// A replica can hold more than its stream for a moment.
+// A replica can hold more revisions than max_msgs for a moment.
 func (c *conversion) applyLimits(original *jetstream.StreamConfig) {
 	s := &c.stream
 	s.MaxConsumers = cmp.Or(original.MaxConsumers, s.MaxConsumers)

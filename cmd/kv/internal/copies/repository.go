@@ -90,7 +90,7 @@ func (r *Reader) NoteReplaced(name string) {
 		return
 	}
 	r.task.UI.Remarkf("Note: the data was replaced after %s, as by a loss or a restore. This point has the state since then.\n"+
-		"Only if that is the loss that you are repairing, pass the last point before it to --from-dir: kv restore %s --at %s --dir <new directory>",
+		"If you are repairing that loss, restore the last point before it, and pass that directory to --from-dir: kv restore %s --at %s --dir <new directory>",
 		ui.Time(r.replaced), ui.Quoted(name), r.replaced.Local().Format(repo.TimeLayout))
 }
 

@@ -47,7 +47,7 @@ func noteSpared(env *cli.Env, s rollback.Spared) {
 	if s.By == (rollback.Writer{}) {
 		noteKeys(env, fmt.Sprint("Left alone, because written after revision ", s.Until), slices.Concat(later, unsure))
 		if len(unsure) > 0 {
-			env.UI.Remarkf("Note: the list ends with %s whose history does not show whether the range has written them.", ui.Count(len(unsure), "key"))
+			env.UI.Remarkf("Note: that includes %s for which the history does not show whether the range has a write.", ui.Count(len(unsure), "key"))
 		}
 	} else {
 		noteKeys(env, "Left alone, because written after "+ui.Quoted(s.By.String()), later)
