@@ -50,9 +50,9 @@ server already has, so a repetition continues an interrupted run. If the server
 has one with other contents, nothing is moved, and the exit status is 4. Of a
 partial point, the buckets are moved as saved, and the exit status is 1.
 
-A bucket from "kv backup --server" gets its earlier replicas and settings, as far
-as the server allows, but not its sources. --replicas overrides the replicas,
-and --transactions prepares the bucket for natskv.OpenCluster.
+A bucket from "kv backup --server" gets its earlier replicas and settings, as
+far as the server allows, but not its sources. --replicas overrides the
+replicas, and --transactions prepares the bucket for natskv.OpenCluster.
 
 With --into, write all lines to an existing bucket as new revisions, even over
 newer values. To write only what you have edited, use "kv load --edited".
