@@ -24,6 +24,11 @@ jobs:
         with:
           go-version: "1.26"
           cache-dependency-path: "**/go.sum"
+      - uses: actions/setup-node@v5
+        with:
+          node-version: "22" # .ci/javascript can need a newer version than the runner has
+      # Only root can install the programs that the runner lacks, such as rclone. The checks run without root.
+      - run: sudo -H env "PATH=$PATH" .ci/run tools
       # The sandbox of Chromium needs user namespaces, which Ubuntu restricts with AppArmor.
       - run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
       - run: .ci/run
@@ -35,6 +40,8 @@ jobs:
       matrix:
         os: [ubuntu-latest, macos-latest, windows-latest]
         go: [oldstable, stable] # the two newest releases
+        exclude:
+          - {os: ubuntu-latest, go: oldstable} # the job linux runs these tests
     runs-on: ${{ matrix.os }}
     timeout-minutes: 60
     steps:
@@ -45,7 +52,10 @@ jobs:
           cache-dependency-path: "**/go.sum"
       - if: runner.os == 'Linux'
         run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
-      - run: go test -timeout 30m work
+      # The tests with three server processes run alone, because their servers need the processors.
+      - run: go list work | grep -v '/natstest/cluster$' | xargs go test -timeout 30m
+        shell: bash
+      - run: go test -timeout 30m ./natskv/natstest/cluster
 
   long:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
