@@ -13,7 +13,7 @@ import (
 //  1. The consumer passes the last revision that the leader had before the listing. That yields every
 //     key that nobody has written meanwhile. If no message is missing, the listing is complete.
 //  2. A key that was overwritten before its turn lies beyond that revision. So the consumer reads on
-//     until it has been idle, or has reached a later end of the stream without a gap.
+//     until it has been idle, or has reached a later end of the stream without a hole.
 //  3. While keys are overwritten continuously, neither may happen. The listing then ends once the
 //     consumer has reported nothing pending, and does so again HotGrace later.
 
@@ -168,14 +168,14 @@ func (l *listing) catchUp(ctx context.Context, patience time.Duration) error {
 		return err
 	}
 	began, end := time.Now(), now.State.Last
-	hasGap := false
+	hasHole := false
 	var firstDrained time.Time // of the first message behind which nothing was pending
-	for hasGap || l.position < end {
+	for hasHole || l.position < end {
 		if time.Since(began) > patience {
 			return errOutpaced
 		}
 		// Trimming lowers the count of a snapshot for good, by messages that were never part of it.
-		if hasGap && l.consumer.hasSnapshot {
+		if hasHole && l.consumer.hasSnapshot {
 			if err := l.resume(ctx); err != nil {
 				return err
 			}
@@ -188,7 +188,7 @@ func (l *listing) catchUp(ctx context.Context, patience time.Duration) error {
 		if d.isIdle && (l.consumer.hasPassedSnapshot() || l.position >= end) {
 			return nil
 		}
-		hasGap = hasGap || d.isIdle || d.position != next
+		hasHole = hasHole || d.isIdle || d.position != next
 		if d.isIdle || d.message.Pending > 0 || l.consumer.hasSnapshot {
 			continue
 		}

@@ -11,7 +11,7 @@ import (
 
 func inRange(key, from, until string) bool { return key >= from && (until == "" || key < until) }
 
-func TestGapHasNoMatch(t *testing.T) {
+func TestSkippableRangeHasNoMatch(t *testing.T) {
 	keys := paths(3, "a", "m", "m-", "m0", "z")
 	found := 0
 	for _, text := range append(paths(2, "m", "*"), "*.m.>", "*.*.m", ">") {
@@ -19,14 +19,14 @@ func TestGapHasNoMatch(t *testing.T) {
 		matching := slices.DeleteFunc(slices.Clone(keys), func(key string) bool { return !p.Match(key) })
 		for _, a := range keys {
 			for _, b := range keys {
-				from, until, ok := p.Gap(a, b)
+				from, until, ok := p.SkippableRange(a, b)
 				if !ok {
 					continue
 				}
 				found++
-				inGap := func(key string) bool { return inRange(key, from, until) }
-				if !inGap(a) || !inGap(b) || slices.ContainsFunc(matching, inGap) {
-					t.Fatalf("%s has the gap [%s %s) around %s and %s", text, from, until, a, b)
+				isSkipped := func(key string) bool { return inRange(key, from, until) }
+				if !isSkipped(a) || !isSkipped(b) || slices.ContainsFunc(matching, isSkipped) {
+					t.Fatalf("%s has the skippable range [%s %s) around %s and %s", text, from, until, a, b)
 				}
 			}
 		}

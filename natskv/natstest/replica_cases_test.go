@@ -33,7 +33,7 @@ import (
 // TestReplicaShowsWritesInOrder has a writer that rarely pauses: it writes the same number to 20 keys in turn. So a state in which they are not in this order
 // never was. A copy that misses a message which was overwritten on the way would show one.
 //
-// A replica holds writes back behind a gap for at most a second. In a bubble, the writer finishes
+// A replica holds writes back behind a hole for at most a second. In a bubble, the writer finishes
 // within that time however slow the machine is.
 func TestReplicaShowsWritesInOrder(t *testing.T) { synctest.Test(t, testReplicaShowsWritesInOrder) }
 

@@ -90,7 +90,7 @@ func TestReplicaKeepsUpWithinItsBudget(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				result := l.measure(t, 12*time.Second)
 				// With bursts, the scheduler decides which writes are overwritten before their delivery. The
-				// replica holds writes back behind such gaps, so only the maximum is bounded.
+				// replica holds writes back behind such holes, so only the maximum is bounded.
 				if l.burst == 1 {
 					require.Less(t, result.medianLag, roundTrip)
 				}

@@ -9,12 +9,12 @@ import (
 
 func TestTrackerNeverReleasesPartOfBatch(t *testing.T) {
 	now := time.Now()
-	observe := func(g *gapTracker, revision uint64, id string, inside bool) {
+	observe := func(g *holeTracker, revision uint64, id string, inside bool) {
 		g.observe(&delivery{revision: revision, arrived: now, created: now.UnixNano(), batch: batchPlace{id, inside}})
 	}
 	late := now.Add(time.Hour)
 
-	g := newGapTracker(0, false)
+	g := newHoleTracker(0, false)
 	observe(&g, 1, "", false)
 	observe(&g, 2, "a", true)
 	observe(&g, 3, "a", true)
@@ -35,7 +35,7 @@ func TestTrackerNeverReleasesPartOfBatch(t *testing.T) {
 	observe(&g, 9, "e", true)
 	assert.EqualValues(t, 6, g.release(late, false), "the end of the second batch may have been overwritten")
 
-	partial := newGapTracker(0, true)
+	partial := newHoleTracker(0, true)
 	observe(&partial, 2, "a", true)
 	assert.Zero(t, partial.release(now, false))
 	observe(&partial, 5, "b", true)

@@ -40,7 +40,7 @@ func (a *applier) receiveThroughHook(d delivery) error {
 func (a *applier) eventOf(d delivery) (e kv.Entry, ok bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if d.control || !a.served || d.revision <= a.gaps.received {
+	if d.control || !a.served || d.revision <= a.holes.received {
 		return e, false
 	}
 	d.msg = &nats.Msg{Subject: d.msg.Subject, Data: d.msg.Data, Header: maps.Clone(d.msg.Header)} // recordOf consumes headers

@@ -25,15 +25,15 @@ func TestWasOverwrittenAnyway(t *testing.T) {
 		want bool
 	}{
 		"a plain successor":       {[]*nats.Msg{own, other, next}, true},
-		"gaps before and after":   {[]*nats.Msg{nil, own, next, nil, next}, true},
+		"holes before and after":  {[]*nats.Msg{nil, own, next, nil, next}, true},
 		"a whole batch":           {[]*nats.Msg{own, begin, message("x", end...)}, true},
 		"no successor":            {[]*nats.Msg{next, own, other}, false},
 		"the write was missed":    {[]*nats.Msg{nil, next}, false},
-		"a gap in between":        {[]*nats.Msg{own, nil, next}, false},
+		"a hole in between":       {[]*nats.Msg{own, nil, next}, false},
 		"a Create":                {[]*nats.Msg{own, message("k", guard, "00"), next}, false},
 		"the guard of a pattern":  {[]*nats.Msg{own, message("x", guard, "7", guarded, "*"), next}, false},
 		"an unfinished batch":     {[]*nats.Msg{own, begin}, false},
-		"a batch with a gap":      {[]*nats.Msg{own, begin, nil, other}, false},
+		"a batch with a hole":     {[]*nats.Msg{own, begin, nil, other}, false},
 		"a batch with that guard": {[]*nats.Msg{own, begin, message("x", append(end, guard, "0", guarded, ">")...)}, false},
 	} {
 		r := new(Replicator)

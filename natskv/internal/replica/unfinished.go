@@ -72,9 +72,9 @@ func tornBefore(info *jetstream.StreamInfo) int64 {
 
 // settlePause returns how long the feed may be silent before settle asks for another stream info.
 // The wait for the end of a batch backs off, by a quarter of the silence so far.
-func (t *gapTracker) settlePause(now time.Time) time.Duration {
+func (t *holeTracker) settlePause(now time.Time) time.Duration {
 	if !t.batches.isInside(t.received) {
-		return gapSilence
+		return holeSilence
 	}
-	return min(max(now.Sub(t.lastArrival)/4, gapSilence), maxBatchPause)
+	return min(max(now.Sub(t.lastArrival)/4, holeSilence), maxBatchPause)
 }

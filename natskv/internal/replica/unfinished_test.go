@@ -37,7 +37,7 @@ func TestOnlyALaterLeaderEndsAReplicatedBatch(t *testing.T) {
 func TestTheWaitForTheEndOfABatchBacksOff(t *testing.T) {
 	began := time.Unix(1e9, 0)
 	requestsInAMinute := func(inside bool) (n int) {
-		g := newGapTracker(0, false)
+		g := newHoleTracker(0, false)
 		g.observe(&delivery{revision: 1, arrived: began, batch: batchPlace{"a", inside}})
 		for now := began; now.Sub(began) < time.Minute; now = now.Add(g.settlePause(now)) {
 			n++
@@ -45,5 +45,5 @@ func TestTheWaitForTheEndOfABatchBacksOff(t *testing.T) {
 		return n
 	}
 	assert.Less(t, requestsInAMinute(true), 100)
-	assert.EqualValues(t, time.Minute/gapSilence, requestsInAMinute(false))
+	assert.EqualValues(t, time.Minute/holeSilence, requestsInAMinute(false))
 }

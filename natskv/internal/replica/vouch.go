@@ -18,9 +18,9 @@ func isGuardedAsNew(h nats.Header) bool {
 	return h.Get(jetstream.ExpectedLastSubjSeqHeader) == "0" && h.Get(jetstream.ExpectedLastSubjSeqSubjHeader) == ""
 }
 
-// isNext reports whether a message follows the received ones, and no gap before it awaits its
+// isNext reports whether a message follows the received ones, and no hole before it awaits its
 // successor, which this message could be.
-func (t *gapTracker) isNext(revision uint64) bool {
+func (t *holeTracker) isNext(revision uint64) bool {
 	return t.closed == t.received && revision == t.received+1
 }
 

@@ -48,8 +48,8 @@ var removals = []removal{
 		test:      "TestHistories/slow-member", violation: errNotSerializable,
 	},
 	{
-		guard: "tail", pkg: "replica", function: "applier.openGap", // the gap closes without a request
-		statement: "a.mu.Lock(); a.gaps.close(a.gaps.received); a.mu.Unlock(); signal(a.offered)",
+		guard: "tail", pkg: "replica", function: "applier.openHole", // the hole closes without a request
+		statement: "a.mu.Lock(); a.holes.close(a.holes.received); a.mu.Unlock(); signal(a.offered)",
 		test:      "TestHistories/overwrites", violation: errNotASnapshot,
 	},
 	{

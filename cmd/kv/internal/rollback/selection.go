@@ -56,7 +56,7 @@ type holes struct {
 	previous mark // the last write
 
 	last                      uint64 // the last missing revision, or 0
-	firstInRange, lastInRange uint64 // of the gaps that overlap the range, or 0
+	firstInRange, lastInRange uint64 // of the holes that overlap the range, or 0
 }
 
 // add takes the next write, and reports whether revisions are missing before it.

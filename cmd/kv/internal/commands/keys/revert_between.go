@@ -81,9 +81,9 @@ func (s *window) addByTime(w *repo.Write, at time.Time) {
 	s.addLater(w)
 }
 
-// endsWithoutGap reports whether the write after the revision is saved, or no point has one. A lost
-// write has no time, so it can precede the time of addByTime.
-func (s *window) endsWithoutGap() bool {
+// endsWithoutHole reports whether the write after the revision is saved, or no point has one. A
+// lost write has no time, so it can precede the time of addByTime.
+func (s *window) endsWithoutHole() bool {
 	return s.nextNewest <= s.revision || s.successor == s.revision+1
 }
 
@@ -128,7 +128,7 @@ func (s *window) lastLost() uint64 {
 	return s.runStart - 1
 }
 
-// continuesBase reports whether the saved writes lead from the base to the revision without a gap.
+// continuesBase reports whether the saved writes lead from the base to the revision without a hole.
 func (s *window) continuesBase(c *repo.Coverage) bool {
 	isBetween := func(b repo.Break) bool { return b.Time.After(s.base) && !b.Time.After(s.next) }
 	return !s.base.IsZero() && s.first > s.baseNewest && s.lastLost() == s.baseNewest && !slices.ContainsFunc(c.Breaks, isBetween)

@@ -93,7 +93,7 @@ func findTime(env *cli.Env, keys scope, dir string, at time.Time) (source copies
 	isBetween := func(b repo.Break) bool { return b.Time.After(at) && !b.Time.After(around.next) }
 	isBroken := slices.ContainsFunc(coverage.Breaks, isBetween)
 	wasBehind = wasBehind || coverage.Stale != nil && coverage.Stale.Time.Before(at)
-	isExact := !isBroken && !wasBehind && around.endsWithoutGap() && !coverage.Last.Before(at)
+	isExact := !isBroken && !wasBehind && around.endsWithoutHole() && !coverage.Last.Before(at)
 	usesPoint := isBroken || around.runEnd == 0
 	if !usesPoint {
 		source, err = around.open(env, dir, keys.pattern, coverage)

@@ -9,14 +9,15 @@ import (
 	"github.com/revkv/kv/internal/onserver"
 )
 
-// A timeline feeds a gapTracker from a server that is 50 ms away, and whose clock is an hour ahead.
+// A timeline feeds a holeTracker from a server that is 50 ms away, and whose clock is an hour
+// ahead.
 type timeline struct {
-	gapTracker
+	holeTracker
 	now time.Time
 }
 
 func newTimeline(partial bool) *timeline {
-	return &timeline{gapTracker: newGapTracker(0, partial), now: time.Unix(1e9, 0)}
+	return &timeline{holeTracker: newHoleTracker(0, partial), now: time.Unix(1e9, 0)}
 }
 
 func (l *timeline) serverTime() int64 { return l.now.Add(time.Hour - 50*time.Millisecond).UnixNano() }
@@ -28,16 +29,16 @@ func (l *timeline) deliver(after time.Duration, revision uint64, backlog bool) u
 	return l.release(l.now, false)
 }
 
-func TestALaterWriteClosesAGap(t *testing.T) {
+func TestALaterWriteClosesAHole(t *testing.T) {
 	l := newTimeline(false)
 	require.EqualValues(t, 1, l.deliver(0, 1, false))
 	require.EqualValues(t, 1, l.deliver(0, 3, false), "nothing pending is no proof")
-	require.EqualValues(t, 1, l.deliver(0, 4, false), "it was written with the gap")
-	require.EqualValues(t, 1, l.deliver(10*time.Millisecond, 6, false), "the new gap may be the successor")
+	require.EqualValues(t, 1, l.deliver(0, 4, false), "it was written with the hole")
+	require.EqualValues(t, 1, l.deliver(10*time.Millisecond, 6, false), "the new hole may be the successor")
 	require.EqualValues(t, 7, l.deliver(10*time.Millisecond, 7, false))
 }
 
-func TestAStreamInfoClosesOnlyEarlierGaps(t *testing.T) {
+func TestAStreamInfoClosesOnlyEarlierHoles(t *testing.T) {
 	l := newTimeline(false)
 	l.deliver(0, 2, false)
 	l.mark()
@@ -52,7 +53,7 @@ func TestAStreamInfoClosesOnlyEarlierGaps(t *testing.T) {
 	require.EqualValues(t, 5, l.release(l.now, false))
 }
 
-func TestEndlessGapsAreHeldOnce(t *testing.T) {
+func TestEndlessHolesAreHeldOnce(t *testing.T) {
 	l := newTimeline(false)
 	revision := uint64(2)
 	for began := l.now; l.deliver(10*time.Millisecond, revision, false) == 0; revision += 2 {

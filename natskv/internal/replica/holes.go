@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	// maxHold is the longest that writes wait behind gaps.
+	// maxHold is the longest that writes wait behind holes.
 	maxHold = time.Second
 
 	// awaitedHold replaces maxHold while a caller waits for its own write.
@@ -24,33 +24,33 @@ const (
 	// transitWindow is how long a measured transit time is trusted, because clocks drift.
 	transitWindow = 30 * time.Second
 
-	noGap = math.MaxUint64
+	noHole = math.MaxUint64
 )
 
-// A gapTracker decides up to which revision received messages can be applied.
+// A holeTracker decides up to which revision received messages can be applied.
 //
-// A gap in the revisions is usually a message that was overwritten before its delivery. Until its
+// A hole in the revisions is usually a message that was overwritten before its delivery. Until its
 // successor arrives, the local bucket would pair an old value of that key with newer values of
 // others:
 //
 //	4 a=1   (5 b=1)   6 c=1   7 b=2      6 and 7 must be applied together
 //
-// The key in a gap is unknown, but its successor was in the stream when the gap was observed. So
-// the state is exact again at any revision that was written after that moment, if no new gap
+// The key in a hole is unknown, but its successor was in the stream when the hole was observed. So
+// the state is exact again at any revision that was written after that moment, if no new hole
 // precedes it. There are three ways to find such a revision:
 //
-//   - a message whose timestamp is later than the gap's arrival, which needs no request (observe)
-//   - the last revision in a stream info that was requested after the gap (mark and bound)
+//   - a message whose timestamp is later than the hole's arrival, which needs no request (observe)
+//   - the last revision in a stream info that was requested after the hole (mark and bound)
 //   - a query that finds no further message (skip)
 //
 // A message that reports nothing pending is only a hint: the server uncounts an overwritten message
-// before it counts the successor. The tracker falls back on the hint when gaps never end, which it
-// calls hot, and in a partial replica, where the messages of other keys look like gaps.
-type gapTracker struct {
+// before it counts the successor. The tracker falls back on the hint when holes never end, which it
+// calls hot, and in a partial replica, where the messages of other keys look like holes.
+type holeTracker struct {
 	partial bool
 
 	received uint64 // every message up to here has arrived or is gone
-	closed   uint64 // the last revision at which no gap was open
+	closed   uint64 // the last revision at which no hole was open
 	exact    uint64 // the last such revision that is not inside an atomic batch
 	released uint64 // the result of the last release
 	batches  openBatches
@@ -61,19 +61,19 @@ type gapTracker struct {
 
 	lastCreated int64 // the timestamp of the last message
 	lastArrival time.Time
-	lastGap     time.Time
+	lastHole    time.Time
 	heldSince   time.Time
 	hot         bool
-	beforeGap   uint64 // the revision before the first gap since mark, or noGap
+	beforeHole  uint64 // the revision before the first hole since mark, or noHole
 	transit     windowMin
 }
 
-func newGapTracker(position uint64, partial bool) gapTracker {
-	return gapTracker{partial: partial, received: position, closed: position, exact: position, released: position}
+func newHoleTracker(position uint64, partial bool) holeTracker {
+	return holeTracker{partial: partial, received: position, closed: position, exact: position, released: position}
 }
 
 // observe records a message after t.received.
-func (t *gapTracker) observe(d *delivery) {
+func (t *holeTracker) observe(d *delivery) {
 	t.measureTransit(d.created, d.arrived)
 	if t.released == t.received {
 		t.heldSince = d.arrived
@@ -85,10 +85,10 @@ func (t *gapTracker) observe(d *delivery) {
 	t.batches.add(t.received, d.revision, d.batch)
 	switch {
 	case d.revision > t.received+1:
-		t.hot = t.hot && d.arrived.Sub(t.lastGap) < maxHold
-		t.lastGap = d.arrived
-		t.beforeGap = min(t.beforeGap, t.received)
-	case t.closed == t.received || t.isAfterLastGap(d.created):
+		t.hot = t.hot && d.arrived.Sub(t.lastHole) < maxHold
+		t.lastHole = d.arrived
+		t.beforeHole = min(t.beforeHole, t.received)
+	case t.closed == t.received || t.isAfterLastHole(d.created):
 		t.close(d.revision)
 	}
 	t.received = d.revision
@@ -101,8 +101,8 @@ func (t *gapTracker) observe(d *delivery) {
 	}
 }
 
-// close records that no gap is open at a revision.
-func (t *gapTracker) close(revision uint64) {
+// close records that no hole is open at a revision.
+func (t *holeTracker) close(revision uint64) {
 	t.closed = max(t.closed, revision)
 	if !t.batches.isInside(revision) {
 		t.exact = max(t.exact, revision)
@@ -110,7 +110,7 @@ func (t *gapTracker) close(revision uint64) {
 }
 
 // endBatch records that no further message of the last batch will arrive.
-func (t *gapTracker) endBatch() {
+func (t *holeTracker) endBatch() {
 	t.batches.end(t.received)
 	t.close(t.closed)
 	if !t.backlog {
@@ -121,40 +121,40 @@ func (t *gapTracker) endBatch() {
 
 // endsInBatch reports whether the last revision of a stream is inside a batch, and was written
 // before a time of the server: see unfinished.go.
-func (t *gapTracker) endsInBatch(last uint64, before int64) bool {
+func (t *holeTracker) endsInBatch(last uint64, before int64) bool {
 	return last == t.received && t.batches.isInside(last) && t.lastCreated < before
 }
 
 // measureTransit records the arrival of anything that the server has stamped. The difference is
 // the latency of the link plus the offset of the clocks.
-func (t *gapTracker) measureTransit(stamped int64, arrived time.Time) {
+func (t *holeTracker) measureTransit(stamped int64, arrived time.Time) {
 	t.transit.add(arrived.UnixNano()-stamped, arrived)
 }
 
-// isAfterLastGap reports whether a message was written after the server sent the last gap.
-func (t *gapTracker) isAfterLastGap(created int64) bool {
-	return created > t.lastGap.UnixNano()-t.transit.value()+int64(transitMargin)
+// isAfterLastHole reports whether a message was written after the server sent the last hole.
+func (t *holeTracker) isAfterLastHole(created int64) bool {
+	return created > t.lastHole.UnixNano()-t.transit.value()+int64(transitMargin)
 }
 
 // mark notes that a stream info is about to be requested.
-func (t *gapTracker) mark() { t.beforeGap = noGap }
+func (t *holeTracker) mark() { t.beforeHole = noHole }
 
-// bound closes the gaps before mark, given the last revision of that stream info.
-func (t *gapTracker) bound(last uint64) {
-	if end := min(t.received, t.beforeGap); end >= last {
+// bound closes the holes before mark, given the last revision of that stream info.
+func (t *holeTracker) bound(last uint64) {
+	if end := min(t.received, t.beforeHole); end >= last {
 		t.close(end)
 	}
 }
 
 // skip advances to last, because the stream holds no message after t.received.
-func (t *gapTracker) skip(last uint64) {
+func (t *holeTracker) skip(last uint64) {
 	t.received = max(t.received, last)
 	t.close(t.received)
 	t.backlog = false
 }
 
 // release returns the revision up to which messages should be applied.
-func (t *gapTracker) release(now time.Time, awaited bool) uint64 {
+func (t *holeTracker) release(now time.Time, awaited bool) uint64 {
 	held := now.Sub(t.heldSince)
 	silent := t.drained == t.received && now.Sub(t.lastArrival) >= silentHold
 	upTo := t.exact
@@ -172,7 +172,7 @@ func (t *gapTracker) release(now time.Time, awaited bool) uint64 {
 
 // advance records that messages have been applied up to a revision, or up to the beginning of the
 // atomic batch that it would tear.
-func (t *gapTracker) advance(upTo uint64, now time.Time) {
+func (t *holeTracker) advance(upTo uint64, now time.Time) {
 	upTo = t.batches.boundary(upTo)
 	if upTo > t.released {
 		t.batches.forget(upTo)
@@ -183,9 +183,9 @@ func (t *gapTracker) advance(upTo uint64, now time.Time) {
 
 // settled returns a revision at which the local bucket reflects every write up to last, where asOf
 // is the server's time when last was its last revision. That is an exact revision if there is one.
-// Otherwise the consumer must have drained some time later, by when a key in a gap has had many
+// Otherwise the consumer must have drained some time later, by when a key in a hole has had many
 // chances to be delivered.
-func (t *gapTracker) settled(last uint64, asOf int64) (revision uint64, ok bool) {
+func (t *holeTracker) settled(last uint64, asOf int64) (revision uint64, ok bool) {
 	if t.exact >= last {
 		return t.exact, true
 	}
