@@ -328,7 +328,7 @@ func TestGroupExpiresPortion(t *testing.T) {
 func working(s *Engine) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.expiry.sweeps
+	return s.expiry.running
 }
 
 // Much expires at once. A write waits for one batch, drops nothing itself, and one goroutine is at work.

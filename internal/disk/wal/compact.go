@@ -47,10 +47,10 @@ type compaction struct {
 	urgentRatio float64  // while an append waits for space, the share of garbage to rewrite; or 0
 
 	running bool
-	steps   int       // the number of completed steps
-	runs    int       // the number of completed runs
-	sweeps  []*sweep  // in progress, oldest first
-	changed sync.Cond // signals progress of steps, runs and sweeps
+	steps   int               // the number of completed steps
+	runs    int               // the number of completed runs
+	passes  []*compactionPass // in progress, oldest first
+	changed sync.Cond         // signals progress of steps, runs and passes
 
 	err       error // of the last step
 	backoff   time.Duration
@@ -86,10 +86,10 @@ func (c *compaction) chooseSegments() []*segment {
 	if c.urgentRatio > 0 {
 		return c.planner().chooseForSpace(c.urgentRatio, c.isStalled())
 	}
-	// A sweep alternates with other steps, so that it ends and new garbage stays bounded.
-	forSweep := c.chooseForSweep()
-	if forSweep != nil && c.steps%2 == 0 {
-		return forSweep
+	// A pass alternates with other steps, so that it ends and new garbage stays bounded.
+	forPass := c.chooseForPass()
+	if forPass != nil && c.steps%2 == 0 {
+		return forPass
 	}
 	var forGarbage []*segment
 	if c.env.Reserve.IsDepleted() {
@@ -100,7 +100,7 @@ func (c *compaction) chooseSegments() []*segment {
 	if forGarbage != nil {
 		return forGarbage
 	}
-	return forSweep
+	return forPass
 }
 
 // requestCheck makes the next append start compaction, unless it is backing off.
@@ -150,8 +150,8 @@ func (c *compaction) run() {
 func (c *compaction) beginStep(first bool) (inputs []*segment) {
 	c.set.mu.Lock()
 	defer c.set.mu.Unlock()
-	// A sweep that joins a run in progress has not called requestCheck, but needs its steps too.
-	if !first || len(c.sweeps) > 0 || c.checkIsDue(c.freed) {
+	// A pass that joins a run in progress has not called requestCheck, but needs its steps too.
+	if !first || len(c.passes) > 0 || c.checkIsDue(c.freed) {
 		c.freed = 0
 		inputs = c.chooseSegments()
 	}
@@ -194,8 +194,8 @@ func (c *compaction) endStep(inputs []*segment, err error) bool {
 		return true
 	}
 	if !canSkip {
-		for _, s := range c.sweeps {
-			s.failure = err
+		for _, p := range c.passes {
+			p.failure = err
 		}
 	}
 	if fsutil.IsFull(err) {
@@ -341,7 +341,7 @@ func (c *compaction) awaitFrozenCopy() error {
 	stalled := c.isStalled()
 	c.set.mu.Unlock()
 	if !stalled || err == nil { // a concurrent call has just reset the error
-		err = c.runWhile(func() bool { return c.set.frozen != nil || len(c.sweeps) == 0 })
+		err = c.runWhile(func() bool { return c.set.frozen != nil || len(c.passes) == 0 })
 	}
 	switch {
 	case !c.set.hasFrozen():

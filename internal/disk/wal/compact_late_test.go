@@ -73,11 +73,11 @@ func TestLateTrimsMakeSpaceOnAFullDisk(t *testing.T) {
 	})
 }
 
-func TestSweepEndsBesideEndlessLateTrims(t *testing.T) {
+func TestPassEndsBesideEndlessLateTrims(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := newTestCompaction(t, 10)
-		// A run calls the selector of a new sweep between its marking and its end. This one stands in
-		// for an append there, and comes back for the next marking.
+		// A run calls the selector of a new pass between its marking and its end. This one stands
+		// in for an append there, and comes back for the next marking.
 		appendsLeft := 1_000_000
 		var appendLate func(*segment) bool
 		appendLate = func(*segment) bool {
@@ -85,12 +85,12 @@ func TestSweepEndsBesideEndlessLateTrims(t *testing.T) {
 				appendsLeft--
 				// No record has revision 0, so these trims start a run, but no step.
 				queueTrims(c, make([]uint64, markThreshold))
-				c.sweeps = []*sweep{{selects: appendLate}}
+				c.passes = []*compactionPass{{selects: appendLate}}
 			}
 			return false
 		}
 
-		require.NoError(t, c.sweep(t.Context(), appendLate))
+		require.NoError(t, c.runPass(t.Context(), appendLate))
 
 		c.set.mu.Lock()
 		defer c.set.mu.Unlock()
@@ -100,13 +100,13 @@ func TestSweepEndsBesideEndlessLateTrims(t *testing.T) {
 }
 
 // A run that late trims have started may find too little garbage for a check of its own.
-func TestSweepGetsAStepInARunThatItJoins(t *testing.T) {
+func TestPassGetsAStepInARunThatItJoins(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, revisions := newTestCompaction(t, 100)
 		c.set.mu.Lock()
 		c.running = true
 		queueTrims(c, revisions[:10])
-		c.sweeps = []*sweep{{selects: c.isDirty}}
+		c.passes = []*compactionPass{{selects: c.isDirty}}
 		c.set.mu.Unlock()
 
 		c.markAndPlan()

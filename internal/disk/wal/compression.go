@@ -117,17 +117,17 @@ func (c *compaction) expand(copier *compactor, inputs []*segment) (fits bool, er
 	}
 	c.set.mu.Lock()
 	defer c.set.mu.Unlock()
-	for _, s := range c.sweeps {
-		if s.planned { // it gives up the conversion, and still removes garbage
-			s.skipped = err
-			s.segments = slices.DeleteFunc(s.segments, func(seg *segment) bool { return !c.isDirty(seg) })
+	for _, p := range c.passes {
+		if p.planned { // it gives up the conversion, and still removes garbage
+			p.skipped = err
+			p.segments = slices.DeleteFunc(p.segments, func(seg *segment) bool { return !c.isDirty(seg) })
 		}
 	}
 	return false, nil
 }
 
 // findFullyCompressed marks the sealed segments in which nothing is left to compress, so that a
-// sweep does not rewrite them. No file records that, so it reads the uncompressed values of each
+// pass does not rewrite them. No file records that, so it reads the uncompressed values of each
 // segment once after the log is opened.
 func (s *segmentSet) findFullyCompressed(ctx context.Context) error {
 	if s.form() != formCompressed {
@@ -145,7 +145,7 @@ func (s *segmentSet) findFullyCompressed(ctx context.Context) error {
 		s.mu.Unlock()
 		for _, seg := range unknown {
 			if ctx.Err() != nil || s.dir.work.isClosed() {
-				break // the sweep returns the error
+				break // the pass returns the error
 			}
 			if seg.isFullyCompressed() {
 				s.mu.Lock()

@@ -64,7 +64,7 @@ func (c *compaction) runUrgently(ratio float64) bool {
 	c.set.mu.Lock()
 	defer c.set.mu.Unlock()
 	c.urgentRatio = 0
-	c.changed.Broadcast() // sweeps continue
+	c.changed.Broadcast() // passes continue
 	return c.steps > stepsBefore
 }
 

@@ -159,9 +159,9 @@ func (r *reclaimer) compact() error {
 	if err := r.set.loadIndexes(); err != nil {
 		return err
 	}
-	// A sweep marks the queued records first, which makes the estimate exact.
+	// A pass marks the queued records first, which makes the estimate exact.
 	nothing := func(*segment) bool { return false }
-	if err := r.compaction.sweep(context.Background(), nothing); err != nil {
+	if err := r.compaction.runPass(context.Background(), nothing); err != nil {
 		return err
 	}
 	if !r.mayBeNeeded() {
@@ -170,7 +170,7 @@ func (r *reclaimer) compact() error {
 	if err := r.sealActive(); err != nil {
 		return err
 	}
-	return r.compaction.sweep(context.Background(), r.selects)
+	return r.compaction.runPass(context.Background(), r.selects)
 }
 
 // sealActive seals the active segment if it is to be rewritten. It does nothing during an append,
@@ -189,7 +189,7 @@ func (r *reclaimer) sealActive() error {
 	if !selected {
 		return nil
 	}
-	return a.sealForSweep()
+	return a.sealForPass()
 }
 
 // A reclaimQueue runs the reclaims of a database one at a time. Thousands of buckets can expire

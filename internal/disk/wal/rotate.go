@@ -226,8 +226,8 @@ func (a *appender) prepare() {
 	a.dir.next = next
 }
 
-// sealForSweep implements Seal. a.mu is held.
-func (a *appender) sealForSweep() error {
+// sealForPass implements Seal. a.mu is held.
+func (a *appender) sealForPass() error {
 	if !a.work.enter() {
 		return store.ErrClosed
 	}

@@ -162,7 +162,8 @@ func (s *segment) unref() error {
 		s.setFileSize(0)
 		return err
 	}
-	// Some systems cannot remove a file that another process reads. Sweep and Recover retry.
+	// Some systems cannot remove a file that another process reads. CompactSealed and Recover
+	// retry.
 	_ = s.usage.remove(s.fsys, obsoleteFile{s.name, s.fileSize.Load()})
 	return nil
 }

@@ -19,15 +19,15 @@ import (
 //
 // A watcher reports the writes that trim or purge entries, and the ledger knows when they expire.
 // Only an Erase of old revisions or a new bucket configuration removes entries without notice. A
-// sweep of the whole ledger finds those.
+// recheck of the whole ledger finds those.
 type removals struct {
-	watcher   *kv.Watcher // nil without acknowledgements; not read while the ledger is empty
-	swept     bucketState // at the last sweep
-	nextSweep time.Time
+	watcher     *kv.Watcher // nil without acknowledgements; not read while the ledger is empty
+	rechecked   bucketState // at the last recheck
+	nextRecheck time.Time
 }
 
 const (
-	sweepInterval     = time.Second // while MaxAckPending blocks a client
+	recheckInterval   = time.Second // while MaxAckPending blocks a client
 	maxChangesPerStep = 256         // so that continuous writes do not delay deliveries
 	removedReason     = "Unacknowledged message was deleted"
 )
@@ -55,7 +55,7 @@ func (c *Consumer) watchRemovals(patterns []string) error {
 	}
 	c.removals.close()
 	c.removals = removals{watcher: w}
-	c.sweep()
+	c.recheckAll()
 	return nil
 }
 
@@ -111,30 +111,30 @@ func (c *Consumer) dropExpired() {
 			return
 		}
 		if c.recheck(d) && !d.expires.IsZero() && !d.expires.After(c.now) {
-			c.ledger.setExpiry(d, c.now.Add(sweepInterval)) // the bucket's clock lags
+			c.ledger.setExpiry(d, c.now.Add(recheckInterval)) // the bucket's clock lags
 		}
 	}
 }
 
-func (c *Consumer) sweep() {
+func (c *Consumer) recheckAll() {
 	for _, d := range c.ledger.all() {
 		c.recheck(d)
 	}
 }
 
-func (c *Consumer) sweepIfChanged() {
+func (c *Consumer) recheckIfChanged() {
 	state, err := stateOf(c.set.bucket)
-	if err == nil && state != c.removals.swept {
-		c.removals.swept = state
-		c.sweep()
+	if err == nil && state != c.removals.rechecked {
+		c.removals.rechecked = state
+		c.recheckAll()
 	}
 }
 
-func (c *Consumer) sweepPeriodically() {
-	if c.isDue(c.removals.nextSweep) {
-		c.sweepIfChanged()
-		c.removals.nextSweep = c.now.Add(sweepInterval)
-		c.setAlarm(c.removals.nextSweep)
+func (c *Consumer) recheckPeriodically() {
+	if c.isDue(c.removals.nextRecheck) {
+		c.recheckIfChanged()
+		c.removals.nextRecheck = c.now.Add(recheckInterval)
+		c.setAlarm(c.removals.nextRecheck)
 	}
 }
 

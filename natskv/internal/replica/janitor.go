@@ -57,9 +57,9 @@ func (j *janitor) send(stream jetstream.Stream, consumer string, attempt int) {
 	}()
 }
 
-// sweep forgets finished deletions, and repeats those that may not have reached the server. It
+// retry forgets finished deletions, and repeats those that may not have reached the server. It
 // returns how many it has repeated.
-func (j *janitor) sweep(stream jetstream.Stream) (repeated int) {
+func (j *janitor) retry(stream jetstream.Stream) (repeated int) {
 	started := j.deletions
 	j.deletions = nil
 	for _, d := range started {

@@ -7,24 +7,25 @@ import (
 	"github.com/revkv/kv/store"
 )
 
-// A sweep is a compaction on request. It removes from the selected segments all records that were
-// trimmed before it began, and converts their values to the setting of compression. The segments
-// are chosen once, so it ends under continuous appends. The steps are those of background
-// compaction. segmentSet.mu guards a sweep.
-type sweep struct {
+// A compactionPass, or pass, is a compaction on request. It removes from the selected segments all
+// records that were trimmed before it began, and converts their values to the setting of
+// compression. The segments are chosen once, so it ends under continuous appends. The steps are
+// those of background compaction. segmentSet.mu guards a pass.
+type compactionPass struct {
 	selects  func(*segment) bool // whether a segment is rewritten; called with the lock
 	planned  bool
 	segments []*segment // left to rewrite, oldest first, so that later ones can drop their tombstones
 	skipped  error      // why a segment cannot be rewritten, or nil
-	failure  error      // of a step; ends the sweep
+	failure  error      // of a step; ends the pass
 }
 
-// tombstoneShare is the inverse of the share of tombstones for which a sweep rewrites a segment
+// tombstoneShare is the inverse of the share of tombstones for which a pass rewrites a segment
 // that has no dead records.
 const tombstoneShare = 64
 
 // Compact implements store.Compacter. It cannot seal the active segment during an append, which
-// lasts until Publish. A caller with concurrent appends calls Seal between them, and then Sweep.
+// lasts until Publish. A caller with concurrent appends calls Seal between them, and then
+// CompactSealed.
 func (l *Log) Compact(ctx context.Context) error {
 	if l.env.ReadOnly {
 		return store.ErrReadOnly
@@ -34,27 +35,28 @@ func (l *Log) Compact(ctx context.Context) error {
 			return nil
 		}
 		defer l.appender.mu.Unlock()
-		return l.appender.sealForSweep()
+		return l.appender.sealForPass()
 	})
-	if err := l.Sweep(ctx); err != nil {
+	if err := l.CompactSealed(ctx); err != nil {
 		return err
 	}
 	return sealErr
 }
 
 // Seal seals the active segment if it has trimmed records, tombstones or values to convert, so that
-// Sweep can rewrite it. Only one goroutine at a time calls Append, Publish or Seal.
+// CompactSealed can rewrite it. Only one goroutine at a time calls Append, Publish or Seal.
 func (l *Log) Seal() error {
 	l.Publish()
 	l.appender.lock()
 	defer l.appender.mu.Unlock()
-	return l.appender.sealForSweep()
+	return l.appender.sealForPass()
 }
 
-// Sweep rewrites the sealed segments that contain trimmed records or values to convert, and removes
-// the old files unless a pin or a snapshot holds them. If a segment cannot be read, or its values do
-// not fit on the disk without compression, Sweep rewrites the others and returns that error.
-func (l *Log) Sweep(ctx context.Context) error {
+// CompactSealed rewrites the sealed segments that contain trimmed records or values to convert, and
+// removes the old files unless a pin or a snapshot holds them. If a segment cannot be read, or its
+// values do not fit on the disk without compression, CompactSealed rewrites the others and returns
+// that error.
+func (l *Log) CompactSealed(ctx context.Context) error {
 	if err := l.set.loadIndexes(); err != nil {
 		return err
 	}
@@ -64,17 +66,17 @@ func (l *Log) Sweep(ctx context.Context) error {
 	if err := l.set.findFullyCompressed(ctx); err != nil {
 		return err
 	}
-	sweepErr := l.compaction.sweep(ctx, l.compaction.isDirty)
+	passErr := l.compaction.runPass(ctx, l.compaction.isDirty)
 	if err := l.readers.awaitReleases(ctx); err != nil {
 		return err
 	}
-	if sweepErr != nil {
-		return sweepErr
+	if passErr != nil {
+		return passErr
 	}
 	return l.cleanupMu.Detach(ctx, l.cleanUp)
 }
 
-// cleanUp completes a sweep. l.cleanupMu is held.
+// cleanUp completes a pass. l.cleanupMu is held.
 func (l *Log) cleanUp() error {
 	if !l.work.enter() {
 		return store.ErrClosed
@@ -84,8 +86,8 @@ func (l *Log) cleanUp() error {
 	return l.usage.retryRemovals(l.env.FS)
 }
 
-// sweep registers a sweep of the selected segments, and waits until it is complete.
-func (c *compaction) sweep(ctx context.Context, selects func(*segment) bool) error {
+// runPass registers a pass of the selected segments, and waits until it is complete.
+func (c *compaction) runPass(ctx context.Context, selects func(*segment) bool) error {
 	stop := context.AfterFunc(ctx, func() {
 		c.set.mu.Lock()
 		defer c.set.mu.Unlock()
@@ -95,13 +97,13 @@ func (c *compaction) sweep(ctx context.Context, selects func(*segment) bool) err
 	c.set.mu.Lock()
 	defer c.set.mu.Unlock()
 
-	s := &sweep{selects: selects}
-	c.sweeps = append(c.sweeps, s)
+	p := &compactionPass{selects: selects}
+	c.passes = append(c.passes, p)
 	defer func() {
-		c.sweeps = shrunk(slices.DeleteFunc(c.sweeps, func(other *sweep) bool { return other == s }))
+		c.passes = shrunk(slices.DeleteFunc(c.passes, func(other *compactionPass) bool { return other == p }))
 	}()
 	newest := c.set.newest
-	if err := c.awaitSweep(ctx, s); err != nil {
+	if err := c.awaitPass(ctx, p); err != nil {
 		return err
 	}
 	// The run may continue with merges. If there are appends, it may never end, and their trims can
@@ -113,22 +115,22 @@ func (c *compaction) sweep(ctx context.Context, selects func(*segment) bool) err
 	switch {
 	case ctx.Err() != nil:
 		return ctx.Err()
-	case s.failure != nil:
-		return s.failure
+	case p.failure != nil:
+		return p.failure
 	}
-	return s.skipped
+	return p.skipped
 }
 
-// awaitSweep keeps compaction running until a sweep has no segment left. c.set.mu is held.
-func (c *compaction) awaitSweep(ctx context.Context, s *sweep) error {
-	for !s.planned || len(s.segments) > 0 {
+// awaitPass keeps compaction running until a pass has no segment left. c.set.mu is held.
+func (c *compaction) awaitPass(ctx context.Context, p *compactionPass) error {
+	for !p.planned || len(p.segments) > 0 {
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case c.work.isClosed():
 			return store.ErrClosed
-		case s.failure != nil:
-			return s.failure
+		case p.failure != nil:
+			return p.failure
 		case c.set.dir.fatalError() != nil:
 			return c.set.dir.fatalError()
 		}
@@ -142,65 +144,65 @@ func (c *compaction) awaitSweep(ctx context.Context, s *sweep) error {
 	return nil
 }
 
-// markAndPlan marks the queued revisions as dead, and updates the sweeps that began before that.
+// markAndPlan marks the queued revisions as dead, and updates the passes that began before that.
 // Only compaction calls it, between steps, so no copy of a dead record is in progress.
 func (c *compaction) markAndPlan() {
 	c.set.mu.Lock()
-	sweeps := slices.Clone(c.sweeps)
+	passes := slices.Clone(c.passes)
 	c.set.mu.Unlock()
 
 	c.markQueued()
 
 	c.set.mu.Lock()
 	defer c.set.mu.Unlock()
-	for _, s := range sweeps {
-		if !s.planned {
-			c.plan(s)
+	for _, p := range passes {
+		if !p.planned {
+			c.plan(p)
 		}
-		s.advance()
+		p.advance()
 		c.changed.Broadcast()
 	}
 }
 
-// plan chooses the segments of a sweep. c.set.mu is held.
-func (c *compaction) plan(s *sweep) {
+// plan chooses the segments of a pass. c.set.mu is held.
+func (c *compaction) plan(p *compactionPass) {
 	for _, seg := range c.set.sealed {
-		if s.selects(seg) {
+		if p.selects(seg) {
 			seg.corrupt = nil // the cause of a failed read may be gone
-			s.segments = append(s.segments, seg)
+			p.segments = append(p.segments, seg)
 		}
 	}
-	s.planned = true
+	p.planned = true
 }
 
-// isDirty reports whether [Log.Sweep] rewrites a segment. c.set.mu is held.
+// isDirty reports whether [Log.CompactSealed] rewrites a segment. c.set.mu is held.
 func (c *compaction) isDirty(seg *segment) bool {
 	hasGarbage := seg.hasDeadRecords() || seg.tombstoneBytes > seg.size/tombstoneShare
 	return hasGarbage || seg == c.set.frozen || seg.mayDifferFrom(c.set.form())
 }
 
 // advance drops the leading segments that were rewritten or cannot be read.
-func (s *sweep) advance() {
-	for ; len(s.segments) > 0; s.segments = s.segments[1:] {
-		seg := s.segments[0]
+func (p *compactionPass) advance() {
+	for ; len(p.segments) > 0; p.segments = p.segments[1:] {
+		seg := p.segments[0]
 		switch {
 		case seg.obsolete.Load():
 		case seg.corrupt != nil:
-			s.skipped = seg.corrupt
+			p.skipped = seg.corrupt
 		default:
 			return
 		}
 	}
 }
 
-// chooseForSweep returns the segments for the next step of the oldest sweep, or nil. c.set.mu is
+// chooseForPass returns the segments for the next step of the oldest pass, or nil. c.set.mu is
 // held.
-func (c *compaction) chooseForSweep() []*segment {
-	for _, s := range c.sweeps {
-		if len(s.segments) == 0 {
+func (c *compaction) chooseForPass() []*segment {
+	for _, p := range c.passes {
+		if len(p.segments) == 0 {
 			continue
 		}
-		seg := s.segments[0]
+		seg := p.segments[0]
 		if c.env.Reserve.IsDepleted() { // the reserve has space for the copy of one segment
 			return []*segment{seg}
 		}
