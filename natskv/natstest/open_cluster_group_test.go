@@ -19,8 +19,8 @@ import (
 
 // A groupTest stages a shared commit. In round trips after it begins:
 //
-//	0   an opener begins, and the members a moment later; each looks for removals
-//	1   the opener is sent alone, and the members wait for it
+//	0   an opener begins, and the participants a moment later; each looks for removals
+//	1   the opener is sent alone, and the participants wait for it
 //	2   the group is sent
 //	3   its response arrives
 type groupTest struct {
@@ -32,8 +32,8 @@ type groupTest struct {
 	running sync.WaitGroup
 }
 
-// A groupMember is a transaction that writes its key, with its results.
-type groupMember struct {
+// A groupParticipant is a transaction that writes its key, with its results.
+type groupParticipant struct {
 	key      string
 	cancel   context.CancelFunc
 	calls    int
@@ -54,9 +54,9 @@ func onGroup(t *testing.T, test func(g *groupTest)) {
 }
 
 // start starts a transaction that reads KEY and KEY.limit, writes KEY, and then calls more.
-func (g *groupTest) start(key string, more func(*kv.Tx) error) *groupMember {
+func (g *groupTest) start(key string, more func(*kv.Tx) error) *groupParticipant {
 	ctx, cancel := context.WithCancel(g.ctx)
-	m := &groupMember{key: key, cancel: cancel}
+	m := &groupParticipant{key: key, cancel: cancel}
 	g.running.Go(func() {
 		m.revision, m.err = g.b.Transact(ctx, func(tx *kv.Tx) error {
 			m.calls++
@@ -77,11 +77,12 @@ func (g *groupTest) at(roundTrips float64) {
 	time.Sleep(time.Until(g.began.Add(time.Duration(roundTrips * float64(roundTrip)))))
 }
 
-// storedOnce checks that each member has succeeded in its first attempt, with its own revision.
-func (g *groupTest) storedOnce(members ...*groupMember) {
+// storedOnce checks that each participant has succeeded in its first attempt, with its own
+// revision.
+func (g *groupTest) storedOnce(participants ...*groupParticipant) {
 	g.Helper()
 	g.running.Wait()
-	for _, m := range members {
+	for _, m := range participants {
 		require.NoError(g, m.err, m.key)
 		assert.Equal(g, 1, m.calls, m.key)
 		history, err := g.b.History(g.ctx, m.key)
@@ -91,12 +92,12 @@ func (g *groupTest) storedOnce(members ...*groupMember) {
 	}
 }
 
-// shared is storedOnce for members of one batch.
-func (g *groupTest) shared(members ...*groupMember) {
+// shared is storedOnce for participants of one batch.
+func (g *groupTest) shared(participants ...*groupParticipant) {
 	g.Helper()
-	g.storedOnce(members...)
+	g.storedOnce(participants...)
 	batches := map[string]bool{}
-	for _, m := range members {
+	for _, m := range participants {
 		stored, err := g.stream().GetMsg(g.ctx, m.revision)
 		require.NoError(g, err)
 		batches[stored.Header.Get("Nats-Batch-Id")] = true
@@ -105,13 +106,13 @@ func (g *groupTest) shared(members ...*groupMember) {
 	assert.NotContains(g, batches, "")
 }
 
-func (g *groupTest) failed(m *groupMember, want error) {
+func (g *groupTest) failed(m *groupParticipant, want error) {
 	g.Helper()
 	assert.ErrorIs(g, m.err, want)
 	assert.ErrorIs(g, errOf(g.plainBucket().Get(g.ctx, m.key)), jetstream.ErrKeyNotFound)
 }
 
-func TestClusterGroupGivesEachMemberItsRevisions(t *testing.T) {
+func TestClusterGroupGivesEachParticipantItsRevisions(t *testing.T) {
 	onGroup(t, func(g *groupTest) {
 		a := g.start("a", nil)
 		two := g.start("b", func(tx *kv.Tx) error {
@@ -152,7 +153,7 @@ func TestClusterGroupExcludesDependentTransactions(t *testing.T) {
 	}
 }
 
-func TestClusterGroupRepeatsOnlyTheMemberWithAConflict(t *testing.T) {
+func TestClusterGroupRepeatsOnlyTheParticipantWithAConflict(t *testing.T) {
 	onGroup(t, func(g *groupTest) {
 		a, b, c := g.start("a", nil), g.start("b", nil), g.start("c", nil)
 		g.at(2.2)
@@ -164,7 +165,7 @@ func TestClusterGroupRepeatsOnlyTheMemberWithAConflict(t *testing.T) {
 	})
 }
 
-func TestClusterGroupKeepsAnErrorToItsMember(t *testing.T) {
+func TestClusterGroupKeepsAnErrorToItsParticipant(t *testing.T) {
 	for name, c := range map[string]struct {
 		headers map[string][]string
 		want    error
@@ -185,28 +186,28 @@ func TestClusterGroupKeepsAnErrorToItsMember(t *testing.T) {
 	}
 }
 
-func TestClusterGroupOutlastsACancelledMember(t *testing.T) {
-	for name, stage := range map[string]func(g *groupTest, hasty *groupMember, others ...*groupMember){
-		"while it waits": func(g *groupTest, hasty *groupMember, others ...*groupMember) {
+func TestClusterGroupOutlastsACancelledParticipant(t *testing.T) {
+	for name, stage := range map[string]func(g *groupTest, hasty *groupParticipant, others ...*groupParticipant){
+		"while it waits": func(g *groupTest, hasty *groupParticipant, others ...*groupParticipant) {
 			g.at(1.5)
 			hasty.cancel()
 			g.shared(others...)
 			g.failed(hasty, context.Canceled)
 			assert.Less(g, hasty.took, 2*roundTrip)
 		},
-		"before a success": func(g *groupTest, hasty *groupMember, others ...*groupMember) {
+		"before a success": func(g *groupTest, hasty *groupParticipant, others ...*groupParticipant) {
 			g.at(2.2)
 			hasty.cancel()
 			g.shared(append(others, hasty)...)
 		},
-		"before a rejection": func(g *groupTest, hasty *groupMember, others ...*groupMember) {
+		"before a rejection": func(g *groupTest, hasty *groupParticipant, others ...*groupParticipant) {
 			g.at(2.2)
 			hasty.cancel()
 			mustPut(g, g.plainBucket(), "unrelated", "")
 			g.storedOnce(others...)
 			g.failed(hasty, context.Canceled)
 		},
-		"with lost requests": func(g *groupTest, hasty *groupMember, others ...*groupMember) {
+		"with lost requests": func(g *groupTest, hasty *groupParticipant, others ...*groupParticipant) {
 			g.at(1.8)
 			g.link.writes.Store(true)
 			g.at(2.2)
@@ -217,7 +218,7 @@ func TestClusterGroupOutlastsACancelledMember(t *testing.T) {
 			assert.ErrorIs(g, hasty.err, kv.ErrOutcomeUnknown)
 			assert.Less(g, hasty.took, time.Second+3*roundTrip)
 		},
-		"with late responses": func(g *groupTest, hasty *groupMember, others ...*groupMember) {
+		"with late responses": func(g *groupTest, hasty *groupParticipant, others ...*groupParticipant) {
 			g.at(2.2)
 			g.link.Hold(proxy.Responses)
 			hasty.cancel()
@@ -231,7 +232,7 @@ func TestClusterGroupOutlastsACancelledMember(t *testing.T) {
 		for position := range 2 { // the first is the leader
 			t.Run(fmt.Sprint(name, "/", position), func(t *testing.T) {
 				onGroup(t, func(g *groupTest) {
-					m := []*groupMember{g.start("a", nil), g.start("b", nil), g.start("c", nil)}
+					m := []*groupParticipant{g.start("a", nil), g.start("b", nil), g.start("c", nil)}
 					stage(g, m[position], m[1-position], m[2])
 				})
 			})
@@ -239,7 +240,7 @@ func TestClusterGroupOutlastsACancelledMember(t *testing.T) {
 	}
 }
 
-// The batch arrives after a deadline of one member, which must then check for a limit marker.
+// The batch arrives after a deadline of one participant, which must then check for a limit marker.
 func TestClusterGroupWithAnExpiringKey(t *testing.T) {
 	onGroup(t, func(g *groupTest) {
 		g.running.Wait()

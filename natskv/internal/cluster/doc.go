@@ -91,7 +91,8 @@
 //	torn           of an atomic batch, stored only in part
 //	turn           an advisory lease on keys, during which other writers delay their writes
 //	lane           a queue in which the transactions of one database wait for group commit
-//	group          the transactions of a lane that share one atomic batch; each is a member
+//	group          the transactions of a lane that share one atomic batch
+//	participant    a transaction that waits in a lane, or is part of a group
 //	due            about to be expired by the server
 //	suspect        a stored write that its own rollup may have removed
 //	sweep          to remove from the stream the keys whose delete markers have expired

@@ -16,21 +16,21 @@ import (
 // turn. lane.go explains how it is formed.
 //
 // The server rejects a batch as a whole, but a caller must not get an error that another
-// transaction has caused, such as that for an oversized value. So the members share only two
+// transaction has caused, such as that for an oversized value. So the participants share only two
 // results, a success and an unknown outcome. After any other result they try again:
 //
-//	a member has a conflict, or is cancelled    the others form a new group (errRegroup)
+//	a participant has a conflict, or is cancelled    the others form a new group (errRegroup)
 //	any other error                             each commits alone, for its own result (errAlone)
 //
-// Both require certainty that the batch is not stored, or a member could be applied twice. The
-// group therefore looks for the outcome of a send for as long as any member is waiting.
+// Both require certainty that the batch is not stored, or a participant could be applied twice. The
+// group therefore looks for the outcome of a send for as long as any participant is waiting.
 //
-// After a success, each member takes its part of the revisions. If T1 has two writes, T2 has one,
-// and the batch ends at revision 12, then T1 returns 11 and T2 returns 12.
+// After a success, each participant takes its part of the revisions. If T1 has two writes, T2 has
+// one, and the batch ends at revision 12, then T1 returns 11 and T2 returns 12.
 type group struct {
-	commit  *commit
-	members []*member
-	present sync.WaitGroup // the members that have not returned
+	commit       *commit
+	participants []*participant
+	present      sync.WaitGroup // the participants that have not returned
 
 	decided  chan struct{} // closed when the fields below are final
 	delivery delivery
@@ -38,19 +38,19 @@ type group struct {
 	err      error
 }
 
-func newGroup(b *bucket, members []*member, t *turn) *group {
-	proposals := make([]*mvcc.Proposal, len(members))
-	for i, m := range members {
+func newGroup(b *bucket, participants []*participant, t *turn) *group {
+	proposals := make([]*mvcc.Proposal, len(participants))
+	for i, m := range participants {
 		proposals[i] = m.proposal
 	}
 	c := &commit{bucket: b, proposal: mvcc.Join(proposals), shared: true, hasRemovals: true, turn: t}
-	g := &group{commit: c, members: members, decided: make(chan struct{})}
-	g.present.Add(len(members))
+	g := &group{commit: c, participants: participants, decided: make(chan struct{})}
+	g.present.Add(len(participants))
 	return g
 }
 
 // run commits the group, and passes on its lane. It has a goroutine of its own, because it can
-// outlast any member.
+// outlast any participant.
 func (g *group) run(l *lane) {
 	awaited, abandon := context.WithCancel(context.Background())
 	go func() {
@@ -67,14 +67,14 @@ func (g *group) run(l *lane) {
 		d.bucket.awaitChange(awaited, g.last-1, conflictPause)
 	}
 	l.passOn()
-	<-awaited.Done() // the members need the receipt
+	<-awaited.Done() // the participants need the receipt
 }
 
 // store returns the last revision of the group, kv.ErrOutcomeUnknown, errRegroup or errAlone.
 func (g *group) store(awaited context.Context) (last uint64, err error) {
 	complete, cancel := context.WithCancel(awaited)
 	defer cancel()
-	for _, m := range g.members {
+	for _, m := range g.participants {
 		defer context.AfterFunc(m.ctx, cancel)()
 	}
 	d := &g.delivery
@@ -93,8 +93,8 @@ func (g *group) store(awaited context.Context) (last uint64, err error) {
 	return 0, errAlone
 }
 
-// result waits for the group, and completes the commit of a member.
-func (g *group) result(c *commit, m *member) (last uint64, err error) {
+// result waits for the group, and completes the commit of a participant.
+func (g *group) result(c *commit, m *participant) (last uint64, err error) {
 	defer g.present.Done()
 	grace, cancel := withGrace(m.ctx)
 	defer cancel()
@@ -126,8 +126,9 @@ func (d *delivery) part(from, to int) *delivery {
 	return &part
 }
 
-// mayConcernOneMember reports whether the error of a send is a rejection other than by a guard.
-func mayConcernOneMember(err error) bool {
+// mayConcernOneParticipant reports whether the error of a send is a rejection other than by a
+// guard.
+func mayConcernOneParticipant(err error) bool {
 	_, rejected := errors.AsType[*jetstream.APIError](err)
 	return rejected && !jserr.IsConflict(err)
 }

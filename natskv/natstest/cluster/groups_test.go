@@ -109,7 +109,7 @@ func BenchmarkIndependentTransactions(b *testing.B) {
 	}
 }
 
-// In a run, each database has a team whose members write a desk each, at the same time.
+// In a run, each database has a team whose workers write a desk each, at the same time.
 const teamSize = 4
 
 func desksOf(site string) []string { return keysOf("desk-"+site, teamSize) }
@@ -117,7 +117,7 @@ func desksOf(site string) []string { return keysOf("desk-"+site, teamSize) }
 // workAsTeam starts a transaction for each desk. A few also read a key that others change.
 // Some are cancelled, at any stage of their commit.
 func (c *client) workAsTeam(ctx context.Context, b *kv.Bucket, desks []string) error {
-	const hastyMembers, hastyMemberTimeout = 8, 200 * time.Millisecond
+	const hastyParticipants, hastyParticipantTimeout = 8, 200 * time.Millisecond
 	onlyCommon := c.random.IntN(3) == 0 // so that key guards suffice
 	results := make(chan error)
 	for _, desk := range desks {
@@ -128,8 +128,8 @@ func (c *client) workAsTeam(ctx context.Context, b *kv.Bucket, desks []string) e
 			read = append(read, c.pick(slices.Concat(desks, nurses)))
 		}
 		timeout := 2 * callTimeout
-		if c.random.IntN(hastyMembers) == 0 {
-			timeout = time.Duration(c.random.Int64N(int64(hastyMemberTimeout)))
+		if c.random.IntN(hastyParticipants) == 0 {
+			timeout = time.Duration(c.random.Int64N(int64(hastyParticipantTimeout)))
 		}
 		go func() { results <- c.workAtDesk(ctx, b, desk, read, timeout) }()
 	}

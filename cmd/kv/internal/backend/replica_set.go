@@ -34,7 +34,7 @@ type ReplicaSet struct {
 	life    context.Context
 	stop    context.CancelFunc
 	running sync.WaitGroup
-	members map[string]*setMember // only CatchUp and SameStream use the map
+	workers map[string]*bucketWorker // only CatchUp and SameStream use the map
 }
 
 // ReplicaSetOptions configure a ReplicaSet.
@@ -54,7 +54,7 @@ func (s *Server) OpenReplicaSet(ctx context.Context, db *kv.DB, dir string, o Re
 		return nil, err
 	}
 	s.conn.SetClosedHandler(func(*nats.Conn) { o.OnClosed() })
-	set := &ReplicaSet{ReplicaSetOptions: o, server: s, db: db, members: map[string]*setMember{}}
+	set := &ReplicaSet{ReplicaSetOptions: o, server: s, db: db, workers: map[string]*bucketWorker{}}
 	set.life, set.stop = context.WithCancel(context.WithoutCancel(ctx)) // the last point follows a signal
 	return set, nil
 }
@@ -97,7 +97,7 @@ func (set *ReplicaSet) Close() {
 func (set *ReplicaSet) CatchUp(ctx context.Context) (behind map[string]error, err error) {
 	began := time.Now()
 	behind, err = set.round(ctx)
-	if err != nil || time.Since(began) < slowRound || len(behind) == len(set.members) {
+	if err != nil || time.Since(began) < slowRound || len(behind) == len(set.workers) {
 		return behind, err
 	}
 	return set.round(ctx)
@@ -107,14 +107,14 @@ func (set *ReplicaSet) CatchUp(ctx context.Context) (behind map[string]error, er
 // the last one during an outage. After a reconnect, a replica continues by itself, even with a
 // recreated stream if no revision contradicts it. It must not be called concurrently with CatchUp.
 func (set *ReplicaSet) SameStream(bucket string) bool {
-	m := set.members[bucket]
-	return m != nil && m.identifiedOn.Load() == set.connection()
+	w := set.workers[bucket]
+	return w != nil && w.identifiedOn.Load() == set.connection()
 }
 
 // connection returns the number of the present or last connection, from 1.
 func (set *ReplicaSet) connection() uint64 { return set.server.conn.Stats().Reconnects + 1 }
 
-// round lists the buckets, and asks each member for a confirmation.
+// round lists the buckets, and asks each worker for a confirmation.
 func (set *ReplicaSet) round(ctx context.Context) (behind map[string]error, err error) {
 	local, err := set.db.BucketNames(ctx)
 	if err != nil {
@@ -128,8 +128,8 @@ func (set *ReplicaSet) round(ctx context.Context) (behind map[string]error, err 
 	if listErr == nil {
 		set.removeExcept(names)
 	}
-	for _, m := range set.members {
-		m.request()
+	for _, w := range set.workers {
+		w.request()
 	}
 	if listErr != nil {
 		return set.allBehind(ctx, local, fmt.Errorf("list the buckets: %w", listErr))
@@ -138,8 +138,8 @@ func (set *ReplicaSet) round(ctx context.Context) (behind map[string]error, err 
 	waiting, cancel := context.WithTimeout(ctx, max(set.Patience, set.server.timeout*3/2))
 	defer cancel()
 	behind = map[string]error{}
-	for name, m := range set.members {
-		err := m.await(ctx, waiting.Done())
+	for name, w := range set.workers {
+		err := w.await(ctx, waiting.Done())
 		if err != nil {
 			behind[name] = err
 		}
@@ -154,36 +154,36 @@ func (set *ReplicaSet) allBehind(ctx context.Context, local []string, cause erro
 		return nil, cause
 	}
 	behind := map[string]error{}
-	for name, m := range set.members {
-		if !m.isSkipped.Load() {
+	for name, w := range set.workers {
+		if !w.isSkipped.Load() {
 			behind[name] = cause
 		}
 	}
 	return behind, ctx.Err()
 }
 
-// add starts the member for a bucket, unless it is running.
+// add starts the worker for a bucket, unless it is running.
 func (set *ReplicaSet) add(name string) {
-	if set.members[name] != nil {
+	if set.workers[name] != nil {
 		return
 	}
 	ctx, stop := context.WithCancel(set.life)
-	m := &setMember{
+	w := &bucketWorker{
 		set: set, name: name, stop: stop,
 		wake: make(chan struct{}, 1), changed: make(chan struct{}, 1), stopped: make(chan struct{}),
 	}
-	set.members[name] = m
-	set.running.Go(func() { m.run(ctx) })
+	set.workers[name] = w
+	set.running.Go(func() { w.run(ctx) })
 }
 
-// removeExcept stops the members of all other buckets.
+// removeExcept stops the workers of all other buckets.
 func (set *ReplicaSet) removeExcept(names []string) {
 	slices.Sort(names)
-	for name, m := range set.members {
+	for name, w := range set.workers {
 		if _, found := slices.BinarySearch(names, name); !found {
-			m.stop()
-			<-m.stopped
-			delete(set.members, name)
+			w.stop()
+			<-w.stopped
+			delete(set.workers, name)
 		}
 	}
 }

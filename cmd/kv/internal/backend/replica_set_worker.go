@@ -30,9 +30,10 @@ var (
 	errNotServed   = errors.New("its stream is listed, but no server has it open")
 )
 
-// A setMember is one bucket of a ReplicaSet. For each request, it confirms that the database
-// reflects the bucket: it has a current replica, or none if the bucket is deleted or skipped.
-type setMember struct {
+// A bucketWorker maintains one bucket of a ReplicaSet. For each request, it confirms that the
+// database reflects the bucket: it has a current replica, or none if the bucket is deleted or
+// skipped.
+type bucketWorker struct {
 	set       *ReplicaSet
 	name      string
 	stop      context.CancelFunc
@@ -58,22 +59,22 @@ type setMember struct {
 
 // request asks for a confirmation. An attempt that is already running does not count, because it
 // says nothing about later writes.
-func (m *setMember) request() {
-	m.mu.Lock()
-	m.requested++
-	m.mu.Unlock()
-	notify(m.wake)
+func (w *bucketWorker) request() {
+	w.mu.Lock()
+	w.requested++
+	w.mu.Unlock()
+	notify(w.wake)
 }
 
 // await returns nil once the last request is confirmed, or else the reason why it is not. If
-// patience ends first, the member is overdue.
-func (m *setMember) await(ctx context.Context, patience <-chan struct{}) error {
+// patience ends first, the worker is overdue.
+func (w *bucketWorker) await(ctx context.Context, patience <-chan struct{}) error {
 	for hasWaited := false; ctx.Err() == nil; {
-		m.mu.Lock()
-		isConfirmed := m.confirmed == m.requested
-		m.isOverdue = !isConfirmed && (m.isOverdue || hasWaited)
-		isOverdue, failure := m.isOverdue, m.failure
-		m.mu.Unlock()
+		w.mu.Lock()
+		isConfirmed := w.confirmed == w.requested
+		w.isOverdue = !isConfirmed && (w.isOverdue || hasWaited)
+		isOverdue, failure := w.isOverdue, w.failure
+		w.mu.Unlock()
 		if isConfirmed {
 			return nil
 		}
@@ -81,7 +82,7 @@ func (m *setMember) await(ctx context.Context, patience <-chan struct{}) error {
 			return cmp.Or(failure, errNotCaughtUp)
 		}
 		select {
-		case <-m.changed:
+		case <-w.changed:
 		case <-patience:
 			hasWaited = true
 		}
@@ -98,35 +99,35 @@ func notify(c chan<- struct{}) {
 }
 
 // run answers requests until ctx is done.
-func (m *setMember) run(ctx context.Context) {
-	defer close(m.stopped)
-	defer m.closeReplica()
+func (w *bucketWorker) run(ctx context.Context) {
+	defer close(w.stopped)
+	defer w.closeReplica()
 	for {
 		select {
-		case <-m.wake:
-			m.keepTrying(ctx)
+		case <-w.wake:
+			w.keepTrying(ctx)
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// keepTrying repeats an attempt until it succeeds. The member is overdue once the attempts have
+// keepTrying repeats an attempt until it succeeds. The worker is overdue once the attempts have
 // failed for the timeout of the server, so a short election makes no point partial.
-func (m *setMember) keepTrying(ctx context.Context) {
+func (w *bucketWorker) keepTrying(ctx context.Context) {
 	for began := time.Now(); ; {
-		m.mu.Lock()
-		request := m.requested
-		m.mu.Unlock()
-		err := m.confirm(ctx)
-		m.mu.Lock()
-		m.failure = err
-		m.isOverdue = err != nil && (m.isOverdue || time.Since(began) >= m.set.server.timeout)
+		w.mu.Lock()
+		request := w.requested
+		w.mu.Unlock()
+		err := w.confirm(ctx)
+		w.mu.Lock()
+		w.failure = err
+		w.isOverdue = err != nil && (w.isOverdue || time.Since(began) >= w.set.server.timeout)
 		if err == nil {
-			m.confirmed = request
+			w.confirmed = request
 		}
-		m.mu.Unlock()
-		notify(m.changed)
+		w.mu.Unlock()
+		notify(w.changed)
 		if err == nil {
 			return
 		}
@@ -139,29 +140,29 @@ func (m *setMember) keepTrying(ctx context.Context) {
 }
 
 // confirm is one attempt to make the database reflect the bucket.
-func (m *setMember) confirm(ctx context.Context) error {
-	if reason := subject.CheckBucket(m.name); reason != "" {
-		return m.skip(ctx, "its name is invalid: "+reason)
+func (w *bucketWorker) confirm(ctx context.Context) error {
+	if reason := subject.CheckBucket(w.name); reason != "" {
+		return w.skip(ctx, "its name is invalid: "+reason)
 	}
-	server, connection := m.set.server, m.set.connection()
-	info, isCurrent, err := server.leaderInfo(ctx, m.name)
-	reached, wasMissing := m.reached, m.wasMissing
-	m.reached = nil
-	m.wasMissing = errors.Is(err, jetstream.ErrStreamNotFound)
-	if m.wasMissing && wasMissing { // a server that is stopping can give this response once
-		return m.confirmDeletion(ctx)
+	server, connection := w.set.server, w.set.connection()
+	info, isCurrent, err := server.leaderInfo(ctx, w.name)
+	reached, wasMissing := w.reached, w.wasMissing
+	w.reached = nil
+	w.wasMissing = errors.Is(err, jetstream.ErrStreamNotFound)
+	if w.wasMissing && wasMissing { // a server that is stopping can give this response once
+		return w.confirmDeletion(ctx)
 	}
 	if err != nil {
 		return server.explain(err)
 	}
 	if info.Config.Mirror != nil {
-		return m.skip(ctx, "it is a mirror, so back up its origin")
+		return w.skip(ctx, "it is a mirror, so back up its origin")
 	}
 	history := info.Config.MaxMsgsPerSubject
-	if history < 1 && !m.hasReplica(ctx) {
-		return m.skip(ctx, "its stream is not a key-value bucket, or is still being imported")
+	if history < 1 && !w.hasReplica(ctx) {
+		return w.skip(ctx, "its stream is not a key-value bucket, or is still being imported")
 	}
-	m.isSkipped.Store(false)
+	w.isSkipped.Store(false)
 	if history > kv.MaxHistory { // clients still use such a bucket
 		return fmt.Errorf("its history is %d, and a backup can hold at most %d: lower it with \"kv edit --history\"", history, kv.MaxHistory)
 	}
@@ -170,20 +171,20 @@ func (m *setMember) confirm(ctx context.Context) error {
 	if !isCurrent {
 		return errNoMajority
 	}
-	if err := m.openReplica(ctx, info); err != nil {
+	if err := w.openReplica(ctx, info); err != nil {
 		return err
 	}
-	wasIdentified := m.identifiedOn.Swap(connection) == connection
-	isIdle := wasIdentified && isUnchanged(reached, info) && m.replica.State().Connected
+	wasIdentified := w.identifiedOn.Swap(connection) == connection
+	isIdle := wasIdentified && isUnchanged(reached, info) && w.replica.State().Connected
 	if !isIdle {
-		if err := server.refresh(ctx, m.replica); err != nil {
+		if err := server.refresh(ctx, w.replica); err != nil {
 			return err
 		}
 	}
-	if m.replica.State().Revision < info.State.LastSeq {
+	if w.replica.State().Revision < info.State.LastSeq {
 		return errNotCaughtUp
 	}
-	m.reached = info
+	w.reached = info
 	return nil
 }
 
@@ -196,15 +197,15 @@ func isUnchanged(before, now *jetstream.StreamInfo) bool {
 
 // confirmDeletion deletes the replica of a stream that is not found, unless the stream is still
 // listed. A server of a cluster responds like that if it cannot open the files of the stream.
-func (m *setMember) confirmDeletion(ctx context.Context) error {
-	names, err := m.set.server.namesWithMirrors(ctx)
+func (w *bucketWorker) confirmDeletion(ctx context.Context) error {
+	names, err := w.set.server.namesWithMirrors(ctx)
 	if err != nil {
 		return err
 	}
-	if slices.Contains(names, m.name) {
+	if slices.Contains(names, w.name) {
 		return errNotServed
 	}
-	return m.deleteReplica(ctx)
+	return w.deleteReplica(ctx)
 }
 
 // openReplica makes sure that the replica is open, and was created for the stream of info.
@@ -212,32 +213,32 @@ func (m *setMember) confirmDeletion(ctx context.Context) error {
 // By itself, a replica continues with a recreated stream if no revision contradicts it, for example
 // if it is empty. A backup takes a bucket that continues for proof that the server has kept its
 // data, so the replica of another stream is deleted.
-func (m *setMember) openReplica(ctx context.Context, info *jetstream.StreamInfo) error {
+func (w *bucketWorker) openReplica(ctx context.Context, info *jetstream.StreamInfo) error {
 	identity := onserver.Identity{Created: info.Created}
 	if info.Cluster != nil {
 		identity.Group = info.Cluster.RaftGroup
 	}
-	if m.replica == nil {
-		stored, err := storedIdentity(ctx, m.set.db, m.name)
+	if w.replica == nil {
+		stored, err := storedIdentity(ctx, w.set.db, w.name)
 		if err != nil && !errors.Is(err, kv.ErrBucketNotFound) && !errors.Is(err, kv.ErrCorrupt) {
 			return err
 		}
-		m.identity = stored
+		w.identity = stored
 	}
-	if !m.identity.Matches(identity) {
-		if err := m.deleteReplica(ctx); err != nil {
+	if !w.identity.Matches(identity) {
+		if err := w.deleteReplica(ctx); err != nil {
 			return err
 		}
 	}
-	m.identity = identity
-	if m.replica != nil {
+	w.identity = identity
+	if w.replica != nil {
 		return nil
 	}
-	r, err := natskv.OpenReplica(seam.ForBackup(ctx), m.set.db, m.set.server.js, m.name)
+	r, err := natskv.OpenReplica(seam.ForBackup(ctx), w.set.db, w.set.server.js, w.name)
 	if err != nil {
 		return err
 	}
-	m.replica = &replica{Replica: r, initialReason: r.State().Reason}
+	w.replica = &replica{Replica: r, initialReason: r.State().Reason}
 	return nil
 }
 
@@ -251,31 +252,31 @@ func storedIdentity(ctx context.Context, db *kv.DB, name string) (identity onser
 	return identity, errors.Join(err, r.Close())
 }
 
-func (m *setMember) hasReplica(ctx context.Context) bool {
-	_, err := m.set.db.Bucket(ctx, m.name)
+func (w *bucketWorker) hasReplica(ctx context.Context) bool {
+	_, err := w.set.db.Bucket(ctx, w.name)
 	return !errors.Is(err, kv.ErrBucketNotFound) && !errors.Is(err, kv.ErrInvalidBucketName)
 }
 
 // skip reports once that the bucket is left out, and deletes the replica of an earlier bucket.
-func (m *setMember) skip(ctx context.Context, reason string) error {
-	wasSkipped := m.isSkipped.Swap(true)
+func (w *bucketWorker) skip(ctx context.Context, reason string) error {
+	wasSkipped := w.isSkipped.Swap(true)
 	if !wasSkipped {
-		m.set.OnSkip(m.name, reason)
+		w.set.OnSkip(w.name, reason)
 	}
-	return m.deleteReplica(ctx)
+	return w.deleteReplica(ctx)
 }
 
-func (m *setMember) deleteReplica(ctx context.Context) error {
-	m.closeReplica()
-	if !m.hasReplica(ctx) {
+func (w *bucketWorker) deleteReplica(ctx context.Context) error {
+	w.closeReplica()
+	if !w.hasReplica(ctx) {
 		return nil
 	}
-	return m.set.db.DeleteBucket(ctx, m.name)
+	return w.set.db.DeleteBucket(ctx, w.name)
 }
 
-func (m *setMember) closeReplica() {
-	if m.replica != nil {
-		_ = m.replica.Close() // it never fails
-		m.replica = nil
+func (w *bucketWorker) closeReplica() {
+	if w.replica != nil {
+		_ = w.replica.Close() // it never fails
+		w.replica = nil
 	}
 }
