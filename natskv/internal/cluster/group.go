@@ -19,7 +19,7 @@ import (
 // transaction has caused, such as that for an oversized value. So the participants share only two
 // results, a success and an unknown outcome. After any other result they try again:
 //
-//	a participant has a conflict, or is cancelled    the others form a new group (errRegroup)
+//	a participant conflicts, or is cancelled    the others form a new group (errRegroup)
 //	any other error                             each commits alone, for its own result (errAlone)
 //
 // Both require certainty that the batch is not stored, or a participant could be applied twice. The
@@ -40,8 +40,8 @@ type group struct {
 
 func newGroup(b *bucket, participants []*participant, t *turn) *group {
 	proposals := make([]*mvcc.Proposal, len(participants))
-	for i, m := range participants {
-		proposals[i] = m.proposal
+	for i, p := range participants {
+		proposals[i] = p.proposal
 	}
 	c := &commit{bucket: b, proposal: mvcc.Join(proposals), shared: true, hasRemovals: true, turn: t}
 	g := &group{commit: c, participants: participants, decided: make(chan struct{})}
@@ -74,8 +74,8 @@ func (g *group) run(l *lane) {
 func (g *group) store(awaited context.Context) (last uint64, err error) {
 	complete, cancel := context.WithCancel(awaited)
 	defer cancel()
-	for _, m := range g.participants {
-		defer context.AfterFunc(m.ctx, cancel)()
+	for _, p := range g.participants {
+		defer context.AfterFunc(p.ctx, cancel)()
 	}
 	d := &g.delivery
 	d.awaited = awaited
@@ -94,21 +94,21 @@ func (g *group) store(awaited context.Context) (last uint64, err error) {
 }
 
 // result waits for the group, and completes the commit of a participant.
-func (g *group) result(c *commit, m *participant) (last uint64, err error) {
+func (g *group) result(c *commit, p *participant) (last uint64, err error) {
 	defer g.present.Done()
-	grace, cancel := withGrace(m.ctx)
+	grace, cancel := withGrace(p.ctx)
 	defer cancel()
 	select {
 	case <-g.decided:
 	case <-grace.Done():
-		return 0, outcomeUnknown(opWrite, c.bucket.name, m.ctx.Err())
+		return 0, outcomeUnknown(opWrite, c.bucket.name, p.ctx.Err())
 	}
 	if g.err != nil {
 		return 0, g.err
 	}
-	end := m.offset + len(m.proposal.Writes)
+	end := p.offset + len(p.proposal.Writes)
 	last = g.last - uint64(len(g.delivery.writes)-end)
-	if err := c.finish(m.ctx, g.delivery.part(m.offset, end), last); err != nil {
+	if err := c.finish(p.ctx, g.delivery.part(p.offset, end), last); err != nil {
 		return 0, err
 	}
 	return last, nil
