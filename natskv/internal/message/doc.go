@@ -9,5 +9,5 @@
 //	header.go   the headers of a stored revision
 //	entry.go    a revision as a jetstream.KeyValueEntry
 //	record.go   a message of a real server as a revision
-//	ttl.go      a deadline as the TTL of a message
+//	time.go     the revision of a time
 package message
