@@ -103,8 +103,12 @@ func (e *Engine) endBefore(key string, revision uint64) uint64 {
 	return 0
 }
 
-// isFirst is BeginsAt for a version that need not be the newest. A history looks complete again when
-// a later version expires, and then only a loss shows that it was trimmed.
+// isFirst reports whether a revision certainly created key, even if the key has later versions.
+//
+// BeginsAt alone is not enough, because it takes a history that is not full for complete. With
+// depth 3, suppose that a key is written at the revisions 1 to 4, which trims 1, and that 3 then
+// expires. The history is 2 and 4, so 2 seems to have created the key. Only the loss that covers
+// revision 1 shows otherwise.
 func (e *Engine) isFirst(key string, revision uint64) bool {
 	if !e.BeginsAt(key, revision) {
 		return false
@@ -131,9 +135,12 @@ func (e *Engine) keptHistory(key string) []*Version {
 	return newest.AppendOldest(nil, newest.Kept())
 }
 
-// hasOnlyTrimmed reports whether the revisions between two others are missing, and belong to keys
-// that still exist. No key may ever have been removed, because a client removes keys with Erase,
-// also in its PurgeDeletes, and that leaves no loss.
+// hasOnlyTrimmed reports whether all revisions after previous and before next are missing, and
+// belong to keys that still exist.
+//
+// The key of a missing revision is unknown, so that is certain only if the bucket has never removed
+// any key. Checking the losses would not be enough: the purge requests of a NATS client, including
+// those of its PurgeDeletes, reach the engine as calls of Erase, which records no loss.
 func (e *Engine) hasOnlyTrimmed(previous, next uint64) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()

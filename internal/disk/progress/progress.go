@@ -46,10 +46,15 @@ type Position uint64
 // so every complete frame is committed.
 const AllFrames = 1<<32 - 1
 
-// RandomEnd returns the end for a log without an active segment. Such positions would otherwise
-// differ only in their generations, which two writers can have in common. Earlier releases could
-// give a segment a salt whose lower half is 0, which also stands for no segment. The end is at least
-// 2 GiB, so that a reader that applies it to such a segment does not stop early.
+// RandomEnd returns the end for the Position of a log without an active segment.
+//
+// A reader detects changes by comparing positions. Without an active segment the salt is 0, so with
+// a fixed end only the generation could differ. Two successive writers can have the same generation
+// by chance, and the reader would then overlook the changes of the second writer.
+//
+// The end is at least 2 GiB because of segments from earlier releases, whose salt can have a lower
+// half of 0. A reader takes the position for an offset in such a segment, and a small end would
+// make it stop before the last committed frame.
 func RandomEnd() int64 { return 1<<31 + rand.Int64N(1<<31) }
 
 // NewSalt returns a random salt whose lower half is not 0, which would stand for no segment.

@@ -106,8 +106,9 @@ func (c *compaction) runPass(ctx context.Context, selects func(*segment) bool) e
 	if err := c.awaitPass(ctx, p); err != nil {
 		return err
 	}
-	// The run may continue with merges. If there are appends, it may never end, and their trims can
-	// start one run after another.
+	// The pass is complete, but the run of compaction that served it may continue to merge small
+	// segments. Wait for that run too, unless a record has been appended since the pass began.
+	// Appends create new garbage, which could prolong the run or start further runs for ever.
 	run := c.runs
 	for c.running && c.runs == run && c.set.newest == newest && ctx.Err() == nil {
 		c.changed.Wait()

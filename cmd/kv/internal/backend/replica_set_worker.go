@@ -210,9 +210,10 @@ func (w *bucketWorker) confirmDeletion(ctx context.Context) error {
 
 // openReplica makes sure that the replica is open, and was created for the stream of info.
 //
-// By itself, a replica continues with a recreated stream if no revision contradicts it, for example
-// if it is empty. A backup takes a bucket that continues for proof that the server has kept its
-// data, so the replica of another stream is deleted.
+// If the stream was recreated, openReplica deletes the old replica and starts a new one. The
+// replicator would not always do so: it keeps a replica whose revisions do not contradict the new
+// stream, such as an empty replica. The backup would then find the same local bucket as in its
+// previous point, and wrongly conclude that the server has kept its data.
 func (w *bucketWorker) openReplica(ctx context.Context, info *jetstream.StreamInfo) error {
 	identity := onserver.Identity{Created: info.Created}
 	if info.Cluster != nil {
