@@ -18,41 +18,53 @@ import (
 	"github.com/revkv/kv/store"
 )
 
-// A job begins in the middle of a second, so its first writes share a point with good ones. If the
-// points end at the revisions 300 and 340, the state at 326 is the first point and the writes 301 to
-// 326, which the second point has saved.
+// This file reconstructs the state of a bucket at a revision between two points of a repository. A
+// rollback needs that because a faulty job rarely begins right after a point, so one point saves
+// both the last good writes and the first bad ones.
 //
-// The second point lacks a write that was superseded and compacted before it was saved, and nothing
-// tells the key of that write. If 310 is lost, any key of the first point can be outdated. The state
-// is then that of the second point, without its writes after 326. Each key of those writes needs a
-// proof of its state at 326: a saved write from 311 to 326, or its history in that point.
+// Suppose that the target is revision 326. The point before it, the base, ends at 300, and the next
+// point ends at 340. There are two ways to the target:
+//
+//   - Forwards: take the base, and apply the writes 301 to 326, which the next point has saved.
+//   - Backwards: take the next point, and undo the writes 327 to 340.
+//
+// The first way needs every write from 301 to 326. But a write is lost if it was superseded and
+// compacted before a point could save it, and its key is then unknown. If 310 is lost, any key of
+// the base can be outdated, so only the second way remains.
+//
+// The second way needs the state at 326 of each overtaken key, which is a key that was written from
+// 327 to 340. Its last saved write from 311 to 326 is that state, because no lost write lies
+// between it and the target. Without such a write, the key's history in the next point must reach
+// back to 326. Otherwise the state is unknown.
 
 // errLostWrite means that a repository cannot prove the state at a revision.
 var errLostWrite = errors.New("the repository lacks a write")
 
-// A window collects the saved writes around a revision, from the first point that has reached it.
+// A window collects the writes that the next point has saved before and after a target revision.
+// The next point is the first one that has reached the target.
 type window struct {
-	revision uint64
-	wants    func(key string) bool
+	revision uint64                // the target
+	wants    func(key string) bool // selects the keys to reconstruct
 
-	base, next             time.Time // of the points before and after it; zero if there is none
-	baseNewest, nextNewest uint64
+	base, next             time.Time // when each point was saved; zero if there is none
+	baseNewest, nextNewest uint64    // the revision of the bucket at each point
 
-	// Of the next point:
+	// These fields describe the writes that the next point has added.
 	first     uint64                   // the first saved revision
-	runStart  uint64                   // the revisions from it to runEnd are all saved
-	runEnd    uint64                   // the last saved revision up to the wanted one
-	following uint64                   // the number of saved revisions after that
-	successor uint64                   // the first of them
-	states    map[string]*store.Record // the last write of each wanted key up to the revision
-	overtaken map[string]bool          // the wanted keys with a write after it
+	runStart  uint64                   // the revisions from here to runEnd are all saved
+	runEnd    uint64                   // the last saved revision up to the target
+	following uint64                   // the number of saved revisions after the target
+	successor uint64                   // the first saved revision after the target
+	states    map[string]*store.Record // the last write of each wanted key up to the target
+	overtaken map[string]bool          // the wanted keys with a write after the target
 }
 
 func newWindow(revision uint64, wants func(key string) bool) *window {
 	return &window{revision: revision, wants: wants, states: map[string]*store.Record{}, overtaken: map[string]bool{}}
 }
 
-// add takes the writes of all keys, in the order of listSaved.
+// add records a saved write. The caller passes the writes of all keys, wanted or not, in the order
+// of listSaved, because a revision that add does not see counts as lost.
 func (s *window) add(w *repo.Write) {
 	if s.next.IsZero() && w.Newest < s.revision {
 		s.base = w.Saved
@@ -62,7 +74,8 @@ func (s *window) add(w *repo.Write) {
 	s.addLater(w)
 }
 
-// addByTime is add for a window whose revision is the last saved one up to a time.
+// addByTime is like add for a target that is given as a time. It advances s.revision to the last
+// saved write that was created up to that time.
 func (s *window) addByTime(w *repo.Write, at time.Time) {
 	if s.next.IsZero() && !w.Saved.After(at) {
 		s.base = w.Saved
@@ -75,19 +88,21 @@ func (s *window) addByTime(w *repo.Write, at time.Time) {
 	case !isOfNext, s.following > 0, copies.IsPlaceholder(w):
 	case !time.Unix(0, w.Created).After(at):
 		s.revision = w.Revision
-	case w.Revision <= s.revision: // a recreated bucket counts anew
+	case w.Revision <= s.revision: // the bucket was recreated, and its revisions restart
 		s.revision = 0
 	}
 	s.addLater(w)
 }
 
-// endsWithoutHole reports whether the write after the revision is saved, or no point has one. A
-// lost write has no time, so it can precede the time of addByTime.
+// endsWithoutHole reports whether the write right after the target is saved, or the next point ends
+// no later than the target. Otherwise addByTime may have chosen too early a target: the time of a
+// lost write is unknown, and can precede the requested time.
 func (s *window) endsWithoutHole() bool {
 	return s.nextNewest <= s.revision || s.successor == s.revision+1
 }
 
-// addLater takes a write that was saved after the base.
+// addLater records a write that was saved after the base. The first such write identifies the next
+// point, and the writes of later points are ignored.
 func (s *window) addLater(w *repo.Write) {
 	if s.next.IsZero() {
 		s.next = w.Saved
@@ -111,7 +126,8 @@ func (s *window) addLater(w *repo.Write) {
 		s.runStart = w.Revision
 	}
 	s.runEnd = w.Revision
-	// The first point can be large, and has the other writes itself.
+	// Without a base, the next point adds the whole bucket, which can be large. Only its superseded
+	// writes are then kept in memory, because the others can be read from the point.
 	if s.wants(w.Key) && (w.Superseded || !s.base.IsZero()) {
 		state := w.Record
 		state.Key = strings.Clone(w.Key)
@@ -120,7 +136,8 @@ func (s *window) addLater(w *repo.Write) {
 	}
 }
 
-// lastLost returns the last revision up to the wanted one that the next point has not added, or 0.
+// lastLost returns the last revision up to the target that the next point has not added, or 0. If
+// no write between the base and the target is lost, that is the newest revision of the base.
 func (s *window) lastLost() uint64 {
 	if s.runEnd != s.revision {
 		return s.revision
@@ -128,13 +145,14 @@ func (s *window) lastLost() uint64 {
 	return s.runStart - 1
 }
 
-// continuesBase reports whether the saved writes lead from the base to the revision without a hole.
+// continuesBase reports whether the target can be reached forwards: all writes from the base to the
+// target are saved, and only writes have changed the bucket between the two points.
 func (s *window) continuesBase(c *repo.Coverage) bool {
 	isBetween := func(b repo.Break) bool { return b.Time.After(s.base) && !b.Time.After(s.next) }
 	return !s.base.IsZero() && s.first > s.baseNewest && s.lastLost() == s.baseNewest && !slices.ContainsFunc(c.Breaks, isBetween)
 }
 
-// open returns the state at the revision. If that is unknown, the error matches errLostWrite.
+// open returns the state at the target. If that is unknown, the error matches errLostWrite.
 func (s *window) open(env *cli.Env, dir, pattern string, c *repo.Coverage) (copies.Backup, error) {
 	if s.continuesBase(c) {
 		base, err := env.Copies.FindBackup(dir, env.Bucket, &moment.Moment{Time: s.base})
@@ -166,7 +184,9 @@ func (s *window) open(env *cli.Env, dir, pattern string, c *repo.Coverage) (copi
 	return env.Copies.AtRevision(next, s.revision, states)
 }
 
-// overtakenStates returns the states that b, the bucket of the next point, needs for AtRevision.
+// overtakenStates returns the states of the overtaken keys at the target, for AtRevision. A nil
+// state means that the key had no value. A key is omitted if b, the bucket of the next point, has
+// to supply its state from its history.
 func (s *window) overtakenStates(env *cli.Env, b *kv.Bucket) (map[string]*store.Record, error) {
 	states := map[string]*store.Record{}
 	var unknown []string
@@ -192,16 +212,17 @@ func (s *window) overtakenStates(env *cli.Env, b *kv.Bucket) (map[string]*store.
 	return states, nil
 }
 
-// isNew reports whether a key of b has got a value after the revision, and had none then.
-// ChangesSince can prove that where GetAt fails. It ignores expired values, so a renewed lease
-// would look new too.
+// isNew reports whether a key of b had no value at the target, and has a permanent value now.
+// ChangesSince can prove that where GetAt fails. A value that expires does not count, because
+// ChangesSince ignores expired values, so a renewed lease would look new too.
 func (s *window) isNew(env *cli.Env, b *kv.Bucket, key string) bool {
 	changes, err := b.ChangesSince(env.Ctx, key, s.revision, kv.AnyKey())
 	return err == nil && len(changes) == 1 && changes[0].Before.Operation != kv.Put && changes[0].Now.Expires.IsZero()
 }
 
-// checkNoneVanished returns an error if a lost write after the revision can have removed a wanted key
-// from b, the bucket of the next point.
+// checkNoneVanished returns an error if a lost write after the target may have removed a wanted key
+// from b, the bucket of the next point. Such a key is not known to be overtaken, so it would be
+// missing from the reconstructed state.
 func (s *window) checkNoneVanished(env *cli.Env, b *kv.Bucket, pattern string) error {
 	if s.revision+s.following == s.nextNewest || s.overtaken[pattern] {
 		return nil
