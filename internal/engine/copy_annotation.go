@@ -140,7 +140,8 @@ func (e *Engine) keptHistory(key string) []*Version {
 //
 // The key of a missing revision is unknown, so that is certain only if the bucket has never removed
 // any key. Checking the losses would not be enough: the purge requests of a NATS client, including
-// those of its PurgeDeletes, reach the engine as calls of Erase, which records no loss.
+// those of its PurgeDeletes, reach the engine as calls of Erase, which records no loss when it
+// removes a whole key.
 func (e *Engine) hasOnlyTrimmed(previous, next uint64) bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
