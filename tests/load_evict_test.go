@@ -11,6 +11,7 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/internal/apitest"
+	"github.com/revkv/kv/internal/testsize"
 )
 
 // cachePairs yields ten bytes for each number in a half-open range.
@@ -72,7 +73,8 @@ func TestLoadRestoresAKeptKeyAsItWas(t *testing.T) {
 // The histories of repeated keys keep evicting values that the load has to write again.
 func TestLoadOfRepeatedKeysNeedsSpaceByMaxBytes(t *testing.T) {
 	const keys, size, maxBytes, input = 200, 1000, 256 << 10, 20 << 20
-	for name, option := range map[string]kv.LoadOption{"all": nil, "changes": kv.OnlyChanges()} {
+	options := map[string]kv.LoadOption{"all": nil, "changes": kv.OnlyChanges()}
+	for name, option := range testsize.Only(options, "changes") {
 		t.Run(name, func(t *testing.T) {
 			dir, err := kv.Open(t.TempDir(), kv.SyncNever(), kv.SegmentSize(maxBytes))
 			require.NoError(t, err)

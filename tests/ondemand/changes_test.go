@@ -90,7 +90,7 @@ func TestChangesOfOneKey(t *testing.T) {
 func compareChanges(t *testing.T, c pastCase) {
 	rng := rand.New(rand.NewPCG(uint64(c.config.History), 1))
 	disk := c.write(t, rng)
-	questions := testsize.Pick(50, 500)
+	questions := testsize.Pick(20, 500)
 	partial := 0
 	for range questions {
 		key, other := onDemandKey(rng.IntN(pastKeys+stableWrites+1)), onDemandKey(rng.IntN(pastKeys))

@@ -299,7 +299,7 @@ func TestCrashDuringMerge(t *testing.T) {
 				written := acknowledged.Load()
 				synced := written && opts == nil
 				images = append(images, image{x.disk.Everything(), call, written}, image{x.disk.Strict(), call, synced})
-				for range testsize.Pick(2, 30) {
+				for range testsize.Pick(1, 30) {
 					images = append(images, image{x.disk.Mix(rng), call, synced})
 				}
 			})
@@ -340,7 +340,7 @@ func TestFaultDuringMerge(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			start := newTool(t, 10, opts...)
 			start.beforeMerge(t)
-			for _, fault := range []error{syscall.EIO, syscall.ENOSPC} {
+			for _, fault := range testsize.Pick([]error{syscall.ENOSPC}, []error{syscall.EIO, syscall.ENOSPC}) {
 				for n, reached := 1, true; reached; n++ {
 					x := start.on(start.disk.Strict())
 					db, b, err := x.open()
@@ -392,7 +392,7 @@ func TestMergeOnAFullDisk(t *testing.T) {
 
 // The files follow the live data, however much each run frees.
 func TestShortWritesReclaimGarbage(t *testing.T) {
-	for _, valueSize := range []int{300, 2000, 7000} {
+	for _, valueSize := range testsize.Pick([]int{2000}, []int{300, 2000, 7000}) {
 		x := newTool(t, valueSize)
 		for i := 1; i < toolKeys; i++ {
 			require.NoError(t, x.write(onDemandKey(i)))

@@ -70,7 +70,7 @@ func TestResumeOnDemand(t *testing.T) {
 		require.NoError(t, err)
 		return db, b
 	}
-	for seed := range uint64(testsize.Pick(2, 40)) {
+	for seed := range uint64(testsize.Pick(1, 40)) {
 		rng := rand.New(rand.NewPCG(seed, 2))
 		dir := t.TempDir()
 		model := map[string]string{}
