@@ -60,7 +60,8 @@ func (s *scan) fail(err error) {
 	}
 }
 
-// report records err as corruption that loses no record. Any other error ends the scan.
+// report records err as corruption that loses no record. Any other error ends the scan, and nil
+// is ignored.
 func (s *scan) report(err error) {
 	if !fsutil.IsCorrupt(err) {
 		s.fail(err)

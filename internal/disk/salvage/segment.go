@@ -13,14 +13,16 @@ import (
 // readSegment collects the intact records and the tombstones of a segment.
 func (s *scan) readSegment(entry format.Segment, f *file) {
 	frames := &format.Scanner{Reader: f.reader(), Salt: entry.Salt, Newest: s.floor()}
-	s.readHeader(entry, f, frames)
-	switch {
-	case s.Manifest == nil: // the segment may be sealed, and then it cannot have a torn tail
+	headerErr := s.readHeader(entry, f, frames)
+	if entry.Size > 0 {
+		s.readSealed(entry, f, frames, headerErr)
+		return
+	}
+	s.reportLoss(headerErr)
+	if s.Manifest == nil { // the segment may be sealed, and then it cannot have a torn tail
 		s.readFrames(f, frames, frames.Next)
-	case entry.Size == 0:
+	} else {
 		s.readFrames(f, frames, frames.NextActive)
-	default:
-		s.readSealed(entry, f, frames)
 	}
 }
 
@@ -33,21 +35,19 @@ func (s *scan) floor() uint64 {
 	return s.lastFound()
 }
 
-// readHeader reads the header of a segment, and moves frames to the first frame.
-func (s *scan) readHeader(entry format.Segment, f *file, frames *format.Scanner) {
+// readHeader reads the header of a segment, and moves frames to the first frame. After a corrupt
+// header, it moves to the first intact head, so it may have skipped frames. The caller reports the
+// error, as a loss unless an index locates the records of those frames.
+func (s *scan) readHeader(entry format.Segment, f *file, frames *format.Scanner) error {
 	h, start, err := format.CheckHeader(frames.Reader, s.Name, entry)
-	if err == nil {
-		s.HeaderConfig = h.Config
-		s.HeaderConfigFile = f.name
-		frames.At = start
-		return
+	if err != nil {
+		s.skip(frames, err)
+		return err
 	}
-	s.skip(frames, err)
-	if frames.At < frames.Size {
-		s.report(err)
-	} else { // no intact frame follows
-		s.reportLoss(err)
-	}
+	s.HeaderConfig = h.Config
+	s.HeaderConfigFile = f.name
+	frames.At = start
+	return nil
 }
 
 // skip moves frames past the corruption that err reports. Any other error ends the scan.
@@ -59,13 +59,15 @@ func (s *scan) skip(frames *format.Scanner, err error) {
 }
 
 // readSealed reads a sealed segment by its index, or by its frames if the index is corrupt.
-func (s *scan) readSealed(entry format.Segment, f *file, frames *format.Scanner) {
+func (s *scan) readSealed(entry format.Segment, f *file, frames *format.Scanner, headerErr error) {
 	frames.Size = min(frames.Size, entry.Index)
 	indexed, err := s.readIndex(entry, f)
 	if err == nil {
+		s.report(headerErr)
 		s.readIndexed(f, frames, indexed)
 		return
 	}
+	s.reportLoss(headerErr)
 	s.report(err)
 	if s.err != nil {
 		return
@@ -120,6 +122,9 @@ func (s *scan) readIndexed(f *file, frames *format.Scanner, indexed []Record) {
 		} else {
 			s.readRecords(records, err)
 		}
+	}
+	if len(indexed) > 0 && s.err == nil { // readHeader has skipped all frames
+		s.readRecords(indexed, frames.Corrupt(int64(indexed[0].offset), "expected the records that the index lists"))
 	}
 }
 

@@ -1,0 +1,62 @@
+package salvage
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+)
+
+func (found findings) isLost(revision uint64) bool {
+	return slices.ContainsFunc(found.lost, func(r Range) bool { return r.First <= revision && revision <= r.Last })
+}
+
+// The test corrupts every combination of the parts of a segment.
+func TestEachRevisionIsSalvagedOrReportedLost(t *testing.T) {
+	for _, kind := range []string{"sealed", "active"} {
+		t.Run(kind, func(t *testing.T) {
+			f := newFixture(t)
+			f.sealed(puts(1))
+			var parts []position
+			if kind == "sealed" {
+				f.sealed(puts(2, 3), puts(4))
+				f.sealed(puts(5))
+				parts = append(parts, f.index(2))
+			} else {
+				f.active(puts(2, 3), puts(4), puts(5)) // the last frame rules out a torn tail
+			}
+			parts = append(parts, position{2, 0}, f.heads[2], f.ends[2], f.ends[3], f.heads[4], f.ends[4])
+
+			for combination := range 1 << len(parts) {
+				var corrupt []position
+				for i, part := range parts {
+					if combination&(1<<i) != 0 {
+						corrupt = append(corrupt, part)
+					}
+				}
+				f.flip(corrupt...)
+				_, got := f.scan(f.disk, Options{})
+				f.flip(corrupt...)
+
+				isIndexed := kind == "sealed" && !slices.Contains(corrupt, f.index(2))
+				for revision, end := range f.ends {
+					isSalvaged := slices.Contains(got.intact, revision)
+					assert.NotEqual(t, isSalvaged, got.isLost(revision), "revision %d, corruption at %v", revision, corrupt)
+					if isIndexed && !slices.Contains(corrupt, end) {
+						assert.True(t, isSalvaged, "revision %d, corruption at %v", revision, corrupt)
+					}
+				}
+			}
+		})
+	}
+}
+
+// The first block holds the header and the head of the first frame, which can be the only frame.
+func TestUnreadableFirstBlockLosesOnlyItsRecords(t *testing.T) {
+	f := newFixture(t)
+	f.valueSize = 1500
+	f.sealed(puts(1, 2, 3, 4, 5, 6))
+	_, got := f.scan(badFS{f.disk, 0, blockSize}, Options{SkipUnreadable: true})
+	assert.Equal(t, []uint64{4, 5, 6}, got.intact)
+	assert.Equal(t, []Range{{1, 3}}, got.lost)
+}
