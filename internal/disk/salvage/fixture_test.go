@@ -145,6 +145,11 @@ func (f *fixture) cut(p position) {
 	f.edit(p.segment, func(data []byte) []byte { return data[:p.offset] })
 }
 
+// appendZeros extends a segment, as preallocation does.
+func (f *fixture) appendZeros(segment uint64, n int) {
+	f.edit(segment, func(data []byte) []byte { return append(data, make([]byte, n)...) })
+}
+
 func (f *fixture) remove(name string) { require.NoError(f, f.disk.Remove(name)) }
 
 // findings are the result of a scan in short.

@@ -60,3 +60,22 @@ func TestUnreadableFirstBlockLosesOnlyItsRecords(t *testing.T) {
 	assert.Equal(t, []uint64{4, 5, 6}, got.intact)
 	assert.Equal(t, []Range{{1, 3}}, got.lost)
 }
+
+// The checksum at the start of a head can be zero. The kind that follows it never is.
+func TestZerosBeforeAnUnreadableBlockCanBeginAFrame(t *testing.T) {
+	const checksumLen, size = 4, 1000
+	measured := newFixture(t)
+	measured.valueSize = size
+	measured.active(puts(1))
+	toEndOfBlock := int(blockSize - measured.ends[1].offset - 1)
+
+	for zeros := range checksumLen + 2 {
+		f := newFixture(t)
+		f.valueSize = size + toEndOfBlock - zeros
+		f.active(puts(1))
+		f.appendZeros(1, blockSize)
+		_, got := f.scan(badFS{f.disk, blockSize, 2 * blockSize}, Options{SkipUnreadable: true})
+		assert.Equal(t, []uint64{1}, got.intact)
+		assert.Equal(t, zeros <= checksumLen, got.isLost(2), "%d readable zeros", zeros)
+	}
+}

@@ -175,12 +175,16 @@ func (s *scan) readFrames(f *file, frames *format.Scanner, next func() (*format.
 	}
 }
 
+// headPrefixLen is how many bytes tell the head of a frame from preallocated space: its checksum,
+// which can be zero, and the first byte of its kind.
+const headPrefixLen = 5
+
 // isFalseEnd reports whether the frames only seem to end with err, because the zeros that stand for
 // unreadable blocks look like preallocated space or a torn tail.
 func isFalseEnd(f *file, frames *format.Scanner, err error) bool {
 	switch err {
 	case io.EOF:
-		return f.hasUnreadable(frames.At, min(frames.At+1, frames.Size))
+		return f.hasUnreadable(frames.At, min(frames.At+headPrefixLen, frames.Size))
 	case format.ErrTorn:
 		return f.hasUnreadable(frames.At, frames.Size)
 	}
