@@ -3,6 +3,7 @@ package archive
 import (
 	"archive/tar"
 	"bytes"
+	"fmt"
 	"io"
 	"strings"
 	"testing"
@@ -42,4 +43,26 @@ func TestTar(t *testing.T) {
 		require.Equal(t, io.EOF, err)
 		require.Equal(t, "more", got.String(), "nothing after the end is read")
 	}
+}
+
+func TestHeaderNeverTruncatesAField(t *testing.T) {
+	longest := strings.Repeat("d", 155) + "/" + strings.Repeat("f", 100)
+	header, err := Header(longest, maxFileSize)
+	require.NoError(t, err)
+	h, err := tar.NewReader(bytes.NewReader(header)).Next()
+	require.NoError(t, err)
+	require.Equal(t, longest, h.Name)
+	require.Equal(t, int64(maxFileSize), h.Size)
+
+	for name, size := range map[string]int64{"d" + longest: 0, longest + "f": 0, longest: maxFileSize + 1} {
+		_, err := Header(name, size)
+		require.ErrorContains(t, err, "does not fit in a tar header")
+	}
+}
+
+// editHeader changes the header at the start of data, and corrects its checksum.
+func editHeader(data []byte, change func(*block)) {
+	b := (*block)(data)
+	change(b)
+	copy(b.checksum(), fmt.Sprintf("%06o\x00 ", b.sum()))
 }

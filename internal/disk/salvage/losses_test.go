@@ -1,10 +1,14 @@
 package salvage
 
 import (
+	"math"
 	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv/internal/disk/bucketdir"
 )
 
 func (found findings) isLost(revision uint64) bool {
@@ -78,4 +82,103 @@ func TestZerosBeforeAnUnreadableBlockCanBeginAFrame(t *testing.T) {
 		assert.Equal(t, []uint64{1}, got.intact)
 		assert.Equal(t, zeros <= checksumLen, got.isLost(2), "%d readable zeros", zeros)
 	}
+}
+
+func TestReportsAreExact(t *testing.T) {
+	for name, test := range map[string]struct {
+		write func(f *fixture)
+		want  findings
+	}{
+		"an intact record between corrupt ones": {
+			func(f *fixture) {
+				f.sealed(puts(1, 2, 3))
+				f.flip(f.ends[1], f.ends[3])
+			},
+			findings{intact: []uint64{2}, lost: []Range{{1, 1}, {3, 3}}, corruptions: 1},
+		},
+		"a corrupt header before compacted revisions": {
+			func(f *fixture) {
+				f.sealed(puts(5), puts(9))
+				f.flip(position{1, 0})
+			},
+			findings{intact: []uint64{5, 9}, corruptions: 1},
+		},
+		"a corrupt head between compacted revisions": {
+			func(f *fixture) {
+				f.sealed(puts(5), puts(9))
+				f.flip(f.heads[5])
+			},
+			findings{intact: []uint64{5, 9}, corruptions: 1},
+		},
+		"a corrupt header of the active segment": {
+			func(f *fixture) {
+				f.active(puts(1))
+				f.flip(position{1, 0})
+			},
+			findings{intact: []uint64{1}, corruptions: 1},
+		},
+		"an incomplete last frame without a manifest": {
+			func(f *fixture) {
+				f.sealed(puts(1), puts(2))
+				f.cut(f.ends[2])
+				f.remove(bucketdir.ManifestPath(bucketDir))
+			},
+			findings{intact: []uint64{1}, lost: []Range{{2, math.MaxUint64}}, corruptions: 2},
+		},
+		"an empty file as the active segment": {
+			func(f *fixture) {
+				f.active(puts(1))
+				f.cut(position{1, 0})
+			},
+			findings{lost: []Range{{1, math.MaxUint64}}, corruptions: 1},
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t)
+			test.write(f)
+			_, got := f.scan(f.disk, Options{})
+			require.Equal(t, test.want, got)
+		})
+	}
+}
+
+func TestIndexThatRepeatsARevisionIsCorrupt(t *testing.T) {
+	f := newFixture(t)
+	f.sealed(puts(1, 2))
+	f.sealed(puts(2), puts(3))
+	b, got := f.scan(f.disk, Options{})
+	require.Equal(t, findings{intact: []uint64{1, 2, 3}, corruptions: 2}, got, "the index and the frame")
+	require.ErrorContains(t, b.Corruptions[0].Err, "expected a revision above 2, found 2")
+}
+
+func TestCorruptHeaderIsReportedWithoutAManifest(t *testing.T) {
+	f := newFixture(t)
+	f.fill()
+	f.remove(bucketdir.ManifestPath(bucketDir))
+	f.flip(position{2, 0})
+	b, _ := f.scan(f.disk, Options{})
+	require.Len(t, b.Corruptions, 2)
+	require.ErrorContains(t, b.Corruptions[1].Err, segmentPath(2))
+}
+
+func TestZerosAreATornTailOnlyInAnArchive(t *testing.T) {
+	f := newFixture(t)
+	f.active(puts(1))
+	b, _ := f.scan(f.disk, Options{InArchive: true})
+	require.Empty(t, b.TornTails)
+
+	f.appendZeros(1, 100)
+	b, _ = f.scan(f.disk, Options{})
+	require.Empty(t, b.TornTails)
+	b, _ = f.scan(f.disk, Options{InArchive: true})
+	require.Equal(t, []TornTail{{Bucket: "b", File: segmentPath(1), Offset: f.ends[1].offset + 1, Bytes: 100}}, b.TornTails)
+}
+
+func TestTornTailAfterAnUnreadableBlockIsNoLoss(t *testing.T) {
+	f := newFixture(t)
+	f.valueSize = 3000
+	f.active(puts(1), puts(2), puts(3), puts(4), puts(5))
+	f.cut(f.ends[5])
+	_, got := f.scan(badFS{f.disk, blockSize, 2 * blockSize}, Options{SkipUnreadable: true})
+	require.Equal(t, findings{intact: []uint64{1, 4}, lost: []Range{{2, 3}}, corruptions: 1, tornTails: 1}, got)
 }

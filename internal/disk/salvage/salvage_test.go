@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv/internal/disk/bucketdir"
+	"github.com/revkv/kv/store"
 )
 
 // fill writes two sealed segments and an active one. Revision 2 is trimmed.
@@ -211,4 +212,41 @@ func TestCancelledScanStops(t *testing.T) {
 	require.ErrorIs(t, err, context.Canceled)
 	require.Equal(t, 2, reads)
 	require.Empty(t, f.disk.Unclosed())
+}
+
+func TestOnRecordSeesEveryRecord(t *testing.T) {
+	f := newFixture(t)
+	f.fill()
+	var seen []uint64
+	f.scan(f.disk, Options{OnRecord: func(r *store.Record) { seen = append(seen, r.Revision) }})
+	require.Equal(t, []uint64{1, 2, 3, 4, 5, 6, 7, 8, 9, 10}, seen)
+}
+
+// beforeEachPass returns options that call change before each pass over the segments.
+func beforeEachPass(change func()) Options {
+	return Options{Absent: func([]byte) bool {
+		change()
+		return false
+	}}
+}
+
+// A read during appends can see a later frame, but only a part of an earlier one.
+func TestScanRepeatsAfterConcurrentAppends(t *testing.T) {
+	f := newFixture(t)
+	f.active(puts(1), puts(2))
+	_, got := f.scan(f.disk, beforeEachPass(func() { f.flip(f.ends[1]) }))
+	require.Equal(t, findings{intact: []uint64{1, 2}}, got)
+}
+
+func TestScanReportsCorruptionThatKeepsMoving(t *testing.T) {
+	f := newFixture(t)
+	f.active(puts(1), puts(2), puts(3))
+	f.flip(f.ends[1])
+	retries := 0
+	_, got := f.scan(f.disk, beforeEachPass(func() {
+		require.LessOrEqual(t, retries, bucketdir.MaxRetries)
+		retries++
+		f.flip(f.ends[1], f.ends[2])
+	}))
+	require.Equal(t, 1, got.corruptions)
 }
