@@ -254,13 +254,16 @@ func TestChangedFilesYieldNoOtherValue(t *testing.T) {
 }
 
 func TestFilesOutlastTheFunctionsOfBeforeClose(t *testing.T) {
-	db, shop := openBackup(t, newBackups(t).archive, time.Time{})
-	var prices []string
-	for range 20 { // Close calls them in any order
-		db.BeforeClose(func() { prices = append(prices, priceIn(t, shop)) })
+	archive := newBackups(t).archive
+	for range 10 { // Close calls the functions in any order
+		db, shop := openBackup(t, archive, time.Time{})
+		var prices []string
+		for range 20 {
+			db.BeforeClose(func() { prices = append(prices, priceIn(t, shop)) })
+		}
+		require.NoError(t, db.Close())
+		assert.Len(t, prices, 20)
 	}
-	require.NoError(t, db.Close())
-	assert.Len(t, prices, 20)
 }
 
 func TestValuesExpireInABackup(t *testing.T) {
