@@ -148,7 +148,7 @@ func (s *scan) finish() {
 		if len(l.revisions) > 0 {
 			s.Corruptions[l.corruption].Lost = s.untrimmedRanges(l.revisions)
 		} else {
-			s.Corruptions[l.corruption].Lost = s.gapAfter(l.after)
+			s.Corruptions[l.corruption].Lost = s.holeAfter(l.after)
 		}
 	}
 	s.Newest = max(s.Newest, s.lastFound())
@@ -175,9 +175,9 @@ func (s *scan) untrimmedRanges(revisions []uint64) (ranges []Range) {
 	return ranges
 }
 
-// gapAfter returns the revisions between after and the next intact record. Without such a record,
-// the gap ends with the log, or never if the end of the log is unknown.
-func (s *scan) gapAfter(after uint64) []Range {
+// holeAfter returns the revisions between after and the next intact record. Without such a record,
+// the hole ends with the log, or never if the end of the log is unknown.
+func (s *scan) holeAfter(after uint64) []Range {
 	next, _ := slices.BinarySearchFunc(s.Records, after+1, func(r Record, revision uint64) int {
 		return cmp.Compare(r.Revision, revision)
 	})
