@@ -57,6 +57,13 @@ func (f *findings) add(e *format.Entry, isSelected bool, listed *watermark, seed
 	}
 }
 
+// sharesSegment reports whether a manifest lists the segment of some piece.
+func (f *findings) sharesSegment(m *format.Manifest) bool {
+	return slices.ContainsFunc(f.pieces, func(p *storedPiece) bool {
+		return slices.ContainsFunc(m.Segments, func(s format.Segment) bool { return idOf(s) == p.piece.segment })
+	})
+}
+
 // A location stands for a record. It holds no key, because a full copy can have millions
 // (BenchmarkHistory in the kv command).
 type location struct {
