@@ -3,6 +3,7 @@ package repository
 import (
 	"context"
 	"errors"
+	"fmt"
 	"regexp"
 	"slices"
 	"sort"
@@ -103,7 +104,9 @@ func (t *Timeline) Sample(ctx context.Context, bucket string, indexes []int) ([]
 
 // storedNames matches the names under which a bucket can be stored: see catalog.ReplacementName.
 func storedNames(bucket string) *regexp.Regexp {
-	return regexp.MustCompile(`^` + regexp.QuoteMeta(bucket) + `(-[A-Z2-7]{12})?$`)
+	const maxPrefix = 200
+	prefix := fmt.Sprintf("%.*s", maxPrefix, bucket)
+	return regexp.MustCompile(`^(` + regexp.QuoteMeta(bucket) + `|` + regexp.QuoteMeta(prefix) + `-[A-Z2-7]{12})$`)
 }
 
 // lastUpTo returns the index of the last point that is not after a time, or -1.
