@@ -329,11 +329,11 @@ func (d *decoder) manifest(bucket string, text []byte) *format.Manifest {
 func (d *decoder) piece() (p piece) {
 	p.segment.number = d.unsigned(math.MaxInt64)
 	p.segment.salt = d.u32()
-	p.from = int64(d.unsigned(maxSegment))
+	p.from = int64(d.unsigned(maxSegment - 1))
 	p.size = int64(d.unsigned(uint64(maxSegment - p.from - 1)))
 	p.sum = d.u32()
 	p.totalSum = d.u32()
-	if p.size <= 0 || p.from+p.size >= maxSegment {
+	if p.size == 0 {
 		d.fail(errMalformed)
 	}
 	return p
