@@ -82,7 +82,7 @@ func (s *state) compare(other *state) (c comparison) {
 		c.behind = c.behind || b.newest < theirs.newest
 	}
 	readable := s.points > 0 && other.points > 0
-	c.equal = readable && !c.lacks && maps.EqualFunc(s.buckets, other.buckets, (*bucket).equal)
+	c.equal = readable && maps.EqualFunc(s.buckets, other.buckets, (*bucket).equal)
 	return c
 }
 
