@@ -10,6 +10,7 @@ import (
 
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore/vfs"
+	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 
 // A readCounter counts the files that are opened for reading, and the bytes that are read.
@@ -65,4 +66,13 @@ func TestNewestNeedsEveryAncestor(t *testing.T) {
 			assert.ErrorIs(f, err, store.ErrCorrupt, lost)
 		})
 	}
+}
+
+func TestNewestListsOnlyTheLastChain(t *testing.T) {
+	s := sketchTwoChains(t)
+	listed := s.count(crashfs.List, func() {
+		_, _, err := readNewest(t.Context(), s.disk, repoDir)
+		require.NoError(t, err)
+	})
+	require.Equal(t, 2, listed, "the repository and one chain")
 }

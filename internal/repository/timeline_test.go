@@ -2,12 +2,15 @@ package repository
 
 import (
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv/internal/catalog"
 	"github.com/revkv/kv/store"
+	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 
 func (f *fixture) samples(bucket string, indexes ...int) ([]Sample, *Timeline) {
@@ -107,4 +110,113 @@ func TestRecreationIsFoundAtItsPoint(t *testing.T) {
 			}
 		}
 	})
+}
+
+func (s *repoSketch) timeline() *Timeline {
+	timeline, err := readTimeline(s.Context(), s.disk, repoDir)
+	require.NoError(s, err)
+	return timeline
+}
+
+// sample samples the bucket shop, and counts the trailers that this reads.
+func (s *repoSketch) sample(indexes ...int) (samples []Sample, reads int) {
+	timeline := s.timeline()
+	reads = s.count(crashfs.Open, func() {
+		var err error
+		samples, err = timeline.Sample(s.Context(), "shop", indexes)
+		require.NoError(s, err)
+	})
+	return samples, reads
+}
+
+func TestOnlyAnInnerSampleOfAWideRangeMovesToAFullCopy(t *testing.T) {
+	const (
+		n    = shortSearch + 5 // the points of a chain
+		wide = minChains * n
+	)
+	s := newSketch(t)
+	for i := range int64(wide + n + 1) {
+		if i%n == 0 {
+			s.full(i+1, withShop(putOf(uint64(i/n+1), "tea")))
+		} else {
+			s.next(i + 1)
+		}
+	}
+	for name, c := range map[string]struct {
+		indexes   []int
+		wantInner int
+		reads     int
+	}{
+		"a wide range":                 {[]int{n - 1, 2*n - 1, n - 1 + wide}, n, n + (shortSearch + 1) + n},
+		"a distant previous sample":    {[]int{0, 2*n - 1, wide}, n, 1 + (shortSearch + 1) + 1},
+		"a narrower range":             {[]int{1, 2*n - 1, wide}, 2*n - 1, 2 + n + 1},
+		"a recent change":              {[]int{0, n + shortSearch - 1, wide}, n + shortSearch - 1, 1 + shortSearch + 1},
+		"a full copy that was sampled": {[]int{n, 2*n - 1, n + wide}, n, 1 + shortSearch + 1},
+		"a close previous sample":      {[]int{0, 3, wide}, 3, 1 + 3 + 1},
+	} {
+		var want []Sample
+		for _, index := range []int{c.indexes[0], c.wantInner, c.indexes[2]} {
+			want = append(want, Sample{index, uint64(index/n + 1)})
+		}
+		samples, reads := s.sample(c.indexes...)
+		require.Equal(t, want, samples, name)
+		require.Equal(t, c.reads, reads, name)
+	}
+}
+
+func TestASampleHasTheLastChangeOfItsBucket(t *testing.T) {
+	s := newSketch(t)
+	s.full(1, withShop(putOf(1, "tea")))
+	s.next(2, withWrites("shop", putOf(2, "tea")), withStale(Stale{Bucket: "shop"}))
+	s.next(3)
+	s.next(4, withDeleted("shop"))
+	s.next(5, withBucket(replacementOfShop, shopEntry, putOf(7, "tea")))
+	s.next(5, withWrites(replacementOfShop, putOf(8, "tea"))) // the last point of a time counts
+	for index, want := range []Sample{{0, 1}, {0, 1}, {2, 2}, {3, 0}, {4, 8}} {
+		samples, _ := s.sample(0, index)
+		require.Equal(t, []Sample{{0, 1}, want}, samples)
+	}
+}
+
+func TestAReplacedReplicaWithALongNameIsSampled(t *testing.T) {
+	name := strings.Repeat("Long", 60)
+	s := newSketch(t)
+	s.full(1, withBucket(catalog.ReplacementName(name), bucketEntry{Bucket: name}, putOf(7, "tea")))
+	samples, err := s.timeline().Sample(t.Context(), name, []int{0})
+	require.NoError(t, err)
+	require.Equal(t, []Sample{{0, 7}}, samples)
+}
+
+func TestRecreationsAreSearchedOnlyBetweenDifferentBuckets(t *testing.T) {
+	replica := func(created int64, streamCreated string) content {
+		source := []byte(`{"created":"` + streamCreated + `T00:00:00Z"}`)
+		return withBucket("shop", bucketEntry{Bucket: "shop", Created: created, Source: &source})
+	}
+	s := newSketch(t)
+	s.full(1, replica(1, "2000-01-01"))
+	s.next(2)
+	require.NoError(t, s.disk.WriteFile(s.paths[1], []byte("corrupt")))
+	s.next(3, replica(2, "2001-01-01"))
+	s.next(4, replica(2, "2001-01-01"))
+	s.full(5, replica(2, "2001-01-01"))
+	s.next(6)
+	s.next(7, replica(3, "2001-01-01"))
+	timeline := s.timeline()
+	for name, c := range map[string]struct {
+		from, to int
+		want     []int
+		reads    int
+	}{
+		"between two chains":           {0, 4, []int{2}, 4},
+		"within a chain":               {2, 3, []int{2}, 5},
+		"a stream is downloaded again": {4, 6, nil, 2},
+		"a sample is missing":          {-1, 4, nil, 1},
+	} {
+		reads := s.count(crashfs.Open, func() {
+			found, err := timeline.Recreations(t.Context(), "shop", []Sample{{Index: c.from}, {Index: c.to}})
+			require.NoError(t, err, name)
+			require.Equal(t, c.want, found, name)
+		})
+		require.Equal(t, c.reads, reads, name)
+	}
 }

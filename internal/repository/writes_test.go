@@ -315,6 +315,22 @@ func TestWritesOfAHiddenBucketWaitForItsPoint(t *testing.T) {
 	})
 }
 
+func TestANewBucketInheritsNoWritesOfAnAbortedImport(t *testing.T) {
+	inProcess(t, func(f *fixture) {
+		f.put("other", "tea", "0")
+		r, err := f.db.NewReplica(f.Context(), kv.Config{Bucket: "shop"}, nil)
+		require.NoError(f, err)
+		record := store.Record{Revision: 1, Operation: store.Put, Key: "tea", Value: []byte("aborted"), Created: time.Now().UnixNano()}
+		require.NoError(f, r.Apply(&kv.ReplicaPart{Records: []store.Replayed{{Record: record}}}))
+		f.save()
+		require.NoError(f, r.Close())
+		f.put("shop", "tea", "1")
+		f.save()
+		values, _ := f.writes("tea")
+		require.Equal(f, []string{"1"}, values)
+	})
+}
+
 // In a fork, a point with a greater number can have an earlier time.
 func TestTTLPeriodKeepsItsLatestTime(t *testing.T) {
 	manifest := &format.Manifest{Config: []byte(`{"bucket":"shop","created":1}`)}
@@ -325,6 +341,7 @@ func TestTTLPeriodKeepsItsLatestTime(t *testing.T) {
 	ttl, err := h.longestFrom(t.Context(), 20, bucketEntry{Created: 1, TTL: time.Second})
 	require.NoError(t, err)
 	require.Zero(t, ttl)
+	require.Len(t, h.periods, 1, "repeated manifests need no memory")
 }
 
 func TestDamageIsReportedOnce(t *testing.T) {
@@ -405,4 +422,100 @@ func (f *fixture) revisionsSince(q Query) (revisions []uint64, c *Coverage) {
 	})
 	require.NoError(f, err)
 	return revisions, c
+}
+
+// writes lists the bucket shop, by default with all keys, as in "tea@1* tea@2": keys with
+// revisions, and a star for a superseded write.
+func (s *repoSketch) writes(q Query) (string, *Coverage) {
+	q.Bucket = "shop"
+	if q.Wants == nil {
+		q.Wants = anyKey
+	}
+	var rows []string
+	c, err := listWrites(s.Context(), s.disk, repoDir, q, func(w *Write) error {
+		row := fmt.Sprintf("%s@%d", w.Key, w.Revision)
+		if w.Superseded {
+			row += "*"
+		}
+		rows = append(rows, row)
+		return nil
+	})
+	require.NoError(s, err)
+	return strings.Join(rows, " "), c
+}
+
+func noKey(string) bool { return false }
+
+func TestWritesAreThoseOfTheVisibleBucket(t *testing.T) {
+	hidden := bucketEntry{Bucket: "shop", Importing: true}
+	recreated := bucketEntry{Bucket: "shop", Created: 2}
+	for name, c := range map[string]struct {
+		points []content
+		want   string
+		breaks []Break
+	}{
+		"deleted": {
+			[]content{withShop(putOf(1, "a")), withDeleted("shop"), withBucket("other", bucketEntry{Bucket: "other"})},
+			"a@1", []Break{{unix(2), Vanished}},
+		},
+		"compacted during its import": {
+			[]content{withBucket("shop", hidden, putOf(1, "a"), putOf(2, "b")), withShop(putOf(1, "a"), putOf(3, "b"))},
+			"a@1 b@2* b@3", nil,
+		},
+		"replaced before the old bucket is deleted": {
+			// The point is repeated, because the order of the buckets in a map is random.
+			append([]content{withShop(putOf(1, "a"))}, slices.Repeat([]content{withBucket(replacementOfShop, recreated, putOf(1, "b"))}, 100)...),
+			"a@1 b@1", []Break{{unix(2), Recreated}},
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newSketch(t)
+			s.full(1, c.points[0])
+			for i, p := range c.points[1:] {
+				s.next(int64(i+2), p)
+			}
+			rows, coverage := s.writes(Query{})
+			require.Equal(t, c.want, rows)
+			require.Equal(t, c.breaks, coverage.Breaks)
+			require.Empty(t, coverage.Damage)
+		})
+	}
+}
+
+func TestAWriteThatItsPointHasTrimmedIsSuperseded(t *testing.T) {
+	s := newSketch(t)
+	s.full(1, withShop(putOf(1, "a"), putOf(2, "b"), putOf(3, "c")), withTombstones(3), withTombstones(1))
+	rows, _ := s.writes(Query{})
+	require.Equal(t, "a@1* b@2 c@3*", rows)
+}
+
+func TestEachBranchContinuesTheWritesOfThePreviousChain(t *testing.T) {
+	s := newSketch(t)
+	s.full(1, withShop(putOf(1, "a")))
+	s.full(2, withBucket("other", bucketEntry{Bucket: "other"}))
+	s.fork().next(3, withShop(putOf(1, "a"), putOf(2, "b")))
+	s.next(4, withShop(putOf(1, "a"), putOf(2, "c")))
+	opened := s.count(crashfs.Open, func() {
+		rows, c := s.writes(Query{})
+		require.Equal(t, "a@1 b@2 c@2", rows)
+		require.Equal(t, []BreakKind{Vanished}, kindsOf(c.Breaks))
+	})
+	require.Equal(t, 2+1+2*2, opened, "the full copies, the first chain, and two branches")
+}
+
+func TestEachRepositoryListsItsOwnWrites(t *testing.T) {
+	s := newSketch(t)
+	s.full(1, withShop(putOf(1, "a")))
+	s.another().full(2, withShop(putOf(1, "b")))
+	rows, c := s.writes(Query{})
+	require.Equal(t, "a@1 b@1", rows)
+	require.Empty(t, c.Breaks)
+}
+
+func TestTheWritesOfAPieceShareOneRead(t *testing.T) {
+	s := newSketch(t)
+	s.full(1, withShop(largePut(1, "a"), putOf(2, "b"), putOf(3, "c")))
+	none := s.count(crashfs.ReadAt, func() { s.writes(Query{Wants: noKey}) })
+	all := s.count(crashfs.ReadAt, func() { s.writes(Query{}) })
+	require.Equal(t, none, all)
 }
