@@ -3,8 +3,6 @@ package repository
 import (
 	"context"
 	"errors"
-	"fmt"
-	"regexp"
 	"slices"
 	"sort"
 	"time"
@@ -82,13 +80,13 @@ func readTimeline(ctx context.Context, fsys vfs.FS, dir string) (*Timeline, erro
 // No sample, not even the first or the last, is of a point at which the bucket is stale. Such a point
 // lacks writes from before its time, so a rollback up to that time would undo more than was counted.
 func (t *Timeline) Sample(ctx context.Context, bucket string, indexes []int) ([]Sample, error) {
-	storedName := storedNames(bucket)
+	filter := newBucketFilter(bucket)
 	var samples []Sample
 	previous := Sample{Index: -1}
 	for i, index := range indexes {
 		isInner := i > 0 && i < len(indexes)-1
 		hasShortChain := len(t.points[index].chain.points)*minChains <= indexes[len(indexes)-1]-indexes[0]
-		next, err := t.sampleAt(ctx, storedName, index, previous, isInner && hasShortChain)
+		next, err := t.sampleAt(ctx, filter, index, previous, isInner && hasShortChain)
 		switch {
 		case errors.Is(err, store.ErrCorrupt):
 			t.Damage = err
@@ -102,20 +100,13 @@ func (t *Timeline) Sample(ctx context.Context, bucket string, indexes []int) ([]
 	return samples, nil
 }
 
-// storedNames matches the names under which a bucket can be stored: see catalog.ReplacementName.
-func storedNames(bucket string) *regexp.Regexp {
-	const maxPrefix = 200
-	prefix := fmt.Sprintf("%.*s", maxPrefix, bucket)
-	return regexp.MustCompile(`^(` + regexp.QuoteMeta(bucket) + `|` + regexp.QuoteMeta(prefix) + `-[A-Z2-7]{12})$`)
-}
-
 // lastUpTo returns the index of the last point that is not after a time, or -1.
 func (t *Timeline) lastUpTo(limit time.Time) int {
 	return sort.Search(len(t.Times), func(i int) bool { return t.Times[i].After(limit) }) - 1
 }
 
 // sampleAt searches backwards for the last change of a bucket, as far as the previous sample.
-func (t *Timeline) sampleAt(ctx context.Context, storedName *regexp.Regexp, index int, previous Sample, mayMove bool) (Sample, error) {
+func (t *Timeline) sampleAt(ctx context.Context, filter *bucketFilter, index int, previous Sample, mayMove bool) (Sample, error) {
 	for i := index; i > previous.Index; i-- {
 		if mayMove && index-i == shortSearch {
 			for i > previous.Index+1 && !t.points[i].isFullCopy() {
@@ -127,24 +118,21 @@ func (t *Timeline) sampleAt(ctx context.Context, storedName *regexp.Regexp, inde
 			index = i
 		}
 		at := t.points[i]
-		if err := ctx.Err(); err != nil {
-			return Sample{}, err
-		}
-		p, err := at.chain.read(at.entry)
+		p, err := filter.read(ctx, at)
 		if err != nil {
 			return Sample{}, err
 		}
-		if j := slices.IndexFunc(p.stale, func(s Stale) bool { return storedName.MatchString(s.Bucket) }); j >= 0 && i == index {
-			current := min(t.lastUpTo(p.stale[j].Time), index-1)
+		if len(p.stale) > 0 && i == index {
+			current := min(t.lastUpTo(p.stale[0].Time), index-1)
 			if current <= previous.Index {
 				return previous, nil
 			}
-			return t.sampleAt(ctx, storedName, current, previous, mayMove)
+			return t.sampleAt(ctx, filter, current, previous, mayMove)
 		}
-		if j := slices.IndexFunc(p.changes, func(c change) bool { return storedName.MatchString(c.bucket) }); j >= 0 {
-			return Sample{index, p.changes[j].newest}, nil
+		if len(p.changes) > 0 {
+			return Sample{index, p.changes[0].newest}, nil
 		}
-		if at.isFullCopy() || slices.ContainsFunc(p.deleted, storedName.MatchString) {
+		if at.isFullCopy() || len(p.deleted) > 0 {
 			return Sample{index, 0}, nil
 		}
 	}
@@ -158,7 +146,7 @@ func (t *Timeline) sampleAt(ctx context.Context, storedName *regexp.Regexp, inde
 // the manifests in the samples and in the full copies of their chains, and reads the points between
 // two of them only if they differ. It misses a recreation that none of these manifests follows.
 func (t *Timeline) Recreations(ctx context.Context, bucket string, samples []Sample) ([]int, error) {
-	storedName := storedNames(bucket)
+	filter := newBucketFilter(bucket)
 	var probes []int
 	for _, s := range samples {
 		if s.Index >= 0 {
@@ -171,7 +159,7 @@ func (t *Timeline) Recreations(ctx context.Context, bucket string, samples []Sam
 	var known *replicaEntry
 	var knownAt int
 	for _, probe := range slices.Compact(probes) {
-		found, err := t.entryAt(ctx, storedName, probe)
+		found, err := t.entryAt(ctx, filter, probe)
 		if err != nil {
 			return nil, err
 		}
@@ -179,7 +167,7 @@ func (t *Timeline) Recreations(ctx context.Context, bucket string, samples []Sam
 			continue
 		}
 		for i := knownAt + 1; i <= probe && found.replaces(known); i++ {
-			next, err := t.entryAt(ctx, storedName, i)
+			next, err := t.entryAt(ctx, filter, i)
 			if err != nil {
 				return nil, err
 			}
@@ -195,12 +183,8 @@ func (t *Timeline) Recreations(ctx context.Context, bucket string, samples []Sam
 
 // entryAt returns the catalog entry of a bucket, or nil if the trailer of a point has no manifest of
 // it or is corrupt.
-func (t *Timeline) entryAt(ctx context.Context, storedName *regexp.Regexp, index int) (*replicaEntry, error) {
-	if err := ctx.Err(); err != nil {
-		return nil, err
-	}
-	at := t.points[index]
-	p, err := at.chain.read(at.entry)
+func (t *Timeline) entryAt(ctx context.Context, filter *bucketFilter, index int) (*replicaEntry, error) {
+	p, err := filter.read(ctx, t.points[index])
 	if errors.Is(err, store.ErrCorrupt) {
 		return nil, nil
 	}
@@ -208,7 +192,7 @@ func (t *Timeline) entryAt(ctx context.Context, storedName *regexp.Regexp, index
 		return nil, err
 	}
 	for _, c := range p.changes {
-		if c.manifest == nil || !storedName.MatchString(c.bucket) {
+		if c.manifest == nil {
 			continue
 		}
 		if found := replicaOf(c.bucket, c.manifest); !found.Importing {

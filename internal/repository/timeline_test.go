@@ -220,3 +220,39 @@ func TestRecreationsAreSearchedOnlyBetweenDifferentBuckets(t *testing.T) {
 		require.Equal(t, c.reads, reads, name)
 	}
 }
+
+func TestABucketThatIsNamedLikeAReplacementIsNotSampled(t *testing.T) {
+	const other = "shop-TRANSACTIONS"
+	s := newSketch(t)
+	s.full(1, withShop(putOf(1, "tea")))
+	s.next(2, withBucket(other, bucketEntry{Bucket: other, Created: 2}, putOf(5, "order")))
+	s.next(3, withWrites(other, putOf(6, "order")))
+	s.next(4, withStale(Stale{Bucket: other}))
+	s.next(5, withDeleted(other))
+	for index := range s.paths {
+		samples, reads := s.sample(index)
+		require.Equal(t, []Sample{{index, 1}}, samples)
+		require.LessOrEqual(t, reads, index+1+2, "the manifest is searched once")
+		recreations, err := s.timeline().Recreations(t.Context(), "shop", samples)
+		require.NoError(t, err)
+		require.Empty(t, recreations)
+	}
+}
+
+func TestAReplacementWhoseManifestIsLostIsSampled(t *testing.T) {
+	s := newSketch(t)
+	s.full(1, withShop(putOf(1, "tea")))
+	s.next(2, withDeleted("shop"), withBucket(replacementOfShop, shopEntry, putOf(7, "tea")))
+	s.next(3, withWrites(replacementOfShop, putOf(8, "tea")))
+	require.NoError(t, s.disk.WriteFile(s.paths[1], []byte("corrupt")))
+	samples, _ := s.sample(2)
+	require.Equal(t, []Sample{{2, 8}}, samples)
+}
+
+func TestAStaleReplacementIsSampledAtItsLastState(t *testing.T) {
+	s := newSketch(t)
+	s.full(1, withBucket(replacementOfShop, shopEntry, putOf(7, "tea")))
+	s.next(2, withStale(Stale{Bucket: replacementOfShop, Time: unix(1)}))
+	samples, _ := s.sample(1)
+	require.Equal(t, []Sample{{0, 7}}, samples)
+}
