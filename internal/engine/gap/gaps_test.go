@@ -1,6 +1,7 @@
 package gap
 
 import (
+	"errors"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -48,4 +49,17 @@ func TestOverwritesBoundOnlyAnUnchangedLog(t *testing.T) {
 			require.Equal(t, c.until, until, name)
 		}
 	}
+}
+
+func TestGapsBecomeCurrentOnlyOnceTheyAreSaved(t *testing.T) {
+	c := newCatalog()
+	g := new(Gaps).WithGone(3, 30)
+	c.err = errors.New("no space")
+	require.Equal(t, c.err, c.tracker.Record(t.Context(), g, c.save))
+	require.Equal(t, c.err, c.tracker.RecordProvisionally(t.Context(), g, GoneKeys, 2, c.save))
+	require.Equal(t, &Gaps{}, c.tracker.Recorded())
+
+	c.err = nil
+	require.NoError(t, c.tracker.Record(t.Context(), g, c.save))
+	require.Equal(t, &Gaps{Gone: 3, GoneAt: 30}, c.tracker.Recorded())
 }

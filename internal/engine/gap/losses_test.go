@@ -90,3 +90,12 @@ func TestLossesOfAnEarlierReleaseProveNothing(t *testing.T) {
 		require.True(t, tracker.IsUncut(6))
 	}
 }
+
+func TestKeysWithoutACommonTokenAreMergedByShape(t *testing.T) {
+	var list List
+	for i := range maxLosses {
+		list.Add(fmt.Sprint("job-", i), permanent(1, 2), 0)
+	}
+	list.Add("config", permanent(8, 9), 0)
+	require.False(t, list.Covers("config", 1))
+}
