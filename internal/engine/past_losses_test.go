@@ -1,0 +1,70 @@
+package engine_test
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv/internal/engine"
+	"github.com/revkv/kv/internal/engine/gap"
+)
+
+func TestExpiryThatLosesNoValueNeedsNoSave(t *testing.T) {
+	runCases(t, map[string]string{
+		"in order":                 "put a 9, put a 10, put a 11, put a 12",
+		"full history without cut": "put a, put a 10, put a",
+	}, func(t *testing.T, script string) {
+		b := setup{role: asWriter, config: depth(3), script: script}.open(t)
+		require.Zero(t, b.saves.Load())
+	})
+}
+
+func TestNewOwnerAssumesLossesOnlyWhereExpiryWouldHideThem(t *testing.T) {
+	closedAt := func(revision uint64) *gap.Gaps { return &gap.Gaps{Overwrites: &gap.Overwrites{UpTo: revision}} }
+	type row struct {
+		setup
+		until []int64 // of each loss
+	}
+	forever := []int64{engine.Never}
+	runCases(t, map[string]row{
+		"complete history":   {setup{gaps: new(gap.Gaps), script: "-, put a 100"}, nil},
+		"first revision":     {setup{config: depth(2), script: "put a 90, put a 100"}, nil},
+		"incomplete history": {setup{script: "-, put a 90, put a 100"}, forever},
+		"TTL of the bucket":  {setup{config: engine.Config{TTL: 200 * time.Second}, script: "-, put a 100"}, []int64{second(202)}},
+
+		"closed, expiring marker":  {setup{gaps: closedAt(2), script: "-, purge a 100"}, []int64{second(100)}},
+		"closed, permanent marker": {setup{gaps: closedAt(3), script: "-, delete a, put a 100"}, nil},
+
+		"copied single version": {setup{role: asReplica, script: "-, put a 100"}, forever},
+		"copied purge":          {setup{role: asReplica, script: "-, purge a, put a 100"}, forever},
+		"copied heartbeat":      {setup{role: asReplica, config: depth(2), script: "put a 80, put a 90, put a 100"}, nil},
+		"copied overwrite":      {setup{role: asReplica, config: depth(2), script: "put a, put a 90, put a 100"}, forever},
+	}, func(t *testing.T, c row) {
+		var until []int64
+		for _, l := range c.open(t).own().Losses.List {
+			until = append(until, l.Until)
+		}
+		require.Equal(t, c.until, until)
+	})
+}
+
+func TestPromotionSkipsAKeyThatOnlyAViewRetains(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := setup{role: asReplica, script: "put b 100, put b 100, put a 100"}.open(t)
+		b.view()
+		b.lose(3)
+		require.Empty(t, b.own().Losses.List)
+	})
+}
+
+func TestPromotedReplicaKeepsTheEvictionsOfItsOrigin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := setup{role: asReplica, script: "-, put b, put c, put d"}.open(t)
+		require.NoError(t, b.replica.Assume(0, 3))
+		require.Equal(t, "? ? - -", b.states("a"))
+		b.own()
+		require.Equal(t, "? ? - -", b.states("a"))
+	})
+}
