@@ -235,7 +235,7 @@ func (e *Engine) assumedEviction(g *gap.Gaps) uint64 {
 		return 0
 	case e.config.Load().evicts():
 		return newest
-	case len(g.Depth) > 1 && g.Depth[0] == g.Depth[1]: // it may have stopped evicting: see gapsAfter
+	case len(g.Depth) > 0 && g.Depth[0] > 0: // it may have stopped evicting: see gapsAfter
 		return g.Depth[0]
 	case e.followedLog != nil: // also after a promotion
 		return e.followedLog.Seen().Evicted

@@ -68,3 +68,21 @@ func TestPromotedReplicaKeepsTheEvictionsOfItsOrigin(t *testing.T) {
 		require.Equal(t, "? ? - -", b.states("a"))
 	})
 }
+
+// Revision 3 has evicted a. An earlier release has then switched eviction off, and recorded only
+// that all histories may be cut.
+func TestEvictionsOfAnEarlierReleaseAreAssumed(t *testing.T) {
+	stoppedWith := func(depth int) *gap.Gaps { return new(gap.Gaps).WithDepth(0, depth, 3) }
+	runCases(t, map[string]setup{
+		"with history":        {gaps: stoppedWith(5)},
+		"without history":     {config: depth(1), gaps: stoppedWith(1)},
+		"history added later": {gaps: stoppedWith(1).WithDepth(1, 5, 4)},
+	}, func(t *testing.T, s setup) {
+		s.script = "-, put b, put c, put d"
+		for _, s.role = range []role{asUnstarted, asPartialReplica} {
+			b := s.open(t)
+			b.Start()
+			require.Equal(t, "? ? - -", b.states("a"))
+		}
+	})
+}
