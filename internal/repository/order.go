@@ -207,9 +207,9 @@ func heads(lines []line) (found []place) {
 		end := place{l, len(l) - 1, len(l.end().points) - 1}
 		found = append(found, end)
 		for i, c := range l {
-			fork := place{l, i, latestOfForks(c.points)}
-			if fork.point >= 0 && fork.entry().nanos > end.entry().nanos {
-				found = append(found, fork)
+			latest, isForked := latestOfForks(c.points)
+			if isForked && c.points[latest].nanos > end.entry().nanos {
+				found = append(found, place{l, i, latest})
 			}
 		}
 	}
@@ -217,16 +217,15 @@ func heads(lines []line) (found []place) {
 	return found
 }
 
-// latestOfForks returns the index of the latest point from the first repeated number on, or -1.
-func latestOfForks(points []entry) int {
-	latest := -1
+// latestOfForks returns the index of the latest point from the first repeated number on.
+func latestOfForks(points []entry) (index int, isForked bool) {
 	for i := 1; i < len(points); i++ {
-		beginsFork := latest < 0 && points[i].number == points[i-1].number
-		if beginsFork || latest >= 0 && points[i].nanos > points[latest].nanos {
-			latest = i
+		if points[i].number == points[i-1].number {
+			latest := slices.MaxFunc(points[i:], func(a, b entry) int { return cmp.Compare(a.nanos, b.nanos) })
+			return slices.Index(points, latest), true
 		}
 	}
-	return latest
+	return 0, false
 }
 
 // newestOf returns the last candidate, which has the latest time. If revisions or numbers contradict

@@ -73,8 +73,8 @@ func (w *Writer) holdIfMixed(ctx context.Context, chains []chain, firstKept chai
 // kept chain began. The ages of the later chains say nothing about those points.
 func hasRecentFork(lines []line, firstKept chain) bool {
 	for _, c := range slices.Concat(lines...) {
-		latest := latestOfForks(c.points)
-		if c.number < firstKept.number && latest >= 0 && c.points[latest].nanos > firstKept.nanos {
+		latest, isForked := latestOfForks(c.points)
+		if c.number < firstKept.number && isForked && c.points[latest].nanos > firstKept.nanos {
 			return true
 		}
 	}
