@@ -63,6 +63,8 @@ type fixture struct {
 	live    *kv.DB // nil if the Writer is in the process of db
 	opts    Options
 	w       *Writer
+
+	dbOptions []kv.OpenOption // for the next boot
 }
 
 // newFixture starts a Writer, which sees the database from outside if live is set.
@@ -92,7 +94,8 @@ func (f *fixture) boot(disk *crashfs.FS) {
 	if f.db != nil {
 		require.NoError(f, f.db.Close())
 	}
-	db, err := kv.Open(dbDir, kv.FileSystem(disk), kv.SegmentSize(4096))
+	options := append([]kv.OpenOption{kv.FileSystem(disk), kv.SegmentSize(4096)}, f.dbOptions...)
+	db, err := kv.Open(dbDir, options...)
 	require.NoError(f, err)
 	f.db = db
 	f.disk = disk

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/disk"
 	"github.com/revkv/kv/internal/onserver"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
@@ -191,14 +192,19 @@ func TestLongDownloadIsNoStall(t *testing.T) {
 
 // download replaces a bucket by the replica of a stream that keeps its identity, and has some revisions.
 func (f *serverFixture) download(bucket, storage string, replicas int, revisions uint64) {
-	time.Sleep(time.Second)
-	if err := f.db.DeleteBucket(f.Context(), bucket); !errors.Is(err, kv.ErrBucketNotFound) {
-		require.NoError(f, err)
-	}
 	metadata := map[string]string{onserver.LocalPrefix + "storage": storage, onserver.OriginalKey: fmt.Sprintf(`{"num_replicas":%d}`, replicas)}
 	source, err := json.Marshal(onserver.Identity{Created: time.Unix(1, 0)})
 	require.NoError(f, err)
-	r, err := f.db.NewReplica(f.Context(), kv.Config{Bucket: bucket, Metadata: metadata}, source)
+	f.replicate(kv.Config{Bucket: bucket, Metadata: metadata}, source, revisions)
+}
+
+// replicate replaces a bucket by the replica of a source.
+func (f *serverFixture) replicate(config kv.Config, source []byte, revisions uint64) {
+	time.Sleep(time.Second)
+	if err := f.db.DeleteBucket(f.Context(), config.Bucket); !errors.Is(err, kv.ErrBucketNotFound) {
+		require.NoError(f, err)
+	}
+	r, err := f.db.NewReplica(f.Context(), config, source)
 	require.NoError(f, err)
 	require.NoError(f, r.Apply(&kv.ReplicaPart{Newest: revisions}))
 	require.NoError(f, errors.Join(r.Publish(), r.Close()))
@@ -228,6 +234,82 @@ func TestEmptyBucketInMemoryProvesNoSurvival(t *testing.T) {
 		f.remove("b")
 		require.NoError(f, f.saveBehind().Warning)
 		f.download("cache", "memory", 1, 0)
+		assert.ErrorIs(f, f.saveBehind().Warning, ErrReplaced)
+	})
+}
+
+func TestOnlyFewerRevisionsOfTheSameStreamAreALoss(t *testing.T) {
+	identity := func(created time.Time) []byte {
+		source, err := json.Marshal(onserver.Identity{Created: created})
+		require.NoError(t, err)
+		return source
+	}
+	stream := identity(time.Unix(1, 0))
+	for name, c := range map[string]struct {
+		before, after []byte
+		revisions     uint64 // it had 1
+		isHeld        bool
+	}{
+		"fewer":                  {stream, stream, 0, true},
+		"as many":                {stream, stream, 1, false},
+		"more":                   {stream, stream, 2, false},
+		"another stream":         {stream, identity(time.Unix(2, 0)), 0, false},
+		"no replica before":      {nil, stream, 0, false},
+		"an unreadable identity": {[]byte("?"), identity(time.Time{}), 0, false},
+	} {
+		withServer(t, func(f *serverFixture, _ time.Time) {
+			if c.before != nil {
+				f.replicate(kv.Config{Bucket: "a"}, c.before, 1)
+				f.saveBehind()
+			}
+			f.replicate(kv.Config{Bucket: "a"}, c.after, c.revisions)
+			assert.Equal(f, c.isHeld, errors.Is(f.saveBehind().Warning, ErrReplaced), name)
+		})
+	}
+}
+
+func TestReplicaThatIsBehindAndWentBackIsNotSaved(t *testing.T) {
+	withServer(t, func(f *serverFixture, _ time.Time) {
+		older := f.disk.Strict()
+		f.put("a", "k", "latest")
+		f.saveBehind()
+		f.boot(older)
+		f.saveBehind("a")
+		assert.Equal(f, "latest", f.value(newest, "a", "k"))
+	})
+}
+
+func TestFullCopyReadsTheReplicasThatAreBehind(t *testing.T) {
+	withServer(t, func(f *serverFixture, _ time.Time) {
+		f.put("a", "k", "received")
+		f.w.intact = false
+		f.saveBehind("a")
+		assert.Equal(f, "received", f.value(newest, "a", "k"))
+
+		f.removeChain(f.chains()[1])
+		f.saveBehind("a")
+		assert.Equal(f, "received", f.value(newest, "a", "k"), "without new writes, and without the previous chain")
+	})
+}
+
+func TestFirstPointOfAReplacedServerOmitsStaleBuckets(t *testing.T) {
+	withServer(t, func(f *serverFixture, _ time.Time) {
+		f.recreate("a")
+		require.ErrorIs(f, f.saveBehind("b").Warning, ErrReplaced)
+		assert.Equal(f, "new", f.value(newest, "a", "k"))
+		assert.Contains(f, f.value(newest, "b", "k"), "not found")
+	})
+}
+
+func TestReplicaWithAnUnreadableEntryKeepsItsNameAndProvesNoSurvival(t *testing.T) {
+	withServer(t, func(f *serverFixture, _ time.Time) {
+		f.alterBucket("b", func(b *disk.BucketFiles) { b.Manifest.Config = []byte("?") })
+		f.saveBehind()
+		require.NoError(f, f.saveBehind("a").Warning, "the same entry is the same bucket")
+		f.behind = []string{"b"}
+		_, err := f.trySave()
+		assert.ErrorContains(f, err, "bucket b has its state of")
+		f.remove("a")
 		assert.ErrorIs(f, f.saveBehind().Warning, ErrReplaced)
 	})
 }

@@ -26,3 +26,18 @@ func TestPartialErrorGivesEachReasonOnce(t *testing.T) {
 	}
 	assert.Equal(t, len(stale), strings.Count(PartialError(stale).Error(), "\n"))
 }
+
+func TestPartialErrorAbridgesOnlyLongLists(t *testing.T) {
+	for reasons, want := range map[string]string{ // a letter for each bucket
+		"xxx":        ": bucket 0 is missing, bucket 1 is missing, bucket 2 is missing (x)",
+		"xxxx":       ": buckets 0, 1, 2, 3 are missing (x)",
+		"xxxxxxxxxx": ": buckets 0, 1, 2, 3, 4, 5, 6, 7, 8, 9 are missing (x)",
+		"xyz":        ": bucket 0 is missing (x); bucket 1 is missing (y); bucket 2 is missing (z)",
+	} {
+		var stale []Stale
+		for i, reason := range reasons {
+			stale = append(stale, Stale{Bucket: fmt.Sprint(i), Reason: string(reason)})
+		}
+		assert.EqualError(t, PartialError(stale), ErrPartial.Error()+want)
+	}
+}
