@@ -392,7 +392,7 @@ func TestMergeOnAFullDisk(t *testing.T) {
 
 // The files follow the live data, however much each run frees.
 func TestShortWritesReclaimGarbage(t *testing.T) {
-	for _, valueSize := range testsize.Pick([]int{2000}, []int{300, 2000, 7000}) {
+	for _, valueSize := range []int{300, 2000, 7000} {
 		x := newTool(t, valueSize)
 		for i := 1; i < toolKeys; i++ {
 			require.NoError(t, x.write(onDemandKey(i)))

@@ -13,7 +13,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/internal/testsize"
 )
 
 func onDemandKey(i int) string { return fmt.Sprintf("p%d.k%d", i%20, i) }
@@ -57,7 +56,7 @@ func TestOnDemandLikeMemory(t *testing.T) {
 		model, err := kv.New().CreateBucket(ctx, cfg)
 		require.NoError(t, err)
 		var newest uint64
-		for opening := range testsize.Pick(20, 60) {
+		for opening := range 60 {
 			opts := []kv.OpenOption{kv.SyncNever(), kv.SegmentSize(64 << 10), kv.LoadOnDemand()}
 			if opening%7 == 6 { // a writer without the option takes its turn
 				opts = opts[:2]
