@@ -235,10 +235,23 @@ func (e *Engine) assumedEviction(g *gap.Gaps) uint64 {
 		return 0
 	case e.config.Load().evicts():
 		return newest
-	case len(g.Depth) > 0 && g.Depth[0] > 0: // it may have stopped evicting: see gapsAfter
+	case e.mayHaveStoppedEvicting(g):
 		return g.Depth[0]
 	case e.followedLog != nil: // also after a promotion
 		return e.followedLog.Seen().Evicted
 	}
 	return 0
+}
+
+// mayHaveStoppedEvicting reports whether Depth[0] can be the revision at which eviction was switched
+// off. gapsAfter then sets all elements to it, but with depth 1 there is no second one to compare.
+//
+// Earlier releases have also set Depth[0] when they inferred gaps, to just below the oldest kept
+// revision. A version up to Depth[0] rules that out. Without one, no eviction is assumed, because
+// that would refuse rollbacks of buckets that have never evicted.
+func (e *Engine) mayHaveStoppedEvicting(g *gap.Gaps) bool {
+	if len(g.Depth) > 1 && g.Depth[0] == g.Depth[1] {
+		return true
+	}
+	return len(g.Depth) > 0 && e.index.Next(0, g.Depth[0]) != nil
 }

@@ -86,3 +86,17 @@ func TestEvictionsOfAnEarlierReleaseAreAssumed(t *testing.T) {
 		}
 	})
 }
+
+// No revision up to Depth[0] is kept, so only equal elements show that eviction was switched off.
+func TestGapsThatAnEarlierReleaseInferredAreNoEviction(t *testing.T) {
+	runCases(t, map[string]statesCase{
+		"inferred":                 {setup{config: depth(3), gaps: &gap.Gaps{Depth: []uint64{2, 3, 4}}}, "- - - -"},
+		"inferred without history": {setup{config: depth(1), gaps: &gap.Gaps{Depth: []uint64{2}}}, "- - - -"},
+		"switched off":             {setup{config: depth(3), gaps: &gap.Gaps{Depth: []uint64{2, 2, 2}}}, "? - - -"},
+	}, func(t *testing.T, c statesCase) {
+		c.script = "-, -, put b, put c"
+		b := c.open(t)
+		b.Start()
+		require.Equal(t, c.want, b.states("a"))
+	})
+}
