@@ -57,10 +57,16 @@ func (f *findings) add(e *format.Entry, isSelected bool, listed *watermark, seed
 	}
 }
 
-// sharesSegment reports whether a manifest lists the segment of some piece.
-func (f *findings) sharesSegment(m *format.Manifest) bool {
-	return slices.ContainsFunc(f.pieces, func(p *storedPiece) bool {
-		return slices.ContainsFunc(m.Segments, func(s format.Segment) bool { return idOf(s) == p.piece.segment })
+// areOfOtherBucket reports whether a manifest proves that the pieces are not of its bucket. A bucket
+// never reuses the number of a segment, but a new bucket repeats the numbers with other salts.
+func (f *findings) areOfOtherBucket(m *format.Manifest) bool {
+	salts := map[uint64]uint32{}
+	for _, p := range f.pieces {
+		salts[p.piece.segment.number] = p.piece.segment.salt
+	}
+	return slices.ContainsFunc(m.Segments, func(s format.Segment) bool {
+		salt, found := salts[s.Number]
+		return found && salt != s.Salt
 	})
 }
 

@@ -274,8 +274,8 @@ func (w *writeLister) applyChange(p *pointFile, c change) (*storedBucket, error)
 			return nil, nil
 		}
 		// A new bucket must not inherit the pending records of an aborted import. A hidden bucket
-		// has no creation time, so only the segments tell the two apart.
-		if old := w.stored[c.bucket]; old == nil || !old.pending.sharesSegment(c.manifest) {
+		// has no creation time that could tell the two apart.
+		if old := w.stored[c.bucket]; old == nil || old.pending.areOfOtherBucket(c.manifest) {
 			w.stored[c.bucket] = &storedBucket{name: c.bucket}
 		}
 		w.stored[c.bucket].entry = entry

@@ -458,7 +458,7 @@ func TestWritesAreThoseOfTheVisibleBucket(t *testing.T) {
 			[]content{withShop(putOf(1, "a")), withDeleted("shop"), withBucket("other", bucketEntry{Bucket: "other"})},
 			"a@1", []Break{{unix(2), Vanished}},
 		},
-		"compacted during its import": {
+		"saved again at the end of its import": {
 			[]content{withBucket("shop", hidden, putOf(1, "a"), putOf(2, "b")), withShop(putOf(1, "a"), putOf(3, "b"))},
 			"a@1 b@2* b@3", nil,
 		},
@@ -480,6 +480,27 @@ func TestWritesAreThoseOfTheVisibleBucket(t *testing.T) {
 			require.Empty(t, coverage.Damage)
 		})
 	}
+}
+
+func TestWritesOfAHiddenBucketOutlastItsCompaction(t *testing.T) {
+	inProcess(t, func(f *fixture) {
+		f.put("other", "large", strings.Repeat("x", 100_000)) // so that the chain continues
+		replica, err := f.db.NewReplica(f.Context(), kv.Config{Bucket: "shop"}, nil)
+		require.NoError(f, err)
+		apply := func(revision uint64, value string) {
+			record := putOf(revision, "tea")
+			record.Value = []byte(value)
+			require.NoError(f, replica.Apply(&kv.ReplicaPart{Records: []store.Replayed{{Record: record}}}))
+		}
+		apply(1, "green")
+		f.save()
+		require.NoError(f, replica.Publish())
+		apply(2, "black")
+		require.NoError(f, replica.Bucket().Compact(f.Context()))
+		f.save()
+		values, _ := f.writes("tea")
+		require.Equal(f, []string{"green*", "black"}, values)
+	})
 }
 
 func TestAWriteThatItsPointHasTrimmedIsSuperseded(t *testing.T) {
