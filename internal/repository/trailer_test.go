@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv/internal/testsize"
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore/format"
 )
@@ -125,4 +126,11 @@ func TestALongTrailerIsLoadedOnlyIfItsChecksumMatches(t *testing.T) {
 	_, err := c.readFullCopy()
 	require.ErrorContains(t, err, "the checksum of the trailer does not match")
 	require.Less(t, counter.bytes, 2*length)
+}
+
+func TestATrailerThatReadersWouldRejectIsNotWritten(t *testing.T) {
+	testsize.SkipUnlessFull(t)
+	huge := trailer{deleted: []string{strings.Repeat("x", maxTrailerLen)}}
+	_, err := huge.encode()
+	require.ErrorContains(t, err, "the limit is")
 }
