@@ -65,7 +65,7 @@ func (f *bucketFilter) isOther(name string) bool {
 }
 
 // findOwner returns the bucket that a chain stores under a name. The full copy usually has the
-// manifest. If that is lost, the name counts as that of a replacement.
+// manifest. If no readable point has it, the name counts as that of a replacement.
 func (f *bucketFilter) findOwner(ctx context.Context, l *listing, name string) (string, error) {
 	for _, e := range l.points {
 		if err := ctx.Err(); err != nil {

@@ -24,12 +24,12 @@
 //
 // Package natskv/internal/cluster defines marker, rollup, guard, proof and sweep. In addition:
 //
-//	holder          the process that has locked a directory, or that holds the lock of a command
+//	holder          the process that has locked a directory, or that holds the key of "kv lock"
 //	shared          of a directory, writable through its holder
 //	served          of a directory, offered to NATS clients by "kv serve"
 //	context         a file with the connection settings of the nats tool
 //	plain bucket    a bucket on a server that follows only the rules of NATS clients
-//	database        on a server, a kv.DB of natskv.OpenCluster; its buckets have [Transactions]
+//	database        a kv.DB that natskv.OpenCluster returns; its buckets have [Transactions]
 //	hidden          of a message, expired by the rules of a database, but still stored
 //	mirror          a stream that the server fills from another one, its origin
 //	replica         a read-only local bucket that follows a bucket on a server
@@ -90,7 +90,7 @@
 //	replica_set.go          keeps replicas of all buckets of a server, for a backup
 //	replica_set_worker.go   keeps one of these current
 //
-// The lock of a command, which is a key and not the lock of a directory:
+// The lock of "kv lock", which is a key and not the lock of a directory:
 //
 //	lock.go                 translates the values of package lease
 //	lock_directory.go       holds the lock in a directory; lock_remote.go holds it on a server
