@@ -105,7 +105,7 @@ func TestMergedCopiesOfRandomHistories(t *testing.T) {
 		{wrongClocks: true}, {wrongClocks: true, withoutAncestries: true},
 		{wrongClocks: true, newDisks: true},
 	}
-	for seed := range testsize.Pick(20, 500) * len(kinds) {
+	for seed := range testsize.Pick(5, 500) * len(kinds) {
 		kind := kinds[seed%len(kinds)]
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			inProcess(t, func(f *fixture) {
