@@ -228,6 +228,10 @@ func (e *Engine) assumedLoss(history []*Version, g *gap.Gaps, now int64) gap.Los
 
 // assumedEviction returns the revision up to which a bucket may have evicted before losses were
 // recorded, or 0.
+//
+// It misses the evictions of a bucket that has stopped evicting with depth 1. That gap has a single
+// element, like those that earlier releases inferred for buckets that never evicted. Taking it for
+// an eviction would refuse their rollbacks.
 func (e *Engine) assumedEviction(g *gap.Gaps) uint64 {
 	newest := e.index.Published()
 	switch {
@@ -235,23 +239,10 @@ func (e *Engine) assumedEviction(g *gap.Gaps) uint64 {
 		return 0
 	case e.config.Load().evicts():
 		return newest
-	case e.mayHaveStoppedEvicting(g):
+	case len(g.Depth) > 1 && g.Depth[0] == g.Depth[1]: // it may have stopped evicting: see gapsAfter
 		return g.Depth[0]
 	case e.followedLog != nil: // also after a promotion
 		return e.followedLog.Seen().Evicted
 	}
 	return 0
-}
-
-// mayHaveStoppedEvicting reports whether Depth[0] can be the revision at which eviction was switched
-// off. gapsAfter then sets all elements to it, but with depth 1 there is no second one to compare.
-//
-// Earlier releases have also set Depth[0] when they inferred gaps, to just below the oldest kept
-// revision. A version up to Depth[0] rules that out. Without one, no eviction is assumed, because
-// that would refuse rollbacks of buckets that have never evicted.
-func (e *Engine) mayHaveStoppedEvicting(g *gap.Gaps) bool {
-	if len(g.Depth) > 1 && g.Depth[0] == g.Depth[1] {
-		return true
-	}
-	return len(g.Depth) > 0 && e.index.Next(0, g.Depth[0]) != nil
 }

@@ -74,9 +74,8 @@ func TestPromotedReplicaKeepsTheEvictionsOfItsOrigin(t *testing.T) {
 func TestEvictionsOfAnEarlierReleaseAreAssumed(t *testing.T) {
 	stoppedWith := func(depth int) *gap.Gaps { return new(gap.Gaps).WithDepth(0, depth, 3) }
 	runCases(t, map[string]setup{
-		"with history":        {gaps: stoppedWith(5)},
-		"without history":     {config: depth(1), gaps: stoppedWith(1)},
-		"history added later": {gaps: stoppedWith(1).WithDepth(1, 5, 4)},
+		"with history":         {gaps: stoppedWith(5)},
+		"history raised later": {gaps: stoppedWith(2).WithDepth(2, 5, 4)},
 	}, func(t *testing.T, s setup) {
 		s.script = "-, put b, put c, put d"
 		for _, s.role = range []role{asUnstarted, asPartialReplica} {
@@ -87,7 +86,7 @@ func TestEvictionsOfAnEarlierReleaseAreAssumed(t *testing.T) {
 	})
 }
 
-// No revision up to Depth[0] is kept, so only equal elements show that eviction was switched off.
+// Only equal elements of Depth show that eviction was switched off.
 func TestGapsThatAnEarlierReleaseInferredAreNoEviction(t *testing.T) {
 	runCases(t, map[string]statesCase{
 		"inferred":                 {setup{config: depth(3), gaps: &gap.Gaps{Depth: []uint64{2, 3, 4}}}, "- - - -"},
