@@ -129,7 +129,7 @@ func TestALongTrailerIsLoadedOnlyIfItsChecksumMatches(t *testing.T) {
 }
 
 func TestATrailerThatReadersWouldRejectIsNotWritten(t *testing.T) {
-	testsize.SkipUnlessFull(t)
+	testsize.SkipIfShort(t, "it allocates 512 MiB")
 	huge := trailer{deleted: []string{strings.Repeat("x", maxTrailerLen)}}
 	_, err := huge.encode()
 	require.ErrorContains(t, err, "the limit is")
