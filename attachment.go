@@ -29,7 +29,7 @@ func (b *Bucket) Attach(ctx context.Context, name string, data []byte) error {
 	if err := b.db.checkLocal(ctx, "Attach", noAttachments); err != nil {
 		return err
 	}
-	if err := b.engine.Attach(ctx, name, data); err != nil {
+	if err := b.engine.Attach(ctx, strings.Clone(name), data); err != nil {
 		return b.attachmentError(ctx, op, name, err)
 	}
 	return nil
@@ -44,7 +44,7 @@ func (b *Bucket) Attachment(ctx context.Context, name string) ([]byte, error) {
 	if err := b.db.checkLocal(ctx, "Attachment", noAttachments); err != nil {
 		return nil, err
 	}
-	data, err := b.engine.Attachment(ctx, name)
+	data, err := b.engine.Attachment(ctx, strings.Clone(name)) // the read can outlast the call
 	if err != nil {
 		return nil, b.attachmentError(ctx, op, name, err)
 	}
@@ -68,7 +68,7 @@ func (db *DB) Attached(ctx context.Context, choose func(cfg Config, has func(att
 	for _, local := range buckets {
 		b := handleOf(local)
 		has := func(name string) bool {
-			data, err := b.engine.Attachment(ctx, name)
+			data, err := b.engine.Attachment(ctx, strings.Clone(name))
 			return err == nil && len(data) > 0
 		}
 		if choose(b.Config(), has) {

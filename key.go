@@ -64,7 +64,8 @@ func parsePattern(op, text string, anyKey bool) (subject.Pattern, error) {
 	return p, nil
 }
 
-// parsePatterns parses a list of patterns, none of which may cover another.
+// parsePatterns parses a list of patterns, none of which may cover another. The result shares no
+// memory with texts, so a watcher can keep it.
 func parsePatterns(op string, texts []string, anyKey bool) (subject.Set, error) {
 	patterns := make([]subject.Pattern, len(texts))
 	for i, text := range texts {
@@ -72,7 +73,7 @@ func parsePatterns(op string, texts []string, anyKey bool) (subject.Set, error) 
 		if err != nil {
 			return subject.Set{}, err
 		}
-		patterns[i] = p
+		patterns[i] = p.Clone()
 	}
 	set, covering, covered, ok := subject.NewSet(patterns)
 	if !ok {

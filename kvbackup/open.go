@@ -6,6 +6,7 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/revkv/kv"
@@ -38,7 +39,7 @@ func Open(ctx context.Context, path string, at time.Time) (*kv.DB, time.Time, er
 	if err := checkContext(ctx, opOpen); err != nil {
 		return nil, time.Time{}, err
 	}
-	path = disk.Locate(vfs.OS{}, path, nil)
+	path = disk.Locate(vfs.OS{}, strings.Clone(path), nil)
 	isRepository, err := repository.Detect(path)
 	switch {
 	case err != nil:

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -39,6 +40,9 @@ func OnlyKeys(patterns ...string) ReplicaOption {
 			return fmt.Errorf("OnlyKeys %q: %w", patterns, kv.ErrOverlappingPatterns)
 		}
 		r.options.Only = slices.Sorted(slices.Values(patterns))
+		for i, pattern := range r.options.Only {
+			r.options.Only[i] = strings.Clone(pattern)
+		}
 		return nil
 	}
 }
@@ -86,7 +90,7 @@ func LocalName(name string) ReplicaOption {
 		if !streamcfg.ValidName(name) {
 			return fmt.Errorf("LocalName %q: %w", name, jetstream.ErrInvalidBucketName)
 		}
-		r.options.LocalName = name
+		r.options.LocalName = strings.Clone(name)
 		return nil
 	}
 }

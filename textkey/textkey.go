@@ -39,7 +39,7 @@ func Encode(text string) string { return Join(strings.Split(text, ".")...) }
 //
 //	Pattern("user:1.*")    user=3A1.*
 func Pattern(pattern string) string {
-	tokens := strings.Split(pattern, ".")
+	tokens := strings.Split(strings.Clone(pattern), ".")
 	for i, token := range tokens {
 		if wildcard := token == "*" || token == ">" && i == len(tokens)-1; !wildcard {
 			tokens[i] = Join(token)
@@ -92,7 +92,7 @@ func Decode(key string) (string, error) {
 
 // Split returns the decoded tokens of a key from Join or Encode, and an error for any other key.
 func Split(key string) ([]string, error) {
-	texts := strings.Split(key, ".")
+	texts := strings.Split(strings.Clone(key), ".")
 	if !strings.Contains(key, "=") {
 		return texts, nil
 	}

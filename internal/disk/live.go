@@ -25,7 +25,7 @@ type Live struct {
 // OpenLive opens a directory in order to follow its writer.
 func OpenLive(dir string, opts Options) (*Live, error) {
 	opts.ReadOnly = true
-	dir = Locate(OrOS(opts.FS), dir, opts.Log)
+	dir = Locate(OrOS(opts.FS), strings.Clone(dir), opts.Log)
 	env, resolved, err := NewEnv(dir, opts)
 	if err != nil {
 		return nil, err

@@ -2,6 +2,7 @@ package engine
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"github.com/revkv/kv/internal/engine/reservation"
@@ -17,6 +18,7 @@ type Write struct {
 	Flags    store.Operation // with ForeignKey, the key may be one that only a server accepts
 	If       rule.Condition
 	KeepTTL  bool // the version expires when the value that it replaces would have
+	OwnsKey  bool // Key is a result of OwnKey, so the engine need not copy it
 	Key      string
 	Value    []byte        // preceded by the headers; the engine copies it
 	TTL      time.Duration // 0 if the version has no TTL of its own
@@ -30,6 +32,15 @@ type Write struct {
 	// Only limit markers have these.
 	previous uint64 // the revision that has expired
 	since    uint64 // Version.Since, if the key has expired unannounced
+}
+
+// OwnKey returns a key in memory that the caller cannot reuse, and that keeps no larger string
+// alive. It allocates only if the index lacks the key. It takes no lock.
+func (e *Engine) OwnKey(key string) string {
+	if v := e.index.Newest(key); v != nil {
+		return v.Key
+	}
+	return strings.Clone(key)
 }
 
 // A requester says on whose behalf writes are committed.

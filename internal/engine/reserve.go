@@ -51,8 +51,9 @@ func (tx *Tx) reserveKey(key string) {
 	if claim.HasKey(key) {
 		return
 	}
-	tx.reserve(func(other string) bool { return other == key })
-	claim.AddKey(key)
+	own := tx.ownKey(key)
+	tx.reserve(func(other string) bool { return other == own })
+	claim.AddKey(own)
 }
 
 // listReserved is List for an attempt with a lease. It reads batches of growing size, and reserves

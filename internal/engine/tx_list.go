@@ -33,7 +33,7 @@ func (tx *Tx) PrepareList(ctx context.Context, r *Range) error {
 }
 
 // List is View.List with the writes before the call. If the caller stops early, the keys after the
-// last one do not count as read.
+// last one do not count as read. The transaction keeps the strings of r.
 func (tx *Tx) List(r *Range, values bool) iter.Seq[*Version] {
 	return func(yield func(*Version) bool) {
 		if tx.closed {

@@ -46,9 +46,11 @@ func (tx *Tx) SizeWith(w *Write) int64 {
 	return size
 }
 
-// Write adds a write that has passed Check, and copies its value.
+// Write adds a write that has passed Check, and copies its key and value.
 func (tx *Tx) Write(w Write) {
 	w.If = rule.Always // validation covers it
+	w.Key = tx.ownKey(w.Key)
+	w.OwnsKey = true
 	w.Value = bytes.Clone(w.Value)
 	v := tx.provisional(&w)
 	survivor := tx.own.indexOf(w.Key)

@@ -61,6 +61,7 @@ func newClient(b jetstream.KeyValue, key string, ttl time.Duration, log *slog.Lo
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
+	key = strings.Clone(key) // renewals, the release and watchers outlast the call
 	c := &client{
 		bucket: b, conn: natsgo.Conn(b), key: key, log: log.With("bucket", b.Bucket(), "key", key),
 		retryInterval: min(ttl/20, maxRetryInterval),

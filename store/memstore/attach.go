@@ -3,6 +3,7 @@ package memstore
 import (
 	"bytes"
 	"maps"
+	"strings"
 	"sync"
 	"sync/atomic"
 )
@@ -30,7 +31,7 @@ func (a *Attachments) Attach(name string, data []byte) error {
 	if len(data) == 0 {
 		delete(all, name)
 	} else {
-		all[name] = bytes.Clone(data)
+		all[strings.Clone(name)] = bytes.Clone(data)
 	}
 	a.data.Store(&all)
 	return nil

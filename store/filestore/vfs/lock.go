@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"runtime"
+	"strings"
 	"time"
 
 	"github.com/gofrs/flock"
@@ -18,6 +19,7 @@ var (
 
 // Lock implements FS.
 func (o OS) Lock(name string) (io.Closer, error) {
+	name = strings.Clone(name) // the lock keeps it
 	if err := checkType(name, 0); errors.Is(err, fs.ErrNotExist) {
 		f, err := o.open(name, os.O_RDWR|os.O_CREATE)
 		if err != nil {

@@ -3,6 +3,7 @@ package crashfs
 import (
 	"io"
 	"os"
+	"strings"
 	"syscall"
 
 	"github.com/revkv/kv/store/filestore/vfs"
@@ -21,6 +22,7 @@ var _ vfs.File = (*handle)(nil)
 
 // openFile opens the file that find returns. It is writable unless the call is Open.
 func (d *FS) openFile(c Call, find func(name string) (*node, error)) (vfs.File, error) {
+	c.Name = strings.Clone(c.Name)
 	h := &handle{d: d, name: c.Name, writable: c.Kind != Open}
 	err := d.callOrFail(c, func() (err error) {
 		h.node, err = find(c.Name)

@@ -100,7 +100,7 @@ func (t tree) find(path string) (p dirEntry, n *node, err error) {
 // split returns the elements of a path from the root. Like filepath.Clean, it removes ".." together
 // with the element before it.
 func split(path string) (names []string) {
-	path = path[len(filepath.VolumeName(path)):]
+	path = strings.Clone(path[len(filepath.VolumeName(path)):]) // the tree keeps the names
 	isSeparator := func(r rune) bool { return r < utf8.RuneSelf && os.IsPathSeparator(byte(r)) }
 	for name := range strings.FieldsFuncSeq(path, isSeparator) {
 		switch name {
