@@ -8,6 +8,7 @@ import (
 	"iter"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/revkv/kv/internal/database"
 	"github.com/revkv/kv/internal/engine"
@@ -55,7 +56,7 @@ func (tx *Tx) UndoWith(key string, revision uint64, opts ...PutOption) error {
 	c.Before, err = tx.GetAt(key, revision-1)
 	switch {
 	case err == nil:
-		c.deadline = tx.b.engine.Deadline(tx.engine.At(key, revision-1))
+		c.Deadline = timeAt(tx.b.engine.Deadline(tx.engine.At(key, revision-1)))
 	case errors.Is(err, ErrKeyNotFound):
 	case errors.Is(err, ErrHistoryTrimmed) && tx.b.engine.BeginsAt(key, revision): // only other keys were trimmed
 	default:
@@ -68,13 +69,25 @@ func (tx *Tx) UndoWith(key string, revision uint64, opts ...PutOption) error {
 }
 
 // A Change is a key whose state differs from an earlier one. See [Bucket.ChangesSince] and
-// [Bucket.ChangesFrom].
+// [Bucket.ChangesFrom]. It can be stored as JSON or gob, and reverted later.
 type Change struct {
 	// Before is the state at the earlier revision, and Now the newest state. If the key had no value,
 	// the Operation is not [Put]. If it had no revision either, Revision is 0.
 	Before, Now Entry
 
-	deadline int64 // when Before expires by a TTL of its own, or 0
+	// Deadline is when Before expires by a TTL of its own, in UTC, or zero if it has none. Unlike
+	// Before.Expires, it ignores the bucket's TTL.
+	Deadline time.Time `json:",omitzero"`
+}
+
+// deadlineAt is the inverse of timeAt. It maps a time outside the engine's range to the nearest
+// deadline, so that a value neither becomes permanent nor expires at once by an overflow.
+func deadlineAt(t time.Time) int64 {
+	if t.IsZero() {
+		return 0
+	}
+	const earliest = 1                                  // 0 is no deadline
+	return max(earliest, int64(t.Sub(time.Unix(0, 0)))) // Sub saturates
 }
 
 // Revert returns the operation that restores the earlier state. If the key had no value, it deletes
@@ -87,7 +100,7 @@ func (c *Change) Revert(opts ...PutOption) Op {
 	op := DeleteOp(c.Now.Key, LastRevision(c.Now.Revision))
 	if c.Before.Operation == Put {
 		op = UpdateOp(c.Now.Key, c.Before.Value, c.Now.Revision, Headers(c.Before.Headers))
-		op.deadline = c.deadline
+		op.deadline = deadlineAt(c.Deadline)
 	}
 	op.anyKey = true // the key exists
 	op.set(opts)
@@ -188,14 +201,14 @@ func (b *Bucket) change(before, now *engine.Version) (c Change, changed bool, er
 	if _, err := b.read(&c.Before, before, false); err != nil {
 		return Change{}, false, err
 	}
-	c.deadline = b.engine.Deadline(before)
+	c.Deadline = timeAt(b.engine.Deadline(before))
 	return c, !c.isSame(b.engine.Deadline(now)), nil
 }
 
 // isSame reports whether both states are equal, given the deadline of c.Now.
 func (c *Change) isSame(deadline int64) bool {
 	return c.Now.Operation == c.Before.Operation &&
-		deadline == c.deadline &&
+		timeAt(deadline).Equal(c.Deadline) &&
 		bytes.Equal(c.Now.Value, c.Before.Value) &&
 		maps.EqualFunc(c.Now.Headers, c.Before.Headers, slices.Equal)
 }
@@ -348,11 +361,12 @@ func (c *comparison) compare(ctx context.Context, before, now *engine.Version) (
 	if !slices.ContainsFunc(c.known, func(p subject.Pattern) bool { return p.Match(key) }) {
 		return Change{}, false, nil
 	}
-	change.Before, change.deadline, err = c.before.state(key, before)
+	var deadline int64
+	change.Before, deadline, err = c.before.state(key, before)
 	if err != nil {
 		return Change{}, false, err
 	}
-	var deadline int64
+	change.Deadline = timeAt(deadline)
 	change.Now, deadline, err = c.now.state(key, now)
 	if err != nil || change.isSame(deadline) {
 		return Change{}, false, err
