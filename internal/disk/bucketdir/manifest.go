@@ -17,6 +17,10 @@ import (
 // MaxRetries limits how often a reader retries because another process has replaced a manifest.
 const MaxRetries = 100
 
+// ErrMissingFile is the cause of the corruption of a bucket that has lost a file. It does not match
+// fs.ErrNotExist, which tells a caller that there is no database yet.
+var ErrMissingFile = errors.New("file does not exist")
+
 // ReadManifest returns the manifest of a bucket. If dir is vacant, the error is store.ErrNotFound.
 func ReadManifest(fsys vfs.FS, dir string) (*format.Manifest, error) {
 	name := ManifestPath(dir)
@@ -34,7 +38,7 @@ func ReadManifest(fsys vfs.FS, dir string) (*format.Manifest, error) {
 		data, err = fsutil.ReadFile(fsys, name, format.MaxManifest)
 	}
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, &store.CorruptError{File: name, Reason: "expected a manifest, found no file", Err: fs.ErrNotExist}
+		return nil, &store.CorruptError{File: name, Reason: "expected a manifest, found no file", Err: ErrMissingFile}
 	}
 	if err != nil {
 		return nil, err
@@ -54,7 +58,7 @@ func ReadManifest(fsys vfs.FS, dir string) (*format.Manifest, error) {
 // IsDeleted reports whether an error of ReadManifest means that the bucket was deleted. Windows
 // lists the segments of a deleted bucket until all readers have closed them.
 func IsDeleted(err error) bool {
-	return errors.Is(err, store.ErrNotFound) || runtime.GOOS == "windows" && errors.Is(err, fs.ErrNotExist)
+	return errors.Is(err, store.ErrNotFound) || runtime.GOOS == "windows" && errors.Is(err, ErrMissingFile)
 }
 
 // WithManifest calls read with the manifest of a bucket. If read fails and the manifest has

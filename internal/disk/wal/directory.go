@@ -272,7 +272,7 @@ func (d *directory) openSegment(bucket string, entry format.Segment) (*segment, 
 	if errors.Is(err, fs.ErrNotExist) {
 		const reason = "expected a segment, found no file; " +
 			"a file-by-file copy of an open directory can miss segments, a backup cannot"
-		return nil, &store.CorruptError{File: name, Reason: reason, Err: fs.ErrNotExist}
+		return nil, &store.CorruptError{File: name, Reason: reason, Err: bucketdir.ErrMissingFile}
 	}
 	if err != nil {
 		return nil, err
