@@ -89,6 +89,9 @@ func mark(env *cli.Env, verb string, w backend.Write) error {
 	}
 	write := func(b backend.Bucket) error {
 		done, err := b.WriteAll(env.Ctx, writes)
+		if conflict, ok := errors.AsType[*kv.RevisionError](err); ok && conflict.Newest == 0 {
+			return err // the key has no history to show
+		}
 		if errors.Is(err, kv.ErrRevisionMismatch) {
 			return failure.Hint(err, "It has changed, and was not deleted. To see it: %s", env.CommandLine("history", env.Bucket, pattern))
 		}
@@ -111,8 +114,11 @@ func firstKeys(writes []backend.Write) string {
 }
 
 // markerWrites returns a copy of w for each matching key that has something to remove. A write that
-// expects a revision is always included, so that it reports its conflict.
+// expects a revision is always included, so that it reports its conflict, also if its key has expired.
 func markerWrites(env *cli.Env, b backend.Bucket, w backend.Write) ([]backend.Write, error) {
+	if w.Revision != 0 {
+		return []backend.Write{w}, nil
+	}
 	var writes []backend.Write
 	included := map[string]bool{} // a server can list a key again
 	for e, err := range cli.WithPrefix(b.Watch(env.Ctx, backend.Watch{Pattern: w.Key, Prefix: env.Prefix, MetaOnly: true}), env.Prefix) {
@@ -120,7 +126,7 @@ func markerWrites(env *cli.Env, b backend.Bucket, w backend.Write) ([]backend.Wr
 			return nil, err
 		}
 		hasHistory := e.Operation == kv.Delete && w.Method == backend.Purge
-		if included[e.Key] || e.Operation != kv.Put && !hasHistory && w.Revision == 0 {
+		if included[e.Key] || e.Operation != kv.Put && !hasHistory {
 			continue
 		}
 		write := w
