@@ -1,7 +1,11 @@
 package tests_test
 
 import (
+	"bytes"
+	"encoding/gob"
+	"encoding/json"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -75,4 +79,50 @@ func TestChangesFromAPartialReplicaOmitOtherKeys(t *testing.T) {
 	}
 	invalid := copyOf(t, kv.New(), "B", `{"only":["a..b"]}`, "old").Bucket()
 	require.ErrorIs(t, errOf(b.ChangesFrom(t.Context(), ">", invalid)), kv.ErrInvalidPattern)
+}
+
+func TestStoredChangeKeepsItsDeadline(t *testing.T) {
+	for name, store := range map[string]func(from kv.Change, to *kv.Change) error{
+		"JSON": func(from kv.Change, to *kv.Change) error {
+			data, err := json.Marshal(from)
+			require.NoError(t, err)
+			return json.Unmarshal(data, to)
+		},
+		"gob": func(from kv.Change, to *kv.Change) error {
+			var data bytes.Buffer
+			require.NoError(t, gob.NewEncoder(&data).Encode(from))
+			return gob.NewDecoder(&data).Decode(to)
+		},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, b := t.Context(), apitest.NewBucket(t, kv.New(), kv.Config{History: 5, TTL: time.Hour})
+			start := time.Now().UTC()
+			writeOps(t, b, kv.PutOp("setting", nil), kv.PutOp("token", nil, kv.KeyTTL(time.Minute)))
+			writeOps(t, b, kv.DeleteOp("setting"), kv.DeleteOp("token"))
+			changes, err := b.ChangesSince(ctx, ">", 2)
+			require.NoError(t, err)
+			time.Sleep(time.Second)
+			for _, c := range changes {
+				var stored kv.Change
+				require.NoError(t, store(c, &stored))
+				writeOps(t, b, stored.Revert())
+			}
+			for key, want := range map[string]time.Duration{"token": time.Minute, "setting": time.Second + time.Hour} {
+				e, err := b.Get(ctx, key)
+				require.NoError(t, err)
+				require.Equal(t, start.Add(want), e.Expires, "%s, %s", name, key)
+			}
+		})
+	}
+}
+
+func TestDeadlineOfAChangeDoesNotOverflow(t *testing.T) {
+	for year, isValid := range map[int]bool{1000: false, 1970: false, 2500: true, 9999: true} {
+		b := apitest.NewBucket(t, kv.New(), kv.Config{})
+		c := kv.Change{Before: kv.Entry{Operation: kv.Put}, Now: kv.Entry{Key: "token"}}
+		c.Deadline = time.Date(year, time.January, 1, 0, 0, 0, 0, time.UTC)
+		writeOps(t, b, c.Revert())
+		_, err := b.Get(t.Context(), "token")
+		require.Equal(t, isValid, err == nil, "year %d: %v", year, err)
+	}
 }

@@ -368,3 +368,64 @@ func TestCopyTakesNoOutageForAMissingKey(t *testing.T) {
 		}
 	}
 }
+
+// A callback panics before or after it has taken effect, at random and for every value "typo".
+func TestCopyIsExactAfterPanics(t *testing.T) {
+	t.Parallel()
+	for seed := range testsize.Pick[uint64](100, 3000) {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, rng := t.Context(), rand.New(rand.NewPCG(seed, 3))
+			b := apitest.NewBucket(t, kv.New(), kv.Config{History: uint8(1 + rng.IntN(4))})
+			view, isFlaky := map[string]string{}, true
+			mayPanic := func(always bool) {
+				if always || isFlaky && rng.IntN(6) == 0 {
+					panic(errRejected)
+				}
+			}
+			set := func(e kv.Entry) error {
+				mayPanic(false)
+				view[e.Key] = string(e.Value)
+				mayPanic(string(e.Value) == "typo")
+				return nil
+			}
+			gone := func(key string) error {
+				mayPanic(false)
+				delete(view, key)
+				mayPanic(false)
+				return nil
+			}
+			c := b.Copy(">", set, gone)
+			update := func() (succeeded bool) {
+				defer func() { require.Contains(t, []any{nil, errRejected}, recover()) }()
+				return c.Update(ctx) == nil
+			}
+			for n := range 100 {
+				key := fmt.Sprint("k", rng.IntN(4))
+				switch rng.IntN(9) {
+				case 0, 1:
+					assign(t, b, fmt.Sprint(key, "=", n%3))
+				case 2:
+					require.NoError(t, errOf(b.PutString(ctx, key, "brief", kv.KeyTTL(time.Second))))
+				case 3:
+					assign(t, b, key+"=typo")
+				case 4:
+					require.NoError(t, errOf(b.Delete(ctx, key)))
+				case 5:
+					time.Sleep(time.Second)
+				default:
+					if update() {
+						require.Equal(t, currentValues(t, b), view, "seed %d", seed)
+					}
+				}
+			}
+			isFlaky = false
+			for key, value := range currentValues(t, b) {
+				if value == "typo" {
+					assign(t, b, key+"=repaired")
+				}
+			}
+			require.True(t, update() || update(), "seed %d", seed) // the first can meet a superseded typo
+			require.Equal(t, currentValues(t, b), view, "seed %d", seed)
+		})
+	}
+}

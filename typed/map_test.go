@@ -92,3 +92,23 @@ func BenchmarkMapGet(b *testing.B) {
 		_, _, _ = m.Get(ctx, "ann")
 	}
 }
+
+func TestMapRecoversAfterAPanicOfItsDecoder(t *testing.T) {
+	ctx := t.Context()
+	b, err := kv.New().CreateBucket(ctx, kv.Config{Bucket: "initials", History: 5})
+	require.NoError(t, err)
+	initial := func(data []byte) (byte, error) { return data[0], nil }
+	initials := typed.With(b, typed.Codec[byte]{Encode: typed.JSON[byte]().Encode, Decode: initial})
+	m := initials.Map(">")
+
+	_, err = b.PutString(ctx, "name", "")
+	require.NoError(t, err)
+	require.Panics(t, func() { _, _, _ = m.Get(ctx, "name") })
+
+	_, err = b.PutString(ctx, "name", "revkv")
+	require.NoError(t, err)
+	got, ok, err := m.Get(ctx, "name")
+	require.NoError(t, err)
+	require.True(t, ok)
+	require.Equal(t, byte('r'), got)
+}

@@ -27,7 +27,7 @@ var frozen = []string{
 // The module natstest has only tests, and nobody requires it. It may also import the models.
 const natstest = "natskv/natstest/"
 
-var models = []string{"pastmodel", "proof"}
+var models = []string{"pastmodel", "proof", "reuse"}
 
 var tree = os.DirFS("../..")
 

@@ -41,3 +41,19 @@ func TestPromptNamesTheFirstKeys(t *testing.T) {
 		assert.Contains(t, onTerminal(p, 80, line), "Matching keys: a, b, c, d, e, and 2 others\n")
 	}
 }
+
+func TestConditionalDeleteOfAKeyThatIsGoneFails(t *testing.T) {
+	t.Parallel()
+	const conflict = 4
+	clitest.InBothPlaces(t, func(t *testing.T, p *clitest.Place) {
+		p.Step("edit B --ttl 100ms --force")
+		p.Step("put B a claimed")
+		p.AwaitExpiry()
+		for _, key := range []string{"a", "never"} {
+			r := p.Try("del", "B", key, "--revision", "1", "--force")
+			assert.Equal(t, conflict, r.Status, r.Err)
+			p.Step("del B " + key + " --force")
+		}
+		assert.NotContains(t, p.Step("!del B never --revision 1 --force"), "kv history", "it would find nothing")
+	})
+}
