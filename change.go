@@ -76,7 +76,8 @@ type Change struct {
 	Before, Now Entry
 
 	// Deadline is when Before expires by a TTL of its own, in UTC, or zero if it has none. Unlike
-	// Before.Expires, it ignores the bucket's TTL.
+	// Before.Expires, it ignores the bucket's TTL. A value that a NATS server exempts from that TTL
+	// has a deadline in the year 2262.
 	Deadline time.Time `json:",omitzero"`
 }
 
