@@ -113,3 +113,35 @@ func TestLinkCountsFailedReconnects(t *testing.T) {
 		require.True(t, link.JetStream().Conn().IsClosed())
 	})
 }
+
+func TestLinkGivesUpOnlyWithMaxReconnects(t *testing.T) {
+	for name, c := range map[string]struct {
+		opts   []nats.Option
+		closed time.Duration // 0 for never
+	}{
+		"default":         {},
+		"60 attempts":     {[]nats.Option{nats.MaxReconnects(60)}, 8 * time.Minute},
+		"with a wait":     {[]nats.Option{nats.MaxReconnects(60), nats.ReconnectWait(2 * time.Second)}, 10 * time.Minute},
+		"with a timeout":  {[]nats.Option{nats.MaxReconnects(60), nats.Timeout(time.Minute)}, 66 * time.Minute},
+		"no reconnecting": {[]nats.Option{nats.NoReconnect()}, 6 * time.Minute},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				link, far, _ := linkedBucket(t, c.opts...)
+				w, err := far.WatchAll(t.Context(), jetstream.UpdatesOnly())
+				require.NoError(t, err)
+				link.LoseRequests()
+				began := time.Now()
+				select {
+				case _, isOpen := <-w.Updates():
+					require.False(t, isOpen)
+					require.InDelta(t, c.closed.Seconds(), time.Since(began).Seconds(), 1)
+				case <-time.After(2 * time.Hour):
+				}
+				link.Restore()
+				time.Sleep(time.Minute)
+				require.Equal(t, c.closed > 0, link.JetStream().Conn().IsClosed())
+			})
+		})
+	}
+}
