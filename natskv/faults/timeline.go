@@ -33,6 +33,8 @@ func databaseOf(handle any) *kv.DB {
 		return databaseOf(h.JetStream)
 	case *adapter.Bucket:
 		return adapter.DatabaseOf(h)
+	case interface{ Adapter() *adapter.Bucket }: // a bucket of package explore
+		return adapter.DatabaseOf(h.Adapter())
 	case *nats.Conn:
 		if h == nil {
 			return nil

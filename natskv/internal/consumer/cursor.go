@@ -96,7 +96,7 @@ func (c *Consumer) reached() uint64 {
 }
 
 // start positions a new consumer according to its deliver policy. It misses no later write.
-func (c *Consumer) start(ctx context.Context) error {
+func (c *Consumer) start(ctx context.Context, rewindOrphan bool) error {
 	patterns, err := c.set.patternsOf(&c.config)
 	if err != nil {
 		return err
@@ -105,7 +105,7 @@ func (c *Consumer) start(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	c.Last, err = c.revisionBeforeStart(ctx, patterns, &status)
+	c.Last, err = c.revisionBeforeStart(ctx, patterns, &status, rewindOrphan)
 	if err != nil {
 		return err
 	}
@@ -124,13 +124,14 @@ func (c *Consumer) start(ctx context.Context) error {
 	return nil
 }
 
-func (c *Consumer) revisionBeforeStart(ctx context.Context, patterns []string, status *kv.Status) (uint64, error) {
+func (c *Consumer) revisionBeforeStart(ctx context.Context, patterns []string, status *kv.Status, rewindOrphan bool) (uint64, error) {
 	beforeOldest := max(status.Oldest, 1) - 1
 	switch c.config.DeliverPolicy {
 	case jetstream.DeliverNewPolicy:
 		return status.Newest, nil
 	case jetstream.DeliverByStartSequencePolicy:
-		if c.set.registry.claimOrphan(c.orphan(c.config.OptStartSeq)) {
+		isOrphan := c.set.registry.claimOrphan(c.orphan(c.config.OptStartSeq))
+		if isOrphan && rewindOrphan {
 			return beforeOldest, nil
 		}
 		return max(c.config.OptStartSeq-1, beforeOldest), nil
