@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -13,11 +12,11 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv"
 	"github.com/revkv/kv/natskv/lease"
 	"github.com/revkv/kv/natskv/natskvtest"
 )
@@ -26,47 +25,6 @@ const (
 	roundTrip = time.Millisecond
 	term      = 5 * time.Millisecond // how long a holder works
 )
-
-// A slowLink delays each direction by half of a round trip, give or take a fifth.
-type slowLink struct {
-	server nats.InProcessConnProvider
-	seed   uint64
-}
-
-func (l slowLink) InProcessConn() (net.Conn, error) {
-	far, err := l.server.InProcessConn()
-	if err != nil {
-		return nil, err
-	}
-	client, near := net.Pipe()
-	go forward(far, near, rand.New(rand.NewPCG(l.seed, 0)))
-	go forward(near, far, rand.New(rand.NewPCG(l.seed, 1)))
-	return client, nil
-}
-
-func forward(to, from net.Conn, random *rand.Rand) {
-	type packet struct {
-		data []byte
-		due  time.Time
-	}
-	packets := make(chan packet, 4096)
-	defer close(packets)
-	go func() {
-		defer to.Close()
-		for p := range packets {
-			time.Sleep(time.Until(p.due))
-			_, _ = to.Write(p.data) // fails only at the end of the test
-		}
-	}()
-	for buffer := make([]byte, 1<<15); ; {
-		n, err := from.Read(buffer)
-		if err != nil {
-			return
-		}
-		delay := roundTrip*2/5 + time.Duration(random.Int64N(int64(roundTrip/5)))
-		packets <- packet{slices.Clone(buffer[:n]), time.Now().Add(delay)}
-	}
-}
 
 // A locker acquires the key "k".
 type locker func(context.Context, jetstream.KeyValue) (release func(context.Context) error, err error)
@@ -118,29 +76,34 @@ type contest struct {
 func contend(t *testing.T, config jetstream.KeyValueConfig, lockers []locker, handovers int64) contest {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	defer time.Sleep(time.Second) // the links drain
-	server := natskvtest.Connect(t, nil).Opts.InProcessServer
+	server := kv.New()
+	t.Cleanup(func() { require.NoError(t, server.Close()) })
 	config.Bucket = "leases"
-	var conns []*nats.Conn
+	var links []*natskvtest.Link
 	var buckets []jetstream.KeyValue
-	for i := range lockers {
-		nc, err := nats.Connect("", nats.InProcessServer(slowLink{server, uint64(i)}))
+	for range lockers {
+		link := natskvtest.NewLink(t, server)
+		b, err := link.JetStream().CreateKeyValue(ctx, config)
 		require.NoError(t, err)
-		defer nc.Close()
-		js, err := jetstream.New(nc)
-		require.NoError(t, err)
-		b, err := js.CreateKeyValue(ctx, config)
-		require.NoError(t, err)
-		conns = append(conns, nc)
+		links = append(links, link)
 		buckets = append(buckets, b)
 	}
 	traffic := func() (sent, received float64) {
-		for _, nc := range conns {
-			sent += float64(nc.Stats().OutMsgs)
-			received += float64(nc.Stats().InMsgs)
+		for _, link := range links {
+			stats := link.JetStream().Conn().Stats()
+			sent += float64(stats.OutMsgs)
+			received += float64(stats.InMsgs)
 		}
 		return sent, received
 	}
+
+	random := rand.New(rand.NewPCG(1, 2))
+	varyLatencies := func() { // half of a round trip, give or take a fifth
+		for _, link := range links {
+			link.SetLatency(roundTrip*2/5 + time.Duration(random.Int64N(int64(roundTrip/5))))
+		}
+	}
+	varyLatencies()
 
 	var done, holders atomic.Int64
 	waits, turns, errs := make([]int64, len(lockers)), make([]int, len(lockers)), make([]error, len(lockers))
@@ -155,6 +118,7 @@ func contend(t *testing.T, config jetstream.KeyValueConfig, lockers []locker, ha
 			err = errors.New("two holders")
 		}
 		turns[i]++
+		varyLatencies()
 		time.Sleep(term)
 		if done.Add(1) == handovers {
 			cancel()

@@ -170,14 +170,15 @@ func TestEachOtherHolderIsLoggedOnce(t *testing.T) {
 func TestSlowLinkCostsNoLease(t *testing.T) {
 	for _, ttl := range []time.Duration{time.Second, 15 * time.Second, time.Minute} {
 		synctest.Test(t, func(t *testing.T) {
-			var slow atomic.Bool
-			b := faults.Wrap(natskvtest.Bucket(t, jetstream.KeyValueConfig{}), when(&slow, faults.Delay(ttl*3/10)))
+			link := natskvtest.NewLink(t, nil)
+			b, err := link.JetStream().CreateKeyValue(t.Context(), jetstream.KeyValueConfig{Bucket: "leases"})
+			require.NoError(t, err)
 			l, err := lease.Acquire(t.Context(), b, "k", lease.Options{TTL: ttl})
 			require.NoError(t, err)
-			slow.Store(true)
+			link.SetLatency(ttl * 3 / 20)
 			time.Sleep(100 * ttl)
 			require.NoError(t, l.Context().Err(), ttl)
-			slow.Store(false)
+			link.SetLatency(0)
 			require.NoError(t, l.Release(t.Context()))
 		})
 	}
