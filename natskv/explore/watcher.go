@@ -23,7 +23,8 @@ func (b resumingBucket) Adapter() *adapter.Bucket { return b.KeyValue.(*adapter.
 const heartbeatSilence = 20 * time.Second
 
 // A resumingWatcher outlives its bucket. After heartbeatSilence it stops if the bucket is missing,
-// and otherwise resumes after its last revision. So it misses the first writes of a recreated bucket.
+// and otherwise resumes after its last revision. So it misses the first writes of a recreated
+// bucket.
 type resumingWatcher struct {
 	label.Of[jetstream.KeyWatcher]
 	jetstream.KeyWatcher // of the first bucket
@@ -112,7 +113,8 @@ func (w *resumingWatcher) run(ctx context.Context) {
 	}
 }
 
-// advance notes an entry, or nil for the end of the initial entries, and reports whether to deliver it.
+// advance notes an entry, or nil for the end of the initial entries, and reports whether to
+// deliver it.
 func (w *resumingWatcher) advance(e jetstream.KeyValueEntry) bool {
 	if e == nil {
 		isFirst := !w.caughtUp
