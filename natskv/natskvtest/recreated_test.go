@@ -40,7 +40,7 @@ func missesRecreation(t *testing.T, nc *nats.Conn) bool {
 }
 
 // Package natstest compares the missed writes with a nats-server.
-func TestFakeLeavesNoMarkOnItsDatabase(t *testing.T) {
+func TestOnlyTheFakeMissesRecreation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db := kv.New()
 		defer db.Close()
@@ -60,12 +60,9 @@ func TestFakeLeavesNoMarkOnItsDatabase(t *testing.T) {
 		fake := natskvtest.Connect(t, db, quiet)
 		require.True(t, missesRecreation(t, fake))
 		require.False(t, missesRecreation(t, served))
+		require.False(t, missesRecreation(t, plain))
 		require.NoError(t, fake.Publish("subject", nil))
 		synctest.Wait()
 		require.Len(t, received, 1, "the fake is a client of the same server as natskv.Connect")
-
-		fake.Close()
-		synctest.Wait()
-		require.False(t, missesRecreation(t, plain))
 	})
 }

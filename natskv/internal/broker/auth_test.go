@@ -20,7 +20,7 @@ func dialProtected(t *testing.T) (*client, <-chan string) {
 	reports := make(chan string, 10)
 	b.OnCut = func(client string, reason error) { reports <- client + ": " + reason.Error() }
 	b.RequireAuth(Credentials{Token: "s3cret"})
-	conn, err := b.Pipe(func() {})
+	conn, err := b.Pipe(false, func() {})
 	require.NoError(t, err)
 	c := &client{t, conn, bufio.NewReader(conn)}
 	require.Contains(t, c.line(), `"auth_required":true`)

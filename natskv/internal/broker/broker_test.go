@@ -42,7 +42,7 @@ type client struct {
 
 func dial(t testing.TB, b *Broker) *client {
 	t.Helper()
-	conn, err := b.Pipe(func() {})
+	conn, err := b.Pipe(false, func() {})
 	require.NoError(t, err)
 	t.Cleanup(func() { conn.Close() })
 	c := &client{t, conn, bufio.NewReader(conn)}
@@ -148,7 +148,7 @@ func TestClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBroker()
 		ended := 0
-		near, err := b.Pipe(func() { ended++ })
+		near, err := b.Pipe(false, func() { ended++ })
 		require.NoError(t, err)
 		far, remote := net.Pipe()
 		require.NoError(t, b.Accept(remote, nil))
@@ -160,7 +160,7 @@ func TestClose(t *testing.T) {
 		}
 		synctest.Wait()
 		assert.Equal(t, 1, ended)
-		_, err = b.Pipe(func() {})
+		_, err = b.Pipe(false, func() {})
 		assert.Equal(t, ErrClosed, err)
 	})
 }

@@ -7,11 +7,13 @@ import (
 	"slices"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/natskv/internal/broker"
 	"github.com/revkv/kv/natskv/internal/jserr"
 )
 
 // A request is a JSON request.
 type request struct {
+	from     *broker.Conn
 	subject  string // without "$JS.API."
 	stream   string
 	consumer string
