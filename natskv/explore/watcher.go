@@ -3,6 +3,7 @@ package explore
 import (
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -46,7 +47,10 @@ func (b resumingBucket) WatchFiltered(ctx context.Context, patterns []string, op
 	if err != nil {
 		return b.KeyValue.WatchFiltered(ctx, patterns, opts...) // returns the public form of the error
 	}
-	w := &resumingWatcher{bucket: b.KeyValue, patterns: patterns, options: o, caughtUp: o.UpdatesOnly}
+	w := &resumingWatcher{bucket: b.KeyValue, options: o, caughtUp: o.UpdatesOnly}
+	for _, pattern := range patterns {
+		w.patterns = append(w.patterns, strings.Clone(pattern))
+	}
 	ctx, w.cancel = context.WithCancel(ctx)
 	first, err := w.open(ctx)
 	if err != nil {

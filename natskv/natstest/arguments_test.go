@@ -11,6 +11,7 @@ import (
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/internal/reuse"
 	"github.com/revkv/kv/natskv"
+	"github.com/revkv/kv/natskv/faults"
 	"github.com/revkv/kv/natskv/lease"
 	"github.com/revkv/kv/natskv/natskvtest"
 )
@@ -80,6 +81,10 @@ var natskvRows = []reuse.Row{
 		e.Log(b.PutString(e.Ctx, "a", "1"))
 		e.Log(db.Ping(e.Ctx))
 		e.Log(db.Close())
+	}},
+	{Name: "faults.Each", Call: func(e *reuse.Env) {
+		b := adaptedBucket(e)
+		useKeyValue(e, faults.Wrap(b, faults.Each(e.Str("Put m.*"), faults.Fail(kv.ErrNotWritten))))
 	}},
 	{Name: "lease.Acquire", Call: func(e *reuse.Env) {
 		b := natskvtest.Bucket(e.T, jetstream.KeyValueConfig{Bucket: "locks"}) // its revisions are random
