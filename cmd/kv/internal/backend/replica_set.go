@@ -43,6 +43,9 @@ type ReplicaSetOptions struct {
 	Patience time.Duration
 	// OnSkip is called once for each stream that is named like a bucket, and gets no replica.
 	OnSkip func(bucket, reason string)
+	// OnOmit is called in each round for a bucket that no replica can hold. If it is nil, such a
+	// bucket keeps its earlier replica, and CatchUp reports it as behind.
+	OnOmit func(bucket string, reason error)
 	// OnClosed is called when the client has given up the connection, as for rejected credentials.
 	OnClosed func()
 }

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -159,12 +160,13 @@ func (w *bucketWorker) confirm(ctx context.Context) error {
 		return w.skip(ctx, "it is a mirror, so back up its origin")
 	}
 	history := info.Config.MaxMsgsPerSubject
-	if history < 1 && !w.hasReplica(ctx) {
+	isOtherStream := history < 1 || history > kv.MaxHistory && !takesKeys(info.Config, w.name)
+	if isOtherStream && !w.hasReplica(ctx) {
 		return w.skip(ctx, "its stream is not a key-value bucket, or is still being imported")
 	}
 	w.isSkipped.Store(false)
 	if history > kv.MaxHistory { // clients still use such a bucket
-		return fmt.Errorf("its history is %d, and a backup can hold at most %d: lower it with \"kv edit --history\"", history, kv.MaxHistory)
+		return w.rejectHistory(ctx, history)
 	}
 	// Refresh accepts the response of a server that is cut off from the others, and so can lack any
 	// number of writes. The replica must therefore reach the last revision of a leader with a majority.
@@ -186,6 +188,23 @@ func (w *bucketWorker) confirm(ctx context.Context) error {
 	}
 	w.reached = info
 	return nil
+}
+
+// takesKeys reports whether a stream has a subject to which clients write the keys of a bucket.
+func takesKeys(stream jetstream.StreamConfig, bucket string) bool {
+	return slices.ContainsFunc(stream.Subjects, func(s string) bool {
+		return s == "$KV.>" || strings.HasPrefix(s, "$KV.*.") || strings.HasPrefix(s, "$KV."+bucket+".")
+	})
+}
+
+// rejectHistory handles a bucket that keeps more revisions of a key than a replica can.
+func (w *bucketWorker) rejectHistory(ctx context.Context, history int64) error {
+	err := fmt.Errorf("its history is %d, and a backup can hold at most %d: lower it with \"kv edit --history\"", history, kv.MaxHistory)
+	if w.set.OnOmit == nil {
+		return err
+	}
+	w.set.OnOmit(w.name, err)
+	return w.deleteReplica(ctx) // the replica of an earlier run would pass for the current state
 }
 
 // isUnchanged reports whether a stream has had no write, removal or update between two responses. It

@@ -45,9 +45,10 @@ With --server, all buckets of the account are saved, except mirrors. They pass
 through replicas in --replica-dir, so the next run downloads only the changes.
 --keep needs that flag, and an archive uses a temporary directory without it.
 If a bucket cannot be confirmed as current within --timeout, "kv verify" fails
-for the point, and an archive is not written. The same holds for a bucket whose
-history is above 64. If the server has lost all its buckets, the earlier points
-stay until you delete them. "kv import --from-dir" restores a server.`
+for the point, and an archive is not written. A bucket whose history is above 64
+cannot be saved: a point or an archive has the other buckets, and the exit
+status is 1. If the server has lost all its buckets, the earlier points stay
+until you delete them. "kv import --from-dir" restores a server.`
 	c.Example = "  kv backup monday.tar\n  kv backup - | gzip > monday.tar.gz\n  kv backup /backups/app --keep 24h --every 1s\n" +
 		"  kv backup /backups/app --server nats://127.0.0.1:4222 \\\n    --replica-dir /var/lib/replicas --keep 24h --every 1s"
 	c.ReadOnly = true

@@ -9,6 +9,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
@@ -44,6 +45,10 @@ func backUpServer(env *cli.Env, target, dir string, o repo.Options) error {
 	if o.Every == 0 { // no later point would get the bucket
 		options.Patience = math.MaxInt64
 	}
+	var omitted sync.Map // the reason, by the name of the bucket
+	if o.Keep == 0 {
+		options.OnOmit = func(bucket string, reason error) { omitted.Store(bucket, reason) }
+	}
 	err = env.WithDBIn(dir, cli.Creating, func(db *kv.DB) error {
 		replicas, err := server.OpenReplicaSet(ctx, db, dir, options)
 		if err != nil {
@@ -59,7 +64,7 @@ func backUpServer(env *cli.Env, target, dir string, o repo.Options) error {
 			return err
 		}
 		log.close()
-		return writeBackup(env, db, dir, target)
+		return writeAllBut(env, db, dir, target, &omitted)
 	})
 	if errors.Is(err, kv.ErrLocked) { // the advice for a locked database does not apply
 		return fmt.Errorf("--replica-dir needs a directory of its own: %v", err)
@@ -86,9 +91,40 @@ func requireCurrent(ctx context.Context, replicas *backend.ReplicaSet) error {
 	if err != nil || len(behind) == 0 {
 		return err
 	}
+	return noArchiveError(behind)
+}
+
+// writeAllBut writes the archive of the replicas, and then fails if it omits buckets. Unlike an
+// outage, their cause lasts, so it would otherwise prevent every archive of the other buckets.
+func writeAllBut(env *cli.Env, db *kv.DB, dir, target string, omitted *sync.Map) error {
+	names, err := db.BucketNames(env.Ctx)
+	if err != nil {
+		return err
+	}
+	lacking := map[string]error{}
+	for name, reason := range omitted.Range {
+		if !slices.Contains(names, name.(string)) { // a later round can have replicated it
+			lacking[name.(string)] = reason.(error)
+		}
+	}
+	if len(lacking) > 0 && len(names) == 0 {
+		return noArchiveError(lacking)
+	}
+	if err := writeBackup(env, db, dir, target); err != nil || len(lacking) == 0 {
+		return err
+	}
+	return fmt.Errorf("the archive was written, but lacks %s", describeFailures(lacking))
+}
+
+func noArchiveError(failed map[string]error) error {
+	return fmt.Errorf("no archive was written, because some buckets could not be backed up: %s", describeFailures(failed))
+}
+
+// describeFailures names buckets with their errors.
+func describeFailures(failed map[string]error) string {
 	buckets := map[string][]string{} // by reason, which is the same for all in an outage
-	for _, name := range slices.Sorted(maps.Keys(behind)) {
-		reason := behind[name].Error()
+	for _, name := range slices.Sorted(maps.Keys(failed)) {
+		reason := failed[name].Error()
 		buckets[reason] = append(buckets[reason], name)
 	}
 	var reasons []string
@@ -100,5 +136,5 @@ func requireCurrent(ctx context.Context, replicas *backend.ReplicaSet) error {
 		reasons = append(reasons, fmt.Sprintf("%s %s (%s)", noun, ui.Names(names), reason))
 	}
 	slices.Sort(reasons)
-	return fmt.Errorf("no archive was written, because some buckets could not be backed up: %s", strings.Join(reasons, "; "))
+	return strings.Join(reasons, "; ")
 }

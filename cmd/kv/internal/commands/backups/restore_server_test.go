@@ -154,6 +154,47 @@ func TestBucketWithALongHistoryFailsTheBackup(t *testing.T) {
 	assert.Equal(t, "good", clitest.Done(t, archive, "", "get", "audit", "k", "--raw"))
 }
 
+func TestArchiveHasTheOtherBucketsBesideALongHistory(t *testing.T) {
+	t.Parallel()
+	b := newServerBackup(t, clitest.StartNATS(t, "").ClientURL())
+	b.on("add long", "put long k outdated", "add B", "put B k good")
+	clitest.Succeeded(t, b.save()) // leaves a replica of both
+	editStream(t, connectTo(t, b.url), "long", func(c *jetstream.StreamConfig) { c.MaxMsgsPerSubject = 100 })
+	archive := filepath.Join(t.TempDir(), "all.tar")
+	r := clitest.RunOn(t, b.url, "", "backup", archive, "--replica-dir", b.replicas, "--timeout", "1m")
+	assert.Equal(t, cli.StatusFailed, r.Status)
+	assert.Contains(t, r.Err, "the archive was written, but lacks bucket long (its history is 100")
+	assert.Equal(t, "good", clitest.Done(t, archive, "", "get", "B", "k", "--raw"))
+	assert.Equal(t, cli.StatusNotFound, clitest.RunIn(t, archive, "", "get", "long", "k").Status)
+}
+
+func TestStreamThatIsNoBucketDoesNotStopABackup(t *testing.T) {
+	t.Parallel()
+	b := newServerBackup(t, clitest.StartNATS(t, "").ClientURL())
+	b.on("add B", "put B k good")
+	js := connectTo(t, b.url)
+	sources := []*jetstream.StreamSource{{Name: "KV_B"}}
+	for _, stream := range []jetstream.StreamConfig{
+		{Name: "KV_B_AUDIT", Sources: sources, MaxMsgsPerSubject: 1000},
+		{Name: "KV_B_RECENT", Sources: sources, MaxMsgsPerSubject: 10},
+		{Name: "KV_B_ALL", Sources: sources},
+		{Name: "KV_events", Subjects: []string{"events.>"}, MaxMsgsPerSubject: 1000},
+		{Name: "KV_news", Subjects: []string{"news.>"}, MaxMsgsPerSubject: 10},
+	} {
+		_, err := js.CreateStream(t.Context(), stream)
+		require.NoError(t, err)
+	}
+	for _, subject := range []string{"events.1", "news.1"} {
+		_, err := js.Publish(t.Context(), subject, nil)
+		require.NoError(t, err)
+	}
+	archive := filepath.Join(t.TempDir(), "all.tar")
+	r := clitest.Succeeded(t, clitest.RunOn(t, b.url, "", "backup", archive, "--timeout", "1m"))
+	assert.Contains(t, r.Err, "bucket B_AUDIT is skipped")
+	assert.Equal(t, "good", clitest.Done(t, archive, "", "get", "B", "k", "--raw"))
+	clitest.Succeeded(t, b.save())
+}
+
 func TestPointsHaveChangesThatTakeNoRevision(t *testing.T) {
 	t.Parallel()
 	b := newServerBackup(t, clitest.StartNATS(t, "").ClientURL())
