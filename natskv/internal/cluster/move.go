@@ -27,6 +27,7 @@ import (
 //	move_backup.go     converts a bucket to a backup
 //	move_original.go   gives a bucket from the backup of a server its earlier settings
 //	move_restore.go    lets the server restore it, completely or not at all
+//	move_placement.go  adapts the placement to another cluster
 //	move_replicas.go   adds the replicas
 //	move_quorum.go     waits until a majority of them stores the messages
 //	move_progress.go   estimates the progress
@@ -117,7 +118,12 @@ func (r *remote) moveIn(ctx context.Context, source *kv.Bucket, export func(io.W
 		return err
 	}
 	defer b.file.discard()
-	if err := r.restore(ctx, b, p); err != nil {
+	b.restores = to.restores
+	err = r.restore(ctx, b, p)
+	if _, isUnplaced := errors.AsType[*placementError](err); isUnplaced { // the usual remedy concerns the replicas
+		return fmt.Errorf("kv: %s %q: %w", opMove, name, err)
+	}
+	if err != nil {
 		return bucketError(opMove, name, err)
 	}
 	if open := r.opened(name); open != nil {

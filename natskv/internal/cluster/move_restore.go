@@ -72,22 +72,36 @@ func (r *remote) restore(ctx context.Context, b *streamBackup, p *progress) erro
 		return err
 	}
 	defer r.sending.Done()
-	attempt := func(id string, replicas int) error {
+	isUnplaced, err := r.tryTiers(ctx, b, account, p)
+	if isUnplaced && b.restores && b.dropCluster(r.nc.ConnectedClusterName()) {
+		isUnplaced, err = r.tryTiers(ctx, b, account, p)
+	}
+	if isUnplaced {
+		return &placementError{placement: *b.stream.Placement, cause: err}
+	}
+	return err
+}
+
+// tryTiers restores a backup with the replicas that the account accepts. isUnplaced means that the
+// cluster has found no servers for the placement, as opposed to too few for the added replicas.
+func (r *remote) tryTiers(ctx context.Context, b *streamBackup, account *jetstream.AccountInfo, p *progress) (isUnplaced bool, err error) {
+	attempt := func(id string, replicas int) (bool, error) {
 		b.stream.Replicas = replicas
 		t := &restore{remote: r, backup: b, account: account, progress: p, id: id}
-		return t.runOrAbandon(ctx)
+		err := t.runOrAbandon(ctx)
+		return b.stream.Placement != nil && t.chunks == "" && hasCode(err, codeNoPeers), err
 	}
 	if r.nc.ConnectedServerId() == server.ID {
 		return attempt("", max(r.Replicas, 1))
 	}
-	err = attempt(rand.Text(), 1) // see move_replicas.go
+	isUnplaced, err = attempt(rand.Text(), 1) // see move_replicas.go
 	wanted := r.replicasFor(b)
 	_, isRejected := errors.AsType[*jetstream.APIError](err)
 	_, hasTier := account.Tiers[tierOf(wanted)]
 	if isRejected && hasTier && b.stream.Replicas != wanted { // the tier of one replica can be missing or full
 		return attempt(rand.Text(), wanted)
 	}
-	return err
+	return isUnplaced, err
 }
 
 func (t *restore) runOrAbandon(ctx context.Context) error {
