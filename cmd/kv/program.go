@@ -64,6 +64,7 @@ var synonyms = map[string][]string{
 	"load":    {"upload", "insert"},
 	"ls":      {"buckets", "dir"},
 	"put":     {"set", "write", "store"},
+	"refill":  {"recover"},
 	"repair":  {"fix", "recover"},
 	"revert":  {"rollback", "rewind", "reset"},
 	"ui":      {"web", "browse"},

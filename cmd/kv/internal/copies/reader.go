@@ -56,8 +56,7 @@ type Reader struct {
 	verified expiry.Earliest // see Verifying
 	notes    []string        // see Notef
 
-	replaced   time.Time // see NoteReplaced
-	wholeStore string    // the path of a server store, if the command reads all its buckets
+	wholeStore string // the path of a server store, if the command reads all its buckets
 }
 
 // A Target is the directory or server on which the command works. A Reader needs it only to word

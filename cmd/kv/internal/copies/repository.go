@@ -58,7 +58,6 @@ func (r *Reader) FindPoint(name string, at *moment.Moment) (*repo.Point, error) 
 	}
 	r.task.AtEnd(point.Close)
 	r.Point = at // for the advice of NoteExpired
-	r.replaced = point.Replaced
 	r.noteChoice(name, point, until)
 	return point, nil
 }
@@ -80,18 +79,6 @@ func (r *Reader) noteChoice(name string, point *repo.Point, at time.Time) {
 	if gap := min(at.Sub(point.Time), time.Since(point.Time)); gap > usualGap {
 		r.task.UI.Remarkf("Warning: the last point up to that time is %v older: it has the state of %s", gap.Round(time.Second), ui.ExactTime(point.Time))
 	}
-}
-
-// NoteReplaced says if the point that FindPoint has opened follows the loss of a database. After a
-// cluster has come back empty, the newest point is that of the empty cluster. But the loss can also
-// have been repaired long ago, which only the user knows.
-func (r *Reader) NoteReplaced(name string) {
-	if r.replaced.IsZero() {
-		return
-	}
-	r.task.UI.Remarkf("Note: the data was replaced after %s, as by a loss or a restore. This point has the state since then.\n"+
-		"If you are repairing that loss, restore the last point before it, and pass that directory to --from-dir: kv restore %s --at %s --dir <new directory>",
-		ui.Time(r.replaced), ui.Quoted(name), r.replaced.Local().Format(repo.TimeLayout))
 }
 
 // NoteRival names a point that could be mistaken for the newest one. newest and rival are the times

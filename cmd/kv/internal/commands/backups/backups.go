@@ -3,6 +3,7 @@
 //
 //	backup.go   backup; backup_points.go writes to a repository, and backup_server.go reads a server
 //	restore.go  restore
+//	refill.go   refill; refill_plan.go compares a loss with the database, and refill_apply.go writes
 //	verify.go   verify; verify_repository.go checks a repository
 //	repair.go   repair
 //	report.go   the output of verify and repair
@@ -16,7 +17,7 @@ import (
 
 // Subject is what this package adds to the program.
 var Subject = cli.Subject{
-	Commands: []cli.Definition{backup, restore, verify, repair},
+	Commands: []cli.Definition{backup, restore, refill, verify, repair},
 	Topics:   map[string]string{"copies": copiesHelp},
 }
 

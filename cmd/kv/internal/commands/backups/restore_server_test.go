@@ -3,7 +3,6 @@ package backups_test
 import (
 	"context"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -87,6 +86,31 @@ func TestBucketsReturnWithTheirSettings(t *testing.T) {
 	assert.Contains(t, clitest.NewOwnServer(t).KV("import", "capped", "--from-dir", b.points).Err, "max_msgs from 10 to none")
 }
 
+func TestPlacementLosesItsClusterButNotItsTags(t *testing.T) {
+	t.Parallel()
+	b := newServerBackup(t, clitest.StartNATS(t, "").ClientURL()) // a single server accepts any placement
+	placements := map[string]*jetstream.Placement{"named": {Cluster: "lost"}, "same": {Cluster: "c"}, "tagged": {Cluster: "lost", Tags: []string{"eu"}}}
+	for name, placement := range placements {
+		_, err := connectTo(t, b.url).CreateKeyValue(t.Context(), jetstream.KeyValueConfig{Bucket: name, Placement: placement})
+		require.NoError(t, err)
+	}
+	clitest.Succeeded(t, b.save())
+	url := clitest.StartCluster(t)[0].Server.ClientURL()
+	js := connectTo(t, url)
+	clitest.Persist(t, func(ctx context.Context) error {
+		_, err := js.CreateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: "ready", Replicas: 3})
+		return err
+	})
+
+	r := clitest.RunOn(t, url, "", "import", "--from-dir", b.points, "--timeout", "1m")
+	assert.Equal(t, cli.StatusFailed, r.Status)
+	assert.Contains(t, r.Err, `in bucket named, the move changes the setting placement from {"cluster":"lost"} to none`)
+	assert.Contains(t, r.Err, `move bucket "tagged": its placement needs running servers with the tags ["eu"]`)
+	assert.NotContains(t, r.Err, "ClusterReplicas")
+	assert.Contains(t, r.Err, "failed for 1 of 3 buckets")
+	assert.Equal(t, placements["same"], streamConfig(t, js, "same").Placement)
+}
+
 func TestPromotedBucketMovesAsALocalOne(t *testing.T) {
 	t.Parallel()
 	b := newServerBackup(t, clitest.StartNATS(t, "").ClientURL())
@@ -130,12 +154,16 @@ func TestImportWarnsOfAPointAfterALoss(t *testing.T) {
 	b.on("add B")
 	clitest.Succeeded(t, b.save())
 
-	advice := clitest.Recommended(server.KV("import", "--from-dir", b.points).Err)
+	r := server.Try("import", "--from-dir", b.points)
+	assert.Equal(t, cli.StatusFailed, r.Status)
+	assert.Contains(t, r.Err, "lack 1 key in 1 bucket: B")
+	b.on("put B unsaved new")
+	r = server.Try("import", "--from-dir", b.points)
+	assert.Equal(t, cli.StatusConflict, r.Status)
+	advice := clitest.Recommended(r.Err)
 	require.Len(t, advice, 1)
-	restored := clitest.NewDirectory(t)
-	restored.KV(advice[0][:slices.Index(advice[0], "--dir")]...)
-	server.KV("del", "B", "--force")
-	server.KV("import", "--from-dir", restored.Dir)
+	clitest.Succeeded(t, clitest.RunWith(t, append(advice[0], "--force", "--timeout", "1m"), ""))
+	assert.Equal(t, "new", server.KV("get", "B", "unsaved", "--raw").Out)
 	assert.Equal(t, "good", server.KV("get", "B", "k", "--raw").Out)
 }
 

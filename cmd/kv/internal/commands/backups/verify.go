@@ -30,7 +30,8 @@ that was compressed with gzip are copied to a temporary file first.
 
 With a repository of "kv backup --keep", check every point, and show the times
 that can be restored. With --json, "newest" is the time of the newest point, and
-"age_seconds" its age.
+"age_seconds" its age. If the database has come back empty, a warning counts the
+missing keys, which "kv refill" restores. That does not change the exit status.
 
 --max-age is for a monitor. It reads no values, and fails if the newest point of
 a repository is older than that, is partial, or lacks a file. Allow a few

@@ -1,0 +1,214 @@
+package backups
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/backend"
+	"github.com/revkv/kv/cmd/kv/internal/cli"
+	"github.com/revkv/kv/cmd/kv/internal/failure"
+	"github.com/revkv/kv/cmd/kv/internal/rollback"
+	"github.com/revkv/kv/cmd/kv/internal/settings"
+	"github.com/revkv/kv/cmd/kv/internal/ui"
+	"github.com/revkv/kv/internal/onserver"
+	"github.com/revkv/kv/internal/seam"
+	"github.com/revkv/kv/natskv"
+)
+
+// In a directory, a concurrent write to any key of a batch makes it start again, so one batch of
+// 100,000 keys may never succeed beside a running program. Small batches also bound the memory.
+const (
+	refillBatchKeys  = 1000
+	refillBatchBytes = 4 << 20
+)
+
+// apply carries out the plan.
+func (p *refillPlan) apply(env *cli.Env) error {
+	env.Bucket = p.Name
+	return env.WithBackend(cli.Writing, func(target backend.Backend) error {
+		if p.creates {
+			return p.createBucket(env, target)
+		}
+		b, err := target.Bucket(env.Ctx, p.Name)
+		if err != nil {
+			return err
+		}
+		defer env.NoteChangedWrites(b)
+		if err := p.checkSpace(env, b); err != nil {
+			return err
+		}
+		planned := len(p.kept)
+		err = p.createKeys(env, b)
+		env.UI.Remarkf("Restored %s in bucket %s", ui.Count(p.restored, "key"), p.Name)
+		if !env.JSON {
+			showKeys(env, "Left alone, because written just now", p.kept[planned:])
+		}
+		slices.Sort(p.kept)
+		return err
+	})
+}
+
+// createBucket creates the bucket with its settings and its revisions, completely or not at all.
+func (p *refillPlan) createBucket(env *cli.Env, target backend.Backend) (err error) {
+	if server, ok := target.(*backend.Server); ok {
+		err = p.moveTo(env, server)
+	} else {
+		err = p.importTo(env, target.(backend.Files))
+	}
+	if err != nil {
+		return err
+	}
+	p.restored = len(p.missing)
+	env.UI.Remarkf("Created bucket %s with %s, its settings and its history", p.Name, ui.Count(p.restored, "key"))
+	return nil
+}
+
+func (p *refillPlan) importTo(env *cli.Env, files backend.Files) error {
+	export, w := io.Pipe()
+	exported := make(chan struct{})
+	go func() {
+		defer close(exported)
+		w.CloseWithError(p.old.Export(env.Ctx, w))
+	}()
+	_, err := files.Import(env.Ctx, "", io.TeeReader(export, env.UI.Progress("refill "+p.Name, 0)))
+	export.Close()
+	<-exported
+	return err
+}
+
+func (p *refillPlan) moveTo(env *cli.Env, server *backend.Server) error {
+	err := server.WithCluster(env.Ctx, func(cluster *kv.DB) error {
+		return natskv.Move(env.Ctx, cluster, p.old, natskv.OnMoved(env.UI.Progress("refill "+p.Name, 0).Set))
+	})
+	if err != nil {
+		return err
+	}
+	moved, err := server.Bucket(env.Ctx, p.Name)
+	if err != nil {
+		return err
+	}
+	onServer := backend.SettingsOf(moved.(*backend.Remote).StreamConfig())
+	settings.NoteDifferences(env.UI, "in bucket "+p.Name+", the refill changes", settings.Of(p.old.Config()).Differences(onServer))
+	return nil
+}
+
+// checkSpace returns an error if the missing keys would evict revisions of b. Those were written
+// since the loss, so they matter more.
+func (p *refillPlan) checkSpace(env *cli.Env, b backend.Bucket) error {
+	if !rollback.CanEvict(b.Config()) {
+		return nil
+	}
+	status, err := backend.Usage(env.Ctx, b)
+	if err != nil {
+		return err
+	}
+	for _, key := range p.missing {
+		old, err := p.oldEntry(env.Ctx, key, b)
+		if errors.Is(err, kv.ErrKeyNotFound) {
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		size, _ := backend.SizeOf(b, creationOf(old, b)) // createKeys skips a write that is rejected
+		status.Bytes += size
+	}
+	if status.Bytes <= b.Config().MaxBytes {
+		return nil
+	}
+	return failure.Hint(errors.New("the missing keys would evict those that were written since the loss"),
+		"To raise the limit: %s", env.CommandLine("edit", p.Name, "--max-bucket-size", fmt.Sprint(2*status.Bytes)))
+}
+
+// createKeys writes each missing key on condition that it still has no revision, not even a marker.
+// A key that the settings of b reject does not hold up the others.
+func (p *refillPlan) createKeys(env *cli.Env, b backend.Bucket) error {
+	bar := env.UI.FileProgress("refill " + p.Name)
+	var rejected int
+	var firstRejection error
+	for rest := p.missing; len(rest) > 0; {
+		batch, n, err := p.readBatch(env.Ctx, rest, b)
+		if err != nil {
+			return err
+		}
+		rest = rest[n:]
+		batch = slices.DeleteFunc(batch, func(c kv.Change) bool {
+			err := checkCreation(c.Before, b)
+			if err != nil {
+				rejected++
+				firstRejection = cmp.Or(firstRejection, err)
+			}
+			return err != nil
+		})
+		done, written, err := rollback.RevertUnlessWritten(env.Ctx, b, batch, &env.Stamp)
+		p.restored += done
+		p.kept = append(p.kept, written...)
+		if err != nil {
+			return err
+		}
+		bar.Set(int64(len(p.missing)-len(rest)), int64(len(p.missing)))
+	}
+	if rejected > 0 {
+		return fmt.Errorf("its settings reject %s: %w", ui.Count(rejected, "key"), firstRejection)
+	}
+	return nil
+}
+
+// readBatch returns the changes that create the first n of some keys in b. It omits the keys that
+// have expired since the plan was made.
+func (p *refillPlan) readBatch(ctx context.Context, keys []string, b backend.Bucket) (batch []kv.Change, n int, err error) {
+	for size := 0; n < min(len(keys), refillBatchKeys) && size < refillBatchBytes; n++ {
+		old, err := p.oldEntry(ctx, keys[n], b)
+		if errors.Is(err, kv.ErrKeyNotFound) {
+			continue
+		}
+		if err != nil {
+			return nil, 0, err
+		}
+		c := kv.Change{Before: old, Now: kv.Entry{Key: old.Key, Operation: kv.Delete}}
+		if !old.Expires.IsZero() {
+			seam.SetDeadline(&c, old.Expires.UnixNano())
+		}
+		batch = append(batch, c)
+		size += len(old.Value)
+	}
+	return batch, n, nil
+}
+
+// oldEntry returns the value of a key before the loss, for a write to b. Its deadline is only that of
+// its own TTL, and it lacks the headers that a server has stored and would obey a second time.
+func (p *refillPlan) oldEntry(ctx context.Context, key string, b backend.Bucket) (kv.Entry, error) {
+	e, err := p.old.Get(ctx, key)
+	if err != nil {
+		return e, err
+	}
+	if !e.Expires.IsZero() {
+		e.Expires = backend.OwnDeadline(e, p.old.Config())
+	}
+	if p.old.IsReplica() {
+		maps.DeleteFunc(e.Headers, func(name string, _ []string) bool { return !onserver.CanRewrite(name, !backend.IsPlain(b)) })
+	}
+	return e, nil
+}
+
+// creationOf returns the write that gives b an old entry.
+func creationOf(old kv.Entry, b backend.Bucket) backend.Write {
+	w := backend.Rewrite(b.Config(), old.Key, old, 0, b.Now())
+	w.TTL = max(w.TTL, b.Limits().ShortestTTL())
+	return w
+}
+
+// checkCreation returns an error if b would reject an old entry.
+func checkCreation(old kv.Entry, b backend.Bucket) error {
+	w := creationOf(old, b)
+	if err := b.Limits().Check(w); err != nil {
+		return err
+	}
+	return backend.CheckHeaders(b, w)
+}
