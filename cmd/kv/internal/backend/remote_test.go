@@ -115,3 +115,15 @@ func TestCopyDoesNotWaitForEver(t *testing.T) {
 		})
 	}
 }
+
+func TestRevertOfAnExpiredValueDeletesNoNewKey(t *testing.T) {
+	b, remote := served(t)
+	_, err := b.PutString(t.Context(), "lease", "written since the plan")
+	require.NoError(t, err)
+	expired := kv.Entry{Key: "lease", Operation: kv.Put, Expires: time.Now().Add(-time.Hour)}
+	done, err := remote.RevertChanges(t.Context(), []kv.Change{{Before: expired, Now: kv.Entry{Key: "lease"}}}, &Stamp{})
+	require.NoError(t, err)
+	require.Zero(t, done)
+	_, err = b.Get(t.Context(), "lease")
+	require.NoError(t, err)
+}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/failure"
 	repo "github.com/revkv/kv/internal/repository"
 )
 
@@ -67,17 +68,20 @@ func keysOf(ctx context.Context, db *kv.DB, bucket string) (map[string]bool, err
 	return keys, nil
 }
 
-// dropPresent removes from the missing keys those that have a value in the newest point.
+// dropPresent removes from the missing keys those that have a revision in the newest point.
 func (s *search) dropPresent(b *Bucket) error {
 	now, err := s.newest.db.Bucket(s.env.Ctx, b.Name)
 	if err != nil {
 		return err
 	}
-	for key, err := range now.Keys(s.env.Ctx, ">") {
-		if err != nil {
+	for key := range b.Missing {
+		_, err := now.Newest(s.env.Ctx, key)
+		switch {
+		case err == nil:
+			delete(b.Missing, key)
+		case !failure.IsAny(err, kv.ErrKeyNotFound, kv.ErrInvalidKey): // a foreign key is invalid in a bucket without any
 			return err
 		}
-		delete(b.Missing, key)
 	}
 	return nil
 }

@@ -63,8 +63,7 @@ func (s *site) prune() {
 	const rounds = 3 // a chain ends after a change, and is removed once the next one is old
 	for i := range rounds {
 		s.KV("put", "B", "tick", fmt.Sprint("t", i))
-		time.Sleep(2 * time.Millisecond)
-		s.saveKeeping("1ms")
+		s.saveKeeping("1ns")
 	}
 }
 
@@ -332,6 +331,20 @@ func TestLossIsRepairedAfterItsFirstPointsArePruned(t *testing.T) {
 		assert.Contains(t, s.verify(), "may have been deleted on purpose")
 		clitest.Succeeded(t, s.refill())
 		assert.Equal(t, map[string]string{"b": "old", "c": "old", "tick": "t2"}, s.values("B"))
+	})
+}
+
+func TestSeveralLossesAreRepairedLatestFirst(t *testing.T) {
+	atBothSites(t, func(t *testing.T, s *site) {
+		s.run("add B", "put B first old", "put B both old", "put B deleted old")
+		s.lose()
+		s.run("add B", "put B both newer", "put B deleted newer", "del B deleted -f")
+		s.lose()
+		s.run("add other")
+		s.save()
+		assert.Equal(t, 2, strings.Count(s.verify(), "came back empty"))
+		clitest.Succeeded(t, s.refill())
+		assert.Equal(t, map[string]string{"first": "old", "both": "newer"}, s.values("B"))
 	})
 }
 
