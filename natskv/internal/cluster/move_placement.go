@@ -7,12 +7,12 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 )
 
-// The placement of a bucket in a backup can name the cluster that was lost, so no other cluster would
-// take the bucket. A restore therefore drops that name once it is rejected. It keeps the tags, because
-// they can say where the data may be stored, as "eu" does.
+// The placement of a bucket in a backup can name the cluster that was lost, so no other cluster
+// would take the bucket. A restore therefore drops that name once it is rejected. It keeps the
+// tags, because they can say where the data may be stored, as "eu" does.
 
-// dropCluster removes the name of the cluster from the placement, unless it is that of the connected
-// one. It reports whether the placement has changed.
+// dropCluster removes the name of the cluster from the placement, unless it is that of the
+// connected one. It reports whether the placement has changed.
 func (b *streamBackup) dropCluster(connected string) bool {
 	old := b.stream.Placement
 	if old.Cluster == "" || old.Cluster == connected {

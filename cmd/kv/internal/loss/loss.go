@@ -85,8 +85,8 @@ func (r *Report) IsLost(bucket string) bool {
 	})
 }
 
-// Find examines the backup with the given name. The report is empty unless that is a repository with
-// several generations. Its points stay open until the command exits.
+// Find examines the backup with the given name. The report is empty unless that is a repository
+// with several generations. Its points stay open until the command exits.
 func Find(env *cli.Env, name string) *Report {
 	r := &Report{env: env, name: name}
 	if copies.KindOf(name) != copies.Repository {
@@ -160,8 +160,8 @@ func (s *search) examine(old, next repo.Generation) error {
 	return nil
 }
 
-// lossOf returns the loss of the generation whose last point is end, or nil. The next generation has
-// begun with start.
+// lossOf returns the loss of the generation whose last point is end, or nil. The next generation
+// has begun with start.
 func (s *search) lossOf(end *state, start summary, next repo.Generation) (*Loss, error) {
 	if end.includes(s.oldest) {
 		return nil, nil

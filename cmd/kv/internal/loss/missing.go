@@ -16,9 +16,9 @@ import (
 // errImported ends the listing of a bucket that has been imported from a backup since its loss.
 var errImported = errors.New("the bucket was imported")
 
-// findMissing returns the buckets of a lost generation, whose last point is old, and whose successor
-// begins at a time. It omits those whose state an operator has chosen since, by an import or a
-// deletion, and those whose newest state is unknown.
+// findMissing returns the buckets of a lost generation, whose last point is old, and whose
+// successor begins at a time. It omits those whose state an operator has chosen since, by an import
+// or a deletion, and those whose newest state is unknown.
 func (s *search) findMissing(old *state, since time.Time) (buckets []Bucket, err error) {
 	if s.newest == nil {
 		s.newest, err = s.open(time.Time{})

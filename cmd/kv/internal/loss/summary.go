@@ -35,8 +35,8 @@ func summarize(ctx context.Context, db *kv.DB) (summary, error) {
 	return s, nil
 }
 
-// oldest returns the time of the oldest revision or bucket, or zero if there is none. A replica counts
-// only by its revisions, because its creation says nothing about the server.
+// oldest returns the time of the oldest revision or bucket, or zero if there is none. A replica
+// counts only by its revisions, because its creation says nothing about the server.
 func (s summary) oldest() (oldest time.Time) {
 	for _, b := range s {
 		oldest = earlier(oldest, b.OldestCreated)
@@ -66,8 +66,8 @@ func (s summary) end() time.Time {
 	return end
 }
 
-// includes reports whether a revision or a bucket of that time is from this generation or an earlier
-// one. It is false for the zero time.
+// includes reports whether a revision or a bucket of that time is from this generation or an
+// earlier one. It is false for the zero time.
 func (s summary) includes(written time.Time) bool {
 	return !written.IsZero() && !written.After(s.end())
 }

@@ -46,8 +46,9 @@ type modelPoint struct {
 	buckets map[string]bool
 }
 
-// A refill changes no key that exists, creates only lost keys that were not written or deleted since,
-// and so never follows a move or a restore. Unless points are pruned or restored, it creates them all.
+// A refill changes no key that exists, creates only lost keys that were not written or deleted
+// since, and so never follows a move or a restore. Unless points are pruned or restored, it creates
+// them all.
 func TestRefillAgainstAModel(t *testing.T) {
 	t.Parallel()
 	seeds := map[string]uint64{"directory": testsize.Pick[uint64](9, 150), "server": testsize.Pick[uint64](3, 45)}

@@ -88,8 +88,8 @@ func (p *refillPlan) prepare(env *cli.Env, target backend.Backend, isCreated boo
 	return nil
 }
 
-// compare sorts the old keys by their newest revision in target. Those with their old value, as after
-// an interrupted refill, are neither missing nor kept.
+// compare sorts the old keys by their newest revision in target. Those with their old value, as
+// after an interrupted refill, are neither missing nor kept.
 func (p *refillPlan) compare(ctx context.Context, target backend.Bucket) error {
 	missing, kept := map[string]bool{}, map[string]bool{}
 	for key, err := range p.old.Keys(ctx, ">") {

@@ -348,7 +348,8 @@ func TestSeveralLossesAreRepairedLatestFirst(t *testing.T) {
 	})
 }
 
-// The service writes lost keys throughout, and interrupts the first refill when it sees a restored one.
+// The service writes lost keys throughout, and interrupts the first refill when it sees a restored
+// one.
 func TestRefillIsInterruptedBesideAService(t *testing.T) {
 	t.Parallel()
 	const keys = 5000
