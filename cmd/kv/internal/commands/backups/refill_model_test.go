@@ -131,7 +131,7 @@ func (m *lossModel) delete() {
 	delete(m.lost, k) // a restore can have returned it
 	if m.compacts {
 		m.save() // no point could show the deletion otherwise
-		m.KV("compact", k.bucket, "--force")
+		m.dropMarkers(k.bucket)
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go/jetstream"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -65,6 +66,23 @@ func (s *site) prune() {
 		s.KV("put", "B", "tick", fmt.Sprint("t", i))
 		s.saveKeeping("1ns")
 	}
+}
+
+// dropMarkers removes all delete markers of a bucket. "kv compact" would keep the recent ones.
+func (s *site) dropMarkers(bucket string) {
+	ctx := s.T.Context()
+	if s.Dir == "" {
+		b, err := connectTo(s.T, s.Conn.ConnectedUrl()).KeyValue(ctx, bucket)
+		require.NoError(s.T, err)
+		require.NoError(s.T, b.PurgeDeletes(ctx, jetstream.DeleteMarkersOlderThan(-1)))
+		return
+	}
+	require.NoError(s.T, clitest.WriteTo(s.Dir, func(db *kv.DB) error {
+		b, err := db.Bucket(ctx, bucket)
+		require.NoError(s.T, err)
+		return b.PurgeDeletes(ctx, 0)
+	}))
+	s.KV("compact", bucket, "--force")
 }
 
 // lose saves a point, and continues in an empty place.
@@ -141,7 +159,9 @@ func TestRefillOnlyCreates(t *testing.T) {
 		s.lose()
 		s.run("add B --marker-ttl 1s", "put B rewritten new", "put B compacted new", "put B default old", "put B added new")
 		assert.Contains(t, s.save().Err, `"kv verify" says whether keys are missing`)
-		s.run("del B compacted -f", "compact B -f", "put B deleted new", "del B deleted -f")
+		s.run("del B compacted -f")
+		s.dropMarkers("B")
+		s.run("put B deleted new", "del B deleted -f")
 		s.save()
 		s.run("put B unsaved new")
 
@@ -252,7 +272,8 @@ func TestDeliberateChangesAreNoLoss(t *testing.T) {
 		"a move whose points are pruned": func(s *site) {
 			s.move()
 			s.save()
-			s.run("put B k new", "del B revoked -f", "compact B -f")
+			s.run("put B k new", "del B revoked -f")
+			s.dropMarkers("B")
 			s.prune()
 		},
 		"a restore": func(s *site) {
@@ -289,7 +310,8 @@ func TestDeliberateChangesAreNoLoss(t *testing.T) {
 			s.run("add B")
 			s.save()
 			clitest.Succeeded(s.T, s.refill())
-			s.run("del B revoked -f", "compact B -f")
+			s.run("del B revoked -f")
+			s.dropMarkers("B")
 			s.prune()
 		},
 		"a repair whose lost points are deleted, after a move": func(s *site) {
