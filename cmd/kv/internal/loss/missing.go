@@ -18,7 +18,10 @@ var errImported = errors.New("the bucket was imported")
 
 // findMissing returns the buckets of a lost generation, whose last point is old, and whose
 // successor begins at a time. It omits those whose state an operator has chosen since, by an import
-// or a deletion, and those whose newest state is unknown.
+// or a deletion.
+//
+// It fails if the newest state of a bucket is unknown. A refill of the other buckets would put old
+// revisions into the first complete point, and the loss would then pass for a move.
 func (s *search) findMissing(old *state, since time.Time) (buckets []Bucket, err error) {
 	if s.newest == nil {
 		s.newest, err = s.open(time.Time{})
@@ -29,7 +32,10 @@ func (s *search) findMissing(old *state, since time.Time) (buckets []Bucket, err
 	for _, name := range slices.Sorted(maps.Keys(old.summary)) {
 		now, exists := s.newest.summary[name]
 		isStale := slices.ContainsFunc(s.newest.point.Stale, func(stale repo.Stale) bool { return stale.Bucket == name })
-		if !exists && isStale || old.includes(now.OldestCreated) {
+		if !exists && isStale {
+			return nil, failure.Hint(repo.PartialError(s.newest.point.Stale), "Repeat the command once the backup has saved bucket %s.", name)
+		}
+		if old.includes(now.OldestCreated) {
 			continue
 		}
 		b := Bucket{Name: name, IsGone: !exists}

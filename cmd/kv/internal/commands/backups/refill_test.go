@@ -370,6 +370,31 @@ func TestSeveralLossesAreRepairedLatestFirst(t *testing.T) {
 	})
 }
 
+func TestRefillWaitsForEveryLostBucketToBeSaved(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, clitest.NewServer)
+	s.run("add B", "put B lost old", "add gone", "put gone k old")
+	s.lose()
+	s.run("add other")
+	s.save()
+	s.run("add B")
+	editStream(t, connectTo(t, s.Conn.ConnectedUrl()), "B", func(c *jetstream.StreamConfig) { c.MaxMsgsPerSubject = 100 })
+	require.Eventually(t, func() bool { // the command waits for B until its timeout
+		r := clitest.RunOn(t, s.Conn.ConnectedUrl(), "", "backup", s.points, "--keep", "24h", "--replica-dir", s.replicas, "--timeout", "1s")
+		return strings.Contains(r.Err, "its history is 100")
+	}, clitest.Patience, time.Millisecond)
+	r := s.refill()
+	assert.Equal(t, cli.StatusFailed, r.Status)
+	assert.Contains(t, r.Err, "its history is 100")
+	assert.Empty(t, s.values("gone"))
+
+	s.run("edit B --history 1")
+	s.save()
+	clitest.Succeeded(t, s.refill())
+	assert.Equal(t, map[string]string{"lost": "old"}, s.values("B"))
+	assert.Equal(t, map[string]string{"k": "old"}, s.values("gone"))
+}
+
 // The service writes lost keys throughout, and interrupts the first refill when it sees a restored
 // one.
 func TestRefillIsInterruptedBesideAService(t *testing.T) {
