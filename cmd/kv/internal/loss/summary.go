@@ -35,11 +35,25 @@ func summarize(ctx context.Context, db *kv.DB) (summary, error) {
 	return s, nil
 }
 
-// oldest returns the time of the oldest revision or bucket, or zero if there is none. A replica
-// counts only by its revisions, because its creation says nothing about the server.
-func (s summary) oldest() (oldest time.Time) {
+// isOfServer reports whether all buckets are replicas, as in the backup of a server.
+func (s summary) isOfServer() bool {
 	for _, b := range s {
-		oldest = earlier(oldest, b.OldestCreated)
+		if !b.isReplica {
+			return false
+		}
+	}
+	return true
+}
+
+// oldest returns the time of the oldest revision or bucket, or zero if there is none. A replica
+// counts only by its revisions, because its creation says nothing about the server. Beside ordinary
+// buckets it does not count at all, because an empty directory downloads those revisions again.
+func (s summary) oldest() (oldest time.Time) {
+	isOfServer := s.isOfServer()
+	for _, b := range s {
+		if isOfServer || !b.isReplica {
+			oldest = earlier(oldest, b.OldestCreated)
+		}
 		if !b.isReplica {
 			oldest = earlier(oldest, b.Created)
 		}

@@ -395,6 +395,31 @@ func TestRefillWaitsForEveryLostBucketToBeSaved(t *testing.T) {
 	assert.Equal(t, map[string]string{"k": "old"}, s.values("gone"))
 }
 
+func TestReplicaInADirectoryHidesNoLoss(t *testing.T) {
+	t.Parallel()
+	ctx := t.Context()
+	origin := clitest.NewServer(t)
+	origin.KV("add", "config")
+	origin.KV("put", "config", "k", "v")
+	s := newSite(t, clitest.NewDirectory)
+	start := func() {
+		s.run("add B")
+		require.NoError(t, clitest.WriteTo(s.Dir, func(db *kv.DB) error {
+			replica, err := natskv.OpenReplica(ctx, db, connectTo(t, origin.Conn.ConnectedUrl()), "config")
+			require.NoError(t, err)
+			require.Eventually(t, func() bool { return replica.State().Revision == 1 }, clitest.Patience, 10*time.Millisecond)
+			return replica.Close()
+		}))
+	}
+	start()
+	s.run("put B lost old")
+	s.lose()
+	start()
+	s.save()
+	clitest.Succeeded(t, s.refill())
+	assert.Equal(t, map[string]string{"lost": "old"}, s.values("B"))
+}
+
 // The service writes lost keys throughout, and interrupts the first refill when it sees a restored
 // one.
 func TestRefillIsInterruptedBesideAService(t *testing.T) {
