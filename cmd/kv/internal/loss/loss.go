@@ -53,6 +53,8 @@ type Loss struct {
 	// IsUncertain means that some later points are gone. A key that was deleted in them looks lost
 	// once its marker is gone too.
 	IsUncertain bool
+
+	isOfServer bool
 }
 
 // A Bucket is a bucket of a lost generation. It can have lost nothing, if all its keys were written
@@ -174,7 +176,7 @@ func (s *search) lossOf(end *state, start summary, next repo.Generation) (*Loss,
 	if err != nil || !slices.ContainsFunc(buckets, Bucket.IsLost) {
 		return nil, err
 	}
-	l := &Loss{Point: end.point, DB: end.db, Buckets: buckets, IsUncertain: s.isUncertain}
+	l := &Loss{Point: end.point, DB: end.db, Buckets: buckets, IsUncertain: s.isUncertain, isOfServer: end.isOfServer()}
 	if !l.IsUncertain {
 		return l, nil
 	}

@@ -61,9 +61,14 @@ func (r *Report) advise() {
 	env.UI.Remarkf("--at %s selects the state before the loss. Keep the points up to that time until it is repaired.",
 		ui.Quoted(ui.ExactTime(r.Losses[0].CompleteAt(""))))
 	const purpose = "To restore the missing keys, and keep all later writes"
-	if env.OnServer() || env.DirKind() == copies.Database && copies.IsDatabase(env.Where()) {
+	isOfServer := r.Losses[0].isOfServer
+	if env.OnServer() || !isOfServer && env.DirKind() == copies.Database && copies.IsDatabase(env.Where()) {
 		env.UI.Remarkf("%s in %s: %s", purpose, env.Where(), env.CommandLine("refill", r.name))
 		return
 	}
-	env.UI.Remarkf("%s, add the --dir or --server of the database to: %s", purpose, cli.PlainLine([]string{"refill", r.name}, nil))
+	flag := "--dir or --server"
+	if isOfServer {
+		flag = "--server"
+	}
+	env.UI.Remarkf("%s, add the %s of the database to: %s", purpose, flag, cli.PlainLine([]string{"refill", r.name}, nil))
 }

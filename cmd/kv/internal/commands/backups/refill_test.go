@@ -420,6 +420,21 @@ func TestReplicaInADirectoryHidesNoLoss(t *testing.T) {
 	assert.Equal(t, map[string]string{"lost": "old"}, s.values("B"))
 }
 
+func TestLossOfAServerIsNotAdvisedForADirectory(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, clitest.NewServer)
+	s.run("add B", "put B lost old")
+	s.lose()
+	s.run("add B")
+	s.save()
+	dir := clitest.NewDirectory(t)
+	for _, command := range []string{"restore", "verify"} {
+		said := dir.KV(command, s.points).Err
+		assert.Contains(t, said, "add the --server of the database")
+		assert.Equal(t, [][]string{{"refill", s.points}}, clitest.Recommended(said))
+	}
+}
+
 // The service writes lost keys throughout, and interrupts the first refill when it sees a restored
 // one.
 func TestRefillIsInterruptedBesideAService(t *testing.T) {
