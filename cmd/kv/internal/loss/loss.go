@@ -41,8 +41,9 @@ type Report struct {
 	// Err is the error that has ended the search. Losses then has only the later losses.
 	Err error
 
-	env  *cli.Env
-	name string // of the repository, as on the command line
+	env     *cli.Env
+	name    string   // of the repository, as on the command line
+	deleted []string // the buckets that still lacked keys when they were deleted
 }
 
 // A Loss is a generation of the database of which all later points lack something.

@@ -53,6 +53,8 @@ func (s *search) findMissing(old *state, since time.Time) (buckets []Bucket, err
 			return nil, err
 		case !wasDeleted:
 			buckets = append(buckets, b)
+		case b.IsLost() && !slices.Contains(s.deleted, name):
+			s.deleted = append(s.deleted, name)
 		}
 	}
 	return buckets, nil

@@ -30,6 +30,10 @@ func (r *Report) Describe() {
 		r.env.UI.Remarkf("Note: the database was replaced after %s, and too few points remain to tell whether keys are missing since. "+
 			"If some are, \"kv revert --from\" restores them from the point of that time.", ui.ExactTime(r.Undecided))
 	}
+	if len(r.deleted) > 0 {
+		r.env.UI.Remarkf("Note: a refill skips each bucket that was deleted since the loss, before its keys were restored: %s. "+
+			"To get those keys, create the bucket again, and let the backup save a point.", ui.Names(r.deleted))
+	}
 	for _, l := range r.Losses {
 		l.describe(r.env.UI)
 	}

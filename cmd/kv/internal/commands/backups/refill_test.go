@@ -435,6 +435,27 @@ func TestLossOfAServerIsNotAdvisedForADirectory(t *testing.T) {
 	}
 }
 
+func TestBucketThatIsDeletedBeforeItsRefillIsNamed(t *testing.T) {
+	atBothSites(t, func(t *testing.T, s *site) {
+		s.run("add B", "put B lost old")
+		s.lose()
+		s.run("add other", "put other k 1", "add B")
+		s.save()
+		s.save()
+		s.run("del B -f")
+		s.save()
+		const note = "deleted since the loss, before its keys were restored: B"
+		assert.Contains(t, s.verify(), note)
+		assert.Contains(t, clitest.Succeeded(t, s.refill()).Err, note)
+		assert.Equal(t, cli.StatusNotFound, s.Try("info", "B").Status)
+
+		s.run("add B")
+		s.save()
+		clitest.Succeeded(t, s.refill())
+		assert.Equal(t, map[string]string{"lost": "old"}, s.values("B"))
+	})
+}
+
 // The service writes lost keys throughout, and interrupts the first refill when it sees a restored
 // one.
 func TestRefillIsInterruptedBesideAService(t *testing.T) {
