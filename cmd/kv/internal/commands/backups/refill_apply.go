@@ -181,14 +181,15 @@ func (p *refillPlan) readBatch(ctx context.Context, keys []string, b backend.Buc
 	return batch, n, nil
 }
 
-// oldEntry returns the value of a key before the loss, for a write to b. Its deadline is only that
-// of its own TTL, and it lacks the headers that a server has stored and would obey a second time.
+// oldEntry returns the value of a key before the loss, for a write to b. If b has a TTL, that
+// replaces the TTL of the old bucket. The entry lacks the headers that a server has stored and
+// would obey a second time.
 func (p *refillPlan) oldEntry(ctx context.Context, key string, b backend.Bucket) (kv.Entry, error) {
 	e, err := p.old.Get(ctx, key)
 	if err != nil {
 		return e, err
 	}
-	if !e.Expires.IsZero() {
+	if !e.Expires.IsZero() && b.Config().TTL > 0 {
 		e.Expires = backend.OwnDeadline(e, p.old.Config())
 	}
 	if p.old.IsReplica() {

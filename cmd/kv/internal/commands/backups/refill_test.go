@@ -456,6 +456,17 @@ func TestBucketThatIsDeletedBeforeItsRefillIsNamed(t *testing.T) {
 	})
 }
 
+func TestRefillMakesNoExpiringKeyPermanent(t *testing.T) {
+	atBothSites(t, func(t *testing.T, s *site) {
+		s.run("add B --ttl 1h", "put B token old")
+		s.lose()
+		s.run("add B --marker-ttl 1s")
+		s.save()
+		clitest.Succeeded(t, s.refill())
+		assert.Contains(t, s.KV("get", "B", "token", "--json").Out, "expires")
+	})
+}
+
 // The service writes lost keys throughout, and interrupts the first refill when it sees a restored
 // one.
 func TestRefillIsInterruptedBesideAService(t *testing.T) {
