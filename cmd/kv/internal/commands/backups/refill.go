@@ -30,6 +30,9 @@ with their headers and deadlines, but without their history, and the TTL of
 their bucket starts again. A missing bucket returns with its settings and its
 history. A bucket that would have to evict keys is not refilled.
 
+A deleted key returns if it has no marker, and no point since the loss has a
+revision of it. So save a point just before a refill.
+
 You can interrupt the command, and repeat it. The exit status is 1 if anything
 could not be restored. Without a loss, as after a move or a restore, it writes
 nothing, and the exit status is 0.
