@@ -290,8 +290,8 @@ func planRevert(env *cli.Env, keys scope, at moment.Moment, partial bool) (plan 
 		}
 		plan.Changes, err = p.ChangesSince(env.Ctx, keys.pattern, p.Revision, kv.Prefix(env.Prefix))
 		plan.Changes = env.Stamp.WithoutReverted(plan.Changes, plan.Status.Config)
-		plan.spare(keys)
-		err = plan.spareTrimmed(keys, err)
+		plan.except(keys)
+		err = plan.exceptTrimmed(keys, err)
 		if plan.Spared != nil {
 			plan.Changes = plan.Spared.Filter(plan.Changes)
 			err = plan.Spared.FilterTrimmed(env.Ctx, p.Bucket, err)

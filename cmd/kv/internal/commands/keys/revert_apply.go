@@ -96,7 +96,7 @@ func undoAdvice(env *cli.Env, b backend.Bucket, keys scope, planned uint64, reve
 	if err != nil {
 		return fmt.Sprintf("No command undoes that, because %v.", err)
 	}
-	others := slices.DeleteFunc(span.Others, keys.spares)
+	others := slices.DeleteFunc(span.Others, keys.excepts)
 	if len(others) > maxExceptions || slices.ContainsFunc(others, cli.IsPattern) { // --except cannot name such a key
 		return fmt.Sprintf("No short command undoes only that, because other clients have written %s between its revisions %d and %d.",
 			ui.Count(len(others), "key"), span.After+1, span.Until)

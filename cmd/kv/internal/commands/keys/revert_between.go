@@ -50,13 +50,13 @@ type window struct {
 	baseNewest, nextNewest uint64    // the revision of the bucket at each point
 
 	// These fields describe the writes that the next point has added.
-	first     uint64                   // the first saved revision
-	runStart  uint64                   // the revisions from here to runEnd are all saved
-	runEnd    uint64                   // the last saved revision up to the target
-	following uint64                   // the number of saved revisions after the target
-	successor uint64                   // the first saved revision after the target
-	states    map[string]*store.Record // the last write of each wanted key up to the target
-	overtaken map[string]bool          // the wanted keys with a write after the target
+	first        uint64                   // the first saved revision
+	unbrokenFrom uint64                   // the revisions from here to lastSaved are all saved
+	lastSaved    uint64                   // the last saved revision up to the target
+	following    uint64                   // the number of saved revisions after the target
+	successor    uint64                   // the first saved revision after the target
+	states       map[string]*store.Record // the last write of each wanted key up to the target
+	overtaken    map[string]bool          // the wanted keys with a write after the target
 }
 
 func newWindow(revision uint64, wants func(key string) bool) *window {
@@ -122,10 +122,10 @@ func (s *window) addLater(w *repo.Write) {
 		}
 		return
 	}
-	if s.runEnd == 0 || w.Revision != s.runEnd+1 {
-		s.runStart = w.Revision
+	if s.lastSaved == 0 || w.Revision != s.lastSaved+1 {
+		s.unbrokenFrom = w.Revision
 	}
-	s.runEnd = w.Revision
+	s.lastSaved = w.Revision
 	// Without a base, the next point adds the whole bucket, which can be large. Only its superseded
 	// writes are then kept in memory, because the others can be read from the point.
 	if s.wants(w.Key) && (w.Superseded || !s.base.IsZero()) {
@@ -139,10 +139,10 @@ func (s *window) addLater(w *repo.Write) {
 // lastLost returns the last revision up to the target that the next point has not added, or 0. If
 // no write between the base and the target is lost, that is the newest revision of the base.
 func (s *window) lastLost() uint64 {
-	if s.runEnd != s.revision {
+	if s.lastSaved != s.revision {
 		return s.revision
 	}
-	return s.runStart - 1
+	return s.unbrokenFrom - 1
 }
 
 // continuesBase reports whether the target can be reached forwards: all writes from the base to the

@@ -31,8 +31,8 @@ func revertBy(env *cli.Env, keys scope, writes *rollback.Selection, partial, dry
 		return err
 	}
 	plan := revertPlan{Plan: found.Plan}
-	plan.spare(keys)
-	unknown := slices.DeleteFunc(found.Unknown, func(key string) bool { return plan.recordIfSpared(keys, key) })
+	plan.except(keys)
+	unknown := slices.DeleteFunc(found.Unknown, func(key string) bool { return plan.recordIfExcepted(keys, key) })
 	if len(unknown) > 0 && !partial {
 		return unknownStates(env, writes, unknown)
 	}
@@ -43,7 +43,7 @@ func revertBy(env *cli.Env, keys scope, writes *rollback.Selection, partial, dry
 	}
 	noteRenewed(env, plan.Renewed)
 	noteKeys(env, "Left out, because the state before "+writer+" is unknown", unknown)
-	noteKeys(env, "Check afterwards, because the restored value was written on top of an earlier write with the header", slices.DeleteFunc(found.Mixed, keys.spares))
+	noteKeys(env, "Check afterwards, because the restored value was written on top of an earlier write with the header", slices.DeleteFunc(found.Mixed, keys.excepts))
 	if len(plan.Changes) > 0 {
 		return finishRevert(env, keys, plan, dryRun)
 	}

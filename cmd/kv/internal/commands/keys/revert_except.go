@@ -35,28 +35,28 @@ func (s *scope) selection(env *cli.Env, at moment.Moment) *rollback.Selection {
 	return &rollback.Selection{After: at, Until: s.until, Pattern: s.pattern, Prefix: env.Prefix, Copies: env.Copies}
 }
 
-// spares reports whether --except leaves a key out.
-func (s *scope) spares(key string) bool {
+// excepts reports whether --except leaves a key out.
+func (s *scope) excepts(key string) bool {
 	return slices.ContainsFunc(s.exceptions, func(pattern string) bool { return subject.Match(pattern, key) })
 }
 
-// spare removes the keys of --except from a plan.
-func (p *revertPlan) spare(keys scope) {
-	p.Renewed = slices.DeleteFunc(p.Renewed, keys.spares)
+// except removes the keys of --except from a plan.
+func (p *revertPlan) except(keys scope) {
+	p.Renewed = slices.DeleteFunc(p.Renewed, keys.excepts)
 	if p.Spared != nil {
-		p.Spared.DeleteFunc(func(key string) bool { return p.recordIfSpared(keys, key) })
+		p.Spared.DeleteFunc(func(key string) bool { return p.recordIfExcepted(keys, key) })
 	}
-	p.Changes = slices.DeleteFunc(p.Changes, func(c kv.Change) bool { return p.recordIfSpared(keys, c.Now.Key) })
+	p.Changes = slices.DeleteFunc(p.Changes, func(c kv.Change) bool { return p.recordIfExcepted(keys, c.Now.Key) })
 }
 
-// spareTrimmed removes the keys of --except from the error of ChangesSince. It returns nil if the
+// exceptTrimmed removes the keys of --except from the error of ChangesSince. It returns nil if the
 // error concerns only those keys.
-func (p *revertPlan) spareTrimmed(keys scope, err error) error {
+func (p *revertPlan) exceptTrimmed(keys scope, err error) error {
 	trimmed, ok := errors.AsType[*kv.TrimmedError](err)
-	if !ok || !slices.ContainsFunc(trimmed.Keys, keys.spares) {
+	if !ok || !slices.ContainsFunc(trimmed.Keys, keys.excepts) {
 		return err
 	}
-	others := slices.DeleteFunc(trimmed.Keys, func(key string) bool { return p.recordIfSpared(keys, key) })
+	others := slices.DeleteFunc(trimmed.Keys, func(key string) bool { return p.recordIfExcepted(keys, key) })
 	if len(others) == 0 && !trimmed.Gone {
 		return nil
 	}
@@ -64,8 +64,9 @@ func (p *revertPlan) spareTrimmed(keys scope, err error) error {
 	return &kv.TrimmedError{Op: trimmed.Op, Bucket: trimmed.Bucket, Revision: trimmed.Revision, Keys: others, Gone: trimmed.Gone}
 }
 
-func (p *revertPlan) recordIfSpared(keys scope, key string) bool {
-	if !keys.spares(key) {
+// recordIfExcepted reports whether --except leaves a key out, and if so adds it to p.excepted.
+func (p *revertPlan) recordIfExcepted(keys scope, key string) bool {
+	if !keys.excepts(key) {
 		return false
 	}
 	p.excepted = append(p.excepted, key)

@@ -118,7 +118,7 @@ func planRevertFrom(env *cli.Env, keys scope, name string, source copies.Backup,
 		plan.Plan, err = request.Plan(env.Ctx, p, target)
 		return err
 	})
-	plan.spare(keys)
+	plan.except(keys)
 	return plan, err
 }
 

@@ -33,7 +33,7 @@ func suggestPoint(env *cli.Env, usage error, keys scope, dir string, revision ui
 // findRevision opens the state that the selected keys had at a revision: a point, if one has that
 // state. If the state is unknown, it returns usage with the reason.
 func findRevision(env *cli.Env, usage error, keys scope, dir string, revision uint64) (copies.Backup, error) {
-	wants := func(key string) bool { return env.Copies.WantsKey(key) && !keys.spares(key) }
+	wants := func(key string) bool { return env.Copies.WantsKey(key) && !keys.excepts(key) }
 	search := pointSearch{pattern: keys.pattern, wants: wants, overtaken: map[int64]bool{}}
 	search.revision = revision
 	around := newWindow(revision, wants)
@@ -79,7 +79,7 @@ func findRevision(env *cli.Env, usage error, keys scope, dir string, revision ui
 //
 // It does not call findRevision, because a time stays unambiguous when a bucket is recreated.
 func findTime(env *cli.Env, keys scope, dir string, at time.Time) (source copies.Backup, err error) {
-	around := newWindow(0, func(key string) bool { return env.Copies.WantsKey(key) && !keys.spares(key) })
+	around := newWindow(0, func(key string) bool { return env.Copies.WantsKey(key) && !keys.excepts(key) })
 	wasBehind := false // the first point after the time lacks a write from before it, as a stale replica can
 	coverage, err := listSaved(env, dir, func(string) bool { return true }, func(w *repo.Write) error {
 		around.addByTime(w, at)
@@ -94,7 +94,7 @@ func findTime(env *cli.Env, keys scope, dir string, at time.Time) (source copies
 	isBroken := slices.ContainsFunc(coverage.Breaks, isBetween)
 	wasBehind = wasBehind || coverage.Stale != nil && coverage.Stale.Time.Before(at)
 	isExact := !isBroken && !wasBehind && around.endsWithoutHole() && !coverage.Last.Before(at)
-	usesPoint := isBroken || around.runEnd == 0
+	usesPoint := isBroken || around.lastSaved == 0
 	if !usesPoint {
 		source, err = around.open(env, dir, keys.pattern, coverage)
 	}
