@@ -93,7 +93,7 @@ func (s *Selection) Plan(ctx context.Context, target backend.Bucket, b *kv.Bucke
 // newest revision instead.
 func (v *survey) planKey(ctx context.Context, plan *WriterPlan, key string) (trimmed *kv.Entry, err error) {
 	t := v.trails[key]
-	if t.run == 0 {
+	if t.run == 0 { // the newest revision is not selected, so the key stays
 		if t.isTouched {
 			plan.Spared.record(key, t.newest)
 		} else if t.isUnsure {
@@ -105,7 +105,7 @@ func (v *survey) planKey(ctx context.Context, plan *WriterPlan, key string) (tri
 	switch {
 	case err != nil:
 		return nil, err
-	case f.isKnown && f.change == nil:
+	case f.isKnown && f.change == nil: // the run has changed nothing
 		return nil, nil
 	case f.isKnown && f.change.Now.Revision == t.newest:
 		plan.Changes = append(plan.Changes, *f.change)

@@ -52,6 +52,26 @@ type finding struct {
 	change  *kv.Change // nil if the state is unknown, or equal to the present one
 }
 
+// lacksRevision reports whether the key is known to have had neither a value nor a marker.
+func (f finding) lacksRevision() bool { return f.change != nil && f.change.Before.Revision == 0 }
+
+// hadRevision reports whether a known state is that of a revision. t is the trail of the key.
+func (f finding) hadRevision(t *trail) bool {
+	if f.change == nil {
+		return t.hasValue // equal states without a value do not show whether there was a marker
+	}
+	return f.change.Before.Revision > 0
+}
+
+// hadValue reports whether a known state is a value. t is the trail of the key.
+func (f finding) hadValue(t *trail) bool {
+	if f.change == nil {
+		return t.hasValue
+	}
+	return f.change.Before.Operation == kv.Put
+}
+
+// of returns the state of one key.
 func (p *pastState) of(key string) finding {
 	if _, isUnknown := slices.BinarySearch(p.unknown, key); isUnknown {
 		return finding{}
@@ -67,12 +87,13 @@ func (p *pastState) of(key string) finding {
 // stateAt returns the state of one key at a revision.
 func (v *survey) stateAt(ctx context.Context, key string, revision uint64) (finding, error) {
 	before, err := v.bucket.GetAt(ctx, key, revision)
-	if err != nil || !before.Expires.IsZero() { // only ChangesSince proves a new key, and keeps a deadline
+	// Only ChangesSince proves that a key was new, and returns a change that restores a deadline.
+	if err != nil || !before.Expires.IsZero() {
 		p, err := v.readPast(ctx, key, revision)
 		return p.of(key), err
 	}
 	now, err := backend.Local{Bucket: v.bucket}.GetOrMarker(ctx, key)
-	if errors.Is(err, kv.ErrKeyNotFound) {
+	if errors.Is(err, kv.ErrKeyNotFound) { // the key has disappeared since the survey
 		return finding{}, nil
 	}
 	isSame := now.Operation == kv.Put && now.Expires.IsZero() && bytes.Equal(now.Value, before.Value) && backend.SameHeaders(now.Headers, before.Headers)
@@ -90,38 +111,69 @@ func (v *survey) stateAt(ctx context.Context, key string, revision uint64) (find
 //	1 put a   2 delete a (gone)   [3 put a]                  a looks new, but the job may have deleted it
 //	1 put a   [2 put a]   3 delete a (gone)   [4 put a]      the run may begin at 4
 func (v *survey) stateBeforeRun(ctx context.Context, key string, t *trail) (f finding, err error) {
-	for _, revision := range t.resumed {
-		step, err := v.stateAt(ctx, key, revision-1)
-		if err != nil || !step.isKnown || step.change != nil && step.change.Before.Revision == 0 {
-			return finding{}, err
-		}
+	if isUnbroken, err := v.isUnbroken(ctx, key, t); !isUnbroken {
+		return finding{}, err
 	}
 	followsHole := v.holes.firstInRange > 0 && v.holes.firstInRange < t.run
 	if t.run == t.oldest {
+		// The key has no kept revision between the beginning of the range and its run. Without a
+		// hole it has had none, so the state at the beginning is the answer. If that state is
+		// unknown, the trimmed revisions can be the beginning of the run.
 		start, err := v.pastAt(ctx, v.after)
-		if f = start.of(key); err != nil || !f.isKnown || !followsHole {
-			return f, err
-		}
-	}
-	hadNoValue := f.isKnown && f.change != nil && f.change.Before.Revision == 0
-	if !hadNoValue || !backend.IsFirst(v.bucket, kv.Entry{Key: key, Revision: t.run}) { // a new key needs no call
-		f, err = v.stateAt(ctx, key, t.run-1)
-	}
-	hasPredecessor := t.followsMarker || f.change != nil && f.change.Before.Revision > 0 || f.change == nil && t.hasValue
-	if err != nil || !f.isKnown || !followsHole || hasPredecessor {
-		return f, err
-	}
-	if t.oldest < t.run || t.saved.beginsBefore(t.run) {
-		return finding{}, nil
-	}
-	// The key looks new, so it must have had no value since the range began.
-	for _, revision := range v.beginnings() {
-		p, err := v.pastAt(ctx, revision)
-		earlier := p.of(key)
-		hadValue := earlier.change != nil && earlier.change.Before.Operation == kv.Put || earlier.change == nil && t.hasValue
-		if err != nil || !earlier.isKnown || hadValue {
+		if err != nil {
 			return finding{}, err
 		}
+		f = start.of(key)
+		if !f.isKnown || !followsHole {
+			return f, nil
+		}
+	}
+	// The hole can be a write of the key, so ask for the state right before the run. A key that the
+	// run has created needs no such call.
+	isCreated := f.lacksRevision() && backend.IsFirst(v.bucket, kv.Entry{Key: key, Revision: t.run})
+	if !isCreated {
+		f, err = v.stateAt(ctx, key, t.run-1)
+	}
+	if err != nil || !f.isKnown || !followsHole {
+		return f, err
+	}
+	// A kept revision of another writer ends the run, whatever the holes before it have been.
+	if t.followsMarker || f.hadRevision(t) {
+		return f, nil
+	}
+	if isNew, err := v.isNew(ctx, key, t); !isNew {
+		return finding{}, err
 	}
 	return f, nil
+}
+
+// isUnbroken reports whether the holes within the run of a key belong to other keys. That is so if
+// the key had a known revision right before each write that follows a hole.
+func (v *survey) isUnbroken(ctx context.Context, key string, t *trail) (bool, error) {
+	for _, revision := range t.resumed {
+		f, err := v.stateAt(ctx, key, revision-1)
+		if err != nil || !f.isKnown || f.lacksRevision() {
+			return false, err
+		}
+	}
+	return true, nil
+}
+
+// isNew reports whether a key, which had no revision right before its run, has had no value since
+// the range began. Otherwise the writer can have deleted it with a marker that is gone.
+func (v *survey) isNew(ctx context.Context, key string, t *trail) (bool, error) {
+	// The bucket or the repository has an earlier write in the range.
+	if t.oldest < t.run || t.saved.beginsBefore(t.run) {
+		return false, nil
+	}
+	for _, revision := range v.beginnings() {
+		p, err := v.pastAt(ctx, revision)
+		if err != nil {
+			return false, err
+		}
+		if f := p.of(key); !f.isKnown || f.hadValue(t) {
+			return false, nil
+		}
+	}
+	return true, nil
 }

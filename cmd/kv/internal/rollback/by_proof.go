@@ -32,10 +32,10 @@ func (v *survey) planSaved(ctx context.Context, plan *WriterPlan, target backend
 		switch {
 		case c.Before.Operation == kv.Put:
 			changes = append(changes, c)
-		case now.Operation != kv.Put:
-		case hasExpired:
+		case now.Operation != kv.Put: // the key has no value in either state
+		case hasExpired: // deleting the key could end a lease that the writer has renewed
 			plan.Renewed = append(plan.Renewed, now.Key)
-		default:
+		default: // the writer has created the key
 			changes = append(changes, c)
 		}
 	}
@@ -86,6 +86,9 @@ type keyCheck struct {
 }
 
 // runChecks opens each point that the proofs of some keys need, and corrects their saved trails.
+//
+// The listing of a repository shows which writes were saved, but not which keys a point has lost.
+// Only opening the point shows that, which is slow, so the keys share their points.
 func (v *survey) runChecks(ctx context.Context, trimmed []kv.Entry) error {
 	trails := map[string]*savedTrail{}
 	var beforeRuns time.Time // selects the last point before all runs
@@ -104,14 +107,19 @@ func (v *survey) runChecks(ctx context.Context, trimmed []kv.Entry) error {
 		byPoint[point.UnixNano()] = append(byPoint[point.UnixNano()], keyCheck{key, revision})
 	}
 	for key, t := range trails {
-		for _, c := range t.checks {
+		for _, c := range t.checks { // a hole within the run must belong to another key
 			add(c.point, key, c.revision)
 		}
 		switch {
-		case t.before == nil, t.hasExpired(): // a point hides an expired value
+		case t.before == nil: // there is no value to confirm
+		case t.hasExpired(): // a point hides an expired value, so it would confirm nothing
 		case t.beforeDoubt.After(beforeRuns):
+			// A point after the shared one has a hole, which can be a later write of the key. If that
+			// point still has the value, so have all earlier ones.
 			add(t.beforeDoubt, key, t.before.Revision)
 		case !t.beforePoint.After(beforeRuns):
+			// The value was saved before the writer began, and can have been removed since. A value
+			// that was saved later cannot be in the shared point.
 			add(beforeRuns, key, t.before.Revision)
 		}
 	}
@@ -145,10 +153,11 @@ func (v *survey) checkPoint(ctx context.Context, at time.Time, checks []keyCheck
 		}
 		t := v.trails[c.key].saved
 		switch {
-		case newest.Revision == c.revision:
+		case newest.Revision == c.revision: // the proof holds
 		case newest.Revision == 0 && c.revision < t.run.revision && !t.mayBeDeleted:
+			// The value was removed before the run, and no hole can be the writer's deletion.
 			t.before = nil
-		default:
+		default: // the key has had a write or a removal that the listing does not explain
 			t.isHidden = true
 		}
 	}

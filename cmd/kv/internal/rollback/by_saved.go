@@ -96,7 +96,10 @@ func (v *survey) addSaved(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if s.hasDiverging || !s.matches && status.Created.After(coverage.Last) {
+	// Equal revisions with different times belong to different pasts. Without a common write, the
+	// repository can still be that of the bucket, unless the bucket is younger than its last point.
+	isYounger := !s.matches && status.Created.After(coverage.Last)
+	if s.hasDiverging || isYounger {
 		return fmt.Errorf("the revisions in %s are not those of bucket %s, which may have been recreated, restored or moved since\n"+
 			"Without --by, --from compares values instead.", v.Repository, v.bucket.Name())
 	}
@@ -111,7 +114,7 @@ func (v *survey) addSaved(ctx context.Context) error {
 	}
 	for key, t := range v.trails {
 		t.saved = s.trails[key]
-		t.isUnsure = t.isUnsure && s.suspects[key]
+		t.isUnsure = t.isUnsure && s.suspects[key] // either source can clear a key
 	}
 	v.isComplete = v.isComplete || s.holes.lastInRange == 0
 	return nil
@@ -141,6 +144,7 @@ func (v *survey) scanSaved(ctx context.Context, since time.Time) (s *savedScan, 
 	return s, coverage, err
 }
 
+// add takes the next saved write, of any key.
 func (s *savedScan) add(w *repo.Write) {
 	for len(s.unmatched) > 0 && s.unmatched[0].revision <= w.Revision {
 		if kept := s.unmatched[0]; kept.revision == w.Revision {
@@ -150,7 +154,7 @@ func (s *savedScan) add(w *repo.Write) {
 		s.unmatched = s.unmatched[1:]
 	}
 	listed := listedWrite{mark: mark{w.Revision, time.Unix(0, w.Created)}, point: w.Saved, holdsUntil: w.Newest, superseded: w.Superseded}
-	if w.Superseded {
+	if w.Superseded { // the point has a later state of the key, which a hole can have caused
 		listed.holdsUntil = w.Revision
 	}
 	s.advance(listed)
@@ -162,11 +166,12 @@ func (s *savedScan) add(w *repo.Write) {
 		headers, _ := w.Split()
 		isSelected = s.selects(listed.mark, headers)
 	}
+	// The first selected write adds the key with false, and a later write of others makes that true.
 	if _, isTouched := s.touched[w.Key]; isTouched != isSelected {
 		s.touched[strings.Clone(w.Key)] = isTouched
 	}
 	t := s.survey.trails[w.Key]
-	if t == nil {
+	if t == nil { // the bucket has no revision in the range, so there is nothing to undo
 		return
 	}
 	saved := s.extend(w.Key, listed, isSelected)
@@ -215,6 +220,7 @@ func (s *savedScan) extend(key string, w listedWrite, isSelected bool) *savedTra
 		s.trails[strings.Clone(key)] = saved
 	}
 	previous := saved.last
+	// A hole can belong to the key only if the point of the hole has a later write of the key.
 	if s.rangeHole > previous.holdsUntil {
 		s.suspects[strings.Clone(key)] = true
 	}
@@ -223,6 +229,8 @@ func (s *savedScan) extend(key string, w listedWrite, isSelected bool) *savedTra
 		return saved
 	}
 	saved.last = w
+	// A hole in the same point can be a write of the key that this one has trimmed. For a hole in an
+	// earlier point, that point tells whether the key was affected.
 	saved.isHidden = saved.isHidden || s.pointHole > previous.holdsUntil
 	var doubt time.Time // the point that must still have the previous write, if any
 	if s.holes.last > previous.holdsUntil {

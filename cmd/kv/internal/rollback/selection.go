@@ -205,15 +205,15 @@ func (v *survey) extend(e *kv.Entry, isSelected bool) {
 		v.trails[e.Key] = t
 	}
 	switch {
-	case !isSelected:
+	case !isSelected: // a write of others ends the run
 		t.run = 0
 		t.resumed = nil
 		t.followsMarker = e.Operation != kv.Put
 		t.isMixed = t.isTouched
-	case t.run == 0:
+	case t.run == 0: // a run begins
 		t.run = e.Revision
 		t.isTouched = true
-	case v.holes.last > t.newest:
+	case v.holes.last > t.newest: // the run continues, unless the hole is a write of this key
 		t.resumed = append(t.resumed, e.Revision)
 	}
 	t.newest = e.Revision
