@@ -1,0 +1,141 @@
+// Package jsonmerge is a three-way merge of JSON objects, field by field, that preserves their text.
+//
+// Only objects have fields, and they can be nested. Every other value is an atom: an array, a
+// scalar, an object with duplicate names, text that is not JSON, and a value beyond the limits of
+// size and depth.
+//
+// The order of fields, white space, escapes and the notation of a number are no change. Numbers are
+// compared exactly. A null field differs from an absent one.
+package jsonmerge
+
+import (
+	"bytes"
+	"encoding/json"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+const (
+	// maxSize is the size of the largest value that has fields. It bounds the memory of a merge.
+	maxSize = 4 << 20
+	// maxDepth is the number of levels that are split into fields. Each level scans its text again,
+	// so this bounds the time per byte.
+	maxDepth = 32
+)
+
+// Whole is the path of a conflict that concerns the whole value.
+const Whole = ""
+
+// Merge repeats an edit, which has changed base to edited, on top of other. It returns edited, in
+// which each field that the edit has left unchanged has its value in other. All other bytes of
+// edited stay. The result can share its memory with edited.
+//
+// If both other and edited have changed a field, and differ, edited wins. Merge then returns the
+// path of that field as a conflict, such as "size.width". An edit that drops an empty field has not
+// changed it, because encoders omit such fields.
+//
+// Nil stands for an absent value. Unless all three values are objects, the result is edited, with
+// the conflict [Whole] if that loses a change of other.
+func Merge(base, other, edited []byte) (merged []byte, conflicts []string) {
+	if isIdentical(other, base) || isIdentical(other, edited) {
+		return edited, nil
+	}
+	if !isParsable(base) || !isParsable(other) || !isParsable(edited) {
+		if isSameDocument(other, base) || isSameDocument(other, edited) {
+			return edited, nil
+		}
+		return edited, []string{Whole}
+	}
+	var m merger
+	merged = m.merge(base, other, edited)
+	return merged, m.conflicts
+}
+
+func isParsable(text []byte) bool { return len(text) <= maxSize && json.Valid(text) }
+
+func isSameDocument(a, b []byte) bool { return isParsable(a) && isParsable(b) && isEqual(a, b, 0) }
+
+// A merger merges values that are valid JSON, or nil.
+type merger struct {
+	path      []string // the names that lead to the current field
+	conflicts []string
+	pathBytes int // of the conflicts
+}
+
+func (m *merger) merge(base, other, edited []byte) []byte {
+	if isIdentical(other, base) || isIdentical(other, edited) {
+		return edited
+	}
+	depth := len(m.path)
+	if depth < maxDepth {
+		b, o, e := parseObject(base), parseObject(other), parseObject(edited)
+		if b != nil && o != nil && e != nil {
+			return m.mergeObjects(b, o, e)
+		}
+	}
+	if isEqual(other, base, depth) || isEqual(other, edited, depth) {
+		return edited
+	}
+	// A whole value that is written again was not carried along with another field, so that write is
+	// deliberate.
+	isField := depth > 0
+	isOmitted := edited == nil && isEmpty(base)
+	if isField && (isOmitted || isEqual(base, edited, depth)) {
+		return other
+	}
+	m.addConflict()
+	return edited
+}
+
+// addConflict records the current field. Each path repeats the names of its parents, so the paths
+// could outgrow the value by far. The list therefore ends once it has the size of the largest value.
+func (m *merger) addConflict() {
+	if m.pathBytes > maxSize {
+		return
+	}
+	path := formatPath(m.path)
+	m.pathBytes += len(path)
+	m.conflicts = append(m.conflicts, path)
+}
+
+// mergeObjects keeps the fields in the order of edited, and appends those that only other has.
+func (m *merger) mergeObjects(base, other, edited *object) []byte {
+	text := slices.Clone(edited.opening)
+	add := func(f field) {
+		m.path = append(m.path, f.name)
+		value := m.merge(base.values[f.name], other.values[f.name], edited.values[f.name])
+		m.path = m.path[:len(m.path)-1]
+		if value == nil {
+			return
+		}
+		if len(text) > len(edited.opening) {
+			text = append(text, f.beforeComma...)
+			text = append(text, ',')
+		}
+		text = append(text, f.label...)
+		text = append(text, value...)
+	}
+	for _, f := range edited.fields {
+		add(f)
+	}
+	for _, f := range other.fields {
+		if edited.values[f.name] == nil {
+			add(f)
+		}
+	}
+	return append(text, edited.closing...)
+}
+
+// formatPath joins names with dots. It quotes the names that would make the path ambiguous.
+func formatPath(names []string) string {
+	parts := slices.Clone(names)
+	for i, name := range parts {
+		if name == "" || strings.ContainsAny(name, `."`) {
+			parts[i] = strconv.Quote(name)
+		}
+	}
+	return strings.Join(parts, ".")
+}
+
+func isIdentical(a, b []byte) bool { return (a == nil) == (b == nil) && bytes.Equal(a, b) }

@@ -1,0 +1,125 @@
+package jsonmerge
+
+import (
+	"bytes"
+	"encoding/json"
+	"strings"
+	"unicode/utf8"
+)
+
+// This file splits text that json.Valid has accepted, so it checks no syntax. A json.Decoder does
+// not report the white space around its tokens, which a merge has to keep.
+
+const whiteSpace = " \t\r\n"
+
+// An object is the text of a JSON object in pieces.
+type object struct {
+	opening, closing []byte // the braces, with the white space before them and at the end
+	fields           []field
+	values           map[string][]byte // by name
+}
+
+// A field is the text between two values of an object.
+type field struct {
+	name        string
+	beforeComma []byte // white space
+	label       []byte // the name and the colon, with the white space around them
+}
+
+// parseObject returns nil unless text is an object without duplicate names.
+func parseObject(text []byte) *object {
+	at := skipSpace(text, 0)
+	if at == len(text) || text[at] != '{' {
+		return nil
+	}
+	at++
+	o := &object{opening: text[:at], values: map[string][]byte{}}
+	for next := skipSpace(text, at); text[next] != '}'; next = skipSpace(text, at) {
+		var f field
+		if text[next] == ',' {
+			f.beforeComma = text[at:next]
+			at = next + 1
+		}
+		nameStart := skipSpace(text, at)
+		nameEnd := skipString(text, nameStart)
+		colon := skipSpace(text, nameEnd)
+		valueStart := skipSpace(text, colon+1)
+		f.name = unquote(text[nameStart:nameEnd])
+		f.label = text[at:valueStart]
+		if o.values[f.name] != nil {
+			return nil
+		}
+		at = skipValue(text, valueStart)
+		o.fields = append(o.fields, f)
+		o.values[f.name] = text[valueStart:at]
+	}
+	o.closing = text[at:]
+	return o
+}
+
+// cutElement takes the text of an array from its bracket or a comma on. It returns the next element
+// and the text after it, or nil at the end of the array.
+func cutElement(text []byte) (element, rest []byte) {
+	if text[0] == ']' {
+		return nil, nil
+	}
+	start := skipSpace(text, 1)
+	if text[start] == ']' {
+		return nil, nil
+	}
+	end := skipValue(text, start)
+	return text[start:end], text[skipSpace(text, end):]
+}
+
+// unquote returns the content of a JSON string. Package json replaces each lone surrogate by the
+// same character, so unquote leaves a string with that character escaped, to keep it distinct.
+func unquote(quoted []byte) string {
+	content := quoted[1 : len(quoted)-1]
+	if bytes.IndexByte(content, '\\') < 0 {
+		return string(content)
+	}
+	var s string
+	if err := json.Unmarshal(quoted, &s); err != nil || strings.ContainsRune(s, utf8.RuneError) {
+		return string(quoted)
+	}
+	return s
+}
+
+// skipSpace returns the offset of the first byte from at on that is not white space.
+func skipSpace(text []byte, at int) int {
+	for at < len(text) && text[at] <= ' ' {
+		at++
+	}
+	return at
+}
+
+// skipString returns the end of the string that begins at an offset.
+func skipString(text []byte, at int) int {
+	for at++; text[at] != '"'; at++ {
+		if text[at] == '\\' {
+			at++
+		}
+	}
+	return at + 1
+}
+
+// skipValue returns the end of the value that begins at an offset within an object or an array.
+func skipValue(text []byte, at int) int {
+	if first := text[at]; first != '"' && first != '{' && first != '[' {
+		return at + bytes.IndexAny(text[at:], ",]}"+whiteSpace)
+	}
+	for depth := 0; ; {
+		switch text[at] {
+		case '"':
+			at = skipString(text, at) - 1
+		case '{', '[':
+			depth++
+		case '}', ']':
+			depth--
+		}
+		at++
+		if depth == 0 {
+			return at
+		}
+	}
+}
