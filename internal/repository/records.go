@@ -25,6 +25,7 @@ type findings struct {
 	selected []location
 	stamps   []stamp // of the selected records, new or not
 	trimmed  []uint64
+	removals []Removal // only their revisions are set
 
 	// Of all keys:
 	count    uint64 // of the new records
@@ -54,6 +55,14 @@ func (f *findings) add(e *format.Entry, isSelected bool, listed *watermark, seed
 			revision: e.Revision, keyHash: maphash.String(seed, e.Key),
 			offset: int32(e.Offset), size: int32(e.Size()), piece: int32(len(f.pieces) - 1),
 		})
+	}
+}
+
+// addRemovals adds the tombstones of a frame without records.
+func (f *findings) addRemovals(revisions []uint64, listed *watermark) {
+	newest := max(f.last.revision, listed.revision)
+	for _, revision := range revisions {
+		f.removals = append(f.removals, Removal{Revision: revision, Newest: newest})
 	}
 }
 
@@ -151,6 +160,9 @@ func (r *recordReader) scan(ctx context.Context, p storedPiece, listed *watermar
 			return err
 		}
 		f.trimmed = append(f.trimmed, frame.Trimmed...)
+		if len(frame.Entries) == 0 {
+			f.addRemovals(frame.Trimmed, listed)
+		}
 		for i := range frame.Entries {
 			e := &frame.Entries[i]
 			f.add(e, wants(e.Key), listed, r.seed)

@@ -28,11 +28,26 @@ type Write struct {
 	Superseded bool
 }
 
+// A Removal is a tombstone that no write accompanies. Erase causes it, but so do expiry, eviction,
+// PurgeDeletes and a lower History. Compaction can also repeat the tombstone of an earlier write.
+type Removal struct {
+	Revision uint64 // the removed one
+	Newest   uint64 // the last saved revision before the removal
+
+	// These describe the bucket at the point that has saved the removal.
+	History   int
+	Evicts    bool
+	IsReplica bool // so its origin can have removed the revision at another time
+}
+
 // A Query selects the writes of [ListWrites].
 type Query struct {
 	Bucket   string
 	Wants    func(key string) bool   // the key is valid during the call
 	Progress func(done, total int64) // is called with numbers of points, unless it is nil
+
+	// OnRemoval, unless it is nil, gets the removals of all keys, after the writes of their point.
+	OnRemoval func(Removal)
 
 	// Since and After let the listing skip the chains that end before this time, or at this revision
 	// at the latest. It still lists the earlier writes of the other chains.
@@ -109,6 +124,8 @@ type storedBucket struct {
 type bucketEntry struct {
 	Bucket    string        `json:"bucket"`
 	TTL       time.Duration `json:"ttl"`
+	History   int           `json:"history"`
+	Evict     bool          `json:"evict"`
 	Created   int64         `json:"created"`
 	Importing bool          `json:"importing"`
 	Source    *[]byte       `json:"source"` // see catalog.Meta
@@ -228,7 +245,23 @@ func (w *writeLister) listPoint(ctx context.Context, c chain, points []entry, p 
 	if isListed {
 		return nil
 	}
-	return w.yieldAll(ctx, p, b, &found)
+	if err := w.yieldAll(ctx, p, b, &found); err != nil {
+		return err
+	}
+	w.reportRemovals(b, found.removals)
+	return nil
+}
+
+func (w *writeLister) reportRemovals(b *storedBucket, removals []Removal) {
+	if w.query.OnRemoval == nil {
+		return
+	}
+	for _, r := range removals {
+		r.History = max(b.entry.History, 1)
+		r.Evicts = b.entry.Evict
+		r.IsReplica = b.entry.Source != nil
+		w.query.OnRemoval(r)
+	}
 }
 
 func (w *writeLister) wasRestored(b *storedBucket) bool {
