@@ -35,25 +35,31 @@ func revisionID(e kv.Entry) string { return fmt.Sprintf("%d.%x", e.Revision, e.C
 
 // planned returns the changes whose steps are in the request body. If a step is no longer among
 // the changes, it returns a conflict that names all such keys. A spared key is no conflict.
-func (r *request) planned(changes []kv.Change, spared *sparedKeys) ([]kv.Change, error) {
+// Neither is a merged one: its change has been merged again with the writes since the preview.
+func (r *request) planned(changes []kv.Change, p *preview) ([]kv.Change, error) {
 	var steps []step
 	if err := json.NewDecoder(io.LimitReader(r.Body, maxBody)).Decode(&steps); err != nil {
 		return nil, requestErrorf("The list of keys is invalid or too long: %v. Use kv revert.", err)
 	}
 	missing := make(map[string]string, len(steps)) // keys by fingerprint
+	merged := map[string]bool{}
 	for _, s := range steps {
-		missing[s.Fingerprint] = s.Key
+		if p.isMerged(s.Key) {
+			merged[s.Key] = true
+		} else {
+			missing[s.Fingerprint] = s.Key
+		}
 	}
 	var selected []kv.Change
 	for _, c := range changes {
 		fingerprint := stepOf(c).Fingerprint
-		if _, ok := missing[fingerprint]; ok {
+		if _, ok := missing[fingerprint]; ok || merged[c.Now.Key] {
 			selected = append(selected, c)
 			delete(missing, fingerprint)
 		}
 	}
-	if spared != nil {
-		maps.DeleteFunc(missing, func(_, key string) bool { return spared.contains(key) })
+	if p.Spared != nil {
+		maps.DeleteFunc(missing, func(_, key string) bool { return p.Spared.contains(key) })
 	}
 	if len(missing) > 0 {
 		keys := slices.Sorted(maps.Values(missing))
@@ -70,7 +76,8 @@ type undoPlan struct {
 }
 
 // planUndo returns the plan that undoes reverted changes, and the newest revision that they have
-// got. If it cannot read the bucket, it returns nil and 0.
+// got. If it cannot read the bucket, it returns nil and 0. The plan is also nil if no revision of the
+// bucket precedes all those writes, and follows all that they have replaced.
 func (s *Server) planUndo(r *request, reverted []kv.Change) (_ *undoPlan, newest uint64) {
 	engine, err := s.source.Engine(r.Context(), r.bucket.Name())
 	if err != nil {
@@ -83,14 +90,16 @@ func (s *Server) planUndo(r *request, reverted []kv.Change) (_ *undoPlan, newest
 		replaced[e.Key] = e
 		undo.At = max(undo.At, e.Revision)
 	}
+	isSeparable := true
 	// The writes were conditional, so each is the next revision of its key. If that is trimmed by
 	// now, so is the replaced revision, and the undo reports a conflict.
-	watch := backend.Watch{Pattern: ">", Prefix: r.Get("prefix"), From: undo.At + 1, MetaOnly: true}
+	watch := backend.Watch{Pattern: ">", Prefix: r.Get("prefix"), From: min(undo.At, r.status.Newest) + 1, MetaOnly: true}
 	for e, err := range (backend.Local{Bucket: engine}).Watch(r.Context(), watch) {
 		if err != nil {
 			return nil, 0
 		}
-		if before := replaced[e.Key]; before != nil {
+		if before := replaced[e.Key]; before != nil && e.Revision > before.Revision {
+			isSeparable = isSeparable && e.Revision > undo.At // a key that is merged again can prevent that
 			undo.Plan = append(undo.Plan, stepOf(kv.Change{Before: *before, Now: e}))
 			newest = e.Revision
 			delete(replaced, e.Key)
@@ -98,6 +107,9 @@ func (s *Server) planUndo(r *request, reverted []kv.Change) (_ *undoPlan, newest
 		if len(replaced) == 0 {
 			break
 		}
+	}
+	if !isSeparable {
+		return nil, newest
 	}
 	return undo, newest
 }

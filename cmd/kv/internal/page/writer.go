@@ -24,16 +24,23 @@ func writersOf(changes []kv.Change) (shares []writerShare) {
 	return shares
 }
 
-// changesBy returns the changes that undo the writes with the header "by". The range begins at the
-// point of the time "backup", or else at revision "at", and can end with "until".
+// changesBy returns the changes that undo the writes with any header of "by". The range begins at
+// the point of the time "backup", or else at revision "at", and can end with "until". With "merge",
+// it also repairs the JSON objects that were edited since, and "until" can replace "by".
 func (s *Server) changesBy(r *request, p *preview) ([]kv.Change, error) {
-	name, value, _ := strings.Cut(r.Get("by"), ":")
 	writes := rollback.Selection{
-		By:    rollback.Writer{Name: strings.TrimSpace(name), Value: strings.TrimSpace(value)},
-		After: moment.Moment{Revision: r.at}, Pattern: cmp.Or(r.key, ">"), Prefix: r.Get("prefix"),
+		After: moment.Moment{Revision: r.at}, Pattern: cmp.Or(r.key, ">"), Prefix: r.Get("prefix"), Merges: r.Has("merge"),
 	}
-	if writes.By.Name == "" || writes.By.Value == "" {
-		return nil, requestErrorf("A header is a name, a colon and a value.")
+	for _, header := range r.Values["by"] {
+		name, value, _ := strings.Cut(header, ":")
+		w := rollback.Writer{Name: strings.TrimSpace(name), Value: strings.TrimSpace(value)}
+		if w.Name == "" || w.Value == "" {
+			return nil, requestErrorf("A header is a name, a colon and a value.")
+		}
+		writes.By = append(writes.By, w)
+	}
+	if !r.Has("by") && !r.Has("until") {
+		return nil, requestErrorf("A merge needs a header or the end of a period.")
 	}
 	if r.Has("until") {
 		until, err := moment.Parse(r.Get("until"), r.browserTime())
@@ -46,10 +53,17 @@ func (s *Server) changesBy(r *request, p *preview) ([]kv.Change, error) {
 	if _, ok := errors.AsType[*rollback.NoWriterError](err); ok {
 		return nil, requestErrorf("%v", err)
 	}
+	if err != nil {
+		return nil, err
+	}
 	p.Unknown = append(p.Unknown, plan.Unknown...)
 	p.Mixed = plan.Mixed
 	p.setSpared(plan.Spared)
-	return plan.Changes, err
+	p.Spared.Copied = plan.Copied
+	p.writes = &writes
+	p.merged = plan.Merged
+	p.doubts = plan.Doubts
+	return plan.Changes, nil
 }
 
 // planWriter plans a rollback by writer, with the repository if the request names a time in it.

@@ -36,10 +36,25 @@ type WriterPlan struct {
 	// Mixed has the changed keys whose earlier state follows another write of the same writer, so
 	// that it can hold that writer's data.
 	Mixed []string
+	// Copied has the keys that are left alone because a selected write may be the rollback of another
+	// job: see by_copied.go.
+	Copied []string
+
+	// Merged has the keys whose later writes a merge has repeated, in ascending order. Such a key has
+	// no change if those writes have left nothing to undo.
+	Merged []string
+	Doubts
 }
 
-// Plan returns the changes that undo the run of each key. b is the local bucket through which
-// target is read. If no write has the header, the error is a [*NoWriterError].
+// IsMerged reports whether p.Merged has a key.
+func (p *WriterPlan) IsMerged(key string) bool {
+	_, found := slices.BinarySearch(p.Merged, key)
+	return found
+}
+
+// Plan returns the changes that undo the run of each key, or with s.Merges its long run. b is the
+// local bucket through which target is read. If no write has one of the headers in s.By, the error is
+// a [*NoWriterError].
 func (s *Selection) Plan(ctx context.Context, target backend.Bucket, b *kv.Bucket) (plan WriterPlan, err error) {
 	v, err := s.survey(ctx, b, func(key string) bool { return strings.HasPrefix(key, s.Prefix) && subject.Match(s.Pattern, key) })
 	if err == nil && s.Repository != "" {
@@ -48,8 +63,8 @@ func (s *Selection) Plan(ctx context.Context, target backend.Bucket, b *kv.Bucke
 	if err != nil {
 		return plan, err
 	}
-	if !v.hasSelected {
-		return plan, &NoWriterError{Writer: s.By, Others: v.headers.ranking(1), IsIncomplete: !v.isComplete}
+	if len(v.unseen) > 0 {
+		return plan, &NoWriterError{Writer: v.unseen[0], Others: v.headers.ranking(1), IsIncomplete: !v.isComplete}
 	}
 	plan.Spared = &Spared{By: s.By}
 	plan.Changes = make([]kv.Change, 0, len(v.trails))
@@ -69,24 +84,43 @@ func (s *Selection) Plan(ctx context.Context, target backend.Bucket, b *kv.Bucke
 	if _, isRemote := target.(*backend.Remote); isRemote {
 		plan.Changes = withoutRestored(plan.Changes, target)
 	}
-	sort.Slice(plan.Changes, func(i, j int) bool { return plan.Changes[i].Now.Key < plan.Changes[j].Now.Key })
+	sortByKey(plan.Changes)
+	if err := v.leaveCopied(ctx, &plan); err != nil {
+		return plan, err
+	}
 	for i := range plan.Changes {
 		if c := &plan.Changes[i]; c.Before.Operation == kv.Put && v.trails[c.Now.Key].isMixed {
 			plan.Mixed = append(plan.Mixed, c.Now.Key)
 		}
 	}
-	if v.isComplete {
-		return plan, nil
+	if plan.Spared.Unnamed, err = v.mayHaveLostKeys(ctx); err != nil || !s.Merges {
+		return plan, err
 	}
-	// A hole can be the writer's deletion of a key that is gone.
+	err = v.merge(ctx, &plan)
+	return plan, err
+}
+
+// mayHaveLostKeys reports whether a hole can be the writer's deletion of a key that is gone.
+func (v *survey) mayHaveLostKeys(ctx context.Context) (bool, error) {
+	if v.isComplete {
+		return false, nil
+	}
 	for _, revision := range v.beginnings() {
 		p, err := v.pastAt(ctx, revision)
-		if err != nil {
-			return plan, err
+		if err != nil || p.gone {
+			return err == nil, err
 		}
-		plan.Spared.Unnamed = plan.Spared.Unnamed || p.gone
 	}
-	return plan, nil
+	return false, nil
+}
+
+// sortByKey and indexOf avoid package slices, whose functions would copy each large element.
+func sortByKey(changes []kv.Change) {
+	sort.Slice(changes, func(i, j int) bool { return changes[i].Now.Key < changes[j].Now.Key })
+}
+
+func indexOf(sorted []kv.Change, key string) (int, bool) {
+	return sort.Find(len(sorted), func(i int) int { return strings.Compare(key, sorted[i].Now.Key) })
 }
 
 // planKey adds a key to the plan. If the bucket does not know its earlier state, it returns the

@@ -5,8 +5,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sort"
-	"strings"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
@@ -76,8 +74,7 @@ func (p *pastState) of(key string) finding {
 	if _, isUnknown := slices.BinarySearch(p.unknown, key); isUnknown {
 		return finding{}
 	}
-	// The search function of package slices would copy each large element.
-	i, found := sort.Find(len(p.changes), func(i int) int { return strings.Compare(key, p.changes[i].Now.Key) })
+	i, found := indexOf(p.changes, key)
 	if !found {
 		return finding{isKnown: true}
 	}
@@ -87,8 +84,10 @@ func (p *pastState) of(key string) finding {
 // stateAt returns the state of one key at a revision.
 func (v *survey) stateAt(ctx context.Context, key string, revision uint64) (finding, error) {
 	before, err := v.bucket.GetAt(ctx, key, revision)
-	// Only ChangesSince proves that a key was new, and returns a change that restores a deadline.
-	if err != nil || !before.Expires.IsZero() {
+	// Only ChangesSince proves that a key was new, and returns a change that restores a deadline. A
+	// merge needs only the value.
+	needsDeadline := !before.Expires.IsZero() && !v.hasLongRuns
+	if err != nil || needsDeadline {
 		p, err := v.readPast(ctx, key, revision)
 		return p.of(key), err
 	}

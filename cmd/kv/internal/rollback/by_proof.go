@@ -18,13 +18,17 @@ import (
 // planSaved adds keys to the plan whose state before their run is trimmed, given their newest
 // revisions. by_saved.go explains the proof.
 func (v *survey) planSaved(ctx context.Context, plan *WriterPlan, target backend.Bucket, trimmed []kv.Entry) error {
-	if err := v.runChecks(ctx, trimmed); err != nil {
+	newest := make([]keyRevision, len(trimmed))
+	for i := range trimmed {
+		newest[i] = keyRevision{trimmed[i].Key, trimmed[i].Revision}
+	}
+	if err := v.runChecks(ctx, newest); err != nil {
 		return err
 	}
 	var changes []kv.Change
 	for _, now := range trimmed {
 		t := v.trails[now.Key].saved
-		if !t.leadsTo(now) {
+		if !t.leadsTo(now.Revision) {
 			plan.Unknown = append(plan.Unknown, now.Key)
 			continue
 		}
@@ -47,8 +51,8 @@ func (v *survey) planSaved(ctx context.Context, plan *WriterPlan, target backend
 }
 
 // leadsTo reports whether the saved run has no hole, and ends with a revision. t can be nil.
-func (t *savedTrail) leadsTo(now kv.Entry) bool {
-	return t != nil && !t.isHidden && t.last.revision == now.Revision
+func (t *savedTrail) leadsTo(revision uint64) bool {
+	return t != nil && !t.isHidden && t.last.revision == revision
 }
 
 // change returns the change from the state before the run to now. If that state was a value that
@@ -79,32 +83,33 @@ func (t *savedTrail) hasExpired() bool {
 	return t.before.Deadline != mvcc.Exempt && expiry.IsExpiredValue(t.before, t.ttl)
 }
 
-// A keyCheck is a check without its point.
-type keyCheck struct {
+// A keyRevision is a revision of a key.
+type keyRevision struct {
 	key      string
 	revision uint64
 }
 
-// runChecks opens each point that the proofs of some keys need, and corrects their saved trails.
+// runChecks opens each point that the proofs of some keys need, given their newest revisions, and
+// corrects their saved trails.
 //
 // The listing of a repository shows which writes were saved, but not which keys a point has lost.
 // Only opening the point shows that, which is slow, so the keys share their points.
-func (v *survey) runChecks(ctx context.Context, trimmed []kv.Entry) error {
+func (v *survey) runChecks(ctx context.Context, newest []keyRevision) error {
 	trails := map[string]*savedTrail{}
 	var beforeRuns time.Time // selects the last point before all runs
-	for _, now := range trimmed {
-		t := v.trails[now.Key].saved
-		if !t.leadsTo(now) {
+	for _, now := range newest {
+		t := v.trails[now.key].saved
+		if !t.leadsTo(now.revision) || t.run.revision == 0 {
 			continue
 		}
-		trails[now.Key] = t
+		trails[now.key] = t
 		if beforeRuns.IsZero() || !t.run.point.After(beforeRuns) {
 			beforeRuns = t.run.point.Add(-time.Nanosecond)
 		}
 	}
-	byPoint := map[int64][]keyCheck{}
+	byPoint := map[int64][]keyRevision{}
 	add := func(point time.Time, key string, revision uint64) {
-		byPoint[point.UnixNano()] = append(byPoint[point.UnixNano()], keyCheck{key, revision})
+		byPoint[point.UnixNano()] = append(byPoint[point.UnixNano()], keyRevision{key, revision})
 	}
 	for key, t := range trails {
 		for _, c := range t.checks { // a hole within the run must belong to another key
@@ -128,11 +133,14 @@ func (v *survey) runChecks(ctx context.Context, trimmed []kv.Entry) error {
 			return err
 		}
 	}
+	for _, t := range trails {
+		t.dropErased()
+	}
 	return nil
 }
 
 // checkPoint runs the checks of the last point up to a time.
-func (v *survey) checkPoint(ctx context.Context, at time.Time, checks []keyCheck) error {
+func (v *survey) checkPoint(ctx context.Context, at time.Time, checks []keyRevision) error {
 	point, err := v.Copies.FindBackup(v.Repository, v.bucket.Name(), &moment.Moment{Time: at})
 	if err != nil {
 		return err

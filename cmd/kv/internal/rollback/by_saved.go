@@ -26,7 +26,7 @@ import (
 //
 // Erase and eviction remove a value without any revision. So the last point before the writer's
 // first write is opened too. A key that it lacks had no value, whatever the earlier points have
-// saved.
+// saved. by_erased.go handles the removals after that point.
 //
 // The revisions that are not saved yet come from the bucket, and count as one more point.
 
@@ -34,6 +34,7 @@ import (
 type savedTrail struct {
 	run, last listedWrite // the first write of the run, or zero; and the last write of the key
 	isHidden  bool        // a hole can be a write of the key within the run, or right before it
+	steps     []step      // the saved writes of the run
 	checks    []check     // must succeed for the run to be unbroken
 
 	before       *store.Record // the last value before the run, or nil if the key had none
@@ -41,6 +42,7 @@ type savedTrail struct {
 	beforePoint  time.Time     // has saved it
 	beforeDoubt  time.Time     // a later point that may lack it, or zero
 	mayBeDeleted bool          // a hole in the range lies between the value and the run
+	erasure      erasure       // of the value
 }
 
 // beginsBefore reports whether the repository has writes of the run before a revision. t can be
@@ -67,8 +69,9 @@ type check struct {
 type savedScan struct {
 	*survey
 	trails    map[string]*savedTrail
-	touched   map[string]bool // the keys with a selected write, and whether another write follows it
-	suspects  map[string]bool // the keys to which a hole in the range can belong
+	touched   map[string]bool        // the keys with a selected write, and whether another write follows it
+	suspects  map[string]bool        // the keys to which a hole in the range can belong
+	owners    map[uint64]*savedTrail // by the revisions of their values and steps, for removals
 	holes     holes
 	point     time.Time // the current one
 	pointHole uint64    // the last hole of that point, or 0
@@ -101,7 +104,7 @@ func (v *survey) addSaved(ctx context.Context) error {
 	isYounger := !s.matches && status.Created.After(coverage.Last)
 	if s.hasDiverging || isYounger {
 		return fmt.Errorf("the revisions in %s are not those of bucket %s, which may have been recreated, restored or moved since\n"+
-			"Without --by, --from compares values instead.", v.Repository, v.bucket.Name())
+			"Without %s, the command compares values instead.", v.Repository, v.bucket.Name(), v.Flags())
 	}
 	s.addUnsaved(coverage.Last.Add(time.Nanosecond))
 	s.holes.end(v.Selection, v.holes.previous.revision)
@@ -126,10 +129,12 @@ func (v *survey) scanSaved(ctx context.Context, since time.Time) (s *savedScan, 
 		s = &savedScan{
 			survey: v, unmatched: v.kept,
 			trails: map[string]*savedTrail{}, touched: map[string]bool{}, suspects: map[string]bool{},
+			owners: map[uint64]*savedTrail{},
 		}
 	}
 	restart()
 	query := repo.Query{Bucket: v.bucket.Name(), Wants: func(string) bool { return true }}
+	query.OnRemoval = func(r repo.Removal) { s.addRemoval(r) } // restart replaces s
 	coverage, err := repo.ListWrites(ctx, v.Repository, query, func(w *repo.Write) error {
 		// A running backup can be ahead of the survey.
 		if w.Saved.Before(since) || w.Revision > v.holes.previous.revision || copies.IsPlaceholder(w) {
@@ -161,25 +166,38 @@ func (s *savedScan) add(w *repo.Write) {
 	if !s.hasKey(w.Key) {
 		return
 	}
-	isSelected := false
-	if s.overlaps(listed.mark, listed.mark) {
+	next := step{revision: w.Revision}
+	if s.overlaps(listed.mark, listed.mark) { // decoding the headers takes time
 		headers, _ := w.Split()
-		isSelected = s.selects(listed.mark, headers)
+		next = s.classify(listed.mark, headers)
 	}
-	// The first selected write adds the key with false, and a later write of others makes that true.
-	if _, isTouched := s.touched[w.Key]; isTouched != isSelected {
-		s.touched[strings.Clone(w.Key)] = isTouched
-	}
+	s.touch(w.Key, next.isSelected)
 	t := s.survey.trails[w.Key]
 	if t == nil { // the bucket has no revision in the range, so there is nothing to undo
 		return
 	}
-	saved := s.extend(w.Key, listed, isSelected)
-	if !isSelected && t.run > w.Revision && w.Operation.Kind() == store.Put {
+	t.hasRival = t.hasRival || next.isRival
+	saved := s.extend(w.Key, listed, next.isSelected)
+	next = s.savedStep(w, next)
+	mayPrecedeRun := s.hasLongRuns || w.Revision < t.run // the bucket can lack a whole long run
+	switch {
+	case saved.run.revision > 0:
+		saved.steps = append(saved.steps, next)
+		s.owners[w.Revision] = saved
+	case next.isPut && mayPrecedeRun:
 		saved.before = new(w.Record)
 		saved.before.Key = ""
 		saved.before.Value = bytes.Clone(w.Value)
 		saved.ttl = w.TTL
+		s.owners[w.Revision] = saved
+	}
+}
+
+// touch records a write in s.touched. A selected write adds its key with false, and a later write of
+// others makes that true.
+func (s *savedScan) touch(key string, isSelected bool) {
+	if _, isTouched := s.touched[key]; isTouched != isSelected {
+		s.touched[strings.Clone(key)] = isTouched
 	}
 }
 
@@ -191,8 +209,11 @@ func (s *savedScan) addUnsaved(point time.Time) {
 		if s.survey.trails[w.key] == nil {
 			continue
 		}
+		s.touch(w.key, w.isSelected)
 		saved := s.extend(w.key, listed, w.isSelected)
-		saved.isHidden = saved.isHidden || !w.isSelected // only the bucket can prove that state
+		if saved.run.revision == 0 { // it precedes any run, and only the bucket can prove that state
+			saved.isHidden = true
+		}
 	}
 }
 
@@ -220,11 +241,18 @@ func (s *savedScan) extend(key string, w listedWrite, isSelected bool) *savedTra
 		s.trails[strings.Clone(key)] = saved
 	}
 	previous := saved.last
+	// If the bucket keeps both writes, it can prove that the holes between them are of other keys.
+	// Without that, one busy key would prevent the merge of all keys with an unsaved write.
+	if s.survey.trails[key].isAdjacent(previous.revision, w.revision) {
+		previous.holdsUntil = w.revision
+		previous.superseded = false
+	}
 	// A hole can belong to the key only if the point of the hole has a later write of the key.
 	if s.rangeHole > previous.holdsUntil {
 		s.suspects[strings.Clone(key)] = true
 	}
-	if !isSelected {
+	if !s.belongsToRun(isSelected, saved.run.revision) {
+		s.disown(saved)
 		*saved = savedTrail{last: w}
 		return saved
 	}

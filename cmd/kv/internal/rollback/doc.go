@@ -7,7 +7,8 @@
 //   - Plan: list a [kv.Change] for each key whose present state, Now, differs from its earlier
 //     state, Before. If the earlier state is in the bucket's own history, the caller gets the
 //     changes from [kv.Bucket.ChangesSince]. If it is in a backup, the caller uses [Request.Plan].
-//     To undo the writes of one writer, it uses [Selection.Plan].
+//     To undo the writes of some writers, or to merge, it uses [Selection.Plan]. Both methods
+//     return a [Plan].
 //   - Preview: show the changes, and ask the user to confirm them. Other clients can write during
 //     that time.
 //   - Apply: write each earlier value again, or delete the key if it had none. Each write is a
@@ -27,7 +28,10 @@
 //     without an end undoes all writes up to the present. The engine's records named ends are
 //     unrelated.
 //   - A writer is a header that marks the writes of one program. The run of a key is its last
-//     revisions, as far as all of them are in the range and have that header.
+//     revisions, as far as all of them are in the range and have that header. Its long run is
+//     all revisions from the first such write on, whoever has made them.
+//   - A merge takes the changes of the selected writes out of a JSON object that others have edited
+//     since. A conflict is a field that both have changed. It keeps the later value.
 //   - A hole is a revision that the bucket or the repository lacks.
 //   - A key is spared if the rollback leaves it alone because it was, or may have been, written
 //     after the end: see [Spared].
@@ -41,8 +45,12 @@
 //	selection.go  finds the keys that a range or a writer has written, in the history of the bucket
 //	by.go         plans a rollback by writer; by_history.go reads the earlier states from the bucket
 //	by_saved.go   finds the runs in a repository, and by_proof.go takes the trimmed states from there
+//	by_erased.go  keeps erased values from returning, and by_copied.go those of another job
+//	steps.go      collects the values of long runs
+//	merge.go      extends a plan by a merge, and conflicts.go lists what the user has to check
 //	writers.go    counts the headers of writes, so that the user can select one
-//	apply.go      applies a plan with an end, and skips the keys that were written since the plan
+//	apply.go      applies a plan with an end, and skips the keys that were written since the plan;
+//	              merge_again.go merges those keys instead
 //	undo.go       finds the revisions that a rollback has written, so that it can be undone
 //	evict.go      predicts and lists the keys that the writes of a rollback evict
 //	kinds.go      classifies, orders and counts the changes for a preview

@@ -15,12 +15,16 @@ import (
 )
 
 // A Selection describes the writes that a rollback undoes: those of a range to some keys, and
-// optionally only those of one writer.
+// optionally only those of some writers.
 type Selection struct {
 	After           moment.Moment  // the range begins after it
 	Until           *moment.Moment // the end of the range, or nil
 	Pattern, Prefix string
-	By              Writer // or zero
+	By              AnyOf
+
+	// Merges makes a rollback take the selected writes out of JSON objects that others have edited
+	// since: see merge.go.
+	Merges bool
 
 	// Reached is a revision that the bucket had before it was read, or 0. The copy of a server's
 	// bucket does not know the last revisions if they are gone.
@@ -30,6 +34,19 @@ type Selection struct {
 	// its points.
 	Repository string
 	Copies     *copies.Reader
+
+	hasLongRuns bool // see survey.surveyLongRuns
+}
+
+// Flags names the flags of "kv revert" that need the single writes of the range, for a message.
+func (s *Selection) Flags() string {
+	switch {
+	case !s.Merges:
+		return "--by"
+	case len(s.By) == 0:
+		return "--merge"
+	}
+	return "--by and --merge"
 }
 
 // A mark is the place of a write in the log of a bucket.
@@ -87,7 +104,8 @@ func (h *holes) end(s *Selection, newest uint64) {
 }
 
 // A trail is what is known about the revisions of a key since the range began. The run of a key is
-// its last revisions, as far as all of them are selected.
+// its last revisions, as far as all of them are selected. In a survey with long runs, it is all
+// revisions from the first selected one on.
 type trail struct {
 	// The revisions that the bucket keeps, or 0. The run can have begun before the revision run.
 	oldest, run, newest uint64
@@ -98,7 +116,14 @@ type trail struct {
 
 	isTouched bool // some revision is selected
 	isMixed   bool // a selected revision precedes one that is not
-	isUnsure  bool // no known revision is selected, but a missing one may be
+	hasRival  bool // some revision belongs to another job: see AnyOf.isRival
+	// isUnsure means that a missing revision may be selected. Only a survey with long runs sets it for
+	// a key that is touched.
+	isUnsure bool
+
+	// Only a survey with long runs sets these.
+	steps []step    // the kept revisions
+	last  *kv.Entry // the newest one
 
 	saved *savedTrail // nil without a repository
 }
@@ -115,9 +140,9 @@ type survey struct {
 
 	pasts map[uint64]*pastState // see pastAt
 
-	hasSelected bool
-	headers     tally // of the writes in the range, until one is selected
-	isComplete  bool  // every write of the range is known
+	unseen     AnyOf // the writers without a write in the range
+	headers    tally // of the writes in the range, until all writers are seen
+	isComplete bool  // every write of the range is known
 }
 
 // A keptWrite is a revision of the bucket.
@@ -134,7 +159,7 @@ func (w keptWrite) mark() mark { return mark{w.revision, time.Unix(0, w.created)
 func (s *Selection) survey(ctx context.Context, b *kv.Bucket, hasKey func(key string) bool) (_ *survey, err error) {
 	v := &survey{
 		Selection: s, hasKey: hasKey, bucket: b, after: s.After.Revision,
-		trails: map[string]*trail{}, pasts: map[uint64]*pastState{}, headers: tally{},
+		trails: map[string]*trail{}, pasts: map[uint64]*pastState{}, headers: tally{}, unseen: slices.Clone(s.By),
 	}
 	if !s.After.Time.IsZero() {
 		v.after, err = b.RevisionAt(ctx, s.After.Time)
@@ -158,39 +183,36 @@ func (s *Selection) survey(ctx context.Context, b *kv.Bucket, hasKey func(key st
 		return nil, err
 	}
 	// It has all keys, because the revisions of the others would look like holes.
-	for e, err := range (backend.Local{Bucket: b}).Watch(ctx, backend.Watch{Pattern: ">", From: from, MetaOnly: true}) {
+	for e, err := range (backend.Local{Bucket: b}).Watch(ctx, backend.Watch{Pattern: ">", From: from, MetaOnly: !s.hasLongRuns}) {
 		if err != nil {
 			return nil, err
 		}
-		v.addKept(&e)
+		v.addKept(ctx, &e)
 	}
 	v.holes.end(s, max(status.Newest, s.Reached))
 	v.isComplete = v.holes.lastInRange == 0
 	return v, v.confirmUnsure(ctx)
 }
 
-// selects reports whether a write of a selected key is to be undone.
-func (v *survey) selects(at mark, headers map[string][]string) bool {
-	if !v.overlaps(at, at) {
-		return false
-	}
-	if v.By.wrote(headers) {
-		v.hasSelected = true
-		return true
-	}
-	if !v.hasSelected {
+// classify is stepOf for a write of the survey. It also notes which writers the range has.
+func (v *survey) classify(at mark, headers map[string][]string) step {
+	if len(v.unseen) > 0 && v.overlaps(at, at) {
+		v.unseen = slices.DeleteFunc(v.unseen, func(w Writer) bool { return w.wrote(headers) })
 		v.headers.add(headers)
 	}
-	return false
+	return v.stepOf(at, headers)
 }
 
-func (v *survey) addKept(e *kv.Entry) {
+// addKept takes the next revision of the bucket, of any key.
+func (v *survey) addKept(ctx context.Context, e *kv.Entry) {
 	at := mark{e.Revision, e.Created}
 	v.holes.add(v.Selection, at)
 	w := keptWrite{key: e.Key, revision: e.Revision, created: e.Created.UnixNano()}
 	if at.isAfter(v.After) && v.hasKey(e.Key) {
-		w.isSelected = v.selects(at, e.Headers)
-		v.extend(e, w.isSelected)
+		s := v.classify(at, e.Headers)
+		s.isPut = e.Operation == kv.Put
+		w.isSelected = s.isSelected
+		v.extend(ctx, e, s)
 	}
 	if v.Repository != "" {
 		v.kept = append(v.kept, w)
@@ -198,33 +220,44 @@ func (v *survey) addKept(e *kv.Entry) {
 }
 
 // extend adds a kept revision to the trail of its key.
-func (v *survey) extend(e *kv.Entry, isSelected bool) {
+func (v *survey) extend(ctx context.Context, e *kv.Entry, s step) {
 	t := v.trails[e.Key]
 	if t == nil {
 		t = &trail{oldest: e.Revision, isUnsure: v.holes.lastInRange > 0}
 		v.trails[e.Key] = t
 	}
+	if v.hasLongRuns {
+		s = v.addStep(ctx, t, e, s)
+	}
 	switch {
-	case !isSelected: // a write of others ends the run
+	case !v.belongsToRun(s.isSelected, t.run): // a write of others ends the run
 		t.run = 0
 		t.resumed = nil
-		t.followsMarker = e.Operation != kv.Put
+		t.followsMarker = !s.isPut
 		t.isMixed = t.isTouched
 	case t.run == 0: // a run begins
 		t.run = e.Revision
 		t.isTouched = true
-	case v.holes.last > t.newest: // the run continues, unless the hole is a write of this key
+	case v.holes.last > t.newest && s.follows == 0: // the hole can be a write of this key
 		t.resumed = append(t.resumed, e.Revision)
 	}
 	t.newest = e.Revision
-	t.hasValue = e.Operation == kv.Put
+	t.hasValue = s.isPut
+	t.hasRival = t.hasRival || s.isRival
+}
+
+// belongsToRun reports whether a write begins or continues the run of its key. run is the first
+// revision of the present run, or 0.
+func (s *Selection) belongsToRun(isSelected bool, run uint64) bool {
+	return isSelected || s.hasLongRuns && run > 0
 }
 
 // confirmUnsure clears isUnsure for the keys to which the holes cannot belong, because the bucket
 // knows their state at the first one. It also does so for new keys, which hold no earlier data.
 func (v *survey) confirmUnsure(ctx context.Context) error {
 	for key, t := range v.trails {
-		if t.isTouched || !t.isUnsure || backend.IsFirst(v.bucket, kv.Entry{Key: key, Revision: t.oldest}) {
+		isNamedAnyway := t.isTouched && !v.hasLongRuns
+		if isNamedAnyway || !t.isUnsure || backend.IsFirst(v.bucket, kv.Entry{Key: key, Revision: t.oldest}) {
 			t.isUnsure = false
 			continue
 		}
@@ -243,10 +276,7 @@ func (s *Selection) Narrow(ctx context.Context, b *kv.Bucket, spared *Spared) {
 	if len(spared.Later) == 0 {
 		return
 	}
-	isLater := make(map[string]bool, len(spared.Later))
-	for _, key := range spared.Later {
-		isLater[key] = true
-	}
+	isLater := setOf(spared.Later)
 	v, err := s.survey(ctx, b, func(key string) bool { return isLater[key] })
 	if err != nil {
 		return

@@ -18,7 +18,7 @@ import (
 type Span struct {
 	After, Until uint64
 	// Others has the keys that other clients have written within the range, in ascending order. In
-	// a directory it is empty, because the rollback is one commit.
+	// a directory it is empty if the rollback was one commit.
 	Others []string
 }
 
@@ -34,6 +34,9 @@ func FindSpan(ctx context.Context, b backend.Bucket, pattern, prefix string, pla
 	isEvicted := func(c kv.Change) bool { return c.Now.Operation == kv.Put && c.Now.Revision < status.Oldest }
 	if status.Config.Evict && slices.ContainsFunc(reverted, isEvicted) {
 		return Span{}, errors.New("the bucket has evicted values that were replaced")
+	}
+	if err := CheckHistoryKept(b, reverted); err != nil {
+		return Span{}, err
 	}
 	isMirror := backend.IsMirror(b) // it receives the writes from its origin, with a delay
 	if !isMirror && status.Newest == planned+uint64(len(reverted)) {
@@ -72,4 +75,22 @@ func FindSpan(ctx context.Context, b backend.Bucket, pattern, prefix string, pla
 		}
 	}
 	return Span{}, errors.New("the bucket has not kept all its writes")
+}
+
+// CheckHistoryKept returns an error if reverting some changes has removed the revisions that an undo
+// needs. In the bucket of a database on a server, a value with a TTL removes the history of its key.
+func CheckHistoryKept(b backend.Bucket, reverted []kv.Change) error {
+	remote, isRemote := b.(*backend.Remote)
+	if !isRemote || backend.IsPlain(b) || !remote.StreamConfig().AllowRollup {
+		return nil
+	}
+	cfg := b.Config()
+	for i := range reverted {
+		c := &reverted[i]
+		hasTTL := c.Before.Operation == kv.Put && !backend.OwnDeadline(c.Before, cfg).IsZero()
+		if hasTTL && c.Now.Revision > 0 {
+			return errors.New("a value with a TTL has removed the history of its key")
+		}
+	}
+	return nil
 }

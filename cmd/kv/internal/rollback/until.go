@@ -36,7 +36,7 @@ import (
 // Spared names the keys that a rollback leaves alone because of its end.
 type Spared struct {
 	Until uint64   // the end: the last revision that the rollback undoes
-	By    Writer   // if it is not zero, the end of each key is the last write of this writer instead
+	By    AnyOf    // if it is not empty, the end of each key is the last write of these writers instead
 	Later []string // keys that were written or deleted after the end
 
 	// [Selection.Narrow] moves keys from Later to these lists, so that the remaining ones were

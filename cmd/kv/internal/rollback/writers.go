@@ -19,10 +19,30 @@ type Writer struct{ Name, Value string }
 // String returns the header in the syntax of --by.
 func (w Writer) String() string { return w.Name + ": " + w.Value }
 
-// wrote reports whether the headers of a revision include w. The zero Writer stands for all
-// writers.
+// wrote reports whether the headers of a revision include w.
 func (w Writer) wrote(headers map[string][]string) bool {
-	return w == Writer{} || slices.Contains(headers[w.Name], w.Value)
+	return slices.Contains(headers[w.Name], w.Value)
+}
+
+// AnyOf treats several writers as one. If it is empty, it stands for all writers.
+type AnyOf []Writer
+
+// Quoted returns the headers for a message.
+func (ws AnyOf) Quoted() string {
+	return strings.Join(ui.Converted(ws, func(w Writer) string { return ui.Quoted(w.String()) }), " or ")
+}
+
+func (ws AnyOf) wrote(headers map[string][]string) bool {
+	return len(ws) == 0 || slices.ContainsFunc(ws, func(w Writer) bool { return w.wrote(headers) })
+}
+
+// isRival reports whether a write that is not selected belongs to another job: it has a header with
+// the name of a selected one. The value "none" is how the manual marks a correction.
+func (ws AnyOf) isRival(headers map[string][]string) bool {
+	return slices.ContainsFunc(ws, func(w Writer) bool {
+		values := headers[w.Name]
+		return len(values) > 0 && !slices.Contains(values, "none")
+	})
 }
 
 // canBeTyped reports whether a user can pass w to --by as it is shown.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
@@ -26,12 +27,13 @@ func revert(env *cli.Env, c *cli.Command) {
 As in NATS, this is a plain put: the value does not get its TTL back.
 
 With --at, restore all keys to their state at a time or at a revision of the
-bucket. A key, a pattern or --prefix selects some of them, and --except leaves
-some out. A value that had a TTL keeps its original deadline, and is not
-restored once that has passed. The command shows the changes and asks for
-confirmation. It writes new revisions, and prints the command that undoes only
-those, unless the history of the bucket is 1. In a full bucket that evicts, it
-warns first, and names the evicted keys afterwards.
+bucket. Keys that were created since then are deleted. A key, a pattern or
+--prefix selects some of the keys, and --except leaves some out. A value that
+had a TTL keeps its original deadline, and is not restored once that has passed.
+The command shows the changes and asks for confirmation. It writes new
+revisions, and prints the command that undoes only those, if the history of the
+bucket allows that. In a full bucket that evicts, it warns first, and names the
+evicted keys afterwards.
 
 With --until, undo only the writes up to that moment. A key that was written or
 deleted later is left alone, even if that happens while the command runs. It is
@@ -42,7 +44,25 @@ With --by, undo only the writes since --at that have a header. If the last
 writes of a key have it, the key returns to its state before them. If another
 write has followed, the key is left alone and named. With --from, a repository
 supplies the states that the bucket has trimmed. An edit that has copied the
-header counts as such a write, so check the times in the preview.
+header counts as such a write, so check the times in the preview. A repeated --by
+selects the writes with any of the headers, and each must match a write. Undo
+several runs of a job in one command.
+
+A key that --until or --by leaves alone may still have the wrong data, because a
+client that edits one field of a record writes the others again. With --merge,
+such keys are repaired too if their values are JSON objects: each field gets the
+value that another write gave it last, and all other bytes stay. A field that
+both have changed keeps the later value, and is named. Arrays, other values, and
+objects above 4 MiB or below 32 levels count as one field. A merge needs --at,
+and all writes of the key since the first undone one, from the history or from a
+repository. The new revision keeps the present TTL and headers, except for the
+headers that --by names. A key that is written while the command runs is merged
+again, up to five times.
+
+With --merge, --json adds "merged", "conflicts" and "check" to the changes. The
+conflicts are paths of fields, or "" for the whole value. The keys that are not
+written follow, each with a reason in "left_alone": conflict, written_later,
+unknown_writes, unknown_state, deleted, expired or copied_header.
 
 If the history of a key does not reach back that far, the command fails. With
 --partial it skips such keys, and succeeds even if no other key is left.
@@ -65,15 +85,18 @@ A restored value keeps its headers, except those that --header replaces.
 		"  kv revert Bucket1 'orders.>' --at 120 --except orders.7\n" +
 		"  kv revert Bucket1 'orders.>' --at 120 --until 450\n" +
 		"  kv revert Bucket1 --at 1h --by 'Job: sweeper' --from /backups/app\n" +
+		"  kv revert Bucket1 --at 1h --by 'Job: 41' --by 'Job: 42' --merge\n" +
 		"  kv revert Bucket1 'orders.>' --from monday.tar\n" +
 		"  kv revert Bucket1 'orders.>' --from /backups/app --at 10m"
 	at := cli.Option(c, "at", "restore the state at this `moment`: yesterday, 10m, or a revision", cli.ParseMoment)
 	until := cli.Option(c, "until", "spare the keys that were written after this `moment`", cli.ParseMoment)
-	by := cli.Option(c, "by", "undo only the writes with this `header`, such as 'Job: sweeper'", parseWriter)
+	var by rollback.AnyOf
+	c.Flags().Func("by", "undo only the writes with this `header`, such as 'Job: sweeper'; can be repeated", addWriterTo(&by))
 	from := cli.Option(c, "from", "restore the state in this `backup`", cli.NotEmpty)
 	dryRun := c.Flags().Bool("dry-run", false, "show the changes, and write nothing")
 	partial := c.Flags().Bool("partial", false, "skip keys whose history does not reach back that far")
 	var keys scope
+	c.Flags().BoolVar(&keys.merges, "merge", false, "also repair the JSON objects that were edited after the undone writes")
 	c.Flags().Func("except", "leave out the keys that match this `pattern`; can be repeated", keys.addException)
 	c.AddFlags("prefix", "header", "force", "json")
 	c.Precheck = func(args []string) error {
@@ -85,17 +108,23 @@ A restored value keeps its headers, except those that --header replaces.
 	c.Run = func(args []string) error {
 		keys.pattern = cli.Argument(args, 1, ">")
 		keys.until = until.OrNil()
+		keys.backup = from.Value
+		keys.mergeLine = mergeLine(env, at.OrNil(), keys.until, keys.backup)
 		if err := checkUntil(at.OrNil(), keys.until, from.Given); err != nil {
 			return err
 		}
 		switch {
 		case at.Given && len(args) == 3:
 			return failure.Usagef("--at and a revision of the key cannot be used together")
-		case by.Given && !at.Given:
+		case by != nil && !at.Given:
 			return failure.Usagef("--by needs --at, such as --at 1h for the writes of the last hour")
-		case by.Given:
+		case keys.merges && !at.Given:
+			return failure.Usagef("--merge needs --at, and --by or --until")
+		case keys.merges && by == nil && !until.Given:
+			return failure.Usagef("--merge needs --by or --until, which select the writes to undo")
+		case by != nil, keys.merges:
 			writes := keys.selection(env, at.Value)
-			writes.By = by.Value
+			writes.By = by
 			writes.Repository = from.Value
 			return revertBy(env, keys, writes, *partial, *dryRun)
 		case from.Given && *partial:
@@ -187,6 +216,9 @@ type revertPlan struct {
 	target   uint64   // the revision to restore, unless the state is that of a backup
 	excepted []string // the keys that --except has left out, although they may differ
 
+	writes    *rollback.Selection // nil unless the plan is that of a selection
+	documents []changeDocument    // the output of --merge with --json, or nil
+
 	leftOut        bool // --partial has skipped keys whose state at the target is unknown
 	mayHaveExpired bool // there are no changes, but values may have expired since the target
 	mayEvict       bool // the bucket is too full for the changes
@@ -226,7 +258,7 @@ func revertAll(env *cli.Env, keys scope, at moment.Moment, partial, dryRun bool)
 		return err
 	}
 	target := revertTarget{title: fmt.Sprint("revision ", plan.target), at: fmt.Sprint(plan.target), until: keys.until, offersWriters: true}
-	if err := showPlan(env, plan, target, dryRun); err != nil {
+	if err := showPlan(env, keys, plan, target, dryRun); err != nil {
 		return err
 	}
 	if len(plan.Changes) == 0 {
@@ -242,6 +274,13 @@ func finishRevert(env *cli.Env, keys scope, plan revertPlan, dryRun bool) error 
 	}
 	if err := confirmRevert(env, plan); err != nil {
 		return err
+	}
+	if keys.backup != "" { // saved values can expire during the question
+		plan.Changes, plan.Renewed = withoutExpired(plan.Changes, plan.Status.Config, time.Now())
+		noteRenewed(env, plan.Renewed)
+	}
+	if len(plan.Changes) == 0 {
+		return failure.Unchangedf("The values in the backup have expired")
 	}
 	return applyRevert(env, keys, plan)
 }
@@ -277,6 +316,9 @@ func confirmRevert(env *cli.Env, plan revertPlan) error {
 	return env.Confirm("Change %s in bucket %s (%v)?", keys, env.Bucket, counts)
 }
 
+// wouldDeleteAll ends the error for a time before the bucket existed.
+const wouldDeleteAll = "Reverting to that time would delete every key, so nothing was changed."
+
 // planRevert lists the changes since a moment. It fails if the state at that moment is unknown.
 func planRevert(env *cli.Env, keys scope, at moment.Moment, partial bool) (plan revertPlan, err error) {
 	err = env.ReadAt(at, func(p cli.PastState) (err error) {
@@ -307,8 +349,7 @@ func planRevert(env *cli.Env, keys scope, at moment.Moment, partial bool) (plan 
 	if err != nil && !trimmed {
 		return plan, err
 	}
-	const consequence = "Reverting to that time would delete every key, so nothing was changed."
-	if err := checkExisted(env, at, plan.target, plan.Status, consequence); err != nil {
+	if err := checkExisted(env, at, plan.target, plan.Status, wouldDeleteAll); err != nil {
 		return plan, err
 	}
 	switch {

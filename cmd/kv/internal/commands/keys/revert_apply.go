@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/dustin/go-humanize"
+
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
 	"github.com/revkv/kv/cmd/kv/internal/cli"
@@ -40,7 +42,7 @@ func applyRevert(env *cli.Env, keys scope, plan revertPlan) error {
 			}
 			defer noteEvicted(env, b, census) // a rollback that fails midway evicts too
 		}
-		reverted, err = writeChanges(env, b, plan)
+		reverted, err = writeChanges(env, b, keys, plan)
 		// With a history of 1, the writes have trimmed the values that an undo would need.
 		if len(reverted) > 0 && rule.KeepsHistory(int(plan.Status.Config.History)) {
 			advice = ". " + undoAdvice(env, b, keys, plan.Status.Newest, reverted)
@@ -57,25 +59,35 @@ func applyRevert(env *cli.Env, keys scope, plan revertPlan) error {
 	return nil
 }
 
-// writeChanges reverts the changes of a plan, and returns them. If the plan has an end, it skips
-// and names the keys that were written since.
-func writeChanges(env *cli.Env, b backend.Bucket, plan revertPlan) ([]kv.Change, error) {
+// writeChanges reverts the changes of a plan, and returns them. If the plan has an end, it merges or
+// skips the keys that were written since, and names those that can keep the undone data.
+func writeChanges(env *cli.Env, b backend.Bucket, keys scope, plan revertPlan) ([]kv.Change, error) {
 	if plan.Spared == nil {
 		if err := revertChanges(env, b, plan.Changes); err != nil {
 			return nil, err
 		}
 		return plan.Changes, nil
 	}
-	done, written, err := rollback.RevertUnlessWritten(env.Ctx, b, plan.Changes, &env.Stamp)
-	noteSpared(env, rollback.Spared{Until: plan.Spared.Until, By: plan.Spared.By, Later: written})
-	if err != nil {
-		return nil, withWritten(err, done)
+	o, err := rollback.Apply(env.Ctx, b, plan.Changes, &env.Stamp, plan.writes)
+	if o.InBatches {
+		env.UI.Remarkf("Note: concurrent writes have prevented a single commit, so the keys were changed in batches of %s.", humanize.Comma(rollback.BatchSize))
 	}
-	slices.Sort(written)
-	return slices.DeleteFunc(plan.Changes, func(c kv.Change) bool {
-		_, isSkipped := slices.BinarySearch(written, c.Now.Key)
-		return isSkipped
-	}), nil
+	noteSkipped(env, keys, rollback.Spared{Until: plan.Spared.Until, By: plan.Spared.By, Later: o.Written})
+	noteDoubts(env, o.Doubts)
+	if err != nil {
+		return nil, withWritten(err, o.Done)
+	}
+	return o.Reverted, nil
+}
+
+// noteSkipped names the keys that are left alone because they were written after the preview.
+func noteSkipped(env *cli.Env, keys scope, skipped rollback.Spared) {
+	if !keys.merges {
+		noteSpared(env, keys, skipped)
+		return
+	}
+	const title = "Left alone, and may still have the data of the undone writes, because written while the command ran"
+	noteKeys(env, title, slices.Sorted(slices.Values(skipped.Later)))
 }
 
 // noteEvicted names the keys that the bucket has evicted since a census.
@@ -97,7 +109,13 @@ func undoAdvice(env *cli.Env, b backend.Bucket, keys scope, planned uint64, reve
 		return fmt.Sprintf("No command undoes that, because %v.", err)
 	}
 	others := slices.DeleteFunc(span.Others, keys.excepts)
-	if len(others) > maxExceptions || slices.ContainsFunc(others, cli.IsPattern) { // --except cannot name such a key
+	cannotBeNamed := len(others) > maxExceptions || slices.ContainsFunc(others, cli.IsPattern)
+	// The undo of a merge has to merge too, but --except would leave a key of the rollback as it is.
+	hidesOwnKey := keys.merges && slices.ContainsFunc(reverted, func(c kv.Change) bool {
+		_, found := slices.BinarySearch(others, c.Now.Key)
+		return found
+	})
+	if cannotBeNamed || hidesOwnKey {
 		return fmt.Sprintf("No short command undoes only that, because other clients have written %s between its revisions %d and %d.",
 			ui.Count(len(others), "key"), span.After+1, span.Until)
 	}
@@ -105,5 +123,5 @@ func undoAdvice(env *cli.Env, b backend.Bucket, keys scope, planned uint64, reve
 	for _, key := range others {
 		flags = append(flags, "--except", key)
 	}
-	return "To undo that: " + writingLine(env, slices.Concat(env.Words, flags, env.GivenFlags("except", "prefix"))...)
+	return "To undo that: " + writingLine(env, slices.Concat(env.Words, flags, env.GivenFlags("except", "prefix", "merge"))...)
 }

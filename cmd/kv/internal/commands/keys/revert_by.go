@@ -1,6 +1,7 @@
 package keys
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -16,53 +17,85 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/ui"
 )
 
-func parseWriter(text string) (w rollback.Writer, err error) {
-	w.Name, w.Value, err = cli.ParseHeader(text)
-	return w, err
+// addWriterTo returns the function that parses a value of --by.
+func addWriterTo(writers *rollback.AnyOf) func(text string) error {
+	return func(text string) (err error) {
+		var w rollback.Writer
+		w.Name, w.Value, err = cli.ParseHeader(text)
+		if err == nil && !slices.Contains(*writers, w) {
+			*writers = append(*writers, w)
+		}
+		return err
+	}
 }
 
-// revertBy undoes the writes of one writer.
+// revertBy undoes the writes of some writers. For --merge, it also undoes those of a range.
 func revertBy(env *cli.Env, keys scope, writes *rollback.Selection, partial, dryRun bool) error {
 	if err := cli.CheckPattern(keys.pattern); err != nil {
 		return err
 	}
-	found, err := planWriter(env, writes)
+	found, documents, err := planWriter(env, writes)
 	if err != nil {
 		return err
 	}
-	plan := revertPlan{Plan: found.Plan}
+	if len(writes.By) == 0 {
+		const anyRevision = 1 // so that only the times decide
+		if err := checkExisted(env, writes.After, anyRevision, found.Status, wouldDeleteAll); err != nil {
+			return err
+		}
+	}
+	plan := revertPlan{Plan: found.Plan, writes: writes, documents: documents}
 	plan.except(keys)
 	unknown := slices.DeleteFunc(found.Unknown, func(key string) bool { return plan.recordIfExcepted(keys, key) })
 	if len(unknown) > 0 && !partial {
 		return unknownStates(env, writes, unknown)
 	}
-	writer := ui.Quoted(writes.By.String())
+	writer := writerText(writes)
 	target := revertTarget{title: "before " + writer, at: momentText(writes.After), until: keys.until, showsTimes: true}
-	if err := showPlan(env, plan, target, dryRun); err != nil {
+	if err := showPlan(env, keys, plan, target, dryRun); err != nil {
 		return err
 	}
 	noteRenewed(env, plan.Renewed)
 	noteKeys(env, "Left out, because the state before "+writer+" is unknown", unknown)
-	noteKeys(env, "Check afterwards, because the restored value was written on top of an earlier write with the header", slices.DeleteFunc(found.Mixed, keys.excepts))
+	noteUnrepaired(env, keys, &found)
 	if len(plan.Changes) > 0 {
 		return finishRevert(env, keys, plan, dryRun)
 	}
 	if len(plan.Spared.Later) > 0 {
-		env.UI.Remarkf("Note: if this command has run before, the keys that it has restored are among those left alone.")
+		env.UI.Remarkf("Note: if this command has run before, the keys that it has restored can be among those left alone.")
 	}
-	if len(unknown) > 0 || plan.Spared.Unnamed {
+	if len(unknown)+len(found.Copied) > 0 || plan.Spared.Unnamed {
 		return failure.Unchangedf("No key can be restored")
 	}
 	return failure.Unchangedf("No write of %s is left to undo", writer)
 }
 
-// planWriter lists the changes that undo the selected writes.
-func planWriter(env *cli.Env, writes *rollback.Selection) (plan rollback.WriterPlan, err error) {
-	if name := writes.Repository; name != "" && copies.KindOf(name) != copies.Repository {
-		if _, err := env.Copies.FindBackup(name, env.Bucket, nil); err != nil { // it may not exist
-			return plan, err
-		}
-		return plan, failure.Usagef("with --by, --from must be a repository, because other backups lack the writes")
+// writerText names the selected writes.
+func writerText(writes *rollback.Selection) string { return cmp.Or(writes.By.Quoted(), "the range") }
+
+// noteUnrepaired names the keys that can keep data of the writer, other than the spared ones. It
+// removes the keys of --except from those lists.
+func noteUnrepaired(env *cli.Env, keys scope, plan *rollback.WriterPlan) {
+	plan.Copied = slices.DeleteFunc(plan.Copied, keys.excepts)
+	noteKeys(env, "Left alone, because the rollback of another job may have copied the header", plan.Copied)
+	if len(plan.Copied) > 0 {
+		env.UI.Remarkf("If so, give --by for both jobs. If the job has repeated its write instead, give a later --at.")
+	}
+	plan.Mixed = slices.DeleteFunc(plan.Mixed, keys.excepts)
+	noteKeys(env, "Check afterwards, because the restored value was written on top of an earlier write with the header", plan.Mixed)
+	isOffered := len(plan.Spared.Later) > 0 // by noteSpared
+	if len(plan.Mixed) > 0 && !keys.merges && !isOffered {
+		offerMerge(env, keys)
+	}
+	plan.Doubts.DeleteFunc(keys.excepts)
+	noteDoubts(env, plan.Doubts)
+}
+
+// planWriter lists the changes that undo the selected writes. For --merge with --json, it also
+// returns the output, which needs the bucket.
+func planWriter(env *cli.Env, writes *rollback.Selection) (plan rollback.WriterPlan, documents []changeDocument, err error) {
+	if err := checkRepository(env, writes); err != nil {
+		return plan, nil, err
 	}
 	err = env.WithBucket(cli.Reading, func(p backend.Backend, target backend.Bucket) error {
 		if env.OnServer() {
@@ -80,29 +113,52 @@ func planWriter(env *cli.Env, writes *rollback.Selection) (plan rollback.WriterP
 		if err != nil {
 			return err
 		}
-		if err := checkRange(env, b, status, writes); err != nil {
+		end, err := checkRange(env, b, status, writes)
+		if err != nil {
 			return err
 		}
 		plan, err = writes.Plan(env.Ctx, target, b)
+		if err != nil {
+			return err
+		}
+		plan.Spared.Until = end
 		plan.Bucket = identify(env, b)
 		plan.Status = status
 		plan.Changes = env.Stamp.WithoutReverted(plan.Changes, status.Config)
+		if writes.Merges && env.JSON {
+			documents, err = mergeDocuments(env.Ctx, b, &plan)
+		}
 		return err
 	})
 	if e, ok := errors.AsType[*rollback.NoWriterError](err); ok && e.IsIncomplete && writes.Repository == "" {
 		err = failure.Hint(err, "The bucket has not kept all writes of the range. A repository can have them: add --from <backup>")
 	}
-	return plan, err
+	return plan, documents, err
+}
+
+// checkRepository returns an error if --from names a backup that is not a repository.
+func checkRepository(env *cli.Env, writes *rollback.Selection) error {
+	name := writes.Repository
+	if name == "" || copies.KindOf(name) == copies.Repository {
+		return nil
+	}
+	if _, err := env.Copies.FindBackup(name, env.Bucket, nil); err != nil { // it may not exist
+		return err
+	}
+	return failure.Usagef("with %s, --from must be a repository, because other backups lack the writes", writes.Flags())
 }
 
 // checkRange returns an error if a range begins or ends at a revision that the bucket has not
-// reached.
-func checkRange(env *cli.Env, b *kv.Bucket, status kv.Status, writes *rollback.Selection) error {
+// reached. Otherwise it returns the last revision of the range, or 0 if it has no end.
+func checkRange(env *cli.Env, b *kv.Bucket, status kv.Status, writes *rollback.Selection) (end uint64, err error) {
 	if writes.After.Revision > status.Newest {
-		return fmt.Errorf("--at %d is after the newest revision of bucket %s, which is %d", writes.After.Revision, env.Bucket, status.Newest)
+		return 0, fmt.Errorf("--at %d is after the newest revision of bucket %s, which is %d", writes.After.Revision, env.Bucket, status.Newest)
 	}
-	_, err := untilAfter(env, cli.PastState{Bucket: b, Revision: writes.After.Revision}, writes.Until)
-	return err
+	spared, err := untilAfter(env, cli.PastState{Bucket: b, Revision: writes.After.Revision}, writes.Until)
+	if err != nil || spared == nil {
+		return 0, err
+	}
+	return spared.Until, nil
 }
 
 // unknownStates returns the error for keys whose state before the selected writes is not proved.
@@ -111,10 +167,10 @@ func unknownStates(env *cli.Env, writes *rollback.Selection, keys []string) erro
 	advice := "A continuous backup can have it: add --from <backup>"
 	if writes.Repository != "" {
 		reason = "neither the bucket nor the backup proves"
-		advice = "Without --by, --from restores a key to its state at --at."
+		advice = "Without " + writes.Flags() + ", a key gets the state that the backup has at --at."
 	}
 	return fmt.Errorf("%s the state before %s (%s): %s\nNothing was changed. %s\nTo restore only the other keys: --partial",
-		reason, ui.Quoted(writes.By.String()), ui.Count(len(keys), "key"), keyList(keys), advice)
+		reason, writerText(writes), ui.Count(len(keys), "key"), keyList(keys), advice)
 }
 
 // offerWriters names the writers whose writes the rollback of a range would undo.

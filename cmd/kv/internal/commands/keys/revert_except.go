@@ -16,6 +16,10 @@ type scope struct {
 	pattern    string
 	exceptions []string       // the patterns of --except
 	until      *moment.Moment // keys that were written later are left alone; or nil
+
+	backup    string // the value of --from, or ""
+	merges    bool   // --merge is given
+	mergeLine string // the command with that flag, or "" if there is none
 }
 
 // addException parses a value of --except.
@@ -32,7 +36,7 @@ func (s *scope) addException(pattern string) error {
 
 // selection returns the writes of all writers to the scope since a moment. It ignores --except.
 func (s *scope) selection(env *cli.Env, at moment.Moment) *rollback.Selection {
-	return &rollback.Selection{After: at, Until: s.until, Pattern: s.pattern, Prefix: env.Prefix, Copies: env.Copies}
+	return &rollback.Selection{After: at, Until: s.until, Pattern: s.pattern, Prefix: env.Prefix, Copies: env.Copies, Merges: s.merges}
 }
 
 // excepts reports whether --except leaves a key out.
@@ -47,6 +51,7 @@ func (p *revertPlan) except(keys scope) {
 		p.Spared.DeleteFunc(func(key string) bool { return p.recordIfExcepted(keys, key) })
 	}
 	p.Changes = slices.DeleteFunc(p.Changes, func(c kv.Change) bool { return p.recordIfExcepted(keys, c.Now.Key) })
+	p.documents = slices.DeleteFunc(p.documents, func(d changeDocument) bool { return keys.excepts(d.key) })
 }
 
 // exceptTrimmed removes the keys of --except from the error of ChangesSince. It returns nil if the

@@ -46,7 +46,7 @@ func revertFrom(env *cli.Env, keys scope, name string, at *moment.Moment, dryRun
 	if at != nil && (at.Time.IsZero() || keys.until != nil) { // the point alone selects other keys
 		target.at = momentText(*at)
 	}
-	if err := showPlan(env, plan, target, dryRun); err != nil {
+	if err := showPlan(env, keys, plan, target, dryRun); err != nil {
 		return err
 	}
 	noteRenewed(env, plan.Renewed)
@@ -56,21 +56,7 @@ func revertFrom(env *cli.Env, keys scope, name string, at *moment.Moment, dryRun
 		}
 		return failure.Unchangedf("%s is different from %s", plan.nothing(), source.Title)
 	}
-	if err := warnOfEviction(env, &plan); err != nil {
-		return err
-	}
-	if dryRun {
-		return nil
-	}
-	if err := confirmRevert(env, plan); err != nil {
-		return err
-	}
-	plan.Changes, plan.Renewed = withoutExpired(plan.Changes, time.Now()) // the question can take long
-	noteRenewed(env, plan.Renewed)
-	if len(plan.Changes) == 0 {
-		return failure.Unchangedf("The values in %s have expired", source.Title)
-	}
-	return applyRevert(env, keys, plan)
+	return finishRevert(env, keys, plan, dryRun)
 }
 
 // findBackup opens a backup. In a repository, at can also be a revision of the bucket. A time
@@ -173,15 +159,20 @@ func (u unmapped) Open(name string) (vfs.File, error) {
 
 // withoutExpired drops the changes whose earlier values have expired, and returns those of their
 // keys that have a value.
-func withoutExpired(changes []kv.Change, now time.Time) (valid []kv.Change, renewed []string) {
-	for _, c := range changes {
-		switch {
-		case c.Before.Operation != kv.Put, c.Before.Expires.IsZero(), c.Before.Expires.After(now):
-			valid = append(valid, c)
-		case c.Now.Operation == kv.Put:
+//
+// The TTL of the bucket, which has the configuration cfg, starts again and does not count.
+func withoutExpired(changes []kv.Change, cfg kv.Config, now time.Time) (valid []kv.Change, renewed []string) {
+	valid = slices.DeleteFunc(changes, func(c kv.Change) bool {
+		deadline := c.Before.Expires
+		isOfBucket := cfg.TTL > 0 && deadline.Equal(c.Before.Created.Add(cfg.TTL))
+		if c.Before.Operation != kv.Put || deadline.IsZero() || deadline.After(now) || isOfBucket {
+			return false
+		}
+		if c.Now.Operation == kv.Put {
 			renewed = append(renewed, c.Now.Key)
 		}
-	}
+		return true
+	})
 	return valid, renewed
 }
 

@@ -27,7 +27,7 @@ type revertTarget struct {
 }
 
 // showPlan previews a rollback.
-func showPlan(env *cli.Env, plan revertPlan, target revertTarget, dryRun bool) error {
+func showPlan(env *cli.Env, keys scope, plan revertPlan, target revertTarget, dryRun bool) error {
 	if err := showChanges(env, plan, target); err != nil {
 		return err
 	}
@@ -39,7 +39,7 @@ func showPlan(env *cli.Env, plan revertPlan, target revertTarget, dryRun bool) e
 		env.UI.Remarkf("Note: --except matches none of the keys that differ.")
 	}
 	if plan.Spared != nil {
-		noteSpared(env, *plan.Spared)
+		noteSpared(env, keys, *plan.Spared)
 	}
 	if dryRun || !env.Force { // otherwise the note of the write follows at once
 		noteCopiedHeaders(env, plan.Changes)
@@ -68,10 +68,13 @@ func noteCopiedHeaders(env *cli.Env, changes []kv.Change) {
 type changeDocument struct {
 	Now     kvjson.Entry  `json:"now"`
 	Becomes *kvjson.Entry `json:"becomes"` // null if the key is deleted
+	mergeFields
+
+	key string // Now can have it in another encoding
 }
 
 func changeOf(c kv.Change) changeDocument {
-	return changeDocument{Now: kvjson.New(c.Now), Becomes: valueOrNil(c.Before)}
+	return changeDocument{Now: kvjson.New(c.Now), Becomes: valueOrNil(c.Before), key: c.Now.Key}
 }
 
 func valueOrNil(e kv.Entry) *kvjson.Entry {
@@ -84,6 +87,9 @@ func valueOrNil(e kv.Entry) *kvjson.Entry {
 // showChanges prints the changes of a plan as a table, or as JSON.
 func showChanges(env *cli.Env, plan revertPlan, target revertTarget) error {
 	const maxShown = 100
+	if plan.documents != nil {
+		return env.UI.JSON(plan.documents)
+	}
 	if env.JSON {
 		return env.UI.JSON(ui.Converted(plan.Changes, changeOf))
 	}

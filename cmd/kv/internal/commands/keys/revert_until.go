@@ -42,23 +42,30 @@ func untilAfter(env *cli.Env, then cli.PastState, until *moment.Moment) (*rollba
 
 // noteSpared names the keys that --until or --by leaves alone although they can hold the data of
 // the undone writes. It counts the others.
-func noteSpared(env *cli.Env, s rollback.Spared) {
+func noteSpared(env *cli.Env, keys scope, s rollback.Spared) {
 	later, unsure := slices.Sorted(slices.Values(s.Later)), slices.Sorted(slices.Values(s.Unsure))
-	if s.By == (rollback.Writer{}) {
+	if len(s.By) == 0 {
 		noteKeys(env, fmt.Sprint("Left alone, because written after revision ", s.Until), slices.Concat(later, unsure))
 		if len(unsure) > 0 {
 			env.UI.Remarkf("Note: that includes %s for which the history does not show whether the range has a write.", ui.Count(len(unsure), "key"))
 		}
 	} else {
-		noteKeys(env, "Left alone, because written after "+ui.Quoted(s.By.String()), later)
+		noteKeys(env, "Left alone, because written after "+s.By.Quoted(), later)
 		noteKeys(env, "Left alone, and the history does not show whether an earlier write had the header", unsure)
+	}
+	if len(later)+len(unsure) > 0 {
+		warnOfCarriedData(env, keys, len(later) > 0)
 	}
 	noteKeys(env, "Left alone, because deleted at an unknown time", slices.Sorted(slices.Values(s.Unmarked)))
 	if n := len(s.Outside); n > 0 {
 		env.UI.Remarkf("Not affected, because written only after revision %d: %s", s.Until, ui.Count(n, "key"))
 	}
 	if s.Unnamed {
-		env.UI.Remarkf("Note: if a key has disappeared without a delete marker, it is not restored. --from can name such keys.")
+		note := "Note: if a key has disappeared without a delete marker, it is not restored."
+		if keys.backup == "" {
+			note += " --from can name such keys."
+		}
+		env.UI.Remarkf("%s", note)
 	}
 }
 
