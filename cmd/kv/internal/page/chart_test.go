@@ -229,7 +229,7 @@ func TestBrowserRevertsABurstInTheChart(t *testing.T) {
 			w.shows("zinc bad deleted Written")
 			w.shows("Author: job tea bad good")
 			w.press("Revert 2 keys in the whole bucket")
-			w.shows("Left alone 1 key with later writes: jam.")
+			w.shows("Left alone 1 key with later writes, which may still have the reverted data: jam")
 			require.Equal(t, map[string]string{"jam": "later", "tea": "good"}, s.values(""))
 		})
 	}
@@ -330,5 +330,5 @@ func TestBrowserCountsKeysDeletedAtAnUnknownTime(t *testing.T) {
 	w.selectionIsStored()
 	w.press("Revert these writes…")
 	w.press("Revert 1 key in the whole bucket")
-	w.shows("Left alone 1 key deleted at an unknown time: jam.")
+	w.shows("Left alone 1 key deleted at an unknown time: jam")
 }

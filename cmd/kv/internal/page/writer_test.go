@@ -103,6 +103,6 @@ func TestBrowserRevertsOneWriterFromTheBackupOnAPhone(t *testing.T) {
 	w.until(`selector => document.querySelector(selector).getBoundingClientRect().bottom < innerHeight`, ".plan ins")
 	s.change(func(db *kv.DB) { bucket(t, db, "shop", 1, "jam", "late") })
 	w.press("Revert 2 keys in the whole bucket")
-	w.shows("Left alone 2 keys with later writes: jam, oil. Written since the preview: jam.")
+	w.shows("Left alone 2 keys with later writes, which may still have the reverted data: jam, oil Written since the preview: jam")
 	require.Equal(t, map[string]string{"jam": "late", "oil": "good", "order": "paid", "tea": "good"}, s.values(""))
 }

@@ -53,11 +53,11 @@ client that edits one field of a record writes the others again. With --merge,
 such keys are repaired too if their values are JSON objects: each field gets the
 value that another write gave it last, and all other bytes stay. A field that
 both have changed keeps the later value, and is named. Arrays, other values, and
-objects above 4 MiB or below 32 levels count as one field. A merge needs --at,
-and all writes of the key since the first undone one, from the history or from a
-repository. The new revision keeps the present TTL and headers, except for the
-headers that --by names. A key that is written while the command runs is merged
-again, up to five times.
+objects that are larger than 4 MiB or nested more than 32 levels deep count as
+one field. A merge needs --at, and all writes of the key since the first undone
+one, from the history or from a repository. The new revision keeps the present
+TTL and headers, except for the headers that --by names. A key that is written
+while the command runs is merged again, up to five times.
 
 With --merge, --json adds "merged", "conflicts" and "check" to the changes. The
 conflicts are paths of fields, or "" for the whole value. The keys that are not

@@ -50,3 +50,47 @@ func BenchmarkRevertBy(b *testing.B) {
 		})
 	}
 }
+
+// BenchmarkRevertMerge previews the rollback of a job whose every record was edited since, without
+// and with a merge. The time must grow with the number of keys, also in a bucket with a TTL.
+func BenchmarkRevertMerge(b *testing.B) {
+	for source, settings := range map[string]string{"history": "--history 5", "ttl": "--history 5 --ttl 1h", "repository": "--history 1"} {
+		for _, keys := range []int{10_000, 100_000} {
+			b.Run(fmt.Sprint(source, "/", keys), func(b *testing.B) {
+				dir, backups := b.TempDir(), filepath.Join(b.TempDir(), "backups")
+				run := func(b *testing.B, in string, args ...string) {
+					var said strings.Builder
+					screen := &ui.Screen{In: strings.NewReader(in), Out: bufio.NewWriter(io.Discard), Err: &said}
+					require.Zero(b, clitest.Run(b.Context(), append(args, "--dir", dir), screen), said.String())
+				}
+				run(b, "", strings.Fields("add B "+settings)...)
+				for _, w := range []struct {
+					job          string
+					price, stock int
+				}{{"import", 9, 5}, {"sweeper", 0, 5}, {"service", 0, 4}} {
+					var rows strings.Builder
+					for i := range keys {
+						fmt.Fprintf(&rows, `bike.%d={"id":%[1]d,"price":%d,"stock":%d,"place":{"city":"Oslo","dock":7},"tags":["red","city"]}`+"\n", i, w.price, w.stock)
+					}
+					run(b, rows.String(), "load", "B", "--format", "properties", "--header", "Job: "+w.job)
+					for range 7 { // leaves holes between the writes of each key
+						run(b, "", "put", "B", "hits", "1")
+						run(b, "", "backup", backups, "--keep", "1h")
+					}
+				}
+				for name, flag := range map[string]string{"plain": "--merge=false", "merge": "--merge"} {
+					words := []string{"revert", "B", "bike.>", "--at", fmt.Sprint(keys), "--by", "Job: sweeper", flag, "--dry-run"}
+					if source == "repository" {
+						words = append(words, "--from", backups)
+					}
+					b.Run(name, func(b *testing.B) {
+						b.ReportAllocs()
+						for b.Loop() {
+							run(b, "", words...)
+						}
+					})
+				}
+			})
+		}
+	}
+}

@@ -32,6 +32,11 @@ Points at which the backup of the bucket was behind join the next bar. A red bar
 marks a deleted or restored bucket. If it was recreated and has more revisions
 than before, the mark can be missing until you zoom in to single points.
 
+The preview of a rollback offers its most frequent headers. Select one, to
+revert only the writes of that job, as "kv revert --by" does. If keys are left
+alone because of later writes, "Merge with later edits" also repairs the fields
+of those that are JSON objects, as "kv revert --merge" does.
+
 With --from, the page also reverts keys to their state in a backup, whatever
 history the bucket keeps. The flag takes the backups of "kv revert --from". In a
 repository, select a point by its time, or in the saved history of a key.

@@ -2,8 +2,9 @@
 // replaces, so it never overwrites a change that the page has not shown.
 
 import * as api from './api.js'
+import { remainingKeys } from './remains.js'
 import { backupLink, keysIn } from './scope.js'
-import { defaultRows, link, load, maxRows, newSelection, rollbackParameters, set, state } from './state.js'
+import { defaultRows, link, load, newSelection, rollbackParameters, set, state } from './state.js'
 import { count, earlierState, exactTime, names, visible } from './text.js'
 
 /** The number of keys that a notice names. */
@@ -112,8 +113,9 @@ export const keepsHistory = bucket => (state.server?.buckets.find(b => b.name ==
  */
 export const applyRollback = plan => attempt(async () => {
   const { route, preview } = state
-  const { bucket, at, folder: prefix } = route
-  const saved = preview?.backup?.saved // the repository may have a later point by now
+  if (!preview) return
+  const { bucket, folder: prefix } = route
+  const saved = preview.backup?.saved // the repository may have a later point by now
   let result
   try {
     result = await api.applyPlan(rollbackParameters(saved ? exactTime(saved) : ''), plan)
@@ -126,27 +128,25 @@ export const applyRollback = plan => attempt(async () => {
   }
   Object.assign(state, { preview: null, selection: newSelection() })
   location.hash = link({ at: 0, key: '' })
-  const leftOut = (preview?.count ?? 0) - plan.length
-  const unknown = preview?.unknown.length ?? 0
-  // The request has no search, so its result also has the keys that the preview has left out.
-  const { later: shownLater = [], unmarked: shownUnmarked = [], unsure = [] } = preview?.spared ?? {}
-  const planned = new Set(plan.map(({ key }) => key))
-  const shown = new Set([...shownLater, ...shownUnmarked, ...unsure, ...planned])
-  const later = [...result.spared?.later ?? [], ...result.spared?.unsure ?? []].filter(key => shown.has(key))
-  const unmarked = (result.spared?.unmarked ?? []).filter(key => shown.has(key))
-  const sincePreview = later.filter(key => planned.has(key)) // the preview has not named them
+  const leftOut = preview.count - plan.length
+  const unknown = preview.unknown.length
   const text = [
-    `Reverted ${keysIn(result.count, route)} to ${route.by ? visible(`the state before “${route.by}”`) : earlierState(at, result)}.`,
-    later.length > 0 && `Left alone ${count(later.length, 'key')} with later writes: ${names(later, maxNamed)}.`,
-    sincePreview.length > 0 && `Written since the preview: ${names(sincePreview, maxRows)}.`,
-    unmarked.length > 0 && `Left alone ${count(unmarked.length, 'key')} deleted at an unknown time: ${names(unmarked, maxNamed)}.`,
+    `Reverted ${keysIn(result.count, route)} to ${restoredState(route, preview)}.`,
     leftOut > 0 && `Left out ${count(leftOut, 'key')}.`,
     unknown > 0 && `Skipped ${count(unknown, 'key')} whose earlier state is unknown.`,
     result.note,
   ].filter(Boolean).join(' ')
   const { undo } = result
-  announceAll(text, bucket, undo && (() => undoRollback({ bucket, at: undo.at, prefix }, undo.plan)))
+  const lists = remainingKeys(preview, result, new Set(plan.map(({ key }) => key)))
+  announceAll(text, bucket, undo && (() => undoRollback({ bucket, at: undo.at, prefix }, undo.plan)), lists)
 })
+
+/**
+ * restoredState names the state that a rollback has restored.
+ * @param {import('./state.js').Route} route
+ * @param {api.Preview} preview
+ */
+const restoredState = ({ by, at }, preview) => by ? visible(`the state before “${by}”`) : earlierState(at, preview)
 
 /**
  * showConflict marks the keys of the preview that have defeated its rollback.
@@ -184,10 +184,11 @@ const undoRollback = (parameters, plan) => attempt(async () => {
  * @param {string} text
  * @param {string} bucket
  * @param {() => unknown} [run] undoes it
+ * @param {import('./state.js').KeyList[]} [lists] the keys that the user has to look at
  */
-function announceAll(text, bucket, run) {
+function announceAll(text, bucket, run, lists) {
   const action = run && keepsHistory(bucket) ? { label: 'Undo all', bucket, run } : undefined
-  set({ notice: { text, action, takesFocus: true } })
+  set({ notice: { text, action, lists, takesFocus: true } })
 }
 
 /**

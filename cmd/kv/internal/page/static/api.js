@@ -17,12 +17,14 @@
 /** @typedef {{key: string, revision: number, operation: string, created: string, expires?: string, size: number,
  *   kept: boolean, before: number | null, changes: Difference[], headers?: Record<string, string[]>,
  *   omitted?: number}} Revision */
-/** @typedef {Revision & {same_value?: boolean}} Change */
+/** @typedef {Revision & {same_value?: boolean, merged?: boolean}} Change */
+/** @typedef {{field: string, more?: number, keys: string[]}} Conflict */
 /** @typedef {{key: string, fingerprint: string, kind: number}} Step */
 /** @typedef {{changes: Change[], count: number, unknown: string[], gone: boolean, newest: number,
  *   note?: string, in_values?: boolean, unsearched?: number, plan?: Step[],
  *   undo?: {at: number, plan: Step[]}, copied?: string[], mixed?: string[], may_evict?: boolean,
- *   spared?: {later?: string[], unmarked?: string[], unsure?: string[], outside?: number},
+ *   spared?: {later?: string[], unmarked?: string[], unsure?: string[], copied?: string[], outside?: number},
+ *   conflicts?: Conflict[], shallow?: string[],
  *   writers?: {header: string, keys: number}[],
  *   backup?: {saved?: string, renewed?: string[], notes?: string[]}}} Preview */
 /** @typedef {{times: string[], count: number, first?: string, last?: string, earlier?: string,

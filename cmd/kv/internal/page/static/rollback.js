@@ -7,7 +7,7 @@ import { h } from './dom.js'
 import { button, contrast, hasMore, keyLink, maxDifferences, writeAttributes } from './parts.js'
 import { rollbackNotes } from './rollback_notes.js'
 import { isWholeBucket, keysIn, scopeLink, scopeName, subfolders } from './scope.js'
-import { isSelected, link, load, maxRows, set, state } from './state.js'
+import { isMerging, isSelected, link, load, maxRows, set, state } from './state.js'
 import { count, earlierState, exactTime, fullTime, headerText, names, visible } from './text.js'
 
 /** @typedef {import('./api.js').Change} Change */
@@ -24,6 +24,7 @@ export function rollbackPane(preview) {
     preview.backup ? backupPoint(preview.backup) : pointsLink(),
     h('p', { class: whole && plan.length > 0 && !route.until && !route.by && 'caution', 'data-id': 'scope' }, scopeText(preview)),
     writers(preview),
+    mergeOffer(preview),
     rollbackNotes(preview, narrowerScopes(plan)),
     plan.length === 0 ? nothingToRevert(preview) : [toolbar(plan, preview.changes.length), list(preview)])
 }
@@ -54,6 +55,7 @@ function scopeText({ in_values: inValues }) {
     return visible(`This covers the keys whose ${match} “${search}”. Other keys stay as they are.`)
   }
   if (folder) return visible(`This covers the keys that begin with “${folder}”. Other keys stay as they are.`)
+  if (by && isMerging()) return 'This reverts all writes of the period with this header. Other keys stay as they are.'
   if (by) return 'Each key returns to its state before its last writes with this header. Other keys stay as they are.'
   const period = state.route.until ? 'in the selected period' : 'since then'
   return [h('strong', {}, `This covers every key of the bucket ${name},`), ` so it also reverts the good writes ${period}.`]
@@ -67,6 +69,22 @@ function writers({ writers = [], count: all, backup }) {
   return hasWrites && writers.length > 0 && h('p', { class: 'line', 'data-id': 'writers' }, 'Revert only the writes of:',
     writers.map(({ header, keys }) => h('a', { href: link({ ...route, by: header }), class: 'button scoped offer' },
       `${visible(header)} (${keys.toLocaleString('en')} of ${count(all, 'key')})`)))
+}
+
+/**
+ * mergeOffer switches the merge on or off, if keys can have carried the reverted data along. It is
+ * not among the notes, which a phone folds.
+ * @param {Preview} preview
+ */
+function mergeOffer({ spared = {}, mixed = [], backup }) {
+  const hasWrites = !backup || state.server?.backup?.has_points
+  const edited = (spared.later?.length ?? 0) + mixed.length
+  if (!hasWrites || (edited === 0 && !isMerging())) return false
+  const toggle = () => { location.hash = link({ ...state.route, merge: isMerging() ? '' : 'on' }) }
+  return h('label', { class: 'merge', 'data-id': 'merge' },
+    h('input', { type: 'checkbox', checked: isMerging(), 'aria-label': 'Merge with later edits', onchange: toggle }),
+    h('span', {}, h('strong', {}, 'Merge with later edits.'),
+      ' In JSON objects that were edited since, revert the fields of these writes, and keep all other changes.'))
 }
 
 /**
@@ -180,7 +198,7 @@ const checkbox = (label, keys, checked) => h('input', {
 })
 
 /** @param {Change} change */
-function row({ key, revision, created, headers, changes, same_value: sameValue }) {
+function row({ key, revision, created, headers, changes, same_value: sameValue, merged }) {
   const selected = isSelected(key)
   return h('li', { 'data-id': `key ${key}`, class: !selected && 'left-out' },
     checkbox(`Revert ${key}`, [key], selected),
@@ -189,6 +207,7 @@ function row({ key, revision, created, headers, changes, same_value: sameValue }
       changes.slice(0, maxDifferences).flatMap(cells),
       hasMore(changes) && h('p', { class: 'quiet remark' }, 'and more'),
       sameValue && h('p', { class: 'quiet remark' }, 'The value is the same. The headers or the TTL differ.'),
+      merged && h('p', { class: 'quiet remark' }, 'Merged: the later edits stay.'),
       revision > 0 && h('p', { class: 'quiet remark headers', title: exactTime(created) },
         `Written ${fullTime(created)}`, headers && visible(`\n${headerText(headers)}`))))
 }

@@ -2,9 +2,10 @@
 
 import { selection, timeText } from './chart.js'
 import { h } from './dom.js'
-import { backupOffer, copyNote } from './parts.js'
-import { bucket, maxRows, state } from './state.js'
-import { count, names, visible } from './text.js'
+import { backupOffer, copyNote, keyNames } from './parts.js'
+import { conflictReason, reasons } from './remains.js'
+import { bucket, isMerging, state } from './state.js'
+import { count, visible } from './text.js'
 
 /** @typedef {import('./api.js').Preview} Preview */
 
@@ -18,7 +19,7 @@ export function rollbackNotes(preview, folders) {
   const notes = [
     preview.may_evict && h('p', { class: 'conflict', 'data-id': 'evict' }, 'The bucket is too full for these writes, so they can evict its oldest keys.'),
     backupNotes(preview.backup ?? {}),
-    preview.spared && sparedKeys(preview.spared, preview.mixed),
+    preview.spared && sparedKeys(preview),
     folders,
     ...unknownKeys(preview),
     copyNote('This copies', preview.copied ?? []),
@@ -31,26 +32,20 @@ export function rollbackNotes(preview, folders) {
 }
 
 /** summary says what the folded notes contain. @param {Preview} preview */
-function summary({ spared = {}, backup = {}, unknown, gone, mixed = [], may_evict: mayEvict }) {
-  const later = (spared.later?.length ?? 0) + (spared.unsure?.length ?? 0)
+function summary({ spared = {}, backup = {}, unknown, gone, mixed = [], conflicts = [], shallow = [], may_evict: mayEvict }) {
+  const later = (spared.later?.length ?? 0) + (spared.unsure?.length ?? 0) + (spared.copied?.length ?? 0)
+  const toCheck = new Set([...mixed, ...shallow, ...conflicts.flatMap(({ keys }) => keys)]).size
   const others = (spared.unmarked?.length ?? 0) + (backup.renewed?.length ?? 0)
   const parts = [
     mayEvict && 'Keys can be evicted.',
     unknown.length > 0 && `${count(unknown.length, 'key')} cannot be reverted.`,
-    later > 0 && `Left alone: ${count(later, 'key')} written after these writes.`,
-    mixed.length > 0 && `Check afterwards: ${count(mixed.length, 'key')}.`,
+    later > 0 && `Left alone: ${count(later, 'key')} written after these writes, whose data can remain.`,
+    toCheck > 0 && `Check afterwards: ${count(toCheck, 'key')}.`,
     others > 0 && `Not restored: ${count(others, 'deleted or expired key')}.`,
     gone && 'Deleted keys can be missing.',
     backup.notes && 'The backup has warnings.',
   ]
   return parts.filter(Boolean).join(' ') || 'Notes'
-}
-
-/** keyNames lists keys. A long list scrolls. @param {string[]} keys */
-function keyNames(keys) {
-  const maxInline = 20
-  const isLong = keys.length > maxInline
-  return h('span', { class: isLong ? 'key names' : 'key', tabindex: isLong && 0 }, names(keys, maxRows))
 }
 
 /** @param {NonNullable<Preview['backup']>} backup */
@@ -63,10 +58,11 @@ function backupNotes({ renewed = [], notes = [] }) {
 /**
  * sparedKeys names the keys that can still hold the data of the reverted writes, and counts the
  * other keys with later writes.
- * @param {NonNullable<Preview['spared']>} spared
- * @param {string[]} mixed
+ * @param {Preview} preview
  */
-function sparedKeys({ later = [], unmarked = [], unsure = [], outside = 0 }, mixed = []) {
+function sparedKeys({ spared = {}, mixed = [], conflicts = [], shallow = [], backup }) {
+  const { later = [], unmarked = [], unsure = [], copied = [], outside = 0 } = spared
+  const hasLater = later.length + unsure.length > 0
   const { by, until } = state.route
   const [, end] = selection()
   let after = end ? timeText(end.time) : until
@@ -75,12 +71,26 @@ function sparedKeys({ later = [], unmarked = [], unsure = [], outside = 0 }, mix
   const line = (keys, verdict, reason) => keys.length > 0 &&
     h('p', {}, h('strong', {}, `${verdict}: ${count(keys.length, 'key')} ${reason}: `), keyNames(keys))
   return h('div', { class: 'headline', 'data-id': 'spared' },
-    later.length + unsure.length === 0 && h('p', {}, visible(`None of the keys of these writes was written again after ${after}.`)),
+    !hasLater && copied.length === 0 && h('p', {}, isMerging()
+      ? 'No key is left alone because of a later write.'
+      : visible(`None of the keys of these writes was written again after ${after}.`)),
     line(later, 'Left alone', `written after ${after}`),
     line(unsure, 'Left alone', by ? 'whose trimmed writes may have had the header' : `written after ${after}, and perhaps in the period too`),
-    line(unmarked, 'Left alone', 'deleted at an unknown time'),
-    line(mixed, 'Check afterwards', 'whose restored value was written on top of an earlier write with the header'),
+    hasLater && h('p', {}, 'These keys may still have the data of the reverted writes, because a later write can carry it along. ',
+      isMerging() && whyNotMerged(Boolean(backup))),
+    line(unmarked, 'Left alone', reasons.unmarked),
+    line(copied, 'Left alone', reasons.copied),
+    copied.length > 0 && h('p', {}, 'To revert both jobs, run ', h('code', {}, 'kv revert'), ' with ', h('code', {}, '--by'), ' for each.'),
+    line(mixed, 'Check afterwards', reasons.mixed),
+    conflicts.map(conflict => line(conflict.keys, 'Check afterwards', conflictReason(conflict))),
+    line(shallow, 'Check afterwards', reasons.shallow),
     outside > 0 && h('p', { class: 'quiet' }, `Not affected: ${count(outside, 'key')} written only later.`))
+}
+
+/** whyNotMerged explains the keys that a merge leaves alone. @param {boolean} usesBackup */
+function whyNotMerged(usesBackup) {
+  if (usesBackup) return 'Neither the bucket nor the backup proves all their writes, so they are not merged.'
+  return ['The bucket has not kept the writes that a merge needs. ', backupOffer({ folder: state.route.folder })]
 }
 
 /** unknownKeys names the keys whose history is too short. @param {Preview} preview */
@@ -99,7 +109,7 @@ function unknownKeys({ unknown, gone, unsearched = 0, backup }) {
       h('p', {}, h('strong', {}, `${count(unknown.length, 'key')} cannot be reverted: `), keyNames(unknown)),
       h('p', {}, reason, `${stay} `, fromBackup)),
     gone && h('p', { class: 'quiet', 'data-id': 'gone' },
-      'The bucket cannot rule out that it had more keys then, whose history was removed. ', unknown.length === 0 && fromBackup),
+      'The bucket cannot rule out that it had more keys then, whose history was removed. ', unknown.length === 0 && !backup && fromBackup),
     unsearched > 0 && h('p', { class: 'quiet', 'data-id': 'unsearched' },
       `The earlier value of ${count(unsearched, 'other key')} is unknown, and could not be searched.`),
   ]

@@ -1,0 +1,447 @@
+package rollback
+
+import (
+	"bufio"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"math/rand/v2"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/backend"
+	"github.com/revkv/kv/cmd/kv/internal/copies"
+	"github.com/revkv/kv/cmd/kv/internal/moment"
+	"github.com/revkv/kv/cmd/kv/internal/task"
+	"github.com/revkv/kv/cmd/kv/internal/ui"
+	repo "github.com/revkv/kv/internal/repository"
+	"github.com/revkv/kv/internal/testsize"
+	"github.com/revkv/kv/kvbackup"
+)
+
+// This model runs in simulated time, in a directory. Those of the command add servers and
+// concurrent writers.
+
+// A record has a serial number in each field, which tells the write that has set it. It is nil for a
+// key without a value.
+type record map[string]int
+
+var (
+	recordFields = []string{"a", "b", "c"}
+	modelKeys    = []string{"x.0", "x.1", "x.2", "x.3", "x.4", "x.5", "y.0", "y.1"}
+	modelJobs    = AnyOf{{"Job", "41"}, {"Job", "42"}}
+)
+
+// An event is a write of a key, or its removal without a write.
+type event struct {
+	key        string
+	value      record
+	deadline   time.Time
+	isSelected bool
+	removal    string // "erased", "evicted" or "expired", or "" for a write
+}
+
+// An incident is a bucket with a repository, and the events that it has had.
+type incident struct {
+	t      *testing.T
+	random *rand.Rand
+	db     *kv.DB
+	b      *kv.Bucket
+
+	history                                          uint8
+	hasTTLs, erases, evicts, compacts, restores      bool
+	usesRepository, merges, isRange, hasEnd, hasJobs bool
+
+	repository string
+	points     []savedPoint
+	events     []event
+	serial     int
+	ofJob      map[int]bool // the serial numbers of the selected writes
+	isRestored bool
+}
+
+type savedPoint struct {
+	time   time.Time
+	events int
+}
+
+func newIncident(t *testing.T, seed uint64) *incident {
+	random := rand.New(rand.NewPCG(seed, 7))
+	oneIn := func(n int) bool { return random.IntN(n) == 0 }
+	m := &incident{
+		t: t, random: random, repository: filepath.Join(t.TempDir(), "backups"), ofJob: map[int]bool{},
+		history: []uint8{1, 2, 4, 64}[random.IntN(4)],
+		hasTTLs: oneIn(4), erases: oneIn(4), evicts: oneIn(6), compacts: oneIn(4), restores: oneIn(6),
+		usesRepository: !oneIn(3), merges: oneIn(2), hasEnd: oneIn(3), hasJobs: oneIn(3),
+	}
+	m.isRange = m.merges && m.hasEnd && oneIn(2)
+	m.open(t.TempDir())
+	return m
+}
+
+func (m *incident) open(dir string) {
+	db, err := kv.Open(dir, kv.SyncNever())
+	require.NoError(m.t, err)
+	m.t.Cleanup(func() { _ = db.Close() })
+	cfg := kv.Config{Bucket: "B", History: m.history}
+	if m.evicts {
+		cfg.Evict = true
+		cfg.MaxBytes = 450 * int64(min(m.history, 3))
+	}
+	m.db = db
+	m.b, err = db.CreateOrUpdateBucket(m.t.Context(), cfg)
+	require.NoError(m.t, err)
+}
+
+func (m *incident) eventsOf(key string) []event {
+	return slices.DeleteFunc(slices.Clone(m.events), func(e event) bool { return e.key != key })
+}
+
+func (m *incident) expected(key string) record {
+	if events := m.eventsOf(key); len(events) > 0 {
+		return events[len(events)-1].value
+	}
+	return nil
+}
+
+func (m *incident) read(key string) (r record, deadline time.Time) {
+	e, err := m.b.Get(m.t.Context(), key)
+	if errors.Is(err, kv.ErrKeyNotFound) {
+		return nil, deadline
+	}
+	require.NoError(m.t, err)
+	require.NoError(m.t, json.Unmarshal(e.Value, &r))
+	return r, e.Expires
+}
+
+// tick lets time pass, and records the keys that have disappeared.
+func (m *incident) tick() {
+	time.Sleep(time.Second)
+	synctest.Wait()
+	for _, key := range modelKeys {
+		if now, _ := m.read(key); now != nil || m.expected(key) == nil {
+			continue
+		}
+		events := m.eventsOf(key)
+		removal := "evicted"
+		if hasPassed(events[len(events)-1].deadline) {
+			removal = "expired"
+		}
+		m.events = append(m.events, event{key: key, removal: removal})
+	}
+}
+
+func hasPassed(deadline time.Time) bool { return !deadline.IsZero() && !deadline.After(time.Now()) }
+
+func (m *incident) save() {
+	w, err := repo.OpenWriter(m.db, m.repository, repo.Options{Keep: time.Hour})
+	require.NoError(m.t, err)
+	saved, err := w.Save(m.t.Context())
+	require.NoError(m.t, errors.Join(err, w.Close()))
+	m.points = append(m.points, savedPoint{saved.Time, len(m.events)})
+	m.tick()
+}
+
+// restore replaces the database by an earlier point, and so abandons the events since.
+func (m *incident) restore() {
+	m.points = m.points[:1+m.random.IntN(len(m.points))]
+	point := m.points[len(m.points)-1]
+	require.NoError(m.t, m.db.Close())
+	dir := filepath.Join(m.t.TempDir(), "restored")
+	_, err := kvbackup.Restore(m.t.Context(), m.repository, point.time, dir)
+	require.NoError(m.t, err)
+	m.open(dir)
+	m.events = m.events[:point.events]
+	m.isRestored = true
+	m.tick()
+}
+
+// write edits or deletes a random key.
+func (m *incident) write(isOfJob, isSelected bool) {
+	m.serial++
+	m.ofJob[m.serial] = isSelected
+	e := event{key: modelKeys[m.random.IntN(len(modelKeys))], isSelected: isSelected}
+	var headers map[string][]string
+	if isOfJob {
+		job := m.jobs()[m.random.IntN(len(m.jobs()))]
+		headers = map[string][]string{job.Name: {job.Value}}
+	} else if m.random.IntN(3) == 0 {
+		headers = map[string][]string{"Job": {"other"}}
+	}
+	op := kv.DeleteOp(e.key, kv.Headers(headers))
+	if old := m.expected(e.key); old == nil || m.random.IntN(8) > 0 {
+		e.value = record{}
+		edited := recordFields[m.random.IntN(len(recordFields))]
+		for _, name := range recordFields {
+			e.value[name] = old[name]
+			if old == nil || name == edited {
+				e.value[name] = m.serial
+			}
+		}
+		text, err := json.Marshal(e.value)
+		require.NoError(m.t, err)
+		op = kv.PutOp(e.key, text, kv.Headers(headers))
+		if m.hasTTLs && m.random.IntN(3) == 0 {
+			ttl := []time.Duration{3 * time.Second, 20 * time.Second, time.Hour}[m.random.IntN(3)]
+			e.deadline = time.Now().Add(ttl)
+			op = kv.PutOp(e.key, text, kv.Headers(headers), kv.KeyTTL(ttl))
+		}
+	} else if m.compacts && m.random.IntN(3) == 0 {
+		op = kv.PurgeOp(e.key, kv.Headers(headers))
+	}
+	_, err := m.b.Write(m.t.Context(), op)
+	require.NoError(m.t, err)
+	m.events = append(m.events, e)
+	m.tick()
+	m.maintain()
+}
+
+func (m *incident) jobs() AnyOf {
+	if m.hasJobs {
+		return modelJobs
+	}
+	return modelJobs[:1]
+}
+
+// maintain sometimes erases a key, drops garbage, or saves a point.
+func (m *incident) maintain() {
+	ctx := m.t.Context()
+	if key := modelKeys[m.random.IntN(len(modelKeys))]; m.erases && m.random.IntN(6) == 0 && m.expected(key) != nil {
+		_, err := m.b.Erase(ctx, key, m.newest())
+		require.NoError(m.t, err)
+		m.events = append(m.events, event{key: key, removal: "erased"})
+		m.tick()
+	}
+	if m.compacts && m.random.IntN(10) == 0 {
+		require.NoError(m.t, m.b.PurgeDeletes(ctx, -time.Second))
+	}
+	if m.compacts && m.random.IntN(10) == 0 {
+		require.NoError(m.t, m.b.Compact(ctx))
+	}
+	if m.usesRepository && m.random.IntN(5) == 0 {
+		m.save()
+	}
+}
+
+func (m *incident) newest() uint64 {
+	status, err := m.b.Status(m.t.Context())
+	require.NoError(m.t, err)
+	return status.Newest
+}
+
+// happen runs the incident, and returns the selection that undoes it.
+func (m *incident) happen() *Selection {
+	for range 12 {
+		m.write(m.random.IntN(4) == 0, false) // an earlier run of the job was correct
+	}
+	m.save()
+	if m.restores {
+		for range 6 {
+			m.write(m.random.IntN(2) == 0, false)
+		}
+		m.save()
+		m.restore()
+	}
+	s := &Selection{After: moment.Moment{Revision: m.newest()}, Pattern: ">", Merges: m.merges}
+	if m.random.IntN(2) == 0 {
+		s.After = moment.Moment{Time: time.Now().Add(-time.Millisecond)}
+	}
+	for range 18 {
+		isOfJob := m.random.IntN(3) > 0
+		m.write(isOfJob, isOfJob || m.isRange)
+	}
+	if m.hasEnd {
+		s.Until = &moment.Moment{Revision: m.newest()}
+	}
+	for range m.random.IntN(14) {
+		m.write(m.hasEnd && m.random.IntN(4) == 0, false)
+	}
+	if !m.isRange {
+		s.By = m.jobs()
+	}
+	switch m.random.IntN(6) {
+	case 0:
+		s.Prefix = "x."
+	case 1:
+		s.Pattern = "x.*"
+	}
+	if m.usesRepository {
+		if m.random.IntN(3) > 0 {
+			m.save()
+		}
+		run := &task.Task{Ctx: m.t.Context(), UI: &ui.Screen{Out: bufio.NewWriter(io.Discard), Err: io.Discard}}
+		m.t.Cleanup(func() { assert.NoError(m.t, run.End(nil)) })
+		s.Repository = m.repository
+		s.Copies = copies.NewReader(run, nil)
+	}
+	return s
+}
+
+// knowsAll reports whether the bucket or the repository has every write, and no removal.
+func (m *incident) knowsAll() bool {
+	isSaved := m.usesRepository && m.points[len(m.points)-1].events == len(m.events)
+	return (m.history == 64 || isSaved) && !m.hasTTLs && !m.erases && !m.evicts && !m.compacts && !m.isRestored
+}
+
+// isErased reports whether a rollback must know that a field of a key was erased.
+func (m *incident) isErased(key, field string, serial int) bool {
+	wasWritten := false
+	for i, e := range m.events {
+		isShown := !m.usesRepository || !m.compacts && i < m.points[len(m.points)-1].events
+		if e.key == key && e.removal == "erased" && wasWritten && isShown {
+			return true
+		}
+		wasWritten = wasWritten || e.key == key && e.value[field] == serial
+	}
+	return false
+}
+
+// beforeRun returns the last event that is not selected, or with long runs the state without the
+// selected events. A later change of a field wins, and so does any write of a key that a selected
+// event has created or deleted.
+func beforeRun(events []event, merges bool) (clean event, hasConflict bool) {
+	var previous record
+	for _, e := range events {
+		switch {
+		case e.isSelected:
+		case merges && clean.value != nil && previous != nil && e.value != nil:
+			clean = event{value: maps.Clone(clean.value), deadline: e.deadline}
+			for _, name := range recordFields {
+				if e.value[name] != previous[name] {
+					hasConflict = hasConflict || clean.value[name] != previous[name]
+					clean.value[name] = e.value[name]
+				}
+			}
+		default:
+			hasConflict = hasConflict || merges && !maps.Equal(clean.value, previous) && !maps.Equal(clean.value, e.value)
+			clean = e
+		}
+		previous = e.value
+	}
+	return clean, hasConflict
+}
+
+// check compares a key with the model after the rollback. It reports whether the key was repaired.
+func (m *incident) check(s *Selection, plan *WriterPlan, key string) bool {
+	t, events, was := m.t, m.eventsOf(key), m.expected(key)
+	got, deadline := m.read(key)
+	context := fmt.Sprintf("%s is %v after %+v\nselection %+v\nplan %+v, %+v", key, got, events, *s, *plan.Spared, plan.Doubts)
+	isChanged := !maps.Equal(got, was)
+	isLeft := setOf(plan.Spared.Later, plan.Spared.Unsure, plan.Spared.Unmarked, plan.Unknown, plan.Renewed, plan.Copied)[key]
+	isDoubted := setOf(plan.Mixed, plan.Shallow)[key]
+	isInScope := strings.HasPrefix(key, "x.") || s.Pattern == ">" && s.Prefix == ""
+	isTouched := slices.ContainsFunc(events, func(e event) bool { return e.isSelected })
+	if !isInScope || !isTouched {
+		require.False(t, isChanged, context)
+		require.False(t, isLeft && (m.knowsAll() || !isInScope), context)
+		return false
+	}
+	require.False(t, isLeft && isChanged, context)
+	last := events[len(events)-1]
+	if m.knowsAll() {
+		require.Equal(t, !m.merges && !last.isSelected, isLeft, context)
+		require.False(t, m.merges && isDoubted, context)
+	}
+	for name, serial := range got {
+		require.True(t, slices.ContainsFunc(events, func(e event) bool { return e.value[name] == serial }), "another past: %s", context)
+		require.False(t, m.isErased(key, name, serial), "erased: %s", context)
+	}
+	if isLeft || !m.merges && !last.isSelected && !isChanged && was == nil {
+		return false
+	}
+	// Reads of the past skip an expired value, and a removal can go unnoticed. Then the rollback can
+	// take an earlier state instead.
+	hasGap := slices.ContainsFunc(events, func(e event) bool { return e.removal != "" || hasPassed(e.deadline) })
+	if hasGap {
+		require.False(t, isChanged && !last.isSelected && !m.merges, context)
+		hasExpired := func(e event) bool { return maps.Equal(e.value, got) && hasPassed(e.deadline) }
+		require.False(t, got != nil && !m.merges && slices.ContainsFunc(events, hasExpired), "expired: %s", context)
+		return false
+	}
+	if !m.merges && !last.isSelected {
+		// Only a key whose history has been removed with its marker is not named.
+		require.True(t, !isChanged && (m.compacts || m.evicts), context)
+		return false
+	}
+	for name, serial := range was {
+		require.True(t, m.ofJob[serial] || got[name] == serial, "a good write is lost: %s", context)
+	}
+	want, hasConflict := beforeRun(events, m.merges)
+	if m.merges && isDoubted {
+		return false
+	}
+	if was == nil && got == nil && (m.compacts || m.evicts) { // the key is gone with its marker
+		return false
+	}
+	require.Equal(t, want.value, got, context)
+	require.True(t, got == nil || want.deadline.Equal(deadline), "deadline %v: %s", deadline, context)
+	if m.knowsAll() && got != nil {
+		require.Equal(t, hasConflict, len(plan.Conflicts[key]) > 0, context)
+	}
+	return isChanged
+}
+
+// run undoes the incident, and returns the number of repaired keys.
+func (m *incident) run() (repaired int) {
+	t, s := m.t, m.happen()
+	target := backend.Local{Bucket: m.b}
+	plan, err := s.Plan(t.Context(), target, m.b)
+	if e, ok := errors.AsType[*NoWriterError](err); ok {
+		require.True(t, e.IsIncomplete || m.hasJobs || s.Pattern != ">" || s.Prefix != "", err)
+		return 0
+	}
+	if m.isRestored && err != nil {
+		require.ErrorContains(t, err, "are not those of bucket B")
+		return 0
+	}
+	require.NoError(t, err)
+	if m.evicts { // the rollback itself must not evict
+		m.b, err = m.db.UpdateBucket(t.Context(), kv.Config{Bucket: "B", History: m.history})
+		require.NoError(t, err)
+	}
+	o, err := Apply(t.Context(), target, plan.Changes, new(backend.Stamp), s)
+	require.NoError(t, err)
+	require.Empty(t, o.Written)
+	for _, key := range modelKeys {
+		if m.check(s, &plan, key) {
+			repaired++
+		}
+	}
+	if !m.knowsAll() {
+		return repaired
+	}
+	m.save()
+	again, err := s.Plan(t.Context(), target, m.b)
+	require.NoError(t, err)
+	require.Empty(t, again.Changes, "a second run")
+	return repaired
+}
+
+func TestRollbacksOfWritersAreAsInAModel(t *testing.T) {
+	repaired := map[bool]int{} // by whether the rollback merges
+	for seed := range uint64(testsize.Pick(120, 3000)) {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				m := newIncident(t, seed)
+				defer func() {
+					if t.Failed() {
+						t.Logf("history %d, TTLs %v, erases %v, evicts %v, compacts %v, restores %v", m.history, m.hasTTLs, m.erases, m.evicts, m.compacts, m.restores)
+					}
+				}()
+				repaired[m.merges] += m.run()
+			})
+		})
+	}
+	assert.NotZero(t, repaired[false])
+	assert.NotZero(t, repaired[true])
+}
