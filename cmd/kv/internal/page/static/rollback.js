@@ -83,8 +83,8 @@ function mergeOffer({ spared = {}, mixed = [], backup }) {
   const toggle = () => { location.hash = link({ ...state.route, merge: isMerging() ? '' : 'on' }) }
   return h('label', { class: 'merge', 'data-id': 'merge' },
     h('input', { type: 'checkbox', checked: isMerging(), 'aria-label': 'Merge with later edits', onchange: toggle }),
-    h('span', {}, h('strong', {}, 'Merge with later edits.'),
-      ' In JSON objects that were edited since, revert the fields of these writes, and keep all other changes.'))
+    h('span', {}, h('strong', {}, 'Merge with later edits'), ' of JSON objects',
+      h('span', { class: 'wide' }, ': revert the fields of these writes, and keep all other changes.')))
 }
 
 /**

@@ -39,7 +39,7 @@ function summary({ spared = {}, backup = {}, unknown, gone, mixed = [], conflict
   const parts = [
     mayEvict && 'Keys can be evicted.',
     unknown.length > 0 && `${count(unknown.length, 'key')} cannot be reverted.`,
-    later > 0 && `Left alone: ${count(later, 'key')} written after these writes, whose data can remain.`,
+    later > 0 && `Left alone: ${count(later, 'key')} written after, and perhaps still wrong.`,
     toCheck > 0 && `Check afterwards: ${count(toCheck, 'key')}.`,
     others > 0 && `Not restored: ${count(others, 'deleted or expired key')}.`,
     gone && 'Deleted keys can be missing.',
