@@ -81,19 +81,19 @@ func TestBrowserMergesAndKeepsTheListOfWhatRemains(t *testing.T) {
 			}
 			keys := append([]string{"jam", "tea"}, repriced...)
 			dir := t.TempDir()
-			var begin string
+			var begin, end string
 			s := newSite(t, func(db *kv.DB) {
 				b := bucket(t, db, "shop", 1)
 				putAll(t, b, "ann", value(9, 1), keys...)
 				begin = savePoint(t, db, dir)
 				putAll(t, b, "job", value(0, 1), keys...)
-				savePoint(t, db, dir)
+				end = savePoint(t, db, dir)
 				putAll(t, b, "ann", value(0, 2), "tea")
 				putAll(t, b, "ann", value(5, 1), repriced...)
 				savePoint(t, db, dir)
 			})
 			s.useBackup(dir, nil)
-			w := open(t, browser, s.URL()+"#bucket=shop&pane=restore&by=Author:+job&time="+url.QueryEscape(begin))
+			w := open(t, browser, s.URL()+"#bucket=shop&pane=restore&time="+url.QueryEscape(begin)+"&until="+url.QueryEscape(end))
 			w.do(chromedp.EmulateViewport(width, 800))
 			isInView := func(selector string) {
 				w.until(`selector => {
@@ -101,6 +101,8 @@ func TestBrowserMergesAndKeepsTheListOfWhatRemains(t *testing.T) {
 					return Boolean(box) && box.top >= 0 && box.bottom <= innerHeight && box.right <= innerWidth
 				}`, selector)
 			}
+			w.press("Author: job (31 keys in the period)")
+			w.shows("Revert the writes of “Author: job”")
 			w.shows("Left alone: 31 keys written after")
 			isInView(".merge")
 			w.press("Merge with later edits")
@@ -119,6 +121,15 @@ func TestBrowserMergesAndKeepsTheListOfWhatRemains(t *testing.T) {
 			assert.Equal(t, value(9, 1), values["jam"])
 			assert.Equal(t, value(9, 3), values["tea"])
 			assert.Equal(t, value(5, 1), values["bike.00"])
+
+			w.do(chromedp.Navigate(s.URL() + "#bucket=shop&key=bike.00"))
+			w.press("Edit")
+			w.do(chromedp.SetValue(textField, ""), chromedp.SendKeys(textField, "{}"))
+			w.press("Save")
+			w.shows("Saved bike.00.")
+			w.shows("bike.28, bike.29")
+			w.press("Close")
+			w.until(`selector => !document.querySelector(selector)`, ".notice p")
 		})
 	}
 }

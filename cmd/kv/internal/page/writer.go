@@ -9,20 +9,26 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/copies"
 	"github.com/revkv/kv/cmd/kv/internal/moment"
 	"github.com/revkv/kv/cmd/kv/internal/rollback"
+	"github.com/revkv/kv/cmd/kv/internal/ui"
 )
 
 // A writerShare offers a header as the parameter "by" of a rollback.
 type writerShare struct {
 	Header string `json:"header"`
-	Keys   int    `json:"keys"` // whose current revision has it
+	Keys   int    `json:"keys"` // that have it
 }
 
-func writersOf(changes []kv.Change) (shares []writerShare) {
-	for _, share := range rollback.Writers(changes) {
-		shares = append(shares, writerShare{share.Writer.String(), share.Count})
+// offerWriters sets the headers that the preview of a range offers.
+func (p *preview) offerWriters(changes []kv.Change) {
+	var shares []rollback.Share
+	if p.writes == nil { // a merge also replaces revisions that follow the range
+		shares = rollback.Writers(changes)
 	}
-	return shares
+	p.Writers = ui.Converted(shares, shareOf)
+	p.OtherWriters = ui.Converted(p.spared.OtherWriters(shares), shareOf)
 }
+
+func shareOf(s rollback.Share) writerShare { return writerShare{s.Writer.String(), s.Count} }
 
 // changesBy returns the changes that undo the writes with any header of "by". The range begins at
 // the point of the time "backup", or else at revision "at", and can end with "until". With "merge",

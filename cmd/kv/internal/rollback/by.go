@@ -66,7 +66,7 @@ func (s *Selection) Plan(ctx context.Context, target backend.Bucket, b *kv.Bucke
 	if len(v.unseen) > 0 {
 		return plan, &NoWriterError{Writer: v.unseen[0], Others: v.headers.ranking(1), IsIncomplete: !v.isComplete}
 	}
-	plan.Spared = &Spared{By: s.By}
+	plan.Spared = &Spared{By: s.By, writers: v.authors.tally()}
 	plan.Changes = make([]kv.Change, 0, len(v.trails))
 	var trimmed []kv.Entry // the newest revisions of the keys for which the history does not suffice
 	for _, key := range slices.Sorted(maps.Keys(v.trails)) {

@@ -169,7 +169,7 @@ func (s *savedScan) add(w *repo.Write) {
 	next := step{revision: w.Revision}
 	if s.overlaps(listed.mark, listed.mark) { // decoding the headers takes time
 		headers, _ := w.Split()
-		next = s.classify(listed.mark, headers)
+		next = s.classify(w.Key, listed.mark, headers)
 	}
 	s.touch(w.Key, next.isSelected)
 	t := s.survey.trails[w.Key]

@@ -140,9 +140,10 @@ type survey struct {
 
 	pasts map[uint64]*pastState // see pastAt
 
-	unseen     AnyOf // the writers without a write in the range
-	headers    tally // of the writes in the range, until all writers are seen
-	isComplete bool  // every write of the range is known
+	unseen     AnyOf      // the writers without a write in the range
+	headers    tally      // of the writes in the range, until all writers are seen
+	authors    authorship // of the range, if the selection has no writers
+	isComplete bool       // every write of the range is known
 }
 
 // A keptWrite is a revision of the bucket.
@@ -159,7 +160,7 @@ func (w keptWrite) mark() mark { return mark{w.revision, time.Unix(0, w.created)
 func (s *Selection) survey(ctx context.Context, b *kv.Bucket, hasKey func(key string) bool) (_ *survey, err error) {
 	v := &survey{
 		Selection: s, hasKey: hasKey, bucket: b, after: s.After.Revision,
-		trails: map[string]*trail{}, pasts: map[uint64]*pastState{}, headers: tally{}, unseen: slices.Clone(s.By),
+		trails: map[string]*trail{}, pasts: map[uint64]*pastState{}, headers: tally{}, authors: authorship{}, unseen: slices.Clone(s.By),
 	}
 	if !s.After.Time.IsZero() {
 		v.after, err = b.RevisionAt(ctx, s.After.Time)
@@ -195,12 +196,16 @@ func (s *Selection) survey(ctx context.Context, b *kv.Bucket, hasKey func(key st
 }
 
 // classify is stepOf for a write of the survey. It also notes which writers the range has.
-func (v *survey) classify(at mark, headers map[string][]string) step {
+func (v *survey) classify(key string, at mark, headers map[string][]string) step {
 	if len(v.unseen) > 0 && v.overlaps(at, at) {
 		v.unseen = slices.DeleteFunc(v.unseen, func(w Writer) bool { return w.wrote(headers) })
 		v.headers.add(headers)
 	}
-	return v.stepOf(at, headers)
+	s := v.stepOf(at, headers)
+	if s.isSelected && len(v.By) == 0 && !v.hasLongRuns {
+		v.authors.add(key, headers)
+	}
+	return s
 }
 
 // addKept takes the next revision of the bucket, of any key.
@@ -209,7 +214,7 @@ func (v *survey) addKept(ctx context.Context, e *kv.Entry) {
 	v.holes.add(v.Selection, at)
 	w := keptWrite{key: e.Key, revision: e.Revision, created: e.Created.UnixNano()}
 	if at.isAfter(v.After) && v.hasKey(e.Key) {
-		s := v.classify(at, e.Headers)
+		s := v.classify(e.Key, at, e.Headers)
 		s.isPut = e.Operation == kv.Put
 		w.isSelected = s.isSelected
 		v.extend(ctx, e, s)
@@ -285,6 +290,7 @@ func (s *Selection) Narrow(ctx context.Context, b *kv.Bucket, spared *Spared) {
 	if s.Repository != "" && slices.ContainsFunc(spared.Later, isUnsure) {
 		_ = v.addSaved(ctx) // without the repository, those keys remain unsure
 	}
+	spared.writers = v.authors.tally()
 	later := spared.Later
 	spared.Later = nil
 	for _, key := range later {

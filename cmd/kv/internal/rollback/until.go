@@ -50,6 +50,8 @@ type Spared struct {
 	// Unnamed means that further keys may have disappeared without a marker. The target does not
 	// know their names, so only a rollback from a backup can list them.
 	Unnamed bool
+
+	writers tally // see OtherWriters
 }
 
 // IsEmpty reports whether s has no keys.

@@ -87,10 +87,51 @@ func (t tally) ranking(atLeast int) (shares []Share) {
 	return shares
 }
 
+// An authorship has the keys that each writer has written.
+type authorship map[writtenKey]bool
+
+type writtenKey struct {
+	key    string
+	writer Writer
+}
+
+// add copies the strings, which can belong to the buffer of a listing.
+func (a authorship) add(key string, headers map[string][]string) {
+	for name, values := range headers {
+		for _, value := range values {
+			a[writtenKey{strings.Clone(key), Writer{strings.Clone(name), strings.Clone(value)}}] = true
+		}
+	}
+}
+
+// tally counts the keys of each writer.
+func (a authorship) tally() tally {
+	counts := tally{}
+	for written := range a {
+		counts[written.writer]++
+	}
+	return counts
+}
+
+// maxOffered is the number of writers that a preview offers from one source.
+const maxOffered = 4
+
+// OtherWriters returns the few headers that the range has written to the most keys, apart from the
+// offered ones. s can be nil. Once a service has edited all keys of a job, no change replaces a
+// revision with the job's header, but a merge by that writer is still the best repair.
+func (s *Spared) OtherWriters(offered []Share) []Share {
+	if s == nil {
+		return nil
+	}
+	shares := slices.DeleteFunc(s.writers.ranking(2), func(share Share) bool {
+		return slices.ContainsFunc(offered, func(o Share) bool { return o.Writer == share.Writer })
+	})
+	return shares[:min(len(shares), maxOffered)]
+}
+
 // Writers returns the few headers that occur most often in the revisions that some changes would
 // replace. It omits the headers of a single key, such as the ID of a request.
 func Writers(changes []kv.Change) []Share {
-	const maxOffered = 4
 	counts := tally{}
 	for i := range changes {
 		counts.add(changes[i].Now.Headers)

@@ -52,6 +52,7 @@ func revertBy(env *cli.Env, keys scope, writes *rollback.Selection, partial, dry
 	}
 	writer := writerText(writes)
 	target := revertTarget{title: "before " + writer, at: momentText(writes.After), until: keys.until, showsTimes: true}
+	target.offersWriters = len(writes.By) == 0
 	if err := showPlan(env, keys, plan, target, dryRun); err != nil {
 		return err
 	}
@@ -173,13 +174,20 @@ func unknownStates(env *cli.Env, writes *rollback.Selection, keys []string) erro
 		reason, writerText(writes), ui.Count(len(keys), "key"), keyList(keys), advice)
 }
 
-// offerWriters names the writers whose writes the rollback of a range would undo.
-func offerWriters(env *cli.Env, changes []kv.Change) {
-	shares := rollback.Writers(changes)
-	if len(shares) > 0 {
+// offerWriters names the writers whose writes the rollback of a range would undo, or leaves alone.
+func offerWriters(env *cli.Env, keys scope, plan revertPlan) {
+	var shares []rollback.Share
+	if !keys.merges { // a merge also replaces revisions that follow the range
+		shares = rollback.Writers(plan.Changes)
+	}
+	others := plan.Spared.OtherWriters(shares)
+	if len(shares)+len(others) > 0 {
 		env.UI.Remarkf("To undo only the writes with one header, add:")
 	}
 	for _, share := range shares {
-		env.UI.Remarkf("  --by %s  %s of %s", ui.Quoted(share.Writer.String()), humanize.Comma(int64(share.Count)), ui.Count(len(changes), "key"))
+		env.UI.Remarkf("  --by %s  %s of %s", ui.Quoted(share.Writer.String()), humanize.Comma(int64(share.Count)), ui.Count(len(plan.Changes), "key"))
+	}
+	for _, share := range others {
+		env.UI.Remarkf("  --by %s  %s in the range", ui.Quoted(share.Writer.String()), ui.Count(share.Count, "key"))
 	}
 }

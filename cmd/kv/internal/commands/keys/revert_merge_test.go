@@ -45,6 +45,10 @@ func TestOfferedMergeRepairsTheKeysThatWereLeftAlone(t *testing.T) {
 				p.KV("put", "B", "edited", recordOf(0, 2), "--header", "Author: ann", "--header", "Job: service")
 				putPrice(p, "", 5, 1, "repriced")
 
+				for _, flag := range []string{"", " --merge"} {
+					assert.Regexp(t, `add:\n  --by .Job: sweeper.  \d keys in the range\n$`, p.Step("revert B --at 3 --until 6 --dry-run"+flag))
+				}
+
 				said := p.Step("revert B -f " + selection)
 				assert.Contains(t, said, "may still have the data")
 				offer := clitest.Recommended(said)[0]

@@ -44,7 +44,7 @@ func showPlan(env *cli.Env, keys scope, plan revertPlan, target revertTarget, dr
 	if dryRun || !env.Force { // otherwise the note of the write follows at once
 		noteCopiedHeaders(env, plan.Changes)
 		if target.offersWriters {
-			offerWriters(env, plan.Changes)
+			offerWriters(env, keys, plan)
 		}
 	}
 	return nil

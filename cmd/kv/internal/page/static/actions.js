@@ -138,7 +138,8 @@ export const applyRollback = plan => attempt(async () => {
   ].filter(Boolean).join(' ')
   const { undo } = result
   const lists = remainingKeys(preview, result, new Set(plan.map(({ key }) => key)))
-  announceAll(text, bucket, undo && (() => undoRollback({ bucket, at: undo.at, prefix }, undo.plan)), lists)
+  state.remaining = lists.length > 0 ? { bucket, lists } : null
+  announceAll(text, bucket, undo && (() => undoRollback({ bucket, at: undo.at, prefix }, undo.plan)))
 })
 
 /**
@@ -168,7 +169,7 @@ async function showConflict({ keys, written }) {
 const undoRollback = (parameters, plan) => attempt(async () => {
   try {
     const { note } = await api.applyPlan(parameters, plan)
-    set({ notice: note ? { text: note } : null })
+    set({ notice: note ? { text: note } : null, remaining: null })
   } catch (error) {
     if (!(error instanceof api.Failure) || error.keys.length === 0 || error.written > 0) throw error
     const changed = new Set(error.keys)
@@ -184,11 +185,10 @@ const undoRollback = (parameters, plan) => attempt(async () => {
  * @param {string} text
  * @param {string} bucket
  * @param {() => unknown} [run] undoes it
- * @param {import('./state.js').KeyList[]} [lists] the keys that the user has to look at
  */
-function announceAll(text, bucket, run, lists) {
+function announceAll(text, bucket, run) {
   const action = run && keepsHistory(bucket) ? { label: 'Undo all', bucket, run } : undefined
-  set({ notice: { text, action, lists, takesFocus: true } })
+  set({ notice: { text, action, takesFocus: true } })
 }
 
 /**

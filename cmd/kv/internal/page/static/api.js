@@ -18,6 +18,7 @@
  *   kept: boolean, before: number | null, changes: Difference[], headers?: Record<string, string[]>,
  *   omitted?: number}} Revision */
 /** @typedef {Revision & {same_value?: boolean, merged?: boolean}} Change */
+/** @typedef {{header: string, keys: number}} Share */
 /** @typedef {{field: string, more?: number, keys: string[]}} Conflict */
 /** @typedef {{key: string, fingerprint: string, kind: number}} Step */
 /** @typedef {{changes: Change[], count: number, unknown: string[], gone: boolean, newest: number,
@@ -25,7 +26,7 @@
  *   undo?: {at: number, plan: Step[]}, copied?: string[], mixed?: string[], may_evict?: boolean,
  *   spared?: {later?: string[], unmarked?: string[], unsure?: string[], copied?: string[], outside?: number},
  *   conflicts?: Conflict[], shallow?: string[],
- *   writers?: {header: string, keys: number}[],
+ *   writers?: Share[], other_writers?: Share[],
  *   backup?: {saved?: string, renewed?: string[], notes?: string[]}}} Preview */
 /** @typedef {{times: string[], count: number, first?: string, last?: string, earlier?: string,
  *   later?: string}} Points */

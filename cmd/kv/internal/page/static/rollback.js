@@ -62,13 +62,15 @@ function scopeText({ in_values: inValues }) {
 }
 
 /** writers links to the rollback of each frequent header, or back to that of all writes. @param {Preview} preview */
-function writers({ writers = [], count: all, backup }) {
+function writers({ writers = [], other_writers: others = [], count: all, backup }) {
   const { route } = state
   if (route.by) return h('p', { 'data-id': 'writers' }, h('a', { href: link({ ...route, by: '' }) }, 'Show the writes of all writers'))
   const hasWrites = !backup || state.server?.backup?.has_points
-  return hasWrites && writers.length > 0 && h('p', { class: 'line', 'data-id': 'writers' }, 'Revert only the writes of:',
-    writers.map(({ header, keys }) => h('a', { href: link({ ...route, by: header }), class: 'button scoped offer' },
-      `${visible(header)} (${keys.toLocaleString('en')} of ${count(all, 'key')})`)))
+  /** @type {(header: string, keys: string) => HTMLElement} */
+  const offer = (header, keys) => h('a', { href: link({ ...route, by: header }), class: 'button scoped offer' }, `${visible(header)} (${keys})`)
+  return hasWrites && writers.length + others.length > 0 && h('p', { class: 'line', 'data-id': 'writers' }, 'Revert only the writes of:',
+    writers.map(({ header, keys }) => offer(header, `${keys.toLocaleString('en')} of ${count(all, 'key')}`)),
+    others.map(({ header, keys }) => offer(header, `${count(keys, 'key')} in the period`)))
 }
 
 /**
