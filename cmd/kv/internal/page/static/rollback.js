@@ -42,7 +42,7 @@ function title(preview) {
  * @param {NonNullable<Preview['backup']>} backup
  */
 const backupPoint = ({ saved }) => h('p', { class: 'line quiet', 'data-id': 'point' },
-  h('span', {}, visible(state.server?.backup?.name ?? '')),
+  h('span', { class: 'wide' }, visible(state.server?.backup?.name ?? '')),
   saved && h('time', { class: 'exact' }, exactTime(saved)),
   pointsLink())
 
