@@ -1,8 +1,8 @@
 package rollback
 
 import (
+	"bytes"
 	"context"
-	"hash/maphash"
 	"slices"
 
 	"github.com/revkv/kv"
@@ -14,7 +14,7 @@ import (
 //	1 good   [2 bad, Job: 41]   3 worse, Job: 42   [4 bad, Job: 41]
 //
 // Undoing revision 4 would restore revision 3, which was just undone. So a key is left alone if a
-// selected write follows the write of another job, and repeats an earlier selected value. Selecting
+// selected write follows the write of another job, and repeats the previous selected value. Selecting
 // both headers undoes all three writes.
 
 // leaveCopied moves the keys whose run may begin with such a copy from the changes to plan.Copied.
@@ -52,21 +52,17 @@ func (v *survey) leaveCopied(ctx context.Context, plan *WriterPlan) error {
 
 // lastCopy returns the index of the last step that may be a rollback of another job, or -1.
 func lastCopy(steps []step) int {
-	if !slices.ContainsFunc(steps, func(s step) bool { return s.isRival }) {
-		return -1
-	}
 	last := -1
-	seed := maphash.MakeSeed()
-	written := map[uint64]bool{} // the hashes of the selected values
+	var previous []byte // the value of the previous selected step
 	for i, s := range steps {
-		if !s.isSelected || !s.isPut { // a rollback copies no headers to a marker
+		if !s.isSelected {
 			continue
 		}
-		hash := maphash.Bytes(seed, s.value)
-		if written[hash] && steps[i-1].isRival {
+		// A rollback copies no headers to a marker, whose value is nil.
+		if previous != nil && s.isPut && steps[i-1].isRival && bytes.Equal(s.value, previous) {
 			last = i
 		}
-		written[hash] = true
+		previous = s.value
 	}
 	return last
 }

@@ -44,9 +44,9 @@ With --by, undo only the writes since --at that have a header. If the last
 writes of a key have it, the key returns to its state before them. If another
 write has followed, the key is left alone and named. With --from, a repository
 supplies the states that the bucket has trimmed. An edit that has copied the
-header counts as such a write, so check the times in the preview. A repeated --by
-selects the writes with any of the headers, and each must match a write. Undo
-several runs of a job in one command.
+header counts as such a write, so check the times in the preview. A repeated
+--by selects the writes with any of the headers, and each must match a write.
+Undo several runs of a job in one command.
 
 A key that --until or --by leaves alone may still have the wrong data, because a
 client that edits one field of a record writes the others again. With --merge,

@@ -33,6 +33,35 @@ func protect(ctx context.Context, db *kv.DB, js jetstream.JetStream, repository 
 	return kvbackup.Start(db, repository, kvbackup.Options{Keep: 24 * time.Hour})
 }
 
+func TestRecordsAreMergedOnThreeReplicas(t *testing.T) {
+	t.Parallel()
+	nodes := clitest.StartCluster(t)
+	conn, err := nats.Connect(nodes[0].Server.ClientURL(), nats.Timeout(time.Minute))
+	require.NoError(t, err)
+	defer conn.Close()
+	js, err := jetstream.New(conn)
+	require.NoError(t, err)
+	var b jetstream.KeyValue
+	clitest.Persist(t, func(ctx context.Context) (err error) {
+		b, err = js.CreateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: "B", History: 64, Replicas: 3})
+		return err
+	})
+	for _, w := range []struct{ job, value string }{{"import", recordOf(9, 1)}, {"sweeper", recordOf(0, 1)}, {"none", recordOf(0, 2)}} {
+		clitest.Persist(t, func(ctx context.Context) error {
+			_, err := js.PublishMsg(ctx, &nats.Msg{Subject: "$KV.B.a", Data: []byte(w.value), Header: nats.Header{"Job": {w.job}}})
+			return err
+		})
+	}
+	p := &clitest.Place{T: t, Flags: []string{"--server", nodes[1].Server.ClientURL(), "--timeout", "1m"}}
+	require.EventuallyWithT(t, func(c *assert.CollectT) { // an election can interrupt it
+		r := p.Try("revert", "B", "--at", "1h", "--by", jobHeader, "--merge", "--force")
+		require.Zero(c, r.Status, r.Err)
+		e, err := b.Get(t.Context(), "a")
+		require.NoError(c, err)
+		require.Equal(c, recordOf(9, 2), string(e.Value()))
+	}, clitest.ClusterPatience, time.Second)
+}
+
 func TestClusterIsRevertedFromTheBackupOfAReplica(t *testing.T) {
 	t.Parallel()
 	nodes := clitest.StartCluster(t)
