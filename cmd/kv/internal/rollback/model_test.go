@@ -279,12 +279,16 @@ func (m *incident) happen() *Selection {
 		if m.random.IntN(3) > 0 {
 			m.save()
 		}
-		run := &task.Task{Ctx: m.t.Context(), UI: &ui.Screen{Out: bufio.NewWriter(io.Discard), Err: io.Discard}}
-		m.t.Cleanup(func() { assert.NoError(m.t, run.End(nil)) })
-		s.Repository = m.repository
-		s.Copies = copies.NewReader(run, nil)
+		m.useRepository(s)
 	}
 	return s
+}
+
+func (m *incident) useRepository(s *Selection) {
+	run := &task.Task{Ctx: m.t.Context(), UI: &ui.Screen{Out: bufio.NewWriter(io.Discard), Err: io.Discard}}
+	m.t.Cleanup(func() { assert.NoError(m.t, run.End(nil)) })
+	s.Repository = m.repository
+	s.Copies = copies.NewReader(run, nil)
 }
 
 // knowsAll reports whether the bucket or the repository has every write, and no removal.
