@@ -79,11 +79,11 @@ var proofs = []struct {
 	{1, "1 save erase compact save at [2] save", "delete"},
 	{1, "1 save at other erase [2] save", "delete"},
 	{1, "1 save at [2] erase [3] save", "unknown"},
-	{1, "1 save at [2/3s] wait [3] save", "1"},
+	{1, "1 save at [2/9s] save wait [3] save", "1"},
 	{1, "1 save at [-] gc [2] save", "1"},
 	{3, "1 save at [2] erase1 [3] [4] [5] save", "unknown"},
 	{3, "1 save at [-] gc [2] [3] [4] [5] save", "1"},
-	{3, "1 save at [2/3s] wait [3] [4] [5] [6] save", "1"},
+	{3, "1 save at [2/9s] save wait [3] [4] [5] [6] save", "1"},
 	{3, "1 save at [2] [-] gc [3] [4] [5] [6] save", "1"},
 
 	{5, "1 save 2 save rewind 3 at [4]", "another past"},
@@ -116,23 +116,28 @@ var proofs = []struct {
 
 func TestEachStepOfTheProofs(t *testing.T) {
 	for _, c := range proofs {
-		synctest.Test(t, func(t *testing.T) {
-			m := &incident{t: t, history: c.history, repository: filepath.Join(t.TempDir(), "backups")}
-			m.open(t.TempDir())
-			s := &Selection{Pattern: ">", By: modelJobs[:1]}
-			for word := range strings.FieldsSeq(c.script) {
-				m.perform(s, word)
-				time.Sleep(time.Second)
-				synctest.Wait()
-			}
-			plan, err := s.Plan(t.Context(), backend.Local{Bucket: m.b}, m.b)
-			if c.want == "another past" {
-				assert.ErrorContains(t, err, "are not those of bucket B", c.script)
-			} else if assert.NoError(t, err, c.script) {
-				assert.Equal(t, c.want, m.verdict(&plan), "history %d: %s", c.history, c.script)
-			}
+		t.Run(fmt.Sprintf("history %d: %s", c.history, c.script), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { assert.Equal(t, c.want, runScript(t, c.history, c.script)) })
 		})
 	}
+}
+
+// runScript returns the result of the rollback after a script.
+func runScript(t *testing.T, history uint8, script string) string {
+	m := &incident{t: t, history: history, repository: filepath.Join(t.TempDir(), "backups")}
+	m.open(t.TempDir())
+	s := &Selection{Pattern: ">", By: modelJobs[:1]}
+	for word := range strings.FieldsSeq(script) {
+		m.perform(s, word)
+		time.Sleep(time.Second)
+		synctest.Wait()
+	}
+	plan, err := s.Plan(t.Context(), backend.Local{Bucket: m.b}, m.b)
+	if err != nil {
+		require.ErrorContains(t, err, "are not those of bucket B")
+		return "another past"
+	}
+	return m.verdict(&plan)
 }
 
 // perform performs a word of a script, on the key "a".
