@@ -28,6 +28,7 @@ import (
 //	other          the job writes another key
 //	gc  compact    PurgeDeletes, and the removal of garbage from the files
 //	erase          Erase of all revisions; erase1 erases up to the first one
+//	evict  keep1   the bucket begins to evict, or lowers its History to 1
 //	wait           a minute passes
 //	save           a point is saved, and the rollback uses the repository
 //	rewind         the database is restored to the first point
@@ -66,6 +67,10 @@ var proofs = []struct {
 	{1, "1 save at [-] gc compact save [2] save", "unknown"},
 	{1, "1 save at [2] save [3] [4]", "unknown"},
 	{1, "1 save at [2] save - gc compact save [3] save", "unknown"},
+	{1, "1 save at [2] [3] compact save [4] save", "unknown"},
+	{1, "1 save at [-] gc other compact save [2] save", "unknown"},
+	{5, "1 save at hole 2 other compact save", ""},
+	{2, "1 at [2] save 3 4 [5] compact save", "4 mixed"},
 	{5, "1 at [-] save gc [2]", "1"},
 	{1, "1/20s save at [2] save wait", "renewed"},
 	{1, "1/3s save wait at [2] save", "delete"},
@@ -81,7 +86,10 @@ var proofs = []struct {
 	{1, "1 save at [2] erase [3] save", "unknown"},
 	{1, "1 save at [2/9s] save wait [3] save", "1"},
 	{1, "1 save at [-] gc [2] save", "1"},
+	{1, "1 save at hole compact save erase [2] save", "unknown"},
 	{3, "1 save at [2] erase1 [3] [4] [5] save", "unknown"},
+	{3, "evict 1 save at [2] erase1 [3] [4] [5] save", "1"},
+	{3, "1 save at [2] keep1 save", "1"},
 	{3, "1 save at [-] gc [2] [3] [4] [5] save", "1"},
 	{3, "1 save at [2/9s] save wait [3] [4] [5] [6] save", "1"},
 	{3, "1 save at [2] [-] gc [3] [4] [5] [6] save", "1"},
@@ -111,6 +119,9 @@ var proofs = []struct {
 	{1, "p9n1/20s save at [p0n1] p0n2 save wait merge", "later"},
 	{5, "p9n1 save at [p0n1] erase1 p0n2 save merge", "later"},
 	{1, "save at [p1n1] p9n1 [p0n1] erase p0n2 save merge", "later"},
+	{1, "save at [p1n1/9s] save wait p9n1 [p0n1] p0n2 save merge", "p9n2"},
+	{4, "p9n1 at [p0n1] save p0n2 p0n3 p0n4 p0n5 [p1n5] p1n6 compact save merge", "later"},
+	{5, "p9n1 at [p0n1] p0n2 [p0n1] p0n3 merge", "p9n3"},
 	{9, "p9n1 at [p0n1] <p0n0> [p0n1] p0n2 merge", "copied"},
 }
 
@@ -165,6 +176,10 @@ func (m *incident) perform(s *Selection, word string) {
 		_, err = m.b.Erase(ctx, "a", m.newest())
 	case "erase1":
 		_, err = m.b.Erase(ctx, "a", 1)
+	case "evict":
+		m.b, err = m.db.UpdateBucket(ctx, kv.Config{Bucket: "B", History: m.history, Evict: true, MaxBytes: 1 << 20})
+	case "keep1":
+		m.b, err = m.db.UpdateBucket(ctx, kv.Config{Bucket: "B", History: 1})
 	case "save":
 		m.save()
 		m.useRepository(s)
