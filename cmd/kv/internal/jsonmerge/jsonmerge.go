@@ -1,4 +1,5 @@
-// Package jsonmerge is a three-way merge of JSON objects, field by field, that preserves their text.
+// Package jsonmerge is a three-way merge of JSON objects, field by field, that preserves their
+// text.
 //
 // Only objects have fields, and they can be nested. Every other value is an atom: an array, a
 // scalar, an object with duplicate names, text that is not JSON, and a value beyond the limits of
@@ -77,8 +78,8 @@ func (m *merger) merge(base, other, edited []byte) []byte {
 	if isEqual(other, base, depth) || isEqual(other, edited, depth) {
 		return edited
 	}
-	// A whole value that is written again was not carried along with another field, so that write is
-	// deliberate.
+	// A whole value that is written again was not carried along with another field, so that write
+	// is deliberate.
 	isField := depth > 0
 	isOmitted := edited == nil && isEmpty(base)
 	if isField && (isOmitted || isEqual(base, edited, depth)) {
@@ -89,7 +90,8 @@ func (m *merger) merge(base, other, edited []byte) []byte {
 }
 
 // addConflict records the current field. Each path repeats the names of its parents, so the paths
-// could outgrow the value by far. The list therefore ends once it has the size of the largest value.
+// could outgrow the value by far. The list therefore ends once it has the size of the largest
+// value.
 func (m *merger) addConflict() {
 	if m.pathBytes > maxSize {
 		return

@@ -76,8 +76,8 @@ type undoPlan struct {
 }
 
 // planUndo returns the plan that undoes reverted changes, and the newest revision that they have
-// got. If it cannot read the bucket, it returns nil and 0. The plan is also nil if no revision of the
-// bucket precedes all those writes, and follows all that they have replaced.
+// got. If it cannot read the bucket, it returns nil and 0. The plan is also nil if no revision of
+// the bucket precedes all those writes, and follows all that they have replaced.
 func (s *Server) planUndo(r *request, reverted []kv.Change) (_ *undoPlan, newest uint64) {
 	engine, err := s.source.Engine(r.Context(), r.bucket.Name())
 	if err != nil {

@@ -75,9 +75,10 @@ func (o *Outcome) revert(ctx context.Context, b backend.Bucket, changes []kv.Cha
 	return nil
 }
 
-// RevertUnlessWritten reverts changes, but skips the keys that were written since they were planned,
-// and returns those keys in written. done is the number of reverted keys, and is valid even with an
-// error. In a directory it insists on one commit, so a plan of any size needs [Apply] instead.
+// RevertUnlessWritten reverts changes, but skips the keys that were written since they were
+// planned, and returns those keys in written. done is the number of reverted keys, and is valid
+// even with an error. In a directory it insists on one commit, so a plan of any size needs [Apply]
+// instead.
 //
 // b.RevertChanges alone fails if any key has changed since the plan, so a rollback of a busy bucket
 // might never succeed. But a write after the plan is also after the end, so the plan would have
@@ -91,8 +92,8 @@ func RevertUnlessWritten(ctx context.Context, b backend.Bucket, changes []kv.Cha
 	return o.Done, o.Written, err
 }
 
-// commit tries to revert changes in a directory as one atomic batch. It returns those that remain to
-// be written after some attempts.
+// commit tries to revert changes in a directory as one atomic batch. It returns those that remain
+// to be written after some attempts.
 //
 // Suppose that the plan has a at revision 9 and b at 7, and a client writes b at 14 during the
 // preview. The batch is rejected and writes nothing. commit reads the newest revision of each key,

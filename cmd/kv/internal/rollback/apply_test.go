@@ -29,7 +29,8 @@ func (b *busyBucket) RevertChanges(ctx context.Context, changes []kv.Change, sta
 	return done, err
 }
 
-// spoiled returns a bucket in which a job has zeroed the price of each key, and the plan to undo that.
+// spoiled returns a bucket in which a job has zeroed the price of each key, and the plan to undo
+// that.
 func spoiled(t *testing.T, keys int, merges bool) (*busyBucket, *Selection, []kv.Change) {
 	b, err := kv.New().CreateBucket(t.Context(), kv.Config{Bucket: "B", History: 20})
 	require.NoError(t, err)

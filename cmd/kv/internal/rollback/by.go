@@ -36,12 +36,12 @@ type WriterPlan struct {
 	// Mixed has the changed keys whose earlier state follows another write of the same writer, so
 	// that it can hold that writer's data.
 	Mixed []string
-	// Copied has the keys that are left alone because a selected write may be the rollback of another
-	// job: see by_copied.go.
+	// Copied has the keys that are left alone because a selected write may be the rollback of
+	// another job: see by_copied.go.
 	Copied []string
 
-	// Merged has the keys whose later writes a merge has repeated, in ascending order. Such a key has
-	// no change if those writes have left nothing to undo.
+	// Merged has the keys whose later writes a merge has repeated, in ascending order. Such a key
+	// has no change if those writes have left nothing to undo.
 	Merged []string
 	Doubts
 }
@@ -53,8 +53,8 @@ func (p *WriterPlan) IsMerged(key string) bool {
 }
 
 // Plan returns the changes that undo the run of each key, or with s.Merges its long run. b is the
-// local bucket through which target is read. If no write has one of the headers in s.By, the error is
-// a [*NoWriterError].
+// local bucket through which target is read. If no write has one of the headers in s.By, the error
+// is a [*NoWriterError].
 func (s *Selection) Plan(ctx context.Context, target backend.Bucket, b *kv.Bucket) (plan WriterPlan, err error) {
 	v, err := s.survey(ctx, b, func(key string) bool { return strings.HasPrefix(key, s.Prefix) && subject.Match(s.Pattern, key) })
 	if err == nil && s.Repository != "" {

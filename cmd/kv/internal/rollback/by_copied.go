@@ -14,8 +14,8 @@ import (
 //	1 good   [2 bad, Job: 41]   3 worse, Job: 42   [4 bad, Job: 41]
 //
 // Undoing revision 4 would restore revision 3, which was just undone. So a key is left alone if a
-// selected write follows the write of another job, and repeats the previous selected value. Selecting
-// both headers undoes all three writes.
+// selected write follows the write of another job, and repeats the previous selected value.
+// Selecting both headers undoes all three writes.
 
 // leaveCopied moves the keys whose run may begin with such a copy from the changes to plan.Copied.
 func (v *survey) leaveCopied(ctx context.Context, plan *WriterPlan) error {

@@ -10,7 +10,8 @@ import (
 // Erase removes revisions without a write, so the listing of a repository still has the erased
 // value as the last one before the run. Restoring it would publish data that was meant to
 // disappear. The repository shows the erasure as a tombstone without a write, unless compaction has
-// dropped that before the next point. Other removals look the same, and must not prevent a rollback:
+// dropped that before the next point. Other removals look the same, and must not prevent a
+// rollback:
 //
 //	1 put a   (1 removed)   [2 put a]                  erased or evicted: a had no value
 //	1 put a   [2 put a]   (2 removed)   [3 put a]      the same, which covers revision 1: unknown
@@ -82,8 +83,8 @@ func (t *savedTrail) losesKey(r repo.Removal) bool {
 // while later revisions followed that value.
 func (t *savedTrail) explainsTrim(r repo.Removal) bool {
 	later := t.stepsUpTo(r.Newest)
-	// A marker or an expired value takes the history with it. On a server, so does a value with a TTL
-	// of its own.
+	// A marker or an expired value takes the history with it. On a server, so does a value with a
+	// TTL of its own.
 	removesHistory := func(s step) bool { return !s.isPut || s.hasExpired || r.IsReplica && s.hasTTL }
 	return r.Evicts || len(later) >= r.History || slices.ContainsFunc(later, removesHistory)
 }

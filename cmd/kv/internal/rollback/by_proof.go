@@ -119,8 +119,8 @@ func (v *survey) runChecks(ctx context.Context, newest []keyRevision) error {
 		case t.before == nil: // there is no value to confirm
 		case t.hasExpired(): // a point hides an expired value, so it would confirm nothing
 		case t.beforeDoubt.After(beforeRuns):
-			// A point after the shared one has a hole, which can be a later write of the key. If that
-			// point still has the value, so have all earlier ones.
+			// A point after the shared one has a hole, which can be a later write of the key. If
+			// that point still has the value, so have all earlier ones.
 			add(t.beforeDoubt, key, t.before.Revision)
 		case !t.beforePoint.After(beforeRuns):
 			// The value was saved before the writer began, and can have been removed since. A value

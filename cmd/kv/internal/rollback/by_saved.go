@@ -193,8 +193,8 @@ func (s *savedScan) add(w *repo.Write) {
 	}
 }
 
-// touch records a write in s.touched. A selected write adds its key with false, and a later write of
-// others makes that true.
+// touch records a write in s.touched. A selected write adds its key with false, and a later write
+// of others makes that true.
 func (s *savedScan) touch(key string, isSelected bool) {
 	if _, isTouched := s.touched[key]; isTouched != isSelected {
 		s.touched[strings.Clone(key)] = isTouched
@@ -257,8 +257,8 @@ func (s *savedScan) extend(key string, w listedWrite, isSelected bool) *savedTra
 		return saved
 	}
 	saved.last = w
-	// A hole in the same point can be a write of the key that this one has trimmed. For a hole in an
-	// earlier point, that point tells whether the key was affected.
+	// A hole in the same point can be a write of the key that this one has trimmed. For a hole in
+	// an earlier point, that point tells whether the key was affected.
 	saved.isHidden = saved.isHidden || s.pointHole > previous.holdsUntil
 	var doubt time.Time // the point that must still have the previous write, if any
 	if s.holes.last > previous.holdsUntil {

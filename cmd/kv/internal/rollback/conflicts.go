@@ -46,8 +46,8 @@ type Conflict struct {
 }
 
 // ByField groups the conflicts for display. A field such as the time of the last change is a
-// conflict in every key, and must not hide the others. If the names of the fields are data, there can
-// be thousands, so the rarest fields share the last group.
+// conflict in every key, and must not hide the others. If the names of the fields are data, there
+// can be thousands, so the rarest fields share the last group.
 func (d *Doubts) ByField() (groups []Conflict) {
 	const maxGroups = 20
 	keys := map[string][]string{}

@@ -14,8 +14,9 @@ import (
 )
 
 // A client that edits one field of a record writes the others again, and so carries a job's mistake
-// along. A merge starts from the origin, which is the state before the job's first write, and repeats
-// only the edits of the other clients. Each field thus gets the value that they gave it last:
+// along. A merge starts from the origin, which is the state before the job's first write, and
+// repeats only the edits of the other clients. Each field thus gets the value that they gave it
+// last:
 //
 //	revision   value                     without the job
 //	1          price 9, note a, stock 5  price 9, note a, stock 5
@@ -24,7 +25,8 @@ import (
 //	4          price 0, note b, stock 1  price 9, note b, stock 1   a conflict in stock
 //
 // One merge of the revisions 1, 2 and 4 would miss a second write of the job, and a field that was
-// changed away and back. The write of the merge is one more edit, so a second merge changes nothing.
+// changed away and back. The write of the merge is one more edit, so a second merge changes
+// nothing.
 //
 // This needs every revision from 1 to 4. The proof is that of a run, applied to the long run.
 

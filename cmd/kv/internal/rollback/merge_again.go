@@ -22,8 +22,8 @@ type remerge struct {
 }
 
 // mergeAgain merges the stale changes with the writes that their keys have got since the plan, and
-// adds the results to o. Each key is a write of its own, because a batch of keys that are known to be
-// busy would be rejected again.
+// adds the results to o. Each key is a write of its own, because a batch of keys that are known to
+// be busy would be rejected again.
 func (s *Selection) mergeAgain(ctx context.Context, b backend.Bucket, stale []kv.Change, stamp *backend.Stamp, o *Outcome) error {
 	const inFlight = 16
 	var mu sync.Mutex                                           // guards o
@@ -63,7 +63,8 @@ func (o *Outcome) add(key string, r remerge) {
 	}
 }
 
-// mergeKeyAgain repeats the writes since the plan on top of the planned state, and writes the result.
+// mergeKeyAgain repeats the writes since the plan on top of the planned state, and writes the
+// result.
 func (s *Selection) mergeKeyAgain(ctx context.Context, b backend.Bucket, planned kv.Change, stamp *backend.Stamp) (remerge, error) {
 	const maxMerges = 5
 	for range maxMerges {

@@ -32,8 +32,8 @@ import (
 // This model runs in simulated time, in a directory. Those of the command add servers and
 // concurrent writers.
 
-// A record has a serial number in each field, which tells the write that has set it. It is nil for a
-// key without a value.
+// A record has a serial number in each field, which tells the write that has set it. It is nil for
+// a key without a value.
 type record map[string]int
 
 var (
@@ -363,8 +363,8 @@ func (m *incident) check(s *Selection, plan *WriterPlan, key string) bool {
 	if isLeft || !m.merges && !last.isSelected && !isChanged && was == nil {
 		return false
 	}
-	// Reads of the past skip an expired value, and a removal can go unnoticed. Then the rollback can
-	// take an earlier state instead.
+	// Reads of the past skip an expired value, and a removal can go unnoticed. Then the rollback
+	// can take an earlier state instead.
 	hasGap := slices.ContainsFunc(events, func(e event) bool { return e.removal != "" || hasPassed(e.deadline) })
 	if hasGap {
 		require.False(t, isChanged && !last.isSelected && !m.merges, context)

@@ -117,8 +117,8 @@ type trail struct {
 	isTouched bool // some revision is selected
 	isMixed   bool // a selected revision precedes one that is not
 	hasRival  bool // some revision belongs to another job: see AnyOf.isRival
-	// isUnsure means that a missing revision may be selected. Only a survey with long runs sets it for
-	// a key that is touched.
+	// isUnsure means that a missing revision may be selected. Only a survey with long runs sets it
+	// for a key that is touched.
 	isUnsure bool
 
 	// Only a survey with long runs sets these.

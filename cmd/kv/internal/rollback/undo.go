@@ -77,8 +77,9 @@ func FindSpan(ctx context.Context, b backend.Bucket, pattern, prefix string, pla
 	return Span{}, errors.New("the bucket has not kept all its writes")
 }
 
-// CheckHistoryKept returns an error if reverting some changes has removed the revisions that an undo
-// needs. In the bucket of a database on a server, a value with a TTL removes the history of its key.
+// CheckHistoryKept returns an error if reverting some changes has removed the revisions that an
+// undo needs. In the bucket of a database on a server, a value with a TTL removes the history of
+// its key.
 func CheckHistoryKept(b backend.Bucket, reverted []kv.Change) error {
 	remote, isRemote := b.(*backend.Remote)
 	if !isRemote || backend.IsPlain(b) || !remote.StreamConfig().AllowRollup {

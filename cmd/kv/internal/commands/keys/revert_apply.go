@@ -59,8 +59,8 @@ func applyRevert(env *cli.Env, keys scope, plan revertPlan) error {
 	return nil
 }
 
-// writeChanges reverts the changes of a plan, and returns them. If the plan has an end, it merges or
-// skips the keys that were written since, and names those that can keep the undone data.
+// writeChanges reverts the changes of a plan, and returns them. If the plan has an end, it merges
+// or skips the keys that were written since, and names those that can keep the undone data.
 func writeChanges(env *cli.Env, b backend.Bucket, keys scope, plan revertPlan) ([]kv.Change, error) {
 	if plan.Spared == nil {
 		if err := revertChanges(env, b, plan.Changes); err != nil {
@@ -110,7 +110,8 @@ func undoAdvice(env *cli.Env, b backend.Bucket, keys scope, planned uint64, reve
 	}
 	others := slices.DeleteFunc(span.Others, keys.excepts)
 	cannotBeNamed := len(others) > maxExceptions || slices.ContainsFunc(others, cli.IsPattern)
-	// The undo of a merge has to merge too, but --except would leave a key of the rollback as it is.
+	// The undo of a merge has to merge too, but --except would leave a key of the rollback as it
+	// is.
 	hidesOwnKey := keys.merges && slices.ContainsFunc(reverted, func(c kv.Change) bool {
 		_, found := slices.BinarySearch(others, c.Now.Key)
 		return found

@@ -17,8 +17,8 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/ui"
 )
 
-// mergeLine returns the running command with --merge, or "" if that would be rejected. Either moment
-// can be nil. The command has their exact times, so that it selects the same writes later.
+// mergeLine returns the running command with --merge, or "" if that would be rejected. Either
+// moment can be nil. The command has their exact times, so that it selects the same writes later.
 func mergeLine(env *cli.Env, at, until *moment.Moment, from string) string {
 	if at == nil || from != "" && copies.KindOf(from) != copies.Repository {
 		return ""
@@ -71,7 +71,8 @@ type mergeFields struct {
 	LeftAlone string   `json:"left_alone,omitempty"` // why the key is not written
 }
 
-// unwrittenKeys returns the keys that the plan of a merge names but does not write, with the reason.
+// unwrittenKeys returns the keys that the plan of a merge names but does not write, with the
+// reason.
 func unwrittenKeys(plan *rollback.WriterPlan) map[string]string {
 	reasons := map[string]string{}
 	for reason, keys := range map[string][]string{

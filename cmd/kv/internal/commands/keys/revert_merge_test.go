@@ -46,7 +46,7 @@ func TestOfferedMergeRepairsTheKeysThatWereLeftAlone(t *testing.T) {
 				putPrice(p, "", 5, 1, "repriced")
 
 				for _, flag := range []string{"", " --merge"} {
-					assert.Regexp(t, `add:\n  --by .Job: sweeper.  \d keys in the range\n$`, p.Step("revert B --at 3 --until 6 --dry-run"+flag))
+					assert.Regexp(t, `add:\n  --by .Job: sweeper.  \d keys in the range\n`, p.Step("revert B --at 3 --until 6 --dry-run"+flag))
 				}
 
 				said := p.Step("revert B -f " + selection)

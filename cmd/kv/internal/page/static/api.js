@@ -24,7 +24,8 @@
 /** @typedef {{changes: Change[], count: number, unknown: string[], gone: boolean, newest: number,
  *   note?: string, in_values?: boolean, unsearched?: number, plan?: Step[],
  *   undo?: {at: number, plan: Step[]}, copied?: string[], mixed?: string[], may_evict?: boolean,
- *   spared?: {later?: string[], unmarked?: string[], unsure?: string[], copied?: string[], outside?: number},
+ *   spared?: {later?: string[], unmarked?: string[], unsure?: string[], copied?: string[],
+ *     outside?: number},
  *   conflicts?: Conflict[], shallow?: string[],
  *   writers?: Share[], other_writers?: Share[],
  *   backup?: {saved?: string, renewed?: string[], notes?: string[]}}} Preview */
