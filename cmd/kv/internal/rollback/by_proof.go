@@ -18,13 +18,17 @@ import (
 // planSaved adds keys to the plan whose state before their run is trimmed, given their newest
 // revisions. by_saved.go explains the proof.
 func (v *survey) planSaved(ctx context.Context, plan *WriterPlan, target backend.Bucket, trimmed []kv.Entry) error {
-	if err := v.runChecks(ctx, trimmed); err != nil {
+	newest := make([]keyRevision, len(trimmed))
+	for i := range trimmed {
+		newest[i] = keyRevision{trimmed[i].Key, trimmed[i].Revision}
+	}
+	if err := v.runChecks(ctx, newest); err != nil {
 		return err
 	}
 	var changes []kv.Change
 	for _, now := range trimmed {
 		t := v.trails[now.Key].saved
-		if !t.leadsTo(now) {
+		if !t.leadsTo(now.Revision) {
 			plan.Unknown = append(plan.Unknown, now.Key)
 			continue
 		}
@@ -32,10 +36,10 @@ func (v *survey) planSaved(ctx context.Context, plan *WriterPlan, target backend
 		switch {
 		case c.Before.Operation == kv.Put:
 			changes = append(changes, c)
-		case now.Operation != kv.Put:
-		case hasExpired:
+		case now.Operation != kv.Put: // the key has no value in either state
+		case hasExpired: // deleting the key could end a lease that the writer has renewed
 			plan.Renewed = append(plan.Renewed, now.Key)
-		default:
+		default: // the writer has created the key
 			changes = append(changes, c)
 		}
 	}
@@ -47,8 +51,8 @@ func (v *survey) planSaved(ctx context.Context, plan *WriterPlan, target backend
 }
 
 // leadsTo reports whether the saved run has no hole, and ends with a revision. t can be nil.
-func (t *savedTrail) leadsTo(now kv.Entry) bool {
-	return t != nil && !t.isHidden && t.last.revision == now.Revision
+func (t *savedTrail) leadsTo(revision uint64) bool {
+	return t != nil && !t.isHidden && t.last.revision == revision
 }
 
 // change returns the change from the state before the run to now. If that state was a value that
@@ -79,39 +83,48 @@ func (t *savedTrail) hasExpired() bool {
 	return t.before.Deadline != mvcc.Exempt && expiry.IsExpiredValue(t.before, t.ttl)
 }
 
-// A keyCheck is a check without its point.
-type keyCheck struct {
+// A keyRevision is a revision of a key.
+type keyRevision struct {
 	key      string
 	revision uint64
 }
 
-// runChecks opens each point that the proofs of some keys need, and corrects their saved trails.
-func (v *survey) runChecks(ctx context.Context, trimmed []kv.Entry) error {
+// runChecks opens each point that the proofs of some keys need, given their newest revisions, and
+// corrects their saved trails.
+//
+// The listing of a repository shows which writes were saved, but not which keys a point has lost.
+// Only opening the point shows that, which is slow, so the keys share their points.
+func (v *survey) runChecks(ctx context.Context, newest []keyRevision) error {
 	trails := map[string]*savedTrail{}
 	var beforeRuns time.Time // selects the last point before all runs
-	for _, now := range trimmed {
-		t := v.trails[now.Key].saved
-		if !t.leadsTo(now) {
+	for _, now := range newest {
+		t := v.trails[now.key].saved
+		if !t.leadsTo(now.revision) || t.run.revision == 0 {
 			continue
 		}
-		trails[now.Key] = t
+		trails[now.key] = t
 		if beforeRuns.IsZero() || !t.run.point.After(beforeRuns) {
 			beforeRuns = t.run.point.Add(-time.Nanosecond)
 		}
 	}
-	byPoint := map[int64][]keyCheck{}
+	byPoint := map[int64][]keyRevision{}
 	add := func(point time.Time, key string, revision uint64) {
-		byPoint[point.UnixNano()] = append(byPoint[point.UnixNano()], keyCheck{key, revision})
+		byPoint[point.UnixNano()] = append(byPoint[point.UnixNano()], keyRevision{key, revision})
 	}
 	for key, t := range trails {
-		for _, c := range t.checks {
+		for _, c := range t.checks { // a hole within the run must belong to another key
 			add(c.point, key, c.revision)
 		}
 		switch {
-		case t.before == nil, t.hasExpired(): // a point hides an expired value
+		case t.before == nil: // there is no value to confirm
+		case t.hasExpired(): // a point hides an expired value, so it would confirm nothing
 		case t.beforeDoubt.After(beforeRuns):
+			// A point after the shared one has a hole, which can be a later write of the key. If
+			// that point still has the value, so have all earlier ones.
 			add(t.beforeDoubt, key, t.before.Revision)
 		case !t.beforePoint.After(beforeRuns):
+			// The value was saved before the writer began, and can have been removed since. A value
+			// that was saved later cannot be in the shared point.
 			add(beforeRuns, key, t.before.Revision)
 		}
 	}
@@ -120,11 +133,14 @@ func (v *survey) runChecks(ctx context.Context, trimmed []kv.Entry) error {
 			return err
 		}
 	}
+	for _, t := range trails {
+		t.dropErased()
+	}
 	return nil
 }
 
 // checkPoint runs the checks of the last point up to a time.
-func (v *survey) checkPoint(ctx context.Context, at time.Time, checks []keyCheck) error {
+func (v *survey) checkPoint(ctx context.Context, at time.Time, checks []keyRevision) error {
 	point, err := v.Copies.FindBackup(v.Repository, v.bucket.Name(), &moment.Moment{Time: at})
 	if err != nil {
 		return err
@@ -145,10 +161,11 @@ func (v *survey) checkPoint(ctx context.Context, at time.Time, checks []keyCheck
 		}
 		t := v.trails[c.key].saved
 		switch {
-		case newest.Revision == c.revision:
+		case newest.Revision == c.revision: // the proof holds
 		case newest.Revision == 0 && c.revision < t.run.revision && !t.mayBeDeleted:
+			// The value was removed before the run, and no hole can be the writer's deletion.
 			t.before = nil
-		default:
+		default: // the key has had a write or a removal that the listing does not explain
 			t.isHidden = true
 		}
 	}
