@@ -1,10 +1,12 @@
 package natstest
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -13,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/proxy"
 	"github.com/revkv/kv/natskv"
 )
 
@@ -103,8 +106,8 @@ func TestClusterKeepsAnIndexUniqueInSharedBatches(t *testing.T) {
 	})
 }
 
-func TestClusterPipelinesBatchesThatAreTooLargeToShare(t *testing.T) {
-	for _, batch := range []struct{ writes, size int }{{300, 0}, {2, 150_000}} {
+func TestClusterPipelinesSmallBatchesOfManyWrites(t *testing.T) {
+	for _, batch := range []struct{ writes, size int }{{300, 0}, {600, 100}} {
 		onCluster(t, func(c *clusterTest) {
 			b := c.distant(kv.Config{})
 			saveAll := func(writers int) time.Duration { // in fake time, which counts round trips
@@ -122,6 +125,50 @@ func TestClusterPipelinesBatchesThatAreTooLargeToShare(t *testing.T) {
 			}
 			alone := saveAll(1)
 			require.Less(c, saveAll(12), 3*alone, batch)
+		})
+	}
+}
+
+// The server stops receiving. Only the three lone batches and the lane's have been sent by then.
+func TestClusterFailsWaitingLargeBatchesCleanly(t *testing.T) {
+	const writers, batchSize, maxSent = 12, 600_000, 4
+	for name, tc := range map[string]struct {
+		writes   int
+		overlaps bool
+	}{
+		"few writes":   {writes: 2},
+		"many writes":  {writes: 400},
+		"a common key": {writes: 2, overlaps: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onCluster(t, func(c *clusterTest) {
+				link := &distantLink{server: c.server}
+				b := c.ensure(c.openWith(jetStream(c, link.connect(c.T))), kv.Config{})
+				link.Hold(proxy.Requests)
+				defer link.Release()
+				ctx, cancel := context.WithTimeout(c.ctx, 3*time.Second)
+				defer cancel()
+				var unknown atomic.Int64
+				var saves sync.WaitGroup
+				for writer := range writers {
+					var ops []kv.Op
+					for i := range tc.writes {
+						ops = append(ops, kv.PutOp(fmt.Sprint(writer, ".", i), make([]byte, batchSize/tc.writes)))
+					}
+					if tc.overlaps {
+						ops = append(ops, kv.PutOp("latest", nil))
+					}
+					saves.Go(func() {
+						if _, err := b.Apply(ctx, ops...); errors.Is(err, kv.ErrOutcomeUnknown) {
+							unknown.Add(1)
+						} else {
+							assert.ErrorIs(c, err, context.DeadlineExceeded)
+						}
+					})
+				}
+				saves.Wait()
+				assert.EqualValues(c, maxSent, unknown.Load())
+			})
 		})
 	}
 }
