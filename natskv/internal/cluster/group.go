@@ -108,15 +108,17 @@ func (g *group) result(c *commit, p *participant) (last uint64, err error) {
 	}
 	end := p.offset + len(p.proposal.Writes)
 	last = g.last - uint64(len(g.delivery.writes)-end)
-	if err := c.finish(p.ctx, g.delivery.part(p.offset, end), last); err != nil {
+	if err := c.finish(p.ctx, g.delivery.part(p), last); err != nil {
 		return 0, err
 	}
 	return last, nil
 }
 
-// part returns a copy of a completed delivery that has only a range of its writes.
-func (d *delivery) part(from, to int) *delivery {
+// part returns a copy of a completed delivery that has only the writes of a participant.
+func (d *delivery) part(p *participant) *delivery {
+	from, to := p.offset, p.offset+len(p.proposal.Writes)
 	part := *d
+	part.awaited = p.ctx
 	part.plan = new(*d.plan)
 	part.writes = d.writes[from:to]
 	part.messages = d.messages[from:to]
