@@ -25,3 +25,36 @@ func TestOnlyALeaderProvesThatAStreamIsShorter(t *testing.T) {
 		require.ErrorAs(t, s.streamIsShorter(time.Time{}), new(*resyncError))
 	})
 }
+
+func TestOnlyEarlierWritesProlongTheWaitForAShorterStream(t *testing.T) {
+	const step = behindTimeout / 10
+	for name, c := range map[string]struct {
+		growth uint64        // in each step
+		age    time.Duration // of the last write, in the first step
+		aging  time.Duration // in each step
+		waits  bool
+	}{
+		"a slow leader":                       {growth: 1, age: time.Second, aging: step, waits: true},
+		"a restored stream":                   {age: time.Hour, aging: step},
+		"a recreated stream with writers":     {growth: 1},
+		"a recreated stream on a slow leader": {growth: 1, age: time.Second},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			const clockOffset = time.Hour
+			s := &session{supervisor: &supervisor{Replicator: new(Replicator)}, info: new(jetstream.StreamInfo)}
+			err := errBehind
+			for i := time.Duration(0); i < 100 && err == errBehind; i++ {
+				s.info.TimeStamp = time.Now().Add(clockOffset)
+				s.info.State.LastTime = s.info.TimeStamp.Add(-c.age - i*c.aging)
+				s.info.State.LastSeq = 1 + uint64(i)*c.growth
+				err = s.streamIsShorter(time.Time{})
+				time.Sleep(step)
+			}
+			if c.waits {
+				require.ErrorIs(t, err, errBehind, name)
+			} else {
+				require.ErrorAs(t, err, new(*resyncError), name)
+			}
+		})
+	}
+}
