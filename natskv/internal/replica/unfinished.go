@@ -55,6 +55,19 @@ func (s *session) deposeLeader(ctx context.Context) {
 	_, _ = s.js.Conn().RequestWithContext(ctx, subject, nil) // the next check shows the result
 }
 
+// lacksEndOfBatch reports whether a full replica of a replicated stream has received only a part of
+// a batch. It then must not conclude from a consumer without pending messages that the rest was
+// removed, because a full leader can report those revisions in an info, and forget them a moment
+// later. A heartbeat tells the two apart: a consumer reads past removed revisions, but not past the
+// end of its stream.
+func (s *session) lacksEndOfBatch() (lacks bool) {
+	if !isReplicated(s.info) || s.layout.partial {
+		return false
+	}
+	s.applier.withHoles(func(g *holeTracker) { lacks = g.batches.isInside(g.received) })
+	return lacks
+}
+
 // overdueBefore returns the server's time before which a batch should have been stored whole.
 func overdueBefore(info *jetstream.StreamInfo) int64 { return info.TimeStamp.Add(-maxHold).UnixNano() }
 
