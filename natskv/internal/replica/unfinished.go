@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/revkv/kv/natskv/internal/broker"
 )
 
 // A stream can end inside an atomic batch for longer than it takes to store one. The replicator must
@@ -21,16 +23,24 @@ import (
 // replicator of an owner asks the leader to step down.
 //
 // The stream of a cluster can also have a part from when it had one replica, or older servers. So
-// the part is published if the leader was elected after its last message.
+// the part is published if the leader was elected after its last message. That includes the full
+// server if it is elected again, because only a restart gives it the forgotten writes.
 
 // maxBatchPause is the longest pause between two requests for the end of a batch.
 const maxBatchPause = time.Second
 
 // ErrLeaderLacksWrites is why a replicator waits for the next leader.
 var ErrLeaderLacksWrites = errors.New("the leader of the bucket lacks its last writes, or the end of an atomic batch, " +
-	`as when its disk is full: make room, and run "nats stream cluster step-down" for its stream`)
+	"as when its disk is full or slow. If it is full, make room, and restart that server")
 
-// Stall returns ErrLeaderLacksWrites while the replicator waits for that reason, and otherwise nil.
+// A stallError is ErrLeaderLacksWrites with the name of the server, which soon is no longer the leader.
+type stallError struct{ server string }
+
+func (e stallError) Error() string { return ErrLeaderLacksWrites.Error() + " (" + e.server + ")" }
+func (e stallError) Unwrap() error { return ErrLeaderLacksWrites }
+
+// Stall returns an error that matches ErrLeaderLacksWrites while the replicator waits for that
+// reason, and otherwise nil.
 func (r *Replicator) Stall() error { return r.snapshot().stall }
 
 // noteStall records whether the server of an info has lacked writes for maxHold. Only the leader of
@@ -38,7 +48,7 @@ func (r *Replicator) Stall() error { return r.snapshot().stall }
 func (s *session) noteStall(info *jetstream.StreamInfo, lacksWrites bool) {
 	var stall error
 	if lacksWrites && isReplicated(info) && !isLeaderless(info) {
-		stall = ErrLeaderLacksWrites
+		stall = stallError{info.Cluster.Leader}
 	}
 	if stall != s.Stall() {
 		s.update(func(st *status) { st.stall = stall })
@@ -46,13 +56,31 @@ func (s *session) noteStall(info *jetstream.StreamInfo, lacksWrites bool) {
 }
 
 // deposeLeader asks the leader of the stream to step down. Without the permission, the stall lasts
-// until another client writes, or an operator makes that request.
+// until another client writes, or an operator restarts that server.
 func (s *session) deposeLeader(ctx context.Context) {
-	s.log.Warn(s.kind()+": asking the leader to step down", "reason", ErrLeaderLacksWrites)
+	s.log.Warn(s.kind()+": asking the leader to step down", "reason", s.Stall())
 	ctx, cancel := context.WithTimeout(ctx, s.timing.request)
 	defer cancel()
 	subject := APIPrefix(s.js.Options()) + ".STREAM.LEADER.STEPDOWN." + s.link.stream
-	_, _ = s.js.Conn().RequestWithContext(ctx, subject, nil) // the next check shows the result
+	request := map[string]any{"placement": map[string]string{"preferred": successorOf(s.info)}}
+	_, _ = s.js.Conn().RequestWithContext(ctx, subject, broker.JSON(request)) // the next check shows the result
+}
+
+// successorOf returns the member that should replace the leader, or "" to let the leader choose.
+//
+// Several databases can ask at the same time, so a request can reach the successor. If that stepped
+// down too, it could hand the stream back to the full server. All databases therefore name the same
+// member, and a leader rejects a request that names itself.
+func successorOf(info *jetstream.StreamInfo) (name string) {
+	if !isReplicated(info) {
+		return ""
+	}
+	for _, peer := range info.Cluster.Replicas {
+		if peer.Current && !peer.Offline && (name == "" || peer.Name < name) {
+			name = peer.Name
+		}
+	}
+	return name
 }
 
 // lacksEndOfBatch reports whether a full replica of a replicated stream has received only a part of

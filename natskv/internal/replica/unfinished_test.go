@@ -47,3 +47,24 @@ func TestTheWaitForTheEndOfABatchBacksOff(t *testing.T) {
 	assert.Less(t, requestsInAMinute(true), 100)
 	assert.EqualValues(t, time.Minute/holeSilence, requestsInAMinute(false))
 }
+
+func TestAllDatabasesNameTheSameSuccessor(t *testing.T) {
+	a, b := &jetstream.PeerInfo{Name: "a", Current: true}, &jetstream.PeerInfo{Name: "b", Current: true}
+	lagging, offline := &jetstream.PeerInfo{Name: "a"}, &jetstream.PeerInfo{Name: "a", Current: true, Offline: true}
+	successorAmong := func(peers ...*jetstream.PeerInfo) string {
+		return successorOf(&jetstream.StreamInfo{Cluster: &jetstream.ClusterInfo{Replicas: peers}})
+	}
+	assert.Equal(t, "a", successorAmong(a, b))
+	assert.Equal(t, "a", successorAmong(b, a))
+	assert.Equal(t, "b", successorAmong(lagging, b))
+	assert.Equal(t, "b", successorAmong(offline, b))
+	assert.Empty(t, successorAmong(lagging))
+	assert.Empty(t, successorOf(new(jetstream.StreamInfo)))
+}
+
+func TestAStallAdvisesToRestartItsServer(t *testing.T) {
+	var err error = stallError{"n2"}
+	assert.ErrorIs(t, err, ErrLeaderLacksWrites)
+	assert.ErrorContains(t, err, "full or slow")
+	assert.ErrorContains(t, err, "restart that server (n2)")
+}
