@@ -33,7 +33,7 @@ const maxBatchPause = time.Second
 var ErrLeaderLacksWrites = errors.New("the leader of the bucket lacks its last writes, or the end of an atomic batch, " +
 	"as when its disk is full or slow. If it is full, make room, and restart that server")
 
-// A stallError is ErrLeaderLacksWrites with the name of the server, which soon is no longer the leader.
+// A stallError is ErrLeaderLacksWrites with the name of the server, because the leader changes.
 type stallError struct{ server string }
 
 func (e stallError) Error() string { return ErrLeaderLacksWrites.Error() + " (" + e.server + ")" }
