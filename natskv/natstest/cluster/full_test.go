@@ -225,6 +225,7 @@ func TestNoReaderSeesTheHalfBatchOfAFullLeader(t *testing.T) {
 		})
 	}
 	readers.Wait()
+	writing.Wait() // after an early election, the batch may not be stored yet
 
 	for _, b := range []*kv.Bucket{writer, earlier, ensureBucket(t, later, cfg)} {
 		seen, err := count(ctx, b)
