@@ -424,7 +424,8 @@ func TestCopyIsExactAfterPanics(t *testing.T) {
 					assign(t, b, key+"=repaired")
 				}
 			}
-			require.True(t, update() || update(), "seed %d", seed) // the first can meet a superseded typo
+			update() // it can still meet a superseded typo
+			require.True(t, update(), "seed %d", seed)
 			require.Equal(t, currentValues(t, b), view, "seed %d", seed)
 		})
 	}
