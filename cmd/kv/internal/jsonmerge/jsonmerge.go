@@ -50,7 +50,21 @@ func Merge(base, other, edited []byte) (merged []byte, conflicts []string) {
 	}
 	var m merger
 	merged = m.merge(base, other, edited)
-	return merged, m.conflicts
+	return merged, m.listed
+}
+
+// Carried returns the paths of the fields that differ between base and other, and that have the
+// value of base in edited. Unless all three values are objects, that can only be [Whole].
+func Carried(base, other, edited []byte) []string {
+	if isParsable(base) && isParsable(other) && isParsable(edited) {
+		m := merger{listsCarried: true}
+		m.merge(base, other, edited)
+		return m.listed
+	}
+	if isIdentical(base, edited) && !isIdentical(base, other) {
+		return []string{Whole}
+	}
+	return nil
 }
 
 func isParsable(text []byte) bool { return len(text) <= maxSize && json.Valid(text) }
@@ -59,9 +73,10 @@ func isSameDocument(a, b []byte) bool { return isParsable(a) && isParsable(b) &&
 
 // A merger merges values that are valid JSON, or nil.
 type merger struct {
-	path      []string // the names that lead to the current field
-	conflicts []string
-	pathBytes int // of the conflicts
+	listsCarried bool     // instead of the conflicts
+	path         []string // the names that lead to the current field
+	listed       []string
+	pathBytes    int // of the listed paths
 }
 
 func (m *merger) merge(base, other, edited []byte) []byte {
@@ -78,27 +93,34 @@ func (m *merger) merge(base, other, edited []byte) []byte {
 	if isEqual(other, base, depth) || isEqual(other, edited, depth) {
 		return edited
 	}
+	isField := depth > 0
+	isOmitted := isField && edited == nil && isEmpty(base)
+	isCarried := isOmitted || isEqual(base, edited, depth)
+	if m.listsCarried {
+		if isCarried {
+			m.listField()
+		}
+		return edited
+	}
 	// A whole value that is written again was not carried along with another field, so that write
 	// is deliberate.
-	isField := depth > 0
-	isOmitted := edited == nil && isEmpty(base)
-	if isField && (isOmitted || isEqual(base, edited, depth)) {
+	if isField && isCarried {
 		return other
 	}
-	m.addConflict()
+	m.listField()
 	return edited
 }
 
-// addConflict records the current field. Each path repeats the names of its parents, so the paths
+// listField records the current field. Each path repeats the names of its parents, so the paths
 // could outgrow the value by far. The list therefore ends once it has the size of the largest
 // value.
-func (m *merger) addConflict() {
+func (m *merger) listField() {
 	if m.pathBytes > maxSize {
 		return
 	}
 	path := formatPath(m.path)
 	m.pathBytes += len(path)
-	m.conflicts = append(m.conflicts, path)
+	m.listed = append(m.listed, path)
 }
 
 // mergeObjects keeps the fields in the order of edited, and appends those that only other has.

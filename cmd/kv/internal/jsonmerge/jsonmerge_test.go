@@ -125,3 +125,20 @@ func BenchmarkMerge(b *testing.B) {
 		})
 	}
 }
+
+func TestCarriedListsTheFieldsThatStillHaveTheValueOfTheBase(t *testing.T) {
+	for _, c := range []struct {
+		other, base, edited string
+		want                []string
+	}{
+		{`{"p":9,"o":{"q":9,"r":9}}`, `{"p":0,"o":{"q":0,"r":0}}`, `{"p":9,"o":{"q":0.0,"r":1}}`, []string{"o.q"}},
+		{`{"p":9,"n":1}`, `{"p":0,"n":1}`, `{"n":1}`, []string{"p"}},
+		{`9`, `0`, `0`, []string{Whole}},
+		{`9`, `0`, `1`, nil},
+		{`on`, `off`, `off`, []string{Whole}},
+		{`on`, `off`, `auto`, nil},
+		{`off`, `off`, `off`, nil},
+	} {
+		assert.Equal(t, c.want, Carried([]byte(c.base), []byte(c.other), []byte(c.edited)), c)
+	}
+}

@@ -169,13 +169,23 @@ func (v *survey) keptOrigin(ctx context.Context, key string, t *trail) (origin [
 // replay repeats the steps of other writers on top of clean. previous is the value that the first
 // step has replaced.
 func replay(clean, previous []byte, steps []step) (value []byte, conflicts []string) {
-	for _, s := range steps {
-		if !s.isSelected {
+	lastSelected := -1
+	var replaced []byte // the clean value at that step
+	for i, s := range steps {
+		if s.isSelected {
+			lastSelected = i
+			replaced = clean
+		} else {
 			var fields []string
 			clean, fields = jsonmerge.Merge(previous, clean, s.value)
 			conflicts = append(conflicts, fields...)
 		}
 		previous = s.value
+	}
+	// One edit can repair a field, and another bring the job's value back: the undo of a merge, or
+	// a client with a stale copy. That looks deliberate, so the value stays, but it must be named.
+	if lastSelected >= 0 && lastSelected+2 < len(steps) {
+		conflicts = append(conflicts, jsonmerge.Carried(steps[lastSelected].value, replaced, clean)...)
 	}
 	slices.Sort(conflicts)
 	return clean, slices.Compact(conflicts)

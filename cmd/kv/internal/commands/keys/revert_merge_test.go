@@ -70,6 +70,27 @@ func TestOfferedMergeRepairsTheKeysThatWereLeftAlone(t *testing.T) {
 	}
 }
 
+func TestMergeNamesABadValueThatHasReturnedAfterItsRepair(t *testing.T) {
+	t.Parallel()
+	for _, selection := range []string{"--by Job:sweeper", "--until 6"} {
+		p := clitest.NewDirectory(t)
+		p.Step("add B --history 10")
+		keys := []string{"repriced", "stale", "undone"}
+		putPrice(p, "", 9, 1, keys...)
+		putPrice(p, jobHeader, 0, 1, keys...)
+		putPrice(p, "", 0, 2, keys...)
+		merge := clitest.Words("revert B --at 3 --merge -f " + selection)
+		p.KV(merge...)
+		putPrice(p, "", 5, 2, "repriced")
+		putPrice(p, "", 0, 3, "stale")
+		p.Step("undo B undone")
+
+		said := p.KV(merge...).Err
+		assert.Equal(t, []string{"stale", "undone"}, namedIn(said, "Check afterwards, because the field price"), selection)
+		assert.NotContains(t, said, "Changed")
+	}
+}
+
 func TestMergeListsItsKeysAsData(t *testing.T) {
 	t.Parallel()
 	p := clitest.NewDirectory(t)
