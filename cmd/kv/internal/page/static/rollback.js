@@ -149,9 +149,7 @@ function toolbar(plan, listed) {
         ...write, class: 'primary scoped', disabled: write.disabled || writing || selected.length === 0 || busy.length > 0,
       }),
       cancelLink(),
-      h('span', { class: 'quiet' }, keepsHistory(route.bucket)
-        ? 'Each key gets a new revision, so you can undo this.'
-        : 'The bucket keeps no older values, so the current ones are lost.')),
+      h('span', { class: 'quiet' }, undoText(route.bucket))),
     selected.length > 0 && h('p', { 'data-id': 'kinds' }, kindsText(selected)),
     busy.length > 0 && conflict(busy),
     h('div', { class: 'line', 'data-id': 'select' },
@@ -160,6 +158,13 @@ function toolbar(plan, listed) {
       button('All', () => selectAll(true), { 'aria-label': 'Select all keys' }),
       button('None', () => selectAll(false), { 'aria-label': 'Select no key' }),
       button('Compare again', compareAgain, { class: 'again', title: 'This preview does not follow later writes.' })))
+}
+
+/** undoText says whether the rollback can be undone in turn. @param {string} bucket */
+function undoText(bucket) {
+  if (!keepsHistory(bucket)) return 'The bucket keeps no older values, so the current ones are lost.'
+  if (isMerging()) return 'Concurrent edits of these keys can prevent an undo.'
+  return 'Each key gets a new revision, so you can undo this.'
 }
 
 /** kindsText counts the steps of each kind. Its twin in Go is rollback.Counts. @param {Step[]} steps */
