@@ -58,6 +58,8 @@ type incident struct {
 	db     *kv.DB
 	b      *kv.Bucket
 
+	replica *kv.Replica // writes b in some scripts of the proofs
+
 	history                                          uint8
 	hasTTLs, erases, evicts, compacts, restores      bool
 	usesRepository, merges, isRange, hasEnd, hasJobs bool

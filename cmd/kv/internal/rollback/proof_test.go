@@ -1,6 +1,8 @@
 package rollback
 
 import (
+	"bytes"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -23,7 +25,7 @@ import (
 //	1  1/3s  -     a value, one with a TTL, and a deletion
 //	[1]  <1>       a write of the selected job, and of another job
 //	p0n1           the record {"p":0,"n":1}
-//	at             the range begins
+//	at  now  end   the range begins after a revision or a time, and it ends
 //	hole           another key loses a revision
 //	other          the job writes another key
 //	gc  compact    PurgeDeletes, and the removal of garbage from the files
@@ -33,7 +35,12 @@ import (
 //	save           a point is saved, and the rollback uses the repository
 //	rewind         the database is restored to the first point
 //	recreate       the bucket is deleted and created again
+//	move           the bucket is exported, deleted and imported
 //	merge          the rollback merges
+//	all            the rollback selects all writers
+//
+// proof_replica_test.go has further words. The result is the value that the rollback writes, and
+// the lists of the plan that name the key. It is "" if the plan neither changes nor names the key.
 var proofs = []struct {
 	history      uint8
 	script, want string
@@ -50,6 +57,7 @@ var proofs = []struct {
 	{5, "[] at hole [-]", "empty"},
 	{5, "1 at [-] gc [2]", "unknown"},
 	{5, "at 1 [-] gc [2]", "unknown"},
+	{5, "at 1 [-] gc [2] [-]", "unknown"},
 	{5, "1 at [2] - gc [3]", "unknown"},
 	{5, "1 at [2] 3/3s [4] wait", "1"},
 	{2, "1 at [2] [3]", "unknown"},
@@ -58,6 +66,11 @@ var proofs = []struct {
 	{5, "1 at hole 2 other", ""},
 	{5, "at hole 1 other", ""},
 	{5, "1 at [2] - [3]", "delete"},
+	{5, "at [1] hole", "delete"},
+	{5, "at hole - [-]", ""},
+	{1, "1 at 2 other", ""},
+	{2, "1 at [-] gc other", "unnamed"},
+	{5, "1 at 2 end [3]", "no write"},
 
 	{2, "1 at [2] [3] save", "1"},
 	{1, "1 save at 2 [3] compact save", "unknown"},
@@ -80,6 +93,9 @@ var proofs = []struct {
 	{1, "1 at [2] 3 [4] save", "3 mixed"},
 	{2, "1 at [2] save 3 [4]", "3 mixed"},
 	{5, "1 save at [2] 3 [4]", "3 mixed"},
+	{5, "save at hole [1]", "delete"},
+	{2, "save at 1 [2] [3]", "unknown"},
+	{1, "[1] at [-] gc [1] save", ""},
 
 	{1, "1 save erase compact save at [2] save", "delete"},
 	{1, "1 save at other erase [2] save", "delete"},
@@ -93,11 +109,21 @@ var proofs = []struct {
 	{3, "1 save at [-] gc [2] [3] [4] [5] save", "1"},
 	{3, "1 save at [2/9s] save wait [3] [4] [5] [6] save", "1"},
 	{3, "1 save at [2] [-] gc [3] [4] [5] [6] save", "1"},
+	{2, "1 at hole save erase [2]", "delete"},
+	{2, "1 at [2] erase [3] save", "unknown"},
+	{2, "at [1] erase [2] save", "delete"},
+	{3, "1 save at [2] [3] keep1 save", "1"},
+	{3, "1 save at [2/1h] erase1 [3] [4] [5] save", "unknown"},
+	{1, "1 save at [2/9s] save compact wait [3] save", "1"},
+	{3, "1 save at [2/2s] other other [3] save", "1"},
 
 	{5, "1 save 2 save rewind 3 at [4]", "another past"},
 	{5, "1 save 2 3 save rewind 4 at [5]", "another past"},
 	{1, "1 save recreate 2 at [3]", "another past"},
 	{1, "1 save 2 save rewind 3 save at [4] save", "3"},
+	{1, "1 save recreate save 2 at [3]", "unknown"},
+	{2, "1 at [2] save 3 save rewind", "1"},
+	{1, "1 save at [2] save move", "1"},
 
 	{5, "1 at [2] <3> [2]", "copied"},
 	{1, "1 at [2] <3> [2] save", "copied"},
@@ -106,6 +132,10 @@ var proofs = []struct {
 	{5, "1 at [2] 3 [2]", "3 mixed"},
 	{5, "1 at [2] <3> [4]", "3 mixed"},
 	{9, "1 at [2] <3> [2] 4 [5]", "4 mixed"},
+	{5, "at save [2] <-> [2]", "copied"},
+	{1, "1 at [-] <3> [] save", "3 mixed"},
+	{5, "1 at [] <3> [-]", "3 mixed"},
+	{1, "1 at [-] <2> [2] [2] save", "2 mixed"},
 
 	{5, "p9n1 at [p0n1] hole p0n2 merge", "p9n2"},
 	{5, "p9n1 at [p0n1] p0n2 [p0n3] merge", "p9n2"},
@@ -123,6 +153,26 @@ var proofs = []struct {
 	{4, "p9n1 at [p0n1] save p0n2 p0n3 p0n4 p0n5 [p1n5] p1n6 compact save merge", "later"},
 	{5, "p9n1 at [p0n1] p0n2 [p0n1] p0n3 merge", "p9n3"},
 	{9, "p9n1 at [p0n1] <p0n0> [p0n1] p0n2 merge", "copied"},
+	{3, "p9n1 at [p0n1] p0n2 [p0n3] merge", "p0n2 mixed"},
+	{3, "at [p0n1] [-] gc p0n2 [p0n3] merge", "p0n2"},
+	{4, "p9n1 at p9n2 p9n3 [p0n3] p0n4 [p1n4] merge", "p9n4 shallow"},
+	{5, "p9n1 at [p1n0] [p0n1] p0n2 p0n3 - merge", "later"},
+	{1, "p9n1 now [-] gc p0n2 save merge", "later"},
+	{1, "at [-] gc p9n1 save merge", ""},
+	{2, "[-] gc compact save at [p0n1] p0n2 merge", "later"},
+	{5, "p9n1 at p0n1 end p0n2 all merge", "p9n2"},
+
+	{5, "replica 1 at [2] 3 [4] lose3", "unknown"},
+	{1, "replica 1 - at 2 lose3 4 [5]", "unknown"},
+	{2, "replica 1 at [2] 3 lose3 save", "unknown"},
+	{2, "replica 1 2 3 lose3 save at [4] [5]", "unknown"},
+	{1, "replica 1 save at skip save [2] save", "unknown"},
+	{3, "replica 1 save at [2] lose1 save", "unknown"},
+	{3, "replica 1 save at [2/1h] lose1 save", "1"},
+	{1, "replica ttl 1/never save wait at [2] save", "1"},
+	{5, "replica p9n1 at [p0n1] p0n2 [p0n3] p0n4 lose4 merge", "later"},
+	{5, "replica p9n1 at [p0n1] p0n2 p0n3 save lose4 merge", "p9n2"},
+	{5, "replica p9n1 at [p0n1] p0n2 lose2 [p1n2] p1n3 merge", "p0n3 shallow"},
 }
 
 func TestEachStepOfTheProofs(t *testing.T) {
@@ -133,17 +183,31 @@ func TestEachStepOfTheProofs(t *testing.T) {
 	}
 }
 
-// runScript returns the result of the rollback after a script.
-func runScript(t *testing.T, history uint8, script string) string {
+// stage performs a script, and returns the selection that it describes.
+func stage(t *testing.T, history uint8, script string) (*incident, *Selection) {
 	m := &incident{t: t, history: history, repository: filepath.Join(t.TempDir(), "backups")}
 	m.open(t.TempDir())
 	s := &Selection{Pattern: ">", By: modelJobs[:1]}
+	m.performAll(s, script)
+	return m, s
+}
+
+// performAll performs the words of a script, one each second.
+func (m *incident) performAll(s *Selection, script string) {
 	for word := range strings.FieldsSeq(script) {
 		m.perform(s, word)
 		time.Sleep(time.Second)
 		synctest.Wait()
 	}
+}
+
+// runScript returns the result of the rollback after a script.
+func runScript(t *testing.T, history uint8, script string) string {
+	m, s := stage(t, history, script)
 	plan, err := s.Plan(t.Context(), backend.Local{Bucket: m.b}, m.b)
+	if _, ok := errors.AsType[*NoWriterError](err); ok {
+		return "no write"
+	}
 	if err != nil {
 		require.ErrorContains(t, err, "are not those of bucket B")
 		return "another past"
@@ -153,11 +217,22 @@ func runScript(t *testing.T, history uint8, script string) string {
 
 // perform performs a word of a script, on the key "a".
 func (m *incident) perform(s *Selection, word string) {
+	if m.replica != nil && m.performOnOrigin(word) {
+		return
+	}
 	ctx := m.t.Context()
 	var err error
 	switch word {
+	case "replica":
+		m.beginReplica()
 	case "at":
 		s.After = moment.Moment{Revision: m.newest()}
+	case "now":
+		s.After = moment.Moment{Time: time.Now()}
+	case "end":
+		s.Until = &moment.Moment{Revision: m.newest()}
+	case "all":
+		s.By = nil
 	case "merge":
 		s.Merges = true
 	case "wait":
@@ -191,27 +266,55 @@ func (m *incident) perform(s *Selection, word string) {
 	case "recreate":
 		require.NoError(m.t, m.db.DeleteBucket(ctx, "B"))
 		m.b, err = m.db.CreateBucket(ctx, kv.Config{Bucket: "B", History: m.history})
+	case "move":
+		var export bytes.Buffer
+		require.NoError(m.t, m.b.Export(ctx, &export))
+		require.NoError(m.t, m.db.DeleteBucket(ctx, "B"))
+		m.b, err = m.db.Import(ctx, &export)
 	default:
 		m.writeWord("a", word)
 	}
 	require.NoError(m.t, err, word)
 }
 
-func (m *incident) writeWord(key, word string) {
-	headers := kv.Headers(map[byte]map[string][]string{'[': {"Job": {"41"}}, '<': {"Job": {"42"}}}[word[0]])
+// A scriptedWrite is a word of a script that writes a key.
+type scriptedWrite struct {
+	value                string
+	headers              map[string][]string
+	ttl                  time.Duration
+	isDeletion, isExempt bool
+}
+
+func parseWrite(t *testing.T, word string) scriptedWrite {
 	value, ttl, hasTTL := strings.Cut(strings.Trim(word, "[]<>"), "/")
+	w := scriptedWrite{value: value, isDeletion: value == "-", isExempt: ttl == "never"}
+	w.headers = map[byte]map[string][]string{'[': {"Job": {"41"}}, '<': {"Job": {"42"}}}[word[0]]
 	var p, n int
 	if _, err := fmt.Sscanf(value, "p%dn%d", &p, &n); err == nil {
-		value = fmt.Sprintf(`{"p":%d,"n":%d}`, p, n)
+		w.value = fmt.Sprintf(`{"p":%d,"n":%d}`, p, n)
 	}
-	op := kv.PutOp(key, []byte(value), headers)
-	if hasTTL {
-		d, err := time.ParseDuration(ttl)
-		require.NoError(m.t, err)
-		op = kv.PutOp(key, []byte(value), headers, kv.KeyTTL(d))
+	if hasTTL && !w.isExempt {
+		var err error
+		w.ttl, err = time.ParseDuration(ttl)
+		require.NoError(t, err)
 	}
-	if value == "-" {
+	return w
+}
+
+func (m *incident) writeWord(key, word string) {
+	w := parseWrite(m.t, word)
+	headers := kv.Headers(w.headers)
+	op := kv.PutOp(key, []byte(w.value), headers)
+	switch {
+	case w.isDeletion:
 		op = kv.DeleteOp(key, headers)
+	case w.ttl > 0:
+		op = kv.PutOp(key, []byte(w.value), headers, kv.KeyTTL(w.ttl))
+		m.events = append(m.events, event{key: key, deadline: time.Now().Add(w.ttl)})
+	}
+	if m.replica != nil {
+		m.replicate(key, w)
+		return
 	}
 	_, err := m.b.Write(m.t.Context(), op)
 	require.NoError(m.t, err)
@@ -219,6 +322,9 @@ func (m *incident) writeWord(key, word string) {
 
 // verdict applies a plan, and describes its result for the key "a".
 func (m *incident) verdict(plan *WriterPlan) string {
+	if m.replica != nil {
+		m.promote()
+	}
 	var words []string
 	if i, found := indexOf(plan.Changes, "a"); found {
 		_, err := m.b.Write(m.t.Context(), plan.Changes[i].Revert())
@@ -230,7 +336,9 @@ func (m *incident) verdict(plan *WriterPlan) string {
 			value = "delete"
 		case value == "":
 			value = "empty"
-		case !e.Expires.IsZero():
+		case !backend.OwnDeadline(e, m.b.Config()).IsZero():
+			isKept := slices.ContainsFunc(m.eventsOf("a"), func(w event) bool { return w.deadline.Equal(e.Expires) })
+			assert.True(m.t, isKept, "no write had the deadline %v", e.Expires)
 			value += " with TTL"
 		}
 		words = append(words, value)
@@ -239,9 +347,14 @@ func (m *incident) verdict(plan *WriterPlan) string {
 		"later": plan.Spared.Later, "unsure": plan.Spared.Unsure, "unknown": plan.Unknown, "renewed": plan.Renewed,
 		"copied": plan.Copied, "mixed": plan.Mixed, "shallow": plan.Shallow,
 	} {
-		if slices.Contains(keys, "a") {
-			words = append(words, name)
+		for _, key := range keys {
+			if key == "a" {
+				words = append(words, name)
+			}
 		}
+	}
+	if len(words) == 0 && plan.Spared.Unnamed {
+		return "unnamed"
 	}
 	return strings.Join(words, " ")
 }
