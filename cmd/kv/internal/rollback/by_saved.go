@@ -179,7 +179,9 @@ func (s *savedScan) add(w *repo.Write) {
 	t.hasRival = t.hasRival || next.isRival
 	saved := s.extend(w.Key, listed, next.isSelected)
 	next = s.savedStep(w, next)
-	mayPrecedeRun := s.hasLongRuns || w.Revision < t.run // the bucket can lack a whole long run
+	// The bucket can lack a whole long run. It can also lack a write of others within its own run,
+	// and the saved run then begins after that write.
+	mayPrecedeRun := s.hasLongRuns || t.run > 0
 	switch {
 	case saved.run.revision > 0:
 		saved.steps = append(saved.steps, next)

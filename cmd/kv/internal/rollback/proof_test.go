@@ -87,6 +87,7 @@ var proofs = []struct {
 	{5, "1 at [-] save gc [2]", "1"},
 	{1, "1/20s save at [2] save wait", "renewed"},
 	{1, "1/3s save wait at [2] save", "delete"},
+	{3, "1 at [2] 3/3s [4] save", "renewed"},
 	{1, "1 at 2 3 save other", ""},
 	{1, "1 save at 2 3 compact save other", "unsure"},
 	{1, "1 at [2] 3 save", "later"},
@@ -163,6 +164,7 @@ var proofs = []struct {
 	{5, "p9n1 at p0n1 end p0n2 all merge", "p9n2"},
 
 	{5, "replica 1 at [2] 3 [4] lose3", "unknown"},
+	{5, "replica 1 at [2] 3 [4] lose3 save", "unknown"},
 	{1, "replica 1 - at 2 lose3 4 [5]", "unknown"},
 	{2, "replica 1 at [2] 3 lose3 save", "unknown"},
 	{2, "replica 1 2 3 lose3 save at [4] [5]", "unknown"},
