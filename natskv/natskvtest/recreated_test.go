@@ -32,7 +32,7 @@ func missesRecreation(t *testing.T, nc *nats.Conn) bool {
 	}
 	require.NoError(t, js.DeleteKeyValue(ctx, "B"))
 	create()
-	time.Sleep(time.Minute)
+	time.Sleep(3 * time.Minute) // outlasts the record of the deleted consumer, whose timer could remove the next one
 	misses := len(w.Updates()) == 0
 	require.NoError(t, w.Stop())
 	require.NoError(t, js.DeleteKeyValue(ctx, "B"))
