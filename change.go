@@ -263,9 +263,11 @@ func (b *Bucket) RevertAll(ctx context.Context, pattern string, revision uint64,
 //
 //   - Keys with a purge marker that has no headers and lives as long as a limit marker, because
 //     both look the same: see [Config.LimitMarkerTTL]. Any other marker shows a deletion.
-//   - Keys that old lacks, if it has had values that expire since it was opened. A bucket of
-//     OpenReadOnly without [Live] has no such doubt: it knows the expired values in its files, so
-//     all other keys are new.
+//   - Keys of which old has no revision, if old has a TTL or revisions with a deadline, or if a
+//     key has expired in old since it was opened. Such a key may be new, or its value may have
+//     expired and left no trace. This case does not arise if old comes from [OpenReadOnly] without
+//     [Live]: such a bucket knows which values in its files have expired, so every other key that
+//     it lacks is new.
 //
 // A writer or a server removes expired values. If that has happened before old was opened, and has
 // left no marker, their keys look new. So do not open a backup for writing.

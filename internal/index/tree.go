@@ -1,12 +1,17 @@
 package index
 
-// A tree hides the type of a [logTree], so that importers do not compile its methods again: see
-// package sorted. It is no sorted.Set, because a callback that passes an interface escapes to the heap.
+// A tree holds a [logTree] in an interface, to shorten the builds of importers. A logTree is generic,
+// and the compiler instantiates its methods again in every package that can reach the type through
+// the fields or the method signatures of an imported type.
+//
+// Package sorted solves the same problem with the interface sorted.Set. It is not used here, because
+// a callback that is passed to a method of an interface escapes to the heap.
 type tree struct{ hidden any }
 
 func newTree() tree { return tree{newLogTree()} }
 
-// logsOf is no method, because the signature of a method is as reachable as a field.
+// logsOf returns the B-tree that t holds. It must stay a function: as a method of tree, its result
+// type would let importers reach logTree again.
 func logsOf(t tree) *logTree { return t.hidden.(*logTree) }
 
 func (t tree) Len() int                { return logsOf(t).Len() }

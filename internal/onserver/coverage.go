@@ -5,14 +5,18 @@ import (
 	"math"
 )
 
-// A Coverage says whether the prefix of a stream finds all keys of a mirror.
+// A Coverage says whether a listing of a mirror would find all its keys.
+//
+// A listing reads only the subjects that begin with Stream.Prefix, such as "$KV.shop.". But a mirror
+// can also store keys under other subjects, for example if its origin is a mirror that renames only
+// some of them. The listing would omit those keys without an error.
 type Coverage int
 
 // The results of [Stream.Covers].
 const (
-	Complete Coverage = iota
-	Partial
-	Doubtful // the stream keeps changing
+	Complete Coverage = iota // all matching subjects begin with the prefix
+	Partial                  // some do not
+	Doubtful                 // unknown, because the stream keeps changing
 )
 
 // Covers reports whether the subjects that match a pattern in any bucket all begin with s.Prefix.

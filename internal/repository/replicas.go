@@ -13,7 +13,8 @@ import (
 )
 
 // This file has what differs if the database holds replicas of the buckets of a server, which
-// Options.CatchUp keeps current.
+// Options.CatchUp keeps current. Here, a replica is always such a local bucket, from which the backup
+// saves its points. The number of NATS servers that store a bucket is its replication factor.
 
 // catchUp calls Options.CatchUp, if it is set. The time of that call does not count as a stall,
 // because it waits for a server with its own timeouts, and not for a disk.
@@ -111,12 +112,13 @@ func (a *attempt) markBehind(byName map[string]*sourceBucket, behind map[string]
 
 // compareServer returns the reason why the server may have lost data since the previous point, or nil.
 //
-// A stream that returns from an older or empty disk keeps its identity, but is downloaded into a new
-// replica. Only that identity tells the loss from a bucket that was recreated on purpose.
+// If a server restarts with an older or empty disk, the backup downloads the bucket into a new local
+// replica, whose newest revision is lower than before. The same happens if the bucket was recreated
+// on purpose. Only the identity of the stream tells the two apart: it stays the same after a loss.
 //
-// A bucket in the memory of one server is expected to return empty, and counts as recreated. One with
-// more replicas does not: it returns empty only if the cluster has restarted as a whole, and the
-// earlier points are then its last copy.
+// A bucket with memory storage and a replication factor of 1 is expected to be empty after a restart,
+// so it counts as recreated. With a higher factor, it counts as lost: it is empty only if the cluster
+// has restarted as a whole, and the earlier points are then its last copy.
 func (a *attempt) compareServer(src *source) error {
 	saved := a.savedNames()
 	for _, b := range src.buckets {

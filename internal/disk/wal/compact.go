@@ -123,9 +123,13 @@ func (c *compaction) schedule() {
 	c.running = c.work.start(c.run)
 }
 
-// run runs steps until there is no work or one fails. A step that finds a corrupt segment neither
-// ends the run nor counts as its first: each new program finds that segment again, and a short one
-// would never reach another step.
+// run runs steps until there is no work or one fails.
+//
+// A step that finds a corrupt segment neither ends the run nor counts as its first step, which is
+// the only one that starts while the log is being closed. The reason is that only memory records
+// which segments are corrupt, so each process that opens the log can choose the same segment again.
+// A program that opens a bucket, writes and closes it would spend its only step on that segment
+// every time, and never compact the others.
 func (c *compaction) run() {
 	copier := compactor{paced: c.env.syncsEachAppend()}
 	for first := true; ; {

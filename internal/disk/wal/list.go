@@ -115,8 +115,12 @@ func (d *directory) openMissing(m *format.Manifest, segments []*segment) error {
 		}
 		return err
 	}
-	if d.env.OnDemand { // this is a third of a short run (BenchmarkShort)
-		atonce.Do(len(segments), func(i int) { _ = open(i) }) // the loop retries, with fewer descriptors
+	// OnDemand is for programs that open a bucket, use a few keys and exit. Opening the segments
+	// takes a third of such a program's time (BenchmarkShort), so it is done concurrently. Errors are
+	// ignored here, because the concurrent calls may only have run out of file descriptors. The loop
+	// below retries each segment that has failed, and reports its error.
+	if d.env.OnDemand {
+		atonce.Do(len(segments), func(i int) { _ = open(i) })
 	}
 	for i := range segments {
 		if err := open(i); err != nil {
