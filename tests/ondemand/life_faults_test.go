@@ -173,8 +173,10 @@ func (l *life) doWithFailedRead(c call, h *handle) string {
 	got := c.do(h)
 	synctest.Wait()
 	disk.Before(nil)
-	l.note("    %s, with a fault at read %d of %d", c.name, failing, reads.Load())
-	l.count("failed read", reads.Load() >= failing)
+	if reads.Load() >= failing {
+		l.note("    read %d of files failed in %s", failing, c.name)
+		l.count("failed read", true)
+	}
 	if !strings.Contains(got, errInjected.Error()) {
 		return got
 	}
