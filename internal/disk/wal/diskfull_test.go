@@ -103,3 +103,22 @@ func TestValueIsAcceptedIfSpaceBecomesFreeDuringItsAppend(t *testing.T) {
 		requireHolds(t, disk.Everything(), 1, 2)
 	})
 }
+
+func TestReserveGrowsWheneverTheActiveSegmentHasDoubled(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const size = 2 * firstAccountAt
+		disk := newTestDisk(t)
+		env := newTestEnv(disk, syncNever)
+		env.SegmentSize = 32 << 20
+		env.Reserve = reserve.New(disk, disk, testRoot, env.SegmentSize)
+		l := createLog(t, env)
+		for _, first := range []uint64{1, 3} {
+			require.NoError(t, commit(l, paddedRecord(first, size)))
+			ballast := disk.sizeOf(reserve.BallastName)
+			require.Greater(t, ballast, int64(size))
+			require.NoError(t, commit(l, paddedRecord(first+1, size/2), first, first+1))
+			require.Equal(t, ballast, disk.sizeOf(reserve.BallastName))
+			require.NoError(t, l.Compact(t.Context())) // shrinks the reserve
+		}
+	})
+}

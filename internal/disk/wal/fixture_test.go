@@ -63,13 +63,22 @@ func lockDirectory(t *testing.T, env *Env) {
 	env.Lock = lock
 }
 
+func newLockedEnv(t *testing.T, syncInterval time.Duration) (*Env, *testDisk) {
+	disk := newTestDisk(t)
+	env := newTestEnv(disk, syncInterval)
+	lockDirectory(t, env)
+	return env, disk
+}
+
 // createLog returns the log of a new bucket.
-func createLog(t *testing.T, env *Env) *Log {
+func createLog(t *testing.T, env *Env) *Log { return createLogIn(t, env, testDir) }
+
+func createLogIn(t *testing.T, env *Env, dir string) *Log {
 	m := &format.Manifest{Bucket: "b"}
-	require.NoError(t, env.FS.MakeDir(testDir))
-	require.NoError(t, bucketdir.WriteManifest(env.FS, testDir, m, nil))
+	require.NoError(t, env.FS.MakeDir(dir))
+	require.NoError(t, bucketdir.WriteManifest(env.FS, dir, m, nil))
 	require.NoError(t, vfs.SyncDir(env.FS, testRoot))
-	l := New(env, testDir, m)
+	l := New(env, dir, m)
 	t.Cleanup(func() { _ = l.Close() })
 	return l
 }
@@ -85,6 +94,14 @@ func loadLog(t *testing.T, env *Env) (*Log, *TornTail) {
 // runInBubble runs a subtest with synctest.Test.
 func runInBubble(t *testing.T, name string, test func(*testing.T)) {
 	t.Run(name, func(t *testing.T) { synctest.Test(t, test) })
+}
+
+// runWithLog runs a test in a bubble, with a new log on a new disk.
+func runWithLog(t *testing.T, syncInterval time.Duration, test func(*testing.T, *Log, *testDisk)) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := newTestDisk(t)
+		test(t, createLog(t, newTestEnv(disk, syncInterval)), disk)
+	})
 }
 
 // commit appends and publishes. It then waits for the background work of the bubble, which could
@@ -122,6 +139,7 @@ func requireHolds(t *testing.T, image *crashfs.FS, want ...uint64) {
 // can close their descriptors.
 type testDisk struct {
 	*crashfs.FS
+	mapsNew bool // new files are mappable too, like those of vfs.OS
 
 	mu        sync.Mutex // guards the fields below, and those of the files
 	calls     []crashfs.Call
@@ -282,6 +300,9 @@ func (d *testDisk) Create(name string) (vfs.File, error) {
 	if err != nil {
 		return nil, err
 	}
+	if d.mapsNew {
+		return mappableFile{d.track(file)}, nil
+	}
 	return d.track(file), nil
 }
 
@@ -382,7 +403,7 @@ func (f *testFile) Close() error {
 	return f.File.Close()
 }
 
-// A mappableFile is a vfs.Mapper that is open for reading.
+// A mappableFile is a vfs.Mapper.
 type mappableFile struct{ *testFile }
 
 var _ vfs.Mapper = mappableFile{}

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv/store"
 )
 
 func TestGateWaitsForWork(t *testing.T) {
@@ -22,5 +24,29 @@ func TestGateWaitsForWork(t *testing.T) {
 		require.False(t, g.start(t.Fail))
 		g.wait()
 		require.Equal(t, time.Hour, time.Since(began))
+	})
+}
+
+// A call that has not entered the gate must not leave it.
+func TestLateCallsDoNotEndTheWaitOfClose(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		env, _ := newLockedEnv(t, syncNever)
+		l := idleLogWithGarbage(t, env, testDir, 1)
+		timer := l.reclaimer.timer
+		began := time.Now()
+		require.True(t, l.work.start(func() { time.Sleep(2 * time.Second) }))
+		sealed := make(chan error, 1)
+		time.AfterFunc(time.Second, func() {
+			l.reclaimer.schedule()
+			l.reclaimer.reclaim()
+			l.readers.dropUnapplied(0)
+			sealed <- l.Seal()
+		})
+
+		require.NoError(t, l.Close())
+
+		require.Equal(t, 2*time.Second, time.Since(began))
+		require.ErrorIs(t, <-sealed, store.ErrClosed)
+		require.False(t, timer.Stop(), "Close has stopped it")
 	})
 }

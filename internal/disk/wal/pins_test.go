@@ -4,11 +4,13 @@ import (
 	"math"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv/internal/filelog"
 	"github.com/revkv/kv/store"
+	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 
 func TestPinHoldsItsGeneration(t *testing.T) {
@@ -16,14 +18,17 @@ func TestPinHoldsItsGeneration(t *testing.T) {
 	r := newReaders(d.work)
 	first, second, third := sealedSegment(t, d, []uint64{1}), sealedSegment(t, d, []uint64{2}), sealedSegment(t, d, []uint64{3})
 	r.install(listOf(first))
-	release := r.Pin()
+	release, releaseOther := r.Pin(), r.Pin()
 	require.Empty(t, r.install(listOf(second), first))
 	require.Equal(t, []*segment{second}, r.install(listOf(third), second), "it is newer than the pin")
+	require.NotContains(t, r.retired[:cap(r.retired)], second, "it stays in memory")
+	releaseOther()
+	releaseOther()
+	require.NoError(t, r.awaitReleases(t.Context()))
 	value, err := r.Value(1)
 	require.NoError(t, err)
 	require.Equal(t, valueOf(1), value)
 
-	release()
 	release()
 	require.NoError(t, r.awaitReleases(t.Context()))
 	require.Zero(t, first.refs.Load())
@@ -39,6 +44,7 @@ func TestNewPinsHoldUnappliedSegments(t *testing.T) {
 	r.install(listOf(seg))
 	applied := r.Pin()
 	r.installUnapplied(listOf(), []*segment{seg})
+	r.dropUnapplied(0) // late, for an earlier pin
 	release := r.Pin()
 	applied()
 	r.dropUnapplied(math.MaxInt64)
@@ -48,6 +54,29 @@ func TestNewPinsHoldUnappliedSegments(t *testing.T) {
 	release()
 	require.NoError(t, r.awaitReleases(t.Context()))
 	require.Zero(t, seg.refs.Load())
+
+	seg = sealedSegment(t, d, []uint64{2})
+	release = r.Pin()
+	r.installUnapplied(listOf(), []*segment{seg})
+	release() // the last pin does not wait for the next call of Tail.Next
+	require.NoError(t, r.awaitReleases(t.Context()))
+	require.Zero(t, seg.refs.Load())
+	require.Zero(t, testing.AllocsPerRun(100, func() { r.dropUnapplied(0) }), "an idle Tail calls it often")
+}
+
+func TestCompactWaitsForEarlierRemovals(t *testing.T) {
+	runWithLog(t, syncNever, func(t *testing.T, l *Log, disk *testDisk) {
+		require.NoError(t, commit(l, recordsOf(1, 2, 3), 1))
+		release := l.Pin()
+		require.NoError(t, l.Compact(t.Context()))
+		disk.inject(t, fault{kind: crashfs.Remove, then: func() { time.Sleep(time.Second) }})
+		release()
+		require.NoError(t, commit(l, nil, 2))
+
+		require.NoError(t, l.Compact(t.Context()))
+
+		require.False(t, disk.contains(t, valueOf(1)))
+	})
 }
 
 // With a lock on the path of a read, this test would not end.

@@ -24,9 +24,7 @@ func crashedDisk(t *testing.T) *testDisk {
 }
 
 func TestLoadReportsOnlyAnIncompleteFrameAsTorn(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		disk := newTestDisk(t)
-		l := createLog(t, newTestEnv(disk, syncNever))
+	runWithLog(t, syncNever, func(t *testing.T, l *Log, disk *testDisk) {
 		require.NoError(t, commit(l, recordsOf(1)))
 		firstEnd := disk.sizeOf(segmentSuffix)
 		require.NoError(t, commit(l, recordsOf(2)))
@@ -58,10 +56,8 @@ func TestLoadAfterACrashKeepsNoDescriptor(t *testing.T) {
 }
 
 func TestLoadedLogGetsAReserveForItsCompaction(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	runWithLog(t, syncNever, func(t *testing.T, l *Log, disk *testDisk) {
 		const valueSize = 4 * reserve.MinSize
-		disk := newTestDisk(t)
-		l := createLog(t, newTestEnv(disk, syncNever))
 		require.NoError(t, commit(l, paddedRecord(1, valueSize)))
 		require.NoError(t, l.Close())
 		env := newTestEnv(disk, syncNever)

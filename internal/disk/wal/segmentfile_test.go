@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv/store"
+	"github.com/revkv/kv/store/filestore/format"
 	"github.com/revkv/kv/store/filestore/vfs"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
@@ -50,9 +52,7 @@ func TestAppendInDoubtStopsTheLog(t *testing.T) {
 }
 
 func TestAppendStaysInDoubtUntilItsRollbackIsSynced(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		disk := newTestDisk(t)
-		l := createLog(t, newTestEnv(disk, syncAlways))
+	runWithLog(t, syncAlways, func(t *testing.T, l *Log, disk *testDisk) {
 		require.NoError(t, commit(l, recordsOf(1)))
 		disk.inject(t, tornWrite(syscall.ENOSPC), segmentFault(crashfs.Truncate, syscall.ENOSPC))
 		require.ErrorIs(t, commit(l, paddedRecord(2, 2*tornBytes)), syscall.ENOSPC)
@@ -66,9 +66,7 @@ func TestAppendStaysInDoubtUntilItsRollbackIsSynced(t *testing.T) {
 
 // The failed sync is that after the removal of the index, which may reappear without harm.
 func TestFailedSealAfterARollbackStopsNoWrites(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		disk := newTestDisk(t)
-		l := createLog(t, newTestEnv(disk, syncAlways))
+	runWithLog(t, syncAlways, func(t *testing.T, l *Log, disk *testDisk) {
 		require.NoError(t, commit(l, recordsOf(1, 2), 1))
 		disk.inject(t, segmentFault(crashfs.WriteAt, syscall.EIO))
 		require.ErrorIs(t, commit(l, recordsOf(3)), syscall.EIO)
@@ -126,9 +124,7 @@ func TestPostponedRollbackLeavesNoBytesBehind(t *testing.T) {
 
 // The whole frame is in the page cache, and the disk is too full to truncate or copy the segment.
 func TestRejectedAppendDoesNotReappearWithoutTruncation(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		disk := newTestDisk(t)
-		l := createLog(t, newTestEnv(disk, syncAlways))
+	runWithLog(t, syncAlways, func(t *testing.T, l *Log, disk *testDisk) {
 		require.NoError(t, commit(l, recordsOf(1)))
 		disk.inject(t,
 			segmentFault(crashfs.Sync, syscall.ENOSPC),
@@ -144,9 +140,7 @@ func TestRejectedAppendDoesNotReappearWithoutTruncation(t *testing.T) {
 }
 
 func TestRollbackSyncsEarlierAppends(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		disk := newTestDisk(t)
-		l := createLog(t, newTestEnv(disk, syncNever))
+	runWithLog(t, syncNever, func(t *testing.T, l *Log, disk *testDisk) {
 		require.NoError(t, commit(l, recordsOf(1)))
 		disk.inject(t, segmentFault(crashfs.WriteAt, syscall.EIO))
 		require.ErrorIs(t, commit(l, recordsOf(2)), syscall.EIO)
@@ -161,9 +155,7 @@ func TestRollbackSyncsEarlierAppends(t *testing.T) {
 
 // A sync is much slower if the length of the file has changed.
 func TestPreallocationResumesAfterARollback(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		disk := newTestDisk(t)
-		l := createLog(t, newTestEnv(disk, syncAlways))
+	runWithLog(t, syncAlways, func(t *testing.T, l *Log, disk *testDisk) {
 		require.NoError(t, commit(l, paddedRecord(1, 1000)))
 		disk.inject(t, segmentFault(crashfs.WriteAt, syscall.EIO))
 		require.ErrorIs(t, commit(l, recordsOf(2)), syscall.EIO)
@@ -177,9 +169,7 @@ func TestPreallocationResumesAfterARollback(t *testing.T) {
 }
 
 func TestAppendWithoutADescriptorNeedsNoRollback(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		disk := newTestDisk(t)
-		l := createLog(t, newTestEnv(disk, syncNever))
+	runWithLog(t, syncNever, func(t *testing.T, l *Log, disk *testDisk) {
 		require.NoError(t, commit(l, recordsOf(1)))
 		disk.takeCalls()
 
@@ -195,9 +185,7 @@ func TestAppendWithoutADescriptorNeedsNoRollback(t *testing.T) {
 
 // The file may belong to another program by now.
 func TestMovedSegmentStopsTheLogAndIsNotTruncated(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		disk := newTestDisk(t)
-		l := createLog(t, newTestEnv(disk, syncAlways))
+	runWithLog(t, syncAlways, func(t *testing.T, l *Log, disk *testDisk) {
 		require.NoError(t, commit(l, paddedRecord(1, 1000))) // preallocates for the next append
 		disk.takeCalls()
 		disk.reportMoved()
@@ -213,9 +201,7 @@ func TestMovedSegmentStopsTheLogAndIsNotTruncated(t *testing.T) {
 
 // A second fsync of the file would succeed, although the first has lost the append.
 func TestSyncAfterAFailedSyncCopiesTheSegment(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		disk := newTestDisk(t)
-		l := createLog(t, newTestEnv(disk, time.Second))
+	runWithLog(t, time.Second, func(t *testing.T, l *Log, disk *testDisk) {
 		require.NoError(t, commit(l, recordsOf(1)))
 		disk.inject(t, segmentFault(crashfs.Sync, syscall.ENOSPC))
 		time.Sleep(time.Second)
@@ -230,9 +216,7 @@ func TestSyncAfterAFailedSyncCopiesTheSegment(t *testing.T) {
 
 // Concurrent callers of Log.Sync find the same frames unsynced, and then sync one after the other.
 func TestSyncOfDurableFramesCostsNoFsync(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		disk := newTestDisk(t)
-		l := createLog(t, newTestEnv(disk, syncNever))
+	runWithLog(t, syncNever, func(t *testing.T, l *Log, disk *testDisk) {
 		require.NoError(t, commit(l, recordsOf(1)))
 		seg := l.set.active
 		disk.takeCalls()
@@ -242,4 +226,53 @@ func TestSyncOfDurableFramesCostsNoFsync(t *testing.T) {
 
 		require.Equal(t, []crashfs.Kind{crashfs.Sync}, kindsOn(disk.takeCalls(), segmentSuffix))
 	})
+}
+
+// failedFirstSync poisons the first segment.
+var failedFirstSync = fault{kind: crashfs.Sync, suffix: format.SegmentName(1), err: syscall.ENOSPC}
+
+func TestSegmentGrowsUpToTheLimitOfTheFormatIfRotationsFail(t *testing.T) {
+	runWithLog(t, syncNever, func(t *testing.T, l *Log, disk *testDisk) {
+		messages := captureMessages(l.env)
+		noFile := segmentFault(crashfs.Create, syscall.EIO)
+		require.NoError(t, commit(l, recordsOf(1)))
+		disk.inject(t, noFile, noFile) // for the rotation, and for the preparation of the next
+
+		require.NoError(t, commit(l, paddedRecord(2, firstRotateAt)))
+		require.Contains(t, messages.String(), "cannot create a segment")
+		disk.takeCalls()
+		l.directory.mu.Lock()
+		require.NoError(t, commit(l, recordsOf(3)))
+		l.directory.mu.Unlock()
+		require.Len(t, disk.takeCalls(), 1, "the next append only writes, and waits for no manifest")
+
+		disk.inject(t, noFile)
+		l.set.active.saved.total = format.MaxEnd - l.set.active.end // as if by compressed values
+		require.ErrorIs(t, commit(l, recordsOf(4)), syscall.EIO)
+	})
+}
+
+func TestSegmentThatARotationPoisonsIsNotWrittenAgain(t *testing.T) {
+	runWithLog(t, syncNever, func(t *testing.T, l *Log, disk *testDisk) {
+		require.NoError(t, commit(l, recordsOf(1)))
+		disk.inject(t, failedFirstSync)
+		disk.takeCalls()
+
+		require.NoError(t, commit(l, paddedRecord(2, firstRotateAt)))
+
+		kinds := kindsOn(disk.takeCalls(), format.SegmentName(1))
+		changes := slices.DeleteFunc(kinds, func(kind crashfs.Kind) bool { return !kind.Changes() })
+		require.Equal(t, []crashfs.Kind{crashfs.WriteAt, crashfs.Sync, crashfs.Remove}, changes)
+	})
+}
+
+func TestFailedChangeOfVersionLeavesNoSegment(t *testing.T) {
+	disk := newTestDisk(t)
+	l := createLog(t, newTestEnv(disk, syncNever))
+	l.SetCompression(true)
+	disk.inject(t, segmentFault(crashfs.WriteAt, nil), segmentFault(crashfs.WriteAt, syscall.EIO))
+
+	require.ErrorIs(t, l.Append(paddedRecord(1, 1000), nil), syscall.EIO)
+
+	require.Zero(t, disk.sizeOf(segmentSuffix))
 }

@@ -34,9 +34,7 @@ func captureMessages(env *Env) *strings.Builder {
 }
 
 func TestAppendsDoNotPostponeThePeriodicSync(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		disk := newTestDisk(t)
-		l := createLog(t, newTestEnv(disk, syncPeriod))
+	runWithLog(t, syncPeriod, func(t *testing.T, l *Log, disk *testDisk) {
 
 		require.NoError(t, commit(l, recordsOf(1)))
 		pass(syncPeriod / 2)
@@ -48,9 +46,7 @@ func TestAppendsDoNotPostponeThePeriodicSync(t *testing.T) {
 }
 
 func TestSyncWithoutADescriptorCanBeRetried(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		disk := newTestDisk(t)
-		l := createLog(t, newTestEnv(disk, syncNever))
+	runWithLog(t, syncNever, func(t *testing.T, l *Log, disk *testDisk) {
 		require.NoError(t, commit(l, recordsOf(1)))
 
 		disk.exhaustDescriptors()
@@ -63,9 +59,7 @@ func TestSyncWithoutADescriptorCanBeRetried(t *testing.T) {
 }
 
 func TestPeriodicSyncWithoutADescriptorRetries(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		disk := newTestDisk(t)
-		l := createLog(t, newTestEnv(disk, syncPeriod))
+	runWithLog(t, syncPeriod, func(t *testing.T, l *Log, disk *testDisk) {
 		require.NoError(t, commit(l, recordsOf(1)))
 		disk.exhaustDescriptors()
 		pass(syncPeriod)
@@ -83,11 +77,8 @@ func TestFailedPeriodicSyncIsLoggedOnce(t *testing.T) {
 		syscall.ENOSPC: "the next write copies the segment",
 		syscall.EIO:    "bucket accepts no more writes",
 	} {
-		synctest.Test(t, func(t *testing.T) {
-			disk := newTestDisk(t)
-			env := newTestEnv(disk, syncPeriod)
-			messages := captureMessages(env)
-			l := createLog(t, env)
+		runWithLog(t, syncPeriod, func(t *testing.T, l *Log, disk *testDisk) {
+			messages := captureMessages(l.env)
 			require.NoError(t, commit(l, recordsOf(1)))
 			disk.inject(t, segmentFault(crashfs.Sync, cause))
 
@@ -100,11 +91,8 @@ func TestFailedPeriodicSyncIsLoggedOnce(t *testing.T) {
 }
 
 func TestPeriodicSyncDuringCloseLogsNoError(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		disk := newTestDisk(t)
-		env := newTestEnv(disk, syncPeriod)
-		messages := captureMessages(env)
-		l := createLog(t, env)
+	runWithLog(t, syncPeriod, func(t *testing.T, l *Log, disk *testDisk) {
+		messages := captureMessages(l.env)
 		require.NoError(t, commit(l, recordsOf(1)))
 		require.True(t, l.work.start(func() { time.Sleep(2 * syncPeriod) })) // Close waits for it
 
@@ -145,9 +133,7 @@ func TestSyncOfAClosedLogFails(t *testing.T) {
 
 // The poisoned segment cannot be copied before the pending append is published.
 func TestFailedSyncDuringAnAppendIsReported(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		disk := newTestDisk(t)
-		l := createLog(t, newTestEnv(disk, syncNever))
+	runWithLog(t, syncNever, func(t *testing.T, l *Log, disk *testDisk) {
 		require.NoError(t, commit(l, recordsOf(1)))
 		require.NoError(t, l.Append(recordsOf(2), nil))
 		disk.inject(t, segmentFault(crashfs.Sync, syscall.ENOSPC))
@@ -174,9 +160,7 @@ func TestSyncOfAReaderChangesNothing(t *testing.T) {
 
 func TestIdleLogClosesItsDescriptorDespiteSyncs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		disk := newTestDisk(t)
-		env := newTestEnv(disk, syncAlways)
-		lockDirectory(t, env)
+		env, disk := newLockedEnv(t, syncAlways)
 		l := createLog(t, env)
 		others := disk.descriptors()
 		require.NoError(t, commit(l, recordsOf(1)))
