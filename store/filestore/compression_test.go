@@ -145,24 +145,26 @@ func TestCompactConvertsEverything(t *testing.T) {
 }
 
 func TestCompactDoesNotRewriteConvertedSegments(t *testing.T) {
-	onCrashFS(t, filestore.Options{SegmentSize: 64 << 10}, func(b *bucket, disk *crashfs.FS) {
-		b.compress(true)
-		for range 10 {
-			b.putNoise(1000)
-		}
-		for range 5 {
-			b.put(1000)
-			b.putNoise(1000)
-		}
-		b.reopen()
-		before := segments(b, disk, "db")
-		b.compact()
-		require.Equal(b, before, segments(b, disk, "db"))
+	for _, on := range []bool{false, true} {
+		onCrashFS(t, filestore.Options{SegmentSize: 64 << 10}, func(b *bucket, disk *crashfs.FS) {
+			b.compress(on)
+			for range 10 {
+				b.putNoise(1000)
+			}
+			for range 5 {
+				b.put(1000)
+				b.putNoise(1000)
+			}
+			b.reopen()
+			before := segments(b, disk, "db")
+			b.compact()
+			require.Equal(b, before, segments(b, disk, "db"))
 
-		calls := disk.Calls()
-		require.NoError(b, b.compacter().Compact(b.Context()))
-		require.Less(b, disk.Calls()-calls, len(before), "the segments are read only once")
-	})
+			calls := disk.Calls()
+			require.NoError(b, b.compacter().Compact(b.Context()))
+			require.Less(b, disk.Calls()-calls, len(before), "the segments are read only once")
+		})
+	}
 }
 
 func TestBackgroundCompactionConverts(t *testing.T) {

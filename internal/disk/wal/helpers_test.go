@@ -6,6 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv/internal/disk/reserve"
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore/format"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
@@ -16,6 +17,14 @@ func newTestSet(t *testing.T) *segmentSet {
 	env := newTestEnv(crashfs.New(), syncNever)
 	require.NoError(t, env.FS.MakeDir("1-b"))
 	return newSegmentSet(newDirectory(env, "1-b", &format.Manifest{Bucket: "b"}))
+}
+
+// depleteReserve gives env a reserve that has lent all the free space of a disk.
+func depleteReserve(t *testing.T, env *Env, disk *testDisk) {
+	env.Reserve = reserve.New(disk, disk, testRoot, env.SegmentSize)
+	env.Reserve.Refill()
+	disk.fill()
+	require.True(t, env.Reserve.Lend())
 }
 
 func valueOf(revision uint64) []byte { return fmt.Appendf(nil, "value %d", revision) }
