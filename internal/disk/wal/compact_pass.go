@@ -178,8 +178,14 @@ func (c *compaction) plan(p *compactionPass) {
 
 // isDirty reports whether [Log.CompactSealed] rewrites a segment. c.set.mu is held.
 func (c *compaction) isDirty(seg *segment) bool {
+	return c.needsCopy(seg) || seg.mayDifferFrom(c.set.form())
+}
+
+// needsCopy reports whether a segment is dirty even if it has no values to convert. c.set.mu is
+// held.
+func (c *compaction) needsCopy(seg *segment) bool {
 	hasGarbage := seg.hasDeadRecords() || seg.tombstoneBytes > seg.size/tombstoneShare
-	return hasGarbage || seg == c.set.frozen || seg.mayDifferFrom(c.set.form())
+	return hasGarbage || seg == c.set.frozen
 }
 
 // advance drops the leading segments that were rewritten or cannot be read.

@@ -120,7 +120,7 @@ func (c *compaction) expand(copier *compactor, inputs []*segment) (fits bool, er
 	for _, p := range c.passes {
 		if p.planned { // it gives up the conversion, and still removes garbage
 			p.skipped = err
-			p.segments = slices.DeleteFunc(p.segments, func(seg *segment) bool { return !c.isDirty(seg) })
+			p.segments = slices.DeleteFunc(p.segments, func(seg *segment) bool { return !c.needsCopy(seg) })
 		}
 	}
 	return false, nil

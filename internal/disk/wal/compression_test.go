@@ -62,11 +62,15 @@ func TestPassLowersTheVersionThatAFailedAppendHasRaised(t *testing.T) {
 	})
 }
 
-func TestOnlyDecompressionWaitsForAFullReserve(t *testing.T) {
+// A pass that lacks the space to decompress still removes garbage, and copies nothing else.
+func TestOnlyDecompressionNeedsAFullReserve(t *testing.T) {
 	for compressed, want := range map[bool]error{false: nil, true: syscall.ENOSPC} {
 		synctest.Test(t, func(t *testing.T) {
 			l, disk := logWithSetting(t, compressed)
 			require.NoError(t, commit(l, append(paddedRecord(1, 1000), recordsOf(2)...), 2))
+			require.NoError(t, l.Seal())
+			require.NoError(t, commit(l, paddedRecord(3, 1000)))
+			clean := l.set.active
 			depleteReserve(t, l.env, disk)
 			l.SetCompression(false)
 
@@ -74,6 +78,7 @@ func TestOnlyDecompressionWaitsForAFullReserve(t *testing.T) {
 
 			require.Equal(t, compressed, l.Manifest().Segments[0].Compressed)
 			require.False(t, disk.contains(t, valueOf(2)))
+			require.Equal(t, clean.Number, l.Manifest().Segments[1].Number)
 		})
 	}
 }
