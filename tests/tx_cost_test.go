@@ -3,12 +3,35 @@ package tests_test
 import (
 	"fmt"
 	"math/rand/v2"
+	"strconv"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/apitest"
 )
+
+// Reading and writing a key adds to a transaction only the allocations of a Put.
+func TestSmallTransactionAllocatesLikeAPut(t *testing.T) {
+	b := apitest.NewBucket(t, kv.New(), kv.Config{})
+	n := 0
+	allocations := func(write func(key string) error) float64 {
+		return testing.AllocsPerRun(100, func() {
+			n++
+			require.NoError(t, write(strconv.Itoa(1000+n)))
+		})
+	}
+	value := []byte("value")
+	separate := allocations(func(key string) error {
+		_, _ = b.Transact(t.Context(), func(*kv.Tx) error { return nil })
+		return errOf(b.Create(t.Context(), key, value))
+	})
+	together := allocations(func(key string) error {
+		return errOf(b.Transact(t.Context(), func(tx *kv.Tx) error { return tx.Create(key, value) }))
+	})
+	require.LessOrEqual(t, together, separate)
+}
 
 // BenchmarkTransactCost measures transactions of n steps. The time per step must not grow with n. Each
 // step is followed by a concurrent write of another key, which validation has to check, and which makes

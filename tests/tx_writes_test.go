@@ -116,6 +116,61 @@ func polled(t *testing.T, w *kv.Watcher) (writes []string) {
 	}
 }
 
+// GetRevision, Revert and Edit have the same results and errors as on a bucket.
+func TestTxUsesOlderRevisionsLikeABucket(t *testing.T) {
+	everyDB(t, func(t *testing.T, db *kv.DB) {
+		ctx := t.Context()
+		b := apitest.NewBucket(t, db, kv.Config{History: 10})
+		by := func(author string) kv.PutOption { return kv.Headers(map[string][]string{"By": {author}}) }
+		revise(t, b, "k", "first", by("ann"))
+		revise(t, b, "k", "second")
+		first, err := b.GetRevision(ctx, "k", 1)
+		require.NoError(t, err)
+		_, err = b.Transact(ctx, func(tx *kv.Tx) error {
+			e, err := tx.GetRevision("k", 1)
+			require.NoError(t, err)
+			require.Equal(t, first, e)
+			require.ErrorIs(t, errOf(tx.GetRevision("k", 0)), kv.ErrInvalidOption)
+			require.ErrorIs(t, tx.Revert("k", 9, kv.KeyTTL(-1)), kv.ErrInvalidOption)
+			return tx.Edit("absent", func(old kv.Entry) ([]byte, error) {
+				require.Equal(t, kv.Entry{Bucket: b.Name(), Key: "absent", Value: []byte{}, Operation: kv.Purge}, old)
+				return nil, nil
+			})
+		})
+		require.NoError(t, err)
+
+		for author, opt := range map[string]kv.PutOption{"ann": nil, "bob": by("bob")} {
+			require.NoError(t, errOf(b.Transact(ctx, func(tx *kv.Tx) error { return tx.Revert("k", 1, opt) })))
+			reverted := newestOf(t, b, "k")
+			require.Equal(t, "first", string(reverted.Value))
+			require.Equal(t, []string{author}, reverted.Headers["By"])
+		}
+	})
+}
+
+// The transactions are rejected in their second attempt, after the first has asked to commit.
+func TestRejectionsOfTransactAndEditAreReturnedAndCountedOnce(t *testing.T) {
+	db := kv.New()
+	b := apitest.NewBucket(t, db, kv.Config{MaxValueSize: 500, MaxBytes: 400})
+	_, err := inAttempt(t, b, 2, func(tx *kv.Tx) error { return tx.Create("busy", nil) })
+	require.ErrorIs(t, err, kv.ErrKeyExists)
+	_, err = inAttempt(t, b, 2, func(tx *kv.Tx) error { return errors.Join(tx.Put("a", nil), tx.Put("large", make([]byte, 500))) })
+	require.ErrorIs(t, err, kv.ErrBucketFull)
+	require.ErrorContains(t, err, `"large"`)
+
+	tooLarge := func(kv.Entry) ([]byte, error) { return make([]byte, 501), nil }
+	require.ErrorIs(t, errOf(b.Edit(t.Context(), "k", tooLarge)), kv.ErrValueTooLarge)
+	headers := kv.Headers(map[string][]string{"By": {"ann"}})
+	require.ErrorIs(t, errOf(b.Edit(t.Context(), "k", tooLarge, headers)), kv.ErrValueTooLarge)
+	notCalled := func(kv.Entry) ([]byte, error) { panic("called") }
+	require.ErrorIs(t, errOf(b.Edit(t.Context(), "k", notCalled, kv.KeyTTL(-1))), kv.ErrInvalidOption)
+
+	m := db.Metrics().Buckets[b.Name()]
+	require.EqualValues(t, 1, m.ConditionRejections)
+	require.EqualValues(t, 3, m.LimitRejections)
+	require.EqualValues(t, 2, m.Retries)
+}
+
 // Undo restores the state before a transaction, not one within it.
 func TestUndoOfATransaction(t *testing.T) {
 	b := apitest.NewBucket(t, kv.New(), kv.Config{History: 10})
@@ -237,6 +292,9 @@ func TestTransactionTooLarge(t *testing.T) {
 		require.Less(t, allocatedBy(func() {
 			require.ErrorContains(t, tx.Put("b", huge), fmt.Sprint(kv.MaxValueLength+1, " bytes"))
 		}), uint64(size))
+		if copiesAGigabyte := testsize.Pick(false, true); copiesAGigabyte {
+			require.NoError(t, tx.Put("b", huge[1:]))
+		}
 		return nil
 	})
 	require.ErrorIs(t, err, kv.ErrValueTooLarge)
