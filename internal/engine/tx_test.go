@@ -5,6 +5,7 @@ import (
 	"errors"
 	"iter"
 	"runtime"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -164,6 +165,40 @@ func TestTxWaitsForAReservationBeforeItsSecondAttempt(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, []time.Duration{0, time.Second}, calls)
 	})
+}
+
+// The second transaction reads a key whose write is queued. A quick one retries in the same group.
+// A slow one gets no turn, so it retries after that group.
+func TestTxThatHasReadAQueuedKeyRetriesOnce(t *testing.T) {
+	for second, wantAppends := range map[time.Duration]int{0: 1, 2 * maxTurnBudget: 2} {
+		synctest.Test(t, func(t *testing.T) {
+			e, log := durable(Config{Depth: 1})
+			appends, calls := 0, 0
+			log.hook = func([]store.Record, []uint64) error {
+				appends++
+				return nil
+			}
+			e.queue.Lock()
+			time.AfterFunc(time.Second, e.queue.Unlock)
+			var running sync.WaitGroup
+			for _, took := range []time.Duration{0, second} {
+				running.Go(func() {
+					_, err := e.Transact(t.Context(), func(tx *Tx) error {
+						calls++
+						tx.Get("n")
+						time.Sleep(took)
+						tx.Write(Write{Op: store.Put, Key: "n"})
+						return nil
+					})
+					assert.NoError(t, err)
+				})
+				synctest.Wait()
+			}
+			running.Wait()
+			require.Equal(t, 3, calls)
+			require.Equal(t, wantAppends, appends)
+		})
+	}
 }
 
 // During a large commit, the view of an attempt is closed some time after the attempt.
