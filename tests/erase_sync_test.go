@@ -219,6 +219,7 @@ func TestStateAfterErasures(t *testing.T) {
 					db, b := openErasing(t, disk, c.sync)
 					for i := range c.rounds {
 						erase(t, b, fmt.Sprint(i))
+						require.NoError(t, errOf(b.Erase(ctx, "absent", math.MaxUint64))) // this does not count
 					}
 					isExact := func(b *kv.Bucket, revision uint64, position string) bool {
 						return isExact(t, b, revision) && resumes(t, b, kv.Resume(position))

@@ -59,7 +59,7 @@ func TestErasurePassesFewKeys(t *testing.T) {
 		3:  {pattern: subject.All, last: 3},
 		4:  {pattern: patternOf(t, "user.>"), last: 4},
 	} {
-		require.Len(t, visitedKeys(t, e, x, func() {}), want)
+		require.Len(t, visitedKeys(t, e, x, func() { put(t, e, "other", 0) }), want)
 	}
 }
 
@@ -166,4 +166,14 @@ func TestErasureEndsWhileKeysAreAdded(t *testing.T) {
 	addKeys()
 	x := &erasure{pattern: patternOf(t, "log.*"), last: math.MaxUint64}
 	require.GreaterOrEqual(t, len(visitedKeys(t, e, x, addKeys)), 2*maxBatch)
+	addKeys()
+	x.addWrittenKeys(&e.index)
+	require.Empty(t, x.keys, "only the first batch adds keys")
+}
+
+func TestErasureVisitsABoundedNumberOfWrittenKeys(t *testing.T) {
+	e := inMemory(Config{Depth: 1})
+	x := &erasure{pattern: subject.All, last: math.MaxUint64}
+	keys := visitedKeys(t, e, x, func() { commit(t, e, manyPuts("k", maxVisited+1, 0)...) })
+	require.Len(t, keys, maxVisited)
 }

@@ -123,23 +123,35 @@ func TestStartLeavesLaterDeadlinesToTheTimer(t *testing.T) {
 	})
 }
 
-func TestWritesProceedWhileConfigureExpiresABacklog(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		e, log := durable(Config{Depth: 1})
-		commit(t, e, manyPuts("k", 4*maxBatch, time.Second)...)
-		slowAppends(log)
-		time.Sleep(time.Second)
-		configured := make(chan error)
-		go func() {
-			configured <- e.Configure(t.Context(), Config{Depth: 2}, func() error { return nil }, func() {})
-		}()
-		synctest.Wait()
+func TestWritesProceedWhileConfigureDropsManyVersions(t *testing.T) {
+	for name, c := range map[string]struct {
+		ttl time.Duration
+		Config
+	}{
+		"expiry":   {time.Second, Config{Depth: 2}},
+		"depth":    {0, Config{Depth: 1}},
+		"eviction": {0, Config{Depth: 2, MaxBytes: 100, Evict: true}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			e, log := durable(Config{Depth: 2})
+			commit(t, e, manyPuts("k", 4*maxBatch, c.ttl)...)
+			commit(t, e, manyPuts("k", 4*maxBatch, c.ttl)...)
+			log.hook = func(_ []store.Record, trim []uint64) error {
+				assert.LessOrEqual(t, len(trim), 2*maxBatch, name)
+				time.Sleep(time.Second)
+				return nil
+			}
+			time.Sleep(time.Second)
+			configured := make(chan error)
+			go func() { configured <- e.Configure(t.Context(), c.Config, func() error { return nil }, func() {}) }()
+			synctest.Wait()
 
-		began := time.Now()
-		put(t, e, "a", 0)
-		assert.LessOrEqual(t, time.Since(began), 3*time.Second)
-		require.NoError(t, <-configured)
-	})
+			began := time.Now()
+			put(t, e, "a", 0)
+			assert.LessOrEqual(t, time.Since(began), 3*time.Second, name)
+			require.NoError(t, <-configured)
+		})
+	}
 }
 
 func TestFailedAppendOfTombstonesIsRetriedAfterAPause(t *testing.T) {
@@ -170,14 +182,33 @@ func TestFailedAppendOfTombstonesIsRetriedAfterAPause(t *testing.T) {
 }
 
 func TestTimerStopsWithTheLastDeadline(t *testing.T) {
+	for name, remove := range map[string]func(*testing.T, *Engine){
+		"write": func(t *testing.T, e *Engine) { put(t, e, "a", 0) },
+		"erase": func(t *testing.T, e *Engine) { erase(t, e, "a", 1) },
+		"close": func(t *testing.T, e *Engine) { require.NoError(t, e.Close(errClosed)) },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			e := inMemory(Config{Depth: 1})
+			put(t, e, "a", time.Minute)
+			remove(t, e)
+			time.Sleep(time.Hour)
+			e.mu.Lock()
+			defer e.mu.Unlock()
+			require.Zero(t, e.expiry.alarm.ran, name)
+		})
+	}
+}
+
+// The watcher has received the value without a deadline.
+func TestWatcherIsToldOfAnExpiryByANewTTL(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e := inMemory(Config{Depth: 1})
-		put(t, e, "a", time.Minute)
 		put(t, e, "a", 0)
-		time.Sleep(time.Hour)
-		e.mu.Lock()
-		defer e.mu.Unlock()
-		require.Zero(t, e.expiry.alarm.ran)
+		w := follow(t, e, WatchOptions{}, ">")
+		require.Equal(t, []string{"a 1"}, unreadEvents(t, w))
+		configure(t, e, Config{Depth: 1, TTL: time.Second})
+		time.Sleep(time.Minute)
+		require.Equal(t, []string{"a gone"}, unreadEvents(t, w))
 	})
 }
 

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -297,4 +298,24 @@ func replicaOf(e *engine.Engine) *follow.Replica {
 	r := new(follow.Replica)
 	r.Init(e)
 	return r
+}
+
+func TestReplicaLeavesEvictionToItsWriter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := setup{role: asReplica, script: "put a, put b"}.open(t)
+		b.configure(engine.Config{Depth: 5, MaxBytes: 1, Evict: true})
+		require.NotNil(t, b.Newest("a"))
+	})
+}
+
+// A search for expired markers skips the deadlines that an earlier search has passed.
+func TestReplicaFindsAMarkerThatArrivesAfterItsDeadline(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := setup{role: asReplica, script: "delete a 10, delete b 11, delete c 12"}.open(t)
+		b.replica.Linger()
+		first := func() string { return b.replica.MarkersToErase(second(readTime), 1, nil)[0].Key }
+		require.Equal(t, "a", first())
+		b.apply("delete late 5")
+		require.Equal(t, "late", first())
+	})
 }

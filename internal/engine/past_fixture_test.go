@@ -55,11 +55,16 @@ func runCases[Case any](t *testing.T, cases map[string]Case, run func(*testing.T
 // A scriptedLog holds the records of a script, and discards appends.
 type scriptedLog struct {
 	follow.Part
-	syncs int
+	syncs   int
+	readErr error // if not nil, Records yields it
 }
 
 func (l *scriptedLog) Records() iter.Seq2[store.Replayed, error] {
 	return func(yield func(store.Replayed, error) bool) {
+		if l.readErr != nil {
+			yield(store.Replayed{}, l.readErr)
+			return
+		}
 		for _, r := range l.Part.Records {
 			if !yield(r, nil) {
 				return

@@ -43,6 +43,8 @@ func TestKeysMayBeGoneWithMarkersThatAreOlderThanTheirTTL(t *testing.T) {
 		b := setup{config: deleteTTL(readTime - 2), gaps: new(gap.Gaps), script: "-, -, put b"}.open(t)
 		b.Start()
 		require.Equal(t, "? - -", b.states("a"))
+		b.configure(deleteTTL(readTime - 2))
+		require.Equal(t, "? - -", b.states("a"))
 		b.configure(deleteTTL(0))
 		require.Equal(t, "? ? -", b.states("a"))
 	})
@@ -52,9 +54,46 @@ func TestHistoriesCountAsCutOnceEvictionStops(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := setup{role: asWriter, config: evicting, script: "put b, put a"}.open(t)
 		b.configure(evicting)
+		require.ErrorIs(t, b.Configure(t.Context(), depth(5), func() error { return errDisk }, nil), errDisk)
 		require.True(t, b.BeginsAt("a", 2))
 		b.configure(depth(5))
 		require.False(t, b.BeginsAt("a", 2))
+	})
+}
+
+func TestHistoryThatIsTrimmedWhileAGreaterDepthIsSavedCountsAsCut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := setup{role: asMemory, config: depth(1), script: "put b"}.open(t)
+		save := func() error {
+			b.write("put a, put a")
+			return nil
+		}
+		require.NoError(t, b.Configure(t.Context(), depth(5), save, func() {}))
+		require.False(t, b.BeginsAt("a", 3))
+	})
+}
+
+func TestPurgeDeletesRecordsTheNewestRemovedMarker(t *testing.T) {
+	gone := func(revision uint64, at int) *gap.Gaps { return &gap.Gaps{Gone: revision, GoneAt: second(at)} }
+	type row struct {
+		setup
+		saved *gap.Gaps // nil if no save is needed
+	}
+	runCases(t, map[string]row{
+		"two markers":        {setup{gaps: gone(0, 0), script: "delete a, delete b"}, gone(2, 2)},
+		"in the other order": {setup{gaps: gone(0, 0), script: "delete b, delete a"}, gone(2, 2)},
+		"one is too young":   {setup{gaps: gone(0, 0), script: "put a, delete b, delete c"}, gone(2, 2)},
+		"recorded":           {setup{gaps: gone(2, 2), script: "put a, delete b"}, nil},
+		"later one recorded": {setup{gaps: gone(2, 2), script: "delete a, -"}, nil},
+		"time not recorded":  {setup{gaps: gone(2, 0), script: "delete a, -"}, gone(2, 1)},
+	}, func(t *testing.T, c row) {
+		b := c.open(t)
+		require.NoError(t, b.PurgeDeletes(t.Context(), second(3)))
+		saved := b.saved.Load()
+		if saved != nil {
+			saved = &gap.Gaps{Gone: saved.Gone, GoneAt: saved.GoneAt}
+		}
+		require.Equal(t, c.saved, saved)
 	})
 }
 

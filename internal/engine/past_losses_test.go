@@ -21,6 +21,30 @@ func TestExpiryThatLosesNoValueNeedsNoSave(t *testing.T) {
 	})
 }
 
+// After the expiry, no history shows that the key had a permanent value.
+func TestDroppedValueStaysUnknownWhenItsSuccessorExpires(t *testing.T) {
+	type row struct {
+		drop func(*bucket)
+		want string
+	}
+	eraseUpTo := func(last uint64) func(*bucket) {
+		return func(b *bucket) {
+			_, err := b.Erase(b.t.Context(), patternOf("a"), last)
+			require.NoError(b.t, err)
+		}
+	}
+	runCases(t, map[string]row{
+		"smaller depth":  {func(b *bucket) { b.configure(depth(1)) }, "? -"},
+		"erased history": {eraseUpTo(1), "? -"},
+		"erased key":     {eraseUpTo(2), "- -"}, // a rollback does not report erased keys
+	}, func(t *testing.T, c row) {
+		b := setup{role: asWriter, script: "put a, put a 100"}.open(t)
+		c.drop(b)
+		sleepUntil(second(101))
+		require.Equal(t, c.want, b.states("a"))
+	})
+}
+
 func TestNewOwnerAssumesLossesOnlyWhereExpiryWouldHideThem(t *testing.T) {
 	closedAt := func(revision uint64) *gap.Gaps { return &gap.Gaps{Overwrites: &gap.Overwrites{UpTo: revision}} }
 	type row struct {

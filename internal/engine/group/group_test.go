@@ -8,6 +8,7 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+	"weak"
 
 	"github.com/stretchr/testify/require"
 )
@@ -38,8 +39,10 @@ func TestGroups(t *testing.T) {
 		}
 		synctest.Wait()
 		require.Empty(t, *committed)
+		require.True(t, q.HasSubmitted())
 		q.Unlock()
 		synctest.Wait()
+		require.False(t, q.HasSubmitted())
 		require.Equal(t, [][]int{{1}, {2}, {3, 4, 5}, {6, 7}}, *committed)
 		require.Equal(t, []int{-1, -2, -3, -4, -5, -6, -7}, results)
 	})
@@ -215,5 +218,22 @@ func TestContains(t *testing.T) {
 		require.Equal(t, []bool{false, true}, []bool{contains(1), contains(2)})
 		<-second
 		require.False(t, contains(2))
+	})
+}
+
+// Otherwise a queue that is never empty would retain all its requests.
+func TestRequestDoesNotRetainEarlierGroups(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q, _ := groups()
+		first, second := &Request[int]{Size: q.limit}, &Request[int]{Size: q.limit}
+		earlier := weak.Make(first)
+		q.Lock()
+		q.Start(first)
+		q.Start(second)
+		q.Unlock()
+		synctest.Wait()
+		runtime.GC()
+		require.Nil(t, earlier.Value())
+		runtime.KeepAlive(second)
 	})
 }
