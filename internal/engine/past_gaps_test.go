@@ -6,7 +6,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv/internal/engine"
 	"github.com/revkv/kv/internal/engine/gap"
+	"github.com/revkv/kv/store"
 )
 
 func TestLogWithoutGapsMayHaveLostKeysUpToItsLastHole(t *testing.T) {
@@ -58,6 +60,25 @@ func TestHistoriesCountAsCutOnceEvictionStops(t *testing.T) {
 		require.True(t, b.BeginsAt("a", 2))
 		b.configure(depth(5))
 		require.False(t, b.BeginsAt("a", 2))
+	})
+}
+
+// The writes wait for the save, and proceed while the keys are trimmed. If the second evicted the
+// first, it would seem to have created the key, and undoing it would delete the key.
+func TestEvictionStopsBeforeASmallerDepthAdmitsWrites(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := setup{role: asWriter, config: engine.Config{MaxBytes: 100, Evict: true}, script: "put b"}.open(t)
+		large := engine.Write{Op: store.Put, Key: "a", Value: make([]byte, 60)}
+		save := func() error {
+			for range 2 {
+				b.Submit(t.Context(), []engine.Write{large}, func(uint64, error) {})
+			}
+			synctest.Wait()
+			return nil
+		}
+		require.NoError(t, b.Configure(t.Context(), depth(4), save, func() {}))
+		require.EqualValues(t, 3, b.Published())
+		require.False(t, b.BeginsAt("a", 3))
 	})
 }
 
