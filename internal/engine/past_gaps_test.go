@@ -6,7 +6,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv/internal/engine"
 	"github.com/revkv/kv/internal/engine/gap"
+	"github.com/revkv/kv/store"
 )
 
 func TestLogWithoutGapsMayHaveLostKeysUpToItsLastHole(t *testing.T) {
@@ -43,6 +45,8 @@ func TestKeysMayBeGoneWithMarkersThatAreOlderThanTheirTTL(t *testing.T) {
 		b := setup{config: deleteTTL(readTime - 2), gaps: new(gap.Gaps), script: "-, -, put b"}.open(t)
 		b.Start()
 		require.Equal(t, "? - -", b.states("a"))
+		b.configure(deleteTTL(readTime - 2))
+		require.Equal(t, "? - -", b.states("a"))
 		b.configure(deleteTTL(0))
 		require.Equal(t, "? ? -", b.states("a"))
 	})
@@ -52,9 +56,65 @@ func TestHistoriesCountAsCutOnceEvictionStops(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := setup{role: asWriter, config: evicting, script: "put b, put a"}.open(t)
 		b.configure(evicting)
+		require.ErrorIs(t, b.Configure(t.Context(), depth(5), func() error { return errDisk }, nil), errDisk)
 		require.True(t, b.BeginsAt("a", 2))
 		b.configure(depth(5))
 		require.False(t, b.BeginsAt("a", 2))
+	})
+}
+
+// The writes wait for the save, and proceed while the keys are trimmed. If the second evicted the
+// first, it would seem to have created the key, and undoing it would delete the key.
+func TestEvictionStopsBeforeASmallerDepthAdmitsWrites(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := setup{role: asWriter, config: engine.Config{MaxBytes: 100, Evict: true}, script: "put b"}.open(t)
+		large := engine.Write{Op: store.Put, Key: "a", Value: make([]byte, 60)}
+		save := func() error {
+			for range 2 {
+				b.Submit(t.Context(), []engine.Write{large}, func(uint64, error) {})
+			}
+			synctest.Wait()
+			return nil
+		}
+		require.NoError(t, b.Configure(t.Context(), depth(4), save, func() {}))
+		require.EqualValues(t, 3, b.Published())
+		require.False(t, b.BeginsAt("a", 3))
+	})
+}
+
+func TestHistoryThatIsTrimmedWhileAGreaterDepthIsSavedCountsAsCut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := setup{role: asMemory, config: depth(1), script: "put b"}.open(t)
+		save := func() error {
+			b.write("put a, put a")
+			return nil
+		}
+		require.NoError(t, b.Configure(t.Context(), depth(5), save, func() {}))
+		require.False(t, b.BeginsAt("a", 3))
+	})
+}
+
+func TestPurgeDeletesRecordsTheNewestRemovedMarker(t *testing.T) {
+	gone := func(revision uint64, at int) *gap.Gaps { return &gap.Gaps{Gone: revision, GoneAt: second(at)} }
+	type row struct {
+		setup
+		saved *gap.Gaps // nil if no save is needed
+	}
+	runCases(t, map[string]row{
+		"two markers":        {setup{gaps: gone(0, 0), script: "delete a, delete b"}, gone(2, 2)},
+		"in the other order": {setup{gaps: gone(0, 0), script: "delete b, delete a"}, gone(2, 2)},
+		"one is too young":   {setup{gaps: gone(0, 0), script: "put a, delete b, delete c"}, gone(2, 2)},
+		"recorded":           {setup{gaps: gone(2, 2), script: "put a, delete b"}, nil},
+		"later one recorded": {setup{gaps: gone(2, 2), script: "delete a, -"}, nil},
+		"time not recorded":  {setup{gaps: gone(2, 0), script: "delete a, -"}, gone(2, 1)},
+	}, func(t *testing.T, c row) {
+		b := c.open(t)
+		require.NoError(t, b.PurgeDeletes(t.Context(), second(3)))
+		saved := b.saved.Load()
+		if saved != nil {
+			saved = &gap.Gaps{Gone: saved.Gone, GoneAt: saved.GoneAt}
+		}
+		require.Equal(t, c.saved, saved)
 	})
 }
 
