@@ -55,7 +55,7 @@ func (tx *Tx) Write(w Write) {
 	v := tx.provisional(&w)
 	survivor := tx.own.indexOf(w.Key)
 	if survivor >= 0 && !tx.keepsEveryWrite {
-		w.inherit(&tx.writes[survivor])
+		tx.inherit(&w, &tx.writes[survivor])
 	}
 	for survivor >= 0 && tx.replaces(&w, &tx.writes[survivor]) {
 		tx.discard(survivor)
@@ -87,7 +87,7 @@ func (tx *Tx) replaces(w, earlier *Write) bool {
 }
 
 // inherit gives a write what it would take from the previous write of its key at the commit.
-func (w *Write) inherit(previous *Write) {
+func (tx *Tx) inherit(w, previous *Write) {
 	if w.Op != store.Put {
 		w.Flags |= previous.Flags & store.ForeignKey
 	}
@@ -101,6 +101,18 @@ func (w *Write) inherit(previous *Write) {
 	w.KeepTTL = previous.KeepTTL
 	w.TTL = previous.TTL
 	w.Deadline = previous.Deadline
+
+	// A deadline from the bucket's TTL becomes the version's own. On a cluster it does not, because
+	// such a write would remove the history of its key, and a plain bucket would reject it. Nor does
+	// it replace an absolute deadline, which could pass before the TTL that starts at the commit.
+	if tx.engine.ownsLog() && w.Deadline == 0 && tx.view.config.expiresByTTL(previous.version) {
+		w.TTL = tx.view.config.TTL
+	}
+}
+
+// expiresByTTL reports whether the bucket's TTL ends a version before any deadline of its own.
+func (c *Config) expiresByTTL(v *Version) bool {
+	return c.TTL > 0 && c.Expires(v.Created, v.Deadline) != v.Deadline
 }
 
 // discard withdraws a write from the commit, and frees its value unless a loop may still reach it.
