@@ -29,7 +29,9 @@ func TestSetLikeList(t *testing.T) {
 			p = p.Within(pick(bounds), pick(bounds))
 			patterns = append(patterns, p)
 			covered := set.covers(p)
-			set.AddRange(p)
+			middle := pick(bounds) // ranges that touch are merged
+			set.AddRange(p.Within("", middle))
+			set.AddRange(p.Within(middle, ""))
 			require.True(t, set.covers(p) || p.Until != "" && p.Until <= p.From, "seed %d", seed)
 
 			want := slices.DeleteFunc(slices.Clone(keys), func(key string) bool {
@@ -98,7 +100,7 @@ func TestOrder(t *testing.T) {
 		require.Equal(t, []string{"other", "write", "first", "second"}, []string{<-order, <-order, <-order, <-order})
 		synctest.Wait()
 		require.False(t, table.IsActive())
-		require.Zero(t, table.transactions.Len()+table.writers.Len())
+		require.Zero(t, table.transactions.Len()+table.writers.Len()+cap(table.granted))
 	})
 }
 
@@ -133,16 +135,47 @@ func TestWriterIgnoresYoungerClaims(t *testing.T) {
 	})
 }
 
-// An announcement makes writers wait only until the transaction knows what it has read.
+// An announcement makes writers wait only until the transaction knows what it has read, or ends.
 func TestAnnouncement(t *testing.T) {
+	for name, end := range map[string]func(*Claim){
+		"AddRange": func(c *Claim) { c.AddRange(subject.All.Within("", "c")) },
+		"AddKey":   func(c *Claim) { c.AddKey("b") },
+		"Release":  (*Claim).Release,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			var table Table
+			c := granted(t, &table, "a")
+			c.Announce(subject.All.Within("", "e").Match)
+			require.False(t, isReserved(&table, "e", nil))
+			time.AfterFunc(time.Second, func() { end(c) })
+			began := time.Now()
+			require.NoError(t, table.Pass(t.Context(), []string{"d"}, func() {}))
+			require.Equal(t, time.Second, time.Since(began), name)
+			require.Equal(t, name != "Release", isReserved(&table, "b", nil), name)
+		})
+	}
+}
+
+// Overlapping writers do not starve a transaction: it waits only for those that were there before.
+func TestTransactionIgnoresLaterWriters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var table Table
-		c := granted(t, &table, "a")
-		c.Announce(subject.All.Match)
-		time.AfterFunc(time.Second, func() { c.AddRange(subject.All.Within("", "c")) })
+		c := table.NewTransaction()
+		time.AfterFunc(time.Second, table.NewWriter([]string{"a"}).Release)
+		time.AfterFunc(time.Millisecond, func() { table.NewWriter([]string{"a"}) })
 		began := time.Now()
-		require.NoError(t, table.Pass(t.Context(), []string{"d"}, func() {}))
+		require.NoError(t, c.Grant(t.Context(), setOf("a"), nil))
 		require.Equal(t, time.Second, time.Since(began))
-		require.True(t, isReserved(&table, "b", nil))
 	})
+}
+
+// A claim reports each change of a reserved key once. After its release it can vouch for nothing.
+func TestDisturbance(t *testing.T) {
+	var table Table
+	c := granted(t, &table, "a")
+	table.NoteChange("a")
+	require.False(t, c.IsUndisturbed())
+	require.True(t, c.IsUndisturbed())
+	c.Release()
+	require.False(t, c.IsUndisturbed())
 }
