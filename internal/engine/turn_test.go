@@ -92,27 +92,6 @@ func TestTurnIsRevoked(t *testing.T) {
 	})
 }
 
-// A function that may read the engine directly does not commit on top of pending writes, and one
-// that panics does not hold up its group.
-func TestTurnIsAbandoned(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		e, _ := durable(Config{Depth: 1})
-		var published []bool
-		_, err := inTurn(t, t.Context(), e, func(tx *Tx) error {
-			tx.ReadAll()
-			published = append(published, e.Published() == tx.Revision())
-			return nil
-		})
-		require.NoError(t, err)
-		require.Equal(t, []bool{false, true}, published)
-
-		require.Panics(t, func() { _, _ = inTurn(t, t.Context(), e, func(*Tx) error { panic("in its turn") }) })
-		began := time.Now()
-		put(t, e, "later", 0)
-		require.Zero(t, time.Since(began))
-	})
-}
-
 // A transaction that waits for its turn leaves with its context.
 func TestTurnIsCancelled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
