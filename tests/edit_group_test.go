@@ -99,6 +99,32 @@ func TestEditsKeepPendingDeadline(t *testing.T) {
 	})
 }
 
+// A write that can expire loads all keys, also in a turn.
+func TestEditWithTTLLoadsAllKeys(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		opts := []kv.OpenOption{kv.FileSystem(crashfs.New()), kv.LoadOnDemand(), kv.SegmentSize(64 << 10)}
+		db, err := kv.Open("db", opts...)
+		require.NoError(t, err)
+		addJobs(t, apitest.NewBucket(t, db, kv.Config{Bucket: "B"}), 2000)
+		require.NoError(t, db.Close())
+		db, err = kv.Open("db", opts...)
+		require.NoError(t, err)
+		defer db.Close()
+		b, err := db.Bucket(t.Context(), "B")
+		require.NoError(t, err)
+		var last sync.WaitGroup
+		_, err = b.Edit(t.Context(), "n", func(old kv.Entry) ([]byte, error) {
+			last.Go(func() { assert.NoError(t, errOf(b.Edit(t.Context(), "n", increment, kv.KeyTTL(time.Hour)))) })
+			synctest.Wait()
+			assert.False(t, db.Metrics().Buckets["B"].Loaded)
+			return increment(old)
+		})
+		require.NoError(t, err)
+		last.Wait()
+		require.True(t, db.Metrics().Buckets["B"].Loaded)
+	})
+}
+
 // If the shared fsync fails, its error replaces each result, and no write is visible.
 func TestEditsShareFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -163,7 +189,9 @@ func TestEditsThatWriteDelayNothing(t *testing.T) {
 func TestEditFollowsSubmit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, _ := slowDisk(t, kv.Config{})
+		var received []string
 		errs := editInLine(t, b, 3, func(i int, old kv.Entry) ([]byte, error) {
+			received = append(received, string(old.Value))
 			if i == 2 && string(old.Value) == "2" {
 				b.Submit(t.Context(), kv.PutOp("n", []byte("100")), func(uint64, error) {})
 			}
@@ -172,6 +200,7 @@ func TestEditFollowsSubmit(t *testing.T) {
 		require.NoError(t, errors.Join(errs...))
 		synctest.Wait()
 		requireCount(t, b, 101)
+		require.Equal(t, []string{"", "1", "2", "100"}, received)
 	})
 }
 

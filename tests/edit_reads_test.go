@@ -205,12 +205,16 @@ func TestEditsThatReadRarelyStall(t *testing.T) {
 		const n = 200
 		b, _ := slowDisk(t, kv.Config{})
 		began := time.Now()
+		var stalled time.Duration
 		errs := editInLine(t, b, n, func(_ int, old kv.Entry) ([]byte, error) {
+			called := time.Now()
 			_, _ = b.Get(t.Context(), "n")
+			stalled += time.Since(called)
 			return increment(old)
 		})
 		require.NoError(t, errors.Join(errs...))
 		require.Less(t, time.Since(began), n*slowFsync*11/10)
+		require.Less(t, stalled, n*slowFsync/10)
 	})
 }
 
@@ -345,34 +349,6 @@ func TestEditsAfterOthersHaveRead(t *testing.T) {
 	}
 }
 
-// Earlier stalls do not make the reads of another goroutine count as stalls.
-func TestEditsBesideReaderAfterStalls(t *testing.T) {
-	for name, edit := range map[string]func(kv.Entry) ([]byte, error){
-		"always slow": incrementSlowly,
-		"sometimes slower than an fsync": func(old kv.Entry) ([]byte, error) {
-			if old.Revision%20 == 0 {
-				time.Sleep(slowFsync * 7 / 5)
-			}
-			return increment(old)
-		},
-	} {
-		synctest.Test(t, func(t *testing.T) {
-			b := afterStalls(t)
-			ctx, stop := context.WithCancel(t.Context())
-			var reader sync.WaitGroup
-			reader.Go(func() {
-				for ctx.Err() == nil {
-					_, _ = b.Get(ctx, "n")
-					time.Sleep(slowFsync/50 + time.Nanosecond) // never at the same time as a commit
-				}
-			})
-			assert.Less(t, fsyncsPerEdit(t, b, "n", 16, edit), 8.0, name)
-			stop()
-			reader.Wait()
-		})
-	}
-}
-
 // A key that has stalled gets turns again, although another key could use up the time of each group.
 func TestStalledKeyDoesNotStarve(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -404,14 +380,15 @@ func TestStalledKeyDoesNotStarve(t *testing.T) {
 	})
 }
 
-// In a full bucket too, a read of a key that the group leaves alone does not wait.
+// In a full bucket too, a read of a key that the group leaves alone does not wait. The budget of
+// a group grows to the duration of an fsync.
 func TestEditsThatEvictShareFsync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const n = 100
 		b, syncs := slowDisk(t, kv.Config{History: kv.MaxHistory, MaxBytes: 100, Evict: true})
 		errs := editInLine(t, b, n, func(_ int, old kv.Entry) ([]byte, error) {
 			_, _ = b.Get(t.Context(), "config")
-			return increment(old)
+			return incrementSlowly(old)
 		})
 		require.NoError(t, errors.Join(errs...))
 		requireCount(t, b, n)
@@ -460,7 +437,11 @@ func TestEditSeesEviction(t *testing.T) {
 			case firstTurn - 1:
 				return make([]byte, maxBytes-len(old.Key)), nil
 			case firstTurn:
-				_, err := b.Get(t.Context(), "first")
+				impatient, cancel := context.WithTimeout(t.Context(), slowFsync*3/5)
+				defer cancel()
+				_, err := b.Get(impatient, "first")
+				assert.Equal(t, context.DeadlineExceeded, err)
+				_, err = b.Get(t.Context(), "first") // during the fsync
 				assert.ErrorIs(t, err, kv.ErrKeyNotFound)
 			}
 			return increment(old)

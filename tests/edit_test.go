@@ -13,6 +13,7 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/internal/apitest"
+	"github.com/revkv/kv/internal/header"
 )
 
 func increment(old kv.Entry) ([]byte, error) {
@@ -44,25 +45,27 @@ func TestEditTakesTurns(t *testing.T) {
 	require.Equal(t, 1000, calls)
 }
 
-// Edit sees a write that came in between, and a marker.
+// Edit sees a write that came in between, and a marker. Its retry keeps a value intact that looks
+// like encoded headers.
 func TestEditAgain(t *testing.T) {
 	b, err := kv.New().CreateBucket(t.Context(), kv.Config{Bucket: "counters"})
 	require.NoError(t, err)
 	require.NoError(t, errOf(b.Delete(t.Context(), "visits")))
+	headers := map[string][]string{"By": {"ann"}}
 	var seen []kv.Operation
 	revision, err := b.Edit(t.Context(), "visits", func(old kv.Entry) ([]byte, error) {
 		if seen = append(seen, old.Operation); len(seen) == 1 {
 			_, err := b.PutString(t.Context(), "visits", "7")
 			require.NoError(t, err)
 		}
-		return increment(old)
-	})
+		return append([]byte(header.Encode(headers)), old.Value...), nil
+	}, kv.Headers(headers))
 	require.NoError(t, err)
 	require.EqualValues(t, 3, revision)
 	require.Equal(t, []kv.Operation{kv.Delete, kv.Put}, seen)
 	e, err := b.Get(t.Context(), "visits")
 	require.NoError(t, err)
-	require.Equal(t, "8", string(e.Value))
+	require.Equal(t, header.Encode(headers)+"7", string(e.Value))
 }
 
 // An error ends Edit, and so does the context while it waits. Nothing is written.
