@@ -76,8 +76,8 @@ func TestEvictionStopsBeforeASmallerDepthAdmitsWrites(t *testing.T) {
 			synctest.Wait()
 			return nil
 		}
-		require.NoError(t, b.Configure(t.Context(), depth(4), save, func() {}))
-		require.EqualValues(t, 3, b.Published())
+		require.NoError(t, b.Configure(t.Context(), engine.Config{Depth: 4, MaxBytes: 100}, save, func() {}))
+		require.EqualValues(t, 3, b.Published(), "neither write is rejected")
 		require.False(t, b.BeginsAt("a", 3))
 	})
 }
