@@ -2,6 +2,7 @@ package wal
 
 import (
 	"errors"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -97,6 +98,26 @@ func TestAppendStartsCompactionOnceEnoughIsTrimmed(t *testing.T) {
 			require.Equal(t, c.starts, l.env.Metrics.Compactions.Load() > 0)
 		})
 	}
+}
+
+// Two runs would choose the same segments.
+func TestCheckDuringARunStartsNoOther(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, _ := logWithBacklog(t)
+		resume := make(chan struct{})
+		defer close(resume)
+		var steps atomic.Int32
+		l.compaction.syncActive = func() error {
+			steps.Add(1)
+			<-resume
+			return nil
+		}
+
+		checkForWork(l)
+		checkForWork(l)
+
+		require.EqualValues(t, 1, steps.Load())
+	})
 }
 
 func TestPauseAfterAFailedStepDoublesUnlessTheDiskIsFull(t *testing.T) {

@@ -252,6 +252,18 @@ func TestSegmentGrowsUpToTheLimitOfTheFormatIfRotationsFail(t *testing.T) {
 	})
 }
 
+// The manifest on the disk may list the segment as sealed.
+func TestSegmentDoesNotGrowAfterARotationHasStoppedTheLog(t *testing.T) {
+	runWithLog(t, syncNever, func(t *testing.T, l *Log, disk *testDisk) {
+		require.NoError(t, commit(l, recordsOf(1)))
+		disk.inject(t, fault{kind: crashfs.Rename}, fault{kind: crashfs.SyncDir, err: syscall.EIO})
+
+		require.ErrorIs(t, commit(l, paddedRecord(2, firstRotateAt)), store.ErrFailed)
+
+		require.Less(t, disk.sizeOf(format.SegmentName(1)), int64(firstRotateAt))
+	})
+}
+
 func TestSegmentThatARotationPoisonsIsNotWrittenAgain(t *testing.T) {
 	runWithLog(t, syncNever, func(t *testing.T, l *Log, disk *testDisk) {
 		require.NoError(t, commit(l, recordsOf(1)))
