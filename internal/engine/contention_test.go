@@ -100,9 +100,9 @@ func rigEdit(digit byte, functions ...rigFunc) rigCall {
 	}
 }
 
-// rigTx is a transaction that writes the number of its attempt. The attempts before first
-// conflict. Without a key it only reads.
-func rigTx(key string, first byte, functions ...rigFunc) rigCall {
+// rigTx is a transaction that writes the number of its attempt. Attempts with a number below
+// firstToCommit return a conflict. Without a key it only reads.
+func rigTx(key string, firstToCommit byte, functions ...rigFunc) rigCall {
 	return func(r *turnRig) error {
 		var attempt byte
 		_, err := r.Transact(r.ctx, func(tx *Tx) error {
@@ -114,7 +114,7 @@ func rigTx(key string, first byte, functions ...rigFunc) rigCall {
 			if key != "" {
 				tx.Write(w)
 			}
-			if attempt < first {
+			if attempt < firstToCommit {
 				return &TxConflict{}
 			}
 			return nil
@@ -132,7 +132,7 @@ func onAttempt(attempt byte, f rigFunc) rigFunc {
 	}
 }
 
-// inLateAttempt calls f in the first attempt of a transaction that has a lease.
+// inLateAttempt calls f in the third attempt of a transaction, which is the first with a lease.
 func (r *turnRig) inLateAttempt(f func(*Tx)) error {
 	return rigTx("", 3, onAttempt(3, func(_ *turnRig, tx *Tx, _ *Write) { f(tx) }))(r)
 }

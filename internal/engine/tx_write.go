@@ -102,9 +102,10 @@ func (tx *Tx) inherit(w, previous *Write) {
 	w.TTL = previous.TTL
 	w.Deadline = previous.Deadline
 
-	// A deadline from the bucket's TTL becomes the version's own. On a cluster it does not, because
-	// such a write would remove the history of its key, and a plain bucket would reject it. Nor does
-	// it replace an absolute deadline, which could pass before the TTL that starts at the commit.
+	// If the previous write expires by the bucket's TTL, w gets that TTL as its own, so that a later
+	// change of the bucket's TTL cannot extend it. There are two exceptions. On a cluster, a write with
+	// its own TTL would remove the history of its key, and a plain bucket would reject it. And an
+	// absolute deadline stays, because it could pass before a TTL that starts at the commit.
 	if tx.engine.ownsLog() && w.Deadline == 0 && tx.view.config.expiresByTTL(previous.version) {
 		w.TTL = tx.view.config.TTL
 	}

@@ -71,7 +71,7 @@ type profile struct {
 	calm        bool // few calls need all keys
 	timed       bool // keys and markers can expire
 	limited     bool // the bucket can get MaxBytes
-	startsEmpty bool // otherwise the first call loads all keys
+	startsEmpty bool // otherwise the first call writes all keys
 }
 
 // A life is the history of one directory.
@@ -79,7 +79,7 @@ type life struct {
 	*rand.Rand
 	profile
 	t        *testing.T
-	plans    *rand.Rand // independent of results, which after a crash depend on the scheduler
+	plans    *rand.Rand // separate, so that a seed has the same plans whatever a crash leaves
 	dir      directory
 	memory   *handle
 	follower *handle  // a Live reader that outlasts runs, or nil
@@ -135,7 +135,7 @@ func (l *life) oneIn(n int) bool { return l.IntN(n) == 0 }
 
 func pick[T any](l *life, of ...T) T { return of[l.IntN(len(of))] }
 
-// fork returns a generator for choices that depend on the scheduler, so that they shift no others.
+// fork returns a separate generator, so that draws from one do not shift the sequence of the other.
 func (l *life) fork() *rand.Rand { return rand.New(rand.NewPCG(l.Uint64(), 0)) }
 
 // pass lets time pass, and waits for the work that was due.
