@@ -1,4 +1,4 @@
-package rollback
+package onserver
 
 import (
 	"testing"
@@ -7,16 +7,16 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/cmd/kv/internal/backend"
 )
 
 func TestDeadlinesThatAServerCannotTellApart(t *testing.T) {
 	written := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
+	exact := func(ttl time.Duration) time.Duration { return ttl }
 	for offset, want := range map[time.Duration]bool{0: true, -time.Second: true, time.Second: true, time.Minute: false, -time.Minute: false} {
 		c := kv.Change{
 			Before: kv.Entry{Expires: written.Add(time.Hour)},
 			Now:    kv.Entry{Created: written, Expires: written.Add(time.Hour + offset)},
 		}
-		require.Equal(t, want, hasRestoredDeadline(c, kv.Config{}, backend.Limits{}), offset)
+		require.Equal(t, want, IsRestored(&c, kv.Config{}, exact), offset)
 	}
 }

@@ -1,0 +1,135 @@
+package kvundo
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv"
+)
+
+// A busyTarget has a service that writes right before each attempt of a rollback.
+type busyTarget struct {
+	bucketTarget
+	before  func(changes []kv.Change) error
+	commits []int // their sizes
+}
+
+func (b *busyTarget) Revert(ctx context.Context, changes []kv.Change) error {
+	if err := b.before(changes); err != nil {
+		return err
+	}
+	err := b.bucketTarget.Revert(ctx, changes)
+	if err == nil {
+		b.commits = append(b.commits, len(changes))
+	}
+	return err
+}
+
+// spoiled returns a bucket in which a job has zeroed the price of each key, and the plan to undo
+// that.
+func spoiled(t *testing.T, keys int, opts Options) (*busyTarget, *Plan) {
+	b, err := kv.New().CreateBucket(t.Context(), kv.Config{Bucket: "B", History: 20})
+	require.NoError(t, err)
+	for _, price := range []int{9, 0} {
+		var ops []kv.Op
+		for i := range keys {
+			ops = append(ops, kv.PutOp(fmt.Sprint("k", i), fmt.Appendf(nil, `{"price":%d}`, price)))
+		}
+		_, err = b.Apply(t.Context(), ops...)
+		require.NoError(t, err)
+	}
+	opts.Since = Revision(uint64(keys))
+	plan, err := NewPlan(t.Context(), b, opts)
+	require.NoError(t, err)
+	return &busyTarget{bucketTarget: bucketTarget{Bucket: b}}, plan
+}
+
+func keysLeft(verdicts []Verdict, reason Reason) (keys []string) {
+	for _, v := range verdicts {
+		if v.LeftAlone == reason {
+			keys = append(keys, v.Key)
+		}
+	}
+	return keys
+}
+
+func TestRollbackContinuesInBatchesOnlyBesideASteadyWriter(t *testing.T) {
+	const keys = 2*batchSize + 10
+	for writes, commits := range map[int][]int{0: {keys}, 2: {keys - 2}, 4: {batchSize - 1, batchSize, 7}} {
+		b, plan := spoiled(t, keys, Options{})
+		var written []string
+		b.before = func(changes []kv.Change) (err error) {
+			if len(written) < writes {
+				written = append(written, changes[0].Now.Key)
+				_, err = b.PutString(t.Context(), changes[0].Now.Key, "later")
+			}
+			return err
+		}
+		verdicts, inBatches, err := plan.applyTo(t.Context(), b)
+		require.NoError(t, err)
+		assert.Equal(t, commits, b.commits)
+		assert.Equal(t, len(commits) > 1, inBatches)
+		assert.Equal(t, written, keysLeft(verdicts, WrittenLater))
+		assert.Len(t, keysLeft(verdicts, ""), keys-writes)
+	}
+}
+
+func TestFailedRollbackReturnsOnlyTheKeysThatItHasWritten(t *testing.T) {
+	b, plan := spoiled(t, 2*batchSize, Options{})
+	errFull := errors.New("the server is full")
+	b.before = func(changes []kv.Change) error {
+		switch {
+		case len(changes) > batchSize:
+			return errors.ErrUnsupported
+		case len(b.commits) > 0:
+			return errFull
+		}
+		return nil
+	}
+	verdicts, inBatches, err := plan.applyTo(t.Context(), b)
+	require.ErrorIs(t, err, errFull)
+	assert.Equal(t, plan.Keys[:batchSize], verdicts)
+	assert.False(t, inBatches, "no concurrent write was the cause")
+}
+
+func TestBusyKeyIsMergedAgainUpToFiveTimes(t *testing.T) {
+	for _, opts := range []Options{{Merge: true, Until: Revision(2)}, {Fields: []string{"price"}}} {
+		for writes, price := range map[int]int{5: 9, 6: 0} {
+			b, plan := spoiled(t, 1, opts)
+			planned := slices.Clone(plan.Keys)
+			note := 0
+			b.before = func([]kv.Change) (err error) {
+				if note < writes {
+					note++
+					_, err = b.PutString(t.Context(), "k0", fmt.Sprintf(`{"price":0,"note":%d}`, note))
+				}
+				return err
+			}
+			verdicts, _, err := plan.applyTo(t.Context(), b)
+			require.NoError(t, err)
+			e, err := b.Get(t.Context(), "k0")
+			require.NoError(t, err)
+			assert.Equal(t, fmt.Sprintf(`{"price":%d,"note":%d}`, price, writes), string(e.Value))
+			assert.Equal(t, price == 0, verdicts[0].LeftAlone == WrittenLater)
+			assert.Equal(t, planned, plan.Keys)
+		}
+	}
+}
+
+func TestFieldThatIsChangedAfterThePlanStays(t *testing.T) {
+	b, plan := spoiled(t, 2, Options{Fields: []string{"price"}})
+	for key, value := range map[string]string{"k0": `{"price":7}`, "k1": `{"price":9}`} {
+		_, err := b.PutString(t.Context(), key, value)
+		require.NoError(t, err)
+	}
+	verdicts, err := plan.Apply(t.Context())
+	require.NoError(t, err)
+	require.Len(t, verdicts, 1, "k1 has nothing left to undo")
+	assert.Equal(t, Verdict{Key: "k0", LeftAlone: Superseded, Merged: true, Conflicts: []string{"price"}}, verdicts[0])
+}
