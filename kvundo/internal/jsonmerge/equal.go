@@ -54,7 +54,11 @@ func isEmpty(value []byte) bool {
 	return slices.ContainsFunc(empty, func(e string) bool { return isEqual(value, []byte(e), 0) })
 }
 
+// isAbsent reports whether a field is missing or null.
 func isAbsent(value []byte) bool { return value == nil || string(value) == "null" }
+
+// areBlank reports whether one of two values is absent, and the other empty.
+func areBlank(a, b []byte) bool { return isAbsent(a) && isEmpty(b) || isAbsent(b) && isEmpty(a) }
 
 func isNumber(text []byte) bool { return text[0] == '-' || '0' <= text[0] && text[0] <= '9' }
 

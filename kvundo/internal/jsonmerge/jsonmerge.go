@@ -1,5 +1,5 @@
 // Package jsonmerge is a three-way merge of JSON objects, field by field, that preserves their
-// text.
+// text. It also copies single fields from one object into another.
 //
 // Only objects have fields, and they can be nested. Every other value is an atom: an array, a
 // scalar, an object with duplicate names, text that is not JSON, and a value beyond the limits of
@@ -99,7 +99,7 @@ func (m *merger) merge(base, other, edited []byte) []byte {
 	}
 	isField := depth > 0
 	isKept := isEqual(base, edited, depth)
-	isCarried := isKept || isField && (isAbsent(edited) && isEmpty(base) || isAbsent(base) && isEmpty(edited))
+	isCarried := isKept || isField && areBlank(base, edited)
 	if m.listsCarried {
 		if isCarried {
 			m.listField(&m.listed)

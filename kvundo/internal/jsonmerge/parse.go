@@ -80,12 +80,19 @@ func unquote(quoted []byte) string {
 	}
 	var s string
 	err := json.Unmarshal(quoted, &s)
-	const replacement = string(utf8.RuneError)
-	lower := strings.ReplaceAll(strings.ToLower(strings.ToValidUTF8(string(content), "?")), `\\`, "?")
-	if err != nil || strings.Count(s, replacement) > strings.Count(lower, replacement)+strings.Count(lower, `\ufffd`) {
+	if err != nil || strings.Count(s, replacement) > countReplacements(content) {
 		return string(quoted)
 	}
 	return s
+}
+
+// replacement is the character U+FFFD.
+const replacement = string(utf8.RuneError)
+
+// countReplacements returns how often the text of a string spells out that character, escaped or not.
+func countReplacements(content []byte) int {
+	text := strings.ReplaceAll(string(content), `\\`, "?") // an escaped backslash begins no escape
+	return strings.Count(text, replacement) + strings.Count(strings.ToLower(text), `\ufffd`)
 }
 
 // skipSpace returns the offset of the first byte from at on that is not white space.

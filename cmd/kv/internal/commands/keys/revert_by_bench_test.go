@@ -52,7 +52,7 @@ func BenchmarkRevertBy(b *testing.B) {
 }
 
 // BenchmarkRevertMerge previews the rollback of a job whose every record was edited since, without
-// and with a merge. The time must grow with the number of keys, also in a bucket with a TTL.
+// and with a merge, and of one field. The time must grow with the number of keys, also in a bucket with a TTL.
 func BenchmarkRevertMerge(b *testing.B) {
 	for source, settings := range map[string]string{"history": "--history 5", "ttl": "--history 5 --ttl 1h", "repository": "--history 1"} {
 		for _, keys := range []int{10_000, 100_000} {
@@ -78,7 +78,7 @@ func BenchmarkRevertMerge(b *testing.B) {
 						run(b, "", "backup", backups, "--keep", "1h")
 					}
 				}
-				for name, flag := range map[string]string{"plain": "--merge=false", "merge": "--merge"} {
+				for name, flag := range map[string]string{"plain": "--merge=false", "merge": "--merge", "field": "--field=price"} {
 					words := []string{"revert", "B", "bike.>", "--at", fmt.Sprint(keys), "--by", "Job: sweeper", flag, "--dry-run"}
 					if source == "repository" {
 						words = append(words, "--from", backups)
