@@ -2,7 +2,6 @@ package jsonmerge
 
 import (
 	"bytes"
-	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -31,7 +30,10 @@ func isEqual(a, b []byte, depth int) bool {
 		return areEqualArrays(a, b, depth)
 	}
 	x, y := parseObject(a), parseObject(b)
-	return x != nil && y != nil && maps.EqualFunc(x.values, y.values, func(a, b []byte) bool { return isEqual(a, b, depth+1) })
+	if x == nil || y == nil || len(x.fields) != len(y.fields) {
+		return false
+	}
+	return !slices.ContainsFunc(x.fields, func(f field) bool { return !isEqual(f.value, y.get(f.name), depth+1) })
 }
 
 func areEqualArrays(a, b []byte, depth int) bool {

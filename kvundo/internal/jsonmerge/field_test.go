@@ -2,8 +2,11 @@ package jsonmerge
 
 import (
 	"encoding/json"
+	"fmt"
+	"strings"
 	"testing"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
@@ -49,4 +52,21 @@ func FuzzWith(f *testing.F) {
 			require.True(t, p.Overlaps(changed), changed)
 		}
 	})
+}
+
+func TestObjectsWithManyFields(t *testing.T) {
+	for n := fewFields - 1; n <= fewFields+2; n++ {
+		text := func(changed int, last string) []byte {
+			var members []string
+			for i := range n {
+				members = append(members, fmt.Sprintf(`"f%d":%t`, i, i == changed))
+			}
+			return []byte("{" + strings.Join(members, ",") + last + "}")
+		}
+		for i := range n {
+			restored := Parse(text(-1, "")).With(Parse(text(i, "")), Path{fmt.Sprint("f", i)})
+			assert.Equal(t, string(text(i, "")), string(restored.Text))
+			assert.Nil(t, Parse(text(-1, fmt.Sprintf(`,"f%d":1`, i))), "a duplicate name")
+		}
+	}
 }

@@ -133,7 +133,7 @@ func (m *merger) listField(list *[]string) {
 func (m *merger) mergeObjects(base, other, edited *object) []byte {
 	return rebuild(edited, other, func(name string) []byte {
 		m.path = append(m.path, name)
-		value := m.merge(base.values[name], other.values[name], edited.values[name])
+		value := m.merge(base.get(name), other.get(name), edited.get(name))
 		m.path = m.path[:len(m.path)-1]
 		return value
 	})
@@ -142,7 +142,7 @@ func (m *merger) mergeObjects(base, other, edited *object) []byte {
 // rebuild returns the text of edited with other values, of which nil drops a field. It keeps the
 // order of the fields, and appends those that only other has.
 func rebuild(edited, other *object, valueOf func(name string) []byte) []byte {
-	text := slices.Clone(edited.opening)
+	text := append(make([]byte, 0, edited.size), edited.opening...)
 	add := func(f field) {
 		value := valueOf(f.name)
 		if value == nil {
@@ -159,7 +159,7 @@ func rebuild(edited, other *object, valueOf func(name string) []byte) []byte {
 		add(f)
 	}
 	for _, f := range other.fields {
-		if edited.values[f.name] == nil {
+		if edited.get(f.name) == nil {
 			add(f)
 		}
 	}

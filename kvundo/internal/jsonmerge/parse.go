@@ -15,25 +15,61 @@ const whiteSpace = " \t\r\n"
 // An object is the text of a JSON object in pieces.
 type object struct {
 	opening, closing []byte // the braces, with the white space before them and at the end
+	size             int    // of the text
 	fields           []field
-	values           map[string][]byte // by name
+	places           map[string]int // of the fields by their names; nil if there are few
 }
 
-// A field is the text between two values of an object.
+// fewFields is the number of fields up to which a linear search is faster than building a map
+// (BenchmarkRevertMerge of the command).
+const fewFields = 16
+
+// get returns the value of a field, or nil.
+func (o *object) get(name string) []byte {
+	if o.places != nil {
+		if i, found := o.places[name]; found {
+			return o.fields[i].value
+		}
+		return nil
+	}
+	for i := range o.fields {
+		if o.fields[i].name == name {
+			return o.fields[i].value
+		}
+	}
+	return nil
+}
+
+func (o *object) add(f field) {
+	o.fields = append(o.fields, f)
+	if len(o.fields) <= fewFields {
+		return
+	}
+	if o.places == nil {
+		o.places = map[string]int{}
+	}
+	for i := len(o.places); i < len(o.fields); i++ {
+		o.places[o.fields[i].name] = i
+	}
+}
+
+// A field is the text from one value of an object to the end of the next.
 type field struct {
 	name        string
 	beforeComma []byte // white space
 	label       []byte // the name and the colon, with the white space around them
+	value       []byte
 }
 
 // parseObject returns nil unless text is an object without duplicate names.
 func parseObject(text []byte) *object {
+	const usualFields = 6
 	at := skipSpace(text, 0)
 	if at == len(text) || text[at] != '{' {
 		return nil
 	}
 	at++
-	o := &object{opening: text[:at], values: map[string][]byte{}}
+	o := &object{opening: text[:at], size: len(text), fields: make([]field, 0, usualFields)}
 	for next := skipSpace(text, at); text[next] != '}'; next = skipSpace(text, at) {
 		var f field
 		if text[next] == ',' {
@@ -46,12 +82,12 @@ func parseObject(text []byte) *object {
 		valueStart := skipSpace(text, colon+1)
 		f.name = unquote(text[nameStart:nameEnd])
 		f.label = text[at:valueStart]
-		if o.values[f.name] != nil {
+		if o.get(f.name) != nil {
 			return nil
 		}
 		at = skipValue(text, valueStart)
-		o.fields = append(o.fields, f)
-		o.values[f.name] = text[valueStart:at]
+		f.value = text[valueStart:at]
+		o.add(f)
 	}
 	o.closing = text[at:]
 	return o
