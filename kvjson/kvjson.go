@@ -30,6 +30,7 @@ type Entry struct {
 
 // New returns the JSON form of an entry.
 func New(e kv.Entry) Entry {
+	// Listings and event streams write the same fields with jsonstring.AppendEntry.
 	j := Entry{
 		Bucket: e.Bucket, Key: e.Key, Revision: e.Revision, Operation: e.Operation.String(),
 		Created: e.Created, Expires: e.Expires, Delta: e.Delta, Headers: e.Headers,

@@ -11,6 +11,7 @@ package header
 import (
 	"bytes"
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 	"strings"
@@ -91,4 +92,16 @@ func Decode(text []byte) map[string][]string {
 		}
 	}
 	return headers
+}
+
+// All yields the names and values that Decode finds in a text, in the order of their lines. They share
+// the memory of the text.
+func All(text []byte) iter.Seq2[[]byte, []byte] {
+	return func(yield func(name, value []byte) bool) {
+		for line := range bytes.SplitSeq(text, []byte(newline)) {
+			if name, value, ok := bytes.Cut(line, []byte(separator)); ok && !yield(name, value) {
+				return
+			}
+		}
+	}
 }

@@ -9,18 +9,32 @@ import (
 	"github.com/revkv/kv/store"
 )
 
-// BenchmarkReader reads an export as a Writer writes it. Lines with a flag have a parser of their own.
-func BenchmarkReader(b *testing.B) {
-	b.Run("common", func(b *testing.B) { benchmarkReader(b, store.Put, "orders.") })
-	b.Run("foreign-keys", func(b *testing.B) { benchmarkReader(b, store.Put|store.ForeignKey, "orders:") })
+// eachRecord runs a benchmark for each kind of revision. All have a value in JSON.
+func eachRecord(b *testing.B, run func(*testing.B, store.Record)) {
+	const order = `{"id":7,"customer":"Zoë Müller","city":"東京","items":[{"sku":"A-17","count":2}],"status":"paid"}`
+	plain := store.Record{Revision: 1, Operation: store.Put, Key: "orders.", Value: []byte(order), Created: 1e18}
+	foreign := plain
+	foreign.Key = "orders:"
+	foreign.Operation |= store.ForeignKey
+	withHeader := plain
+	withHeader.SetHeaders(map[string][]string{"author": {"nightly-import"}})
+	b.Run("plain", func(b *testing.B) { run(b, plain) })
+	b.Run("foreign-keys", func(b *testing.B) { run(b, foreign) })
+	b.Run("header", func(b *testing.B) { run(b, withHeader) })
 }
 
-func benchmarkReader(b *testing.B, op store.Operation, prefix string) {
+// BenchmarkReader reads an export as a Writer writes it.
+func BenchmarkReader(b *testing.B) { eachRecord(b, benchmarkReader) }
+
+func benchmarkReader(b *testing.B, model store.Record) {
 	var text bytes.Buffer
 	w := NewWriter(&text)
-	_ = w.Header(config{Bucket: "B"}, 1<<20, op != store.Put)
+	_ = w.Header(config{Bucket: "B"}, 1<<20, model.Operation != store.Put)
 	for i := range uint64(1000) {
-		_ = w.Record(store.Record{Revision: i + 1, Operation: op, Key: fmt.Sprint(prefix, i), Value: bytes.Repeat([]byte("v"), 128), Created: int64(i)})
+		r := model
+		r.Revision = i + 1
+		r.Key = fmt.Sprint(model.Key, i)
+		_ = w.Record(r)
 	}
 	_ = w.Close()
 	b.SetBytes(int64(text.Len()))
@@ -38,9 +52,10 @@ func benchmarkReader(b *testing.B, op store.Operation, prefix string) {
 }
 
 // BenchmarkWriter writes one revision.
-func BenchmarkWriter(b *testing.B) {
+func BenchmarkWriter(b *testing.B) { eachRecord(b, benchmarkWriter) }
+
+func benchmarkWriter(b *testing.B, r store.Record) {
 	w := NewWriter(io.Discard)
-	r := store.Record{Revision: 1, Operation: store.Put, Key: "orders.1", Value: bytes.Repeat([]byte("v"), 128), Created: 1e18}
 	for b.Loop() {
 		if err := w.Record(r); err != nil {
 			b.Fatal(err)
