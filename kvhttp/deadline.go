@@ -7,8 +7,8 @@ import (
 )
 
 const (
-	// writeTimeout is how long a client may take to read an event. It replaces the WriteTimeout of
-	// the server, which limits the whole response.
+	// writeTimeout is how long a client may take to read a batch of events. It replaces the
+	// WriteTimeout of the server, which limits the whole response.
 	writeTimeout = time.Minute
 
 	// extendInterval is how often a busy stream moves its deadline (BenchmarkStreams).
@@ -26,7 +26,7 @@ type writeDeadline struct {
 	extended   time.Time                // only extend uses it, without mu
 }
 
-// extend allows for the next event.
+// extend allows for writing a batch, and for the wait until the next one.
 func (d *writeDeadline) extend() {
 	if time.Since(d.extended) < extendInterval {
 		return
