@@ -7,6 +7,9 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/kvjson"
 )
 
 func output(t *testing.T, width int, write func(*Screen)) string {
@@ -49,6 +52,27 @@ func TestStreamedArrayIsOneDocument(t *testing.T) {
 			array.Close()
 		}))
 	}
+}
+
+func TestAddEntryAgreesWithAdd(t *testing.T) {
+	entries := []kv.Entry{
+		{Key: "a", Operation: kv.Put, Delta: 1, Value: []byte("{\"<é>\":\"\u202e\x7f\"}"), Headers: map[string][]string{"by": {"\xff", "\u202e"}}},
+		{Key: "b\xff", Operation: kv.Put, Value: []byte(strings.Repeat("\xff", 1000))},
+		{Key: "c", Operation: kv.Delete},
+	}
+	listing := func(add func(*JSONArray, *kv.Entry) error) string {
+		return output(t, 0, func(s *Screen) {
+			array := s.NewJSONArray()
+			for _, e := range entries {
+				require.NoError(t, add(array, &e))
+			}
+			array.Close()
+		})
+	}
+	want := listing(func(a *JSONArray, e *kv.Entry) error { return a.Add(kvjson.New(*e)) })
+	require.Equal(t, want, listing((*JSONArray).AddEntry))
+	withoutDelta := strings.NewReplacer("\n    \"delta\": 1,", "", ",\n    \"delta\": 0", "").Replace(want)
+	require.Equal(t, withoutDelta, listing((*JSONArray).AddEntryWithoutDelta))
 }
 
 func BenchmarkJSONWriter(b *testing.B) {
