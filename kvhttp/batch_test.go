@@ -1,9 +1,11 @@
 package kvhttp_test
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -113,5 +115,48 @@ func TestSlowClientReceivesAllBatches(t *testing.T) {
 			body.Write(part[:n])
 		}
 		require.Equal(t, len(entries), strings.Count(body.String(), "\ndata: {"))
+	})
+}
+
+// The flow control of HTTP/2 passes on the pace of the reader, where TCP would hide it in buffers.
+func TestSlowClientOfHTTP2KeepsItsStream(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const keys, bytesPerSecond = 1000, 100
+		b := newBucket(t, kv.New(), kv.Config{})
+		for i := range keys {
+			_, err := b.Put(t.Context(), fmt.Sprint("k", i), []byte("value"))
+			require.NoError(t, err)
+		}
+		var protocols http.Protocols
+		protocols.SetUnencryptedHTTP2(true)
+		listener := make(pipes)
+		server := &http.Server{Handler: &kvhttp.Handler{Bucket: b}, Protocols: &protocols}
+		go func() { _ = server.Serve(listener) }()
+		defer server.Close()
+		transport := &http.Transport{
+			Protocols: &protocols,
+			HTTP2:     &http.HTTP2Config{MaxReceiveBufferPerStream: 1 << 16},
+			DialContext: func(context.Context, string, string) (net.Conn, error) {
+				client, conn := net.Pipe()
+				listener <- conn
+				return client, nil
+			},
+		}
+		request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://localhost/", nil)
+		require.NoError(t, err)
+		request.Header.Set("Accept", "text/event-stream")
+		response, err := transport.RoundTrip(request)
+		require.NoError(t, err)
+		defer response.Body.Close()
+
+		var body strings.Builder
+		part := make([]byte, bytesPerSecond)
+		for !strings.Contains(body.String(), "event: ready") {
+			time.Sleep(time.Second)
+			n, err := response.Body.Read(part)
+			require.NoError(t, err)
+			body.Write(part[:n])
+		}
+		require.Equal(t, keys, strings.Count(body.String(), "\ndata: {"))
 	})
 }
