@@ -2,13 +2,14 @@
 //
 // A [Table] has a row for each exported call that takes a context. [Table.Run] makes every call
 // against every [Obstacle], such as an fsync that does not return, with a short deadline. The call
-// must return while the obstacle lasts. It may succeed, or fail with the error of the context, and
-// in that case it must have changed nothing.
+// must return while the obstacle lasts. It may succeed, or fail with the error of the context, but
+// not with its cause. After a failure it must have changed nothing.
 package deadlines
 
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -106,7 +107,8 @@ func (o Obstacle) testWithin(t *testing.T, row Row, limit time.Duration) {
 	remove := sync.OnceFunc(o.Begin(t, env))
 	defer remove()
 
-	ctx, cancel := context.WithTimeout(context.Background(), Timeout)
+	cause := errors.New("the cause of the context")
+	ctx, cancel := context.WithTimeoutCause(context.Background(), Timeout, cause)
 	defer cancel()
 	result := make(chan error, 1)
 	go func() { result <- call(ctx) }()
@@ -120,6 +122,7 @@ func (o Obstacle) testWithin(t *testing.T, row Row, limit time.Duration) {
 	remove()
 	if err != nil {
 		require.ErrorIs(t, err, context.DeadlineExceeded)
+		require.NotErrorIs(t, err, cause)
 		require.Equal(t, before, env.contents(t), "the call failed, but changed the database")
 	}
 }

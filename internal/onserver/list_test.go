@@ -315,3 +315,11 @@ func TestPurgesTimeOutOnlyAfterASilence(t *testing.T) {
 		assert.Equal(t, answered*timeout/2+timeout, time.Since(began))
 	})
 }
+
+// In an errgroup, the cause of a context can be the timeout of another task.
+func TestCancelledPurgesAreNoTimeout(t *testing.T) {
+	ctx, cancel := context.WithCancelCause(t.Context())
+	cancel(context.DeadlineExceeded)
+	errs := SendPurges(ctx, 1, time.Hour, func(ctx context.Context, _ int) error { return ctx.Err() })
+	assert.Equal(t, []error{context.Canceled}, errs)
+}
