@@ -44,7 +44,9 @@ func TestHistoryOfServerLikeDirectory(t *testing.T) {
 		for _, format := range []string{"", " --json"} {
 			args := strings.Fields("history " + line + format)
 			want, got := clitest.RunIn(t, dir, "", args...), clitest.RunOn(t, url, "", args...)
-			want.Out, got.Out = clitest.WithNarrowTimes(want.Out), clitest.WithNarrowTimes(got.Out) // a second can end in between
+			want.Out, got.Out = clitest.WithNarrowTimes(want.Out), clitest.WithNarrowTimes(got.Out)
+			// The note on a time in the future has the present time, and a second can end between the runs.
+			want.Err, got.Err = clitest.Times.ReplaceAllString(want.Err, "time"), clitest.Times.ReplaceAllString(got.Err, "time")
 			require.Equal(t, want, got, args)
 		}
 	}
