@@ -138,21 +138,36 @@ func (f *maskFinder) find(v reflect.Value, forced bool) reflect.Type {
 // isMasked reports whether the marshaler of v, which has a pointer receiver, loses data.
 func isMasked(v reflect.Value) bool {
 	t := v.Type()
-	p := reflect.New(t)
-	p.Elem().Set(v)
-	data, _ := json.Marshal(p.Interface()) // it has succeeded for the whole value
 	if t.Kind() == reflect.Struct && isString(t) {
-		// The default encoding lacks the string too. A mask shows in an output that ignores it.
-		ofZero, _ := json.Marshal(reflect.New(t).Interface())
-		decoded := reflect.New(t)
-		return bytes.Equal(data, ofZero) && (json.Unmarshal(data, decoded.Interface()) != nil || !decoded.Elem().Equal(v))
+		return isMaskedWrapper(v)
 	}
 	plain, err := json.Marshal(v.Interface())
-	if err != nil || keepsFields(t, data, plain) {
+	if err != nil {
 		return false
 	}
-	// If the unmarshaler cannot read the default encoding either, the pair defines the stored form.
-	return !isUnmarshaler(p.Type()) || keepsFields(t, plain, plain)
+	if isUnmarshaler(reflect.PointerTo(t)) && !keepsFields(t, plain, plain) {
+		return false // the pair of methods defines the only readable form
+	}
+	return !keepsFields(t, marshalCopy(v), plain)
+}
+
+// isMaskedWrapper is isMasked for a struct with an unexported string, which the default encoding
+// lacks too. A mask shows in an output that ignores the string.
+func isMaskedWrapper(v reflect.Value) bool {
+	data := marshalCopy(v)
+	if !bytes.Equal(data, marshalCopy(reflect.Zero(v.Type()))) {
+		return false
+	}
+	decoded := reflect.New(v.Type())
+	return json.Unmarshal(data, decoded.Interface()) != nil || !decoded.Elem().Equal(v)
+}
+
+// marshalCopy encodes an addressable copy of v. It returns nil after an error.
+func marshalCopy(v reflect.Value) []byte {
+	p := reflect.New(v.Type())
+	p.Elem().Set(v)
+	data, _ := json.Marshal(p.Interface())
+	return data
 }
 
 // keepsFields reports whether data decodes to a t whose default encoding is equivalent to plain.
