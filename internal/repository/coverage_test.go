@@ -3,6 +3,7 @@ package repository
 import (
 	"errors"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -45,4 +46,40 @@ func TestCoverageNamesThePointOfACorruptRecord(t *testing.T) {
 	rows, c := s.writes(Query{})
 	require.Empty(t, rows)
 	require.ErrorContains(t, errors.Join(c.Damage...), s.paths[0]+", segment 1")
+}
+
+func TestCoverageHasTheLastPointBeforeEachBreak(t *testing.T) {
+	steady := withBucket("steady", bucketEntry{Bucket: "steady", Created: 1})
+	recreated := bucketEntry{Bucket: "shop", Created: 2}
+	s := newSketch(t)
+	s.full(1, withShop(putOf(1, "a")), steady)
+	s.next(2)
+	s.next(3, withDeleted("shop"))
+	_, c := s.writes(Query{})
+	require.Equal(t, []time.Time{unix(2)}, c.Ends)
+	require.Empty(t, c.Renewed)
+
+	s.next(4, withBucket("shop", recreated, putOf(1, "a"), putOf(2, "b")))
+	s.full(5, withBucket("shop", recreated, putOf(1, "a")), steady)
+	_, c = s.writes(Query{})
+	require.Equal(t, []time.Time{unix(2), unix(2), unix(4)}, c.Ends)
+	require.Equal(t, []string{"shop"}, c.Renewed)
+}
+
+func TestCoverageNamesAnyBucketThatWentBack(t *testing.T) {
+	other := bucketEntry{Bucket: "other", Created: 1}
+	s := newSketch(t)
+	s.full(1, withBucket("other", other, putOf(1, "a")))
+	s.next(2, withWrites("other", putOf(2, "b")))
+	s.full(3, withBucket("other", other, putOf(1, "a")))
+	_, c := s.writes(Query{})
+	require.Equal(t, []string{"other"}, c.Renewed)
+}
+
+func TestBucketEndsWithItsRepository(t *testing.T) {
+	s := newSketch(t)
+	s.full(1, withShop(putOf(1, "a")))
+	s.another().full(2, withShop(putOf(1, "b")))
+	_, c := s.writes(Query{})
+	require.Equal(t, []time.Time{unix(1)}, c.Ends)
 }

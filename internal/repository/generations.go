@@ -15,6 +15,19 @@ type Generation struct {
 
 	LacksStart bool // its first points were pruned or deleted
 	LacksEnd   bool // the points before the replacement that has ended it were deleted
+
+	complete, last *place // the points of Complete and Last
+}
+
+// OpenComplete opens the point of g.Complete. Unlike [Open], it does not list all chains again, so
+// a visit of all generations takes linear time.
+func (g Generation) OpenComplete(ctx context.Context, progress func(done, total int64)) (*Point, error) {
+	return g.complete.open(ctx, progress)
+}
+
+// OpenLast is like OpenComplete, but opens the point of g.Last.
+func (g Generation) OpenLast(ctx context.Context, progress func(done, total int64)) (*Point, error) {
+	return g.last.open(ctx, progress)
 }
 
 // Generations returns the generations that lead to the newest point, from the earliest on. It reads
@@ -51,13 +64,17 @@ func (l line) generations() (found []Generation) {
 }
 
 func (l line) asGeneration() Generation {
-	last := l.end().last().time()
-	g := Generation{First: l[0].time(), Last: last, Complete: last, LacksStart: l[0].number > max(l[0].heldBelow, 1)}
+	last := place{line: l, chain: len(l) - 1, point: len(l.end().points) - 1}
+	complete := last
 	for p := range allPlaces([]line{l}) {
-		if e := p.entry(); !e.partial {
-			g.Complete = e.time()
+		if !p.entry().partial {
+			complete = p
 			break
 		}
 	}
-	return g
+	return Generation{
+		First: l[0].time(), Last: last.entry().time(), Complete: complete.entry().time(),
+		LacksStart: l[0].number > max(l[0].heldBelow, 1),
+		complete:   &complete, last: &last,
+	}
 }

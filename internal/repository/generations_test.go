@@ -44,6 +44,6 @@ func TestGenerationsOfALine(t *testing.T) {
 		},
 	}
 	for name, test := range tests {
-		assert.Equal(t, test.want, test.line.generations(), name)
+		assert.EqualExportedValues(t, test.want, test.line.generations(), name)
 	}
 }
