@@ -21,7 +21,7 @@ func complete(c *cli.Command, args []string, prefix string) (words []string, _ c
 	env.Ctx, cancel = context.WithTimeout(env.Ctx, 5*time.Second)
 	defer cancel()
 	switch c.ArgumentName(len(args)) {
-	case "file", "repository", "new-directory", "command":
+	case "file", "new-directory", "command":
 		return nil, cobra.ShellCompDirectiveDefault
 	case "bucket":
 		_ = env.WithBackend(cli.Reading, func(p backend.Backend) (err error) {

@@ -3,7 +3,7 @@
 //
 //	backup.go   backup; backup_points.go writes to a repository, and backup_server.go reads a server
 //	restore.go  restore
-//	refill.go   refill; refill_plan.go compares a loss with the database, and refill_apply.go writes
+//	refill.go   refill; package loss decides, refill_show.go prints, and refill_apply.go writes
 //	verify.go   verify; verify_repository.go checks a repository
 //	repair.go   repair
 //	report.go   the output of verify and repair
