@@ -15,9 +15,9 @@ import (
 // with several generations. Its points stay open until the end of t.
 func Find(t *task.Task, name string) *Report { return find(t, name, math.MaxInt) }
 
-// FindLatest is like Find, but takes linear time. It stops after a few generations of which the
-// newest point lacks keys, because each of those costs a pass over all later points. A staging
-// database that is recreated daily has one for each day.
+// FindLatest is like Find, but can omit the earlier ones of several losses. It stops after a few
+// generations of which the newest point lacks keys, because each of those costs a pass over all
+// later points. A staging database that is recreated daily has one for each day.
 func FindLatest(t *task.Task, name string) *Report {
 	const maxListed = 3
 	return find(t, name, maxListed)
@@ -56,7 +56,7 @@ func (s *search) run(maxListed int) error {
 	s.report.Replaced = generations[len(generations)-2].Last
 	for i := len(generations) - 1; i > 0; i-- {
 		old, next := generations[i-1], generations[i]
-		if s.listed == maxListed {
+		if s.listed >= maxListed && len(s.report.Losses) > 0 {
 			s.report.Unexamined = old.Last
 			return nil
 		}

@@ -140,3 +140,16 @@ func TestFindLatestSeesALossBehindManyReplacements(t *testing.T) {
 	assert.True(t, r.IsLost("shop"))
 	assert.Zero(t, r.Unexamined)
 }
+
+func TestFindLatestSeesALossBehindManyPasses(t *testing.T) {
+	s := newSite(t)
+	s.write("shop", "lost=1")
+	for range 6 {
+		s.lose()
+		s.write("shop", "session=1")
+	}
+	s.save()
+	s.erase("shop", "session")
+	s.save()
+	assert.True(t, FindLatest(s.task, s.points).IsLost("shop"))
+}
