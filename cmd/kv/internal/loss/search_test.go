@@ -2,11 +2,14 @@ package loss
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv/cmd/kv/internal/backend"
 )
 
 func TestEmptiedDirectoryIsALoss(t *testing.T) {
@@ -152,4 +155,27 @@ func TestFindLatestSeesALossBehindManyPasses(t *testing.T) {
 	s.erase("shop", "session")
 	s.save()
 	assert.True(t, FindLatest(s.task, s.points).IsLost("shop"))
+}
+
+// A silentServer lets each request for a bucket time out.
+type silentServer struct {
+	backend.Backend
+	requests int
+}
+
+func (s *silentServer) Bucket(context.Context, string) (backend.Bucket, error) {
+	s.requests++
+	return nil, context.DeadlineExceeded
+}
+
+func TestRunWithoutALossWaitsForOneTimeout(t *testing.T) {
+	s := newSite(t)
+	s.write("shop")
+	s.write("users")
+	s.save()
+	server := &silentServer{}
+	r, err := s.find().Plan(server, false)
+	require.NoError(t, err)
+	assert.ErrorContains(t, r.Unchecked, "bucket shop")
+	assert.Equal(t, 1, server.requests)
 }
