@@ -8,25 +8,9 @@ import (
 	"time"
 
 	"github.com/revkv/kv/internal/catalog"
+	repo "github.com/revkv/kv/internal/repository"
 	"github.com/revkv/kv/store"
 )
-
-// Deadline returns when a record expires, given the TTL of its bucket, or the zero time.
-func Deadline(r *store.Record, ttl time.Duration) (deadline time.Time) {
-	if ttl > 0 {
-		deadline = time.Unix(0, r.Created).Add(ttl)
-	}
-	if own := time.Unix(0, r.Deadline); r.Deadline != 0 && (deadline.IsZero() || own.Before(deadline)) {
-		deadline = own
-	}
-	return deadline
-}
-
-// IsExpiredValue reports whether a record is a value that has expired, given the TTL of its bucket.
-func IsExpiredValue(r *store.Record, ttl time.Duration) bool {
-	deadline := Deadline(r, ttl)
-	return r.Operation.Kind() == store.Put && !deadline.IsZero() && time.Until(deadline) <= 0
-}
 
 // Earliest has the earliest times of some records. It spares [CountIn] a pass over buckets in which
 // nothing can have expired. The zero value has no records.
@@ -66,7 +50,7 @@ func CountIn(ctx context.Context, backend store.Backend, bucket string, f Select
 		if err := catalog.Decode(b.Config, &entry); err != nil {
 			return nil, fmt.Errorf("bucket %s: %w", b.Name, err)
 		}
-		if entry.Importing || bucket != "" && entry.Bucket != bucket || !IsExpiredValue(&all.record, entry.TTL) {
+		if entry.Importing || bucket != "" && entry.Bucket != bucket || !repo.IsExpiredValue(&all.record, entry.TTL) {
 			continue
 		}
 		n, err := count(ctx, backend, b.Name, &entry, f)
@@ -100,7 +84,7 @@ func count(ctx context.Context, backend store.Backend, name string, entry *catal
 		if err := ctx.Err(); err != nil {
 			return 0, err
 		}
-		if f(r.Key, IsExpiredValue(&r.Record, entry.TTL)) {
+		if f(r.Key, repo.IsExpiredValue(&r.Record, entry.TTL)) {
 			n++
 		}
 	}

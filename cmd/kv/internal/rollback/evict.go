@@ -7,6 +7,7 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
+	"github.com/revkv/kv/internal/onserver"
 )
 
 // CanEvict reports whether a bucket drops its oldest revisions when it is full.
@@ -53,7 +54,7 @@ func TakeCensus(ctx context.Context, b backend.Bucket, changes []kv.Change) (Cen
 	}
 	for _, c := range changes {
 		if c.Before.Operation == kv.Put {
-			census[c.Now.Key] = backend.OwnDeadline(c.Before, b.Config())
+			census[c.Now.Key] = onserver.OwnDeadline(c.Before, b.Config())
 		} else {
 			delete(census, c.Now.Key)
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
+	"github.com/revkv/kv/internal/onserver"
 )
 
 // A Span is the range of revisions that a rollback has written. A rollback of that range undoes it,
@@ -88,7 +89,7 @@ func CheckHistoryKept(b backend.Bucket, reverted []kv.Change) error {
 	cfg := b.Config()
 	for i := range reverted {
 		c := &reverted[i]
-		hasTTL := c.Before.Operation == kv.Put && !backend.OwnDeadline(c.Before, cfg).IsZero()
+		hasTTL := c.Before.Operation == kv.Put && !onserver.OwnDeadline(c.Before, cfg).IsZero()
 		if hasTTL && c.Now.Revision > 0 {
 			return errors.New("a value with a TTL has removed the history of its key")
 		}

@@ -85,7 +85,7 @@ func (s *window) addByTime(w *repo.Write, at time.Time) {
 	}
 	isOfNext := s.next.IsZero() || w.Saved.Equal(s.next)
 	switch {
-	case !isOfNext, s.following > 0, copies.IsPlaceholder(w):
+	case !isOfNext, s.following > 0, w.IsPlaceholder():
 	case !time.Unix(0, w.Created).After(at):
 		s.revision = w.Revision
 	case w.Revision <= s.revision: // the bucket was recreated, and its revisions restart
@@ -109,7 +109,7 @@ func (s *window) addLater(w *repo.Write) {
 		s.nextNewest = w.Newest
 		s.first = w.Revision
 	}
-	if !w.Saved.Equal(s.next) || copies.IsPlaceholder(w) {
+	if !w.Saved.Equal(s.next) || w.IsPlaceholder() {
 		return
 	}
 	if w.Revision > s.revision {
