@@ -61,7 +61,7 @@ var removals = []removal{
 		test: "TestLimitMarkerRemovesWriteInFlight", violation: errWriteLost,
 	},
 	{
-		guard: "quorum-of-the-leader", pkg: "cluster", function: "isFromLeader", statement: "return true",
+		guard: "quorum-of-the-leader", pkg: "cluster", function: "groupOf", statement: "return onserver.Group{Replicas: 1}",
 		test: "TestDeposedLeaderConfirmsNoRead/^isolated", violation: errNotSerializable,
 	},
 }

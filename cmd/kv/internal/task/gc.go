@@ -8,6 +8,10 @@ import (
 	"sync"
 )
 
+// A command holds the keys of a bucket in memory, and the values that it reads become garbage. Two
+// policies limit that garbage: PaceGC for a whole command, and CollectEagerly for one pass over a
+// backup, after which the previous setting returns.
+
 // PaceGC limits the garbage until the end of the task, unless the user has configured the
 // collector.
 func (t *Task) PaceGC() {

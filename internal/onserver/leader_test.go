@@ -1,10 +1,9 @@
-package cluster
+package onserver
 
 import (
 	"testing"
 	"time"
 
-	"github.com/nats-io/nats.go/jetstream"
 	"github.com/stretchr/testify/assert"
 )
 
@@ -23,7 +22,9 @@ func TestOnlyCurrentLeaderConfirmsRead(t *testing.T) {
 		"a silent peer may have won":      {"a", recent, silent, recent / 2, false},
 		"a majority was heard afterwards": {"a", recent, silent, 2 * recent, true},
 	} {
-		peers := []*jetstream.PeerInfo{{Name: "b", Active: c.b}, {Name: "c", Active: c.c}}
-		assert.Equal(t, c.want, isFromLeader(&jetstream.StreamInfo{Cluster: &jetstream.ClusterInfo{Leader: c.leader, Replicas: peers}}, c.elapsed), name)
+		peers := []Peer{{Name: "b", Active: c.b}, {Name: "c", Active: c.c}}
+		assert.Equal(t, c.want, Group{Replicas: 3, Leader: c.leader, Peers: peers}.IsFromLeader(c.elapsed), name)
 	}
+	assert.True(t, Group{Replicas: 1}.IsFromLeader(0))
+	assert.False(t, Group{Replicas: 3}.IsFromLeader(0), "a member that has just started")
 }
