@@ -50,7 +50,20 @@ func newSite(t *testing.T, fill func(*kv.DB)) *site {
 // newRemoteSite is newSite for the buckets of a server.
 func newRemoteSite(t *testing.T, fill func(*kv.DB)) *site {
 	t.Helper()
-	db := kv.New()
+	return newSiteOfDB(t, kv.New(), fill)
+}
+
+// newStoredRemoteSite is newRemoteSite for a database in a directory, of which a test can make backups.
+func newStoredRemoteSite(t *testing.T, fill func(*kv.DB)) *site {
+	t.Helper()
+	db, err := kv.Open(t.TempDir(), kv.SyncNever())
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = db.Close() })
+	return newSiteOfDB(t, db, fill)
+}
+
+func newSiteOfDB(t *testing.T, db *kv.DB, fill func(*kv.DB)) *site {
+	t.Helper()
 	fill(db)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
