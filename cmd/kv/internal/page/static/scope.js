@@ -2,7 +2,7 @@
 // the backup can also cover only one key.
 
 import { h } from './dom.js'
-import { bucket, isFromBackup, link, state } from './state.js'
+import { bucket, hasFields, isFromBackup, link, state } from './state.js'
 import { count, visible } from './text.js'
 
 /**
@@ -32,7 +32,7 @@ export function keysIn(n, scope) {
 
 /** scopeLink returns the URL of the preview of a rollback. @param {Scope} scope */
 export function scopeLink(scope) {
-  if (state.route.until || state.route.by) return link({ ...state.route, ...scope })
+  if (state.route.until || state.route.by || hasFields()) return link({ ...state.route, ...scope })
   return isFromBackup() ? restoreLink(state.route.time, scope) : link({ key: '', pane: 'back', ...scope })
 }
 

@@ -88,6 +88,13 @@ export const visible = text => text.replace(
     return `⟨U+${code.toString(16).toUpperCase().padStart(4, '0')}⟩`
   })
 
+/** fieldName quotes the name of a field for a sentence, and shortens a long one. @param {string} name */
+export function fieldName(name) {
+  const maxLength = 60
+  const characters = [...name]
+  return `“${visible(characters.slice(0, maxLength).join(''))}${characters.length > maxLength ? '…' : ''}”`
+}
+
 /** headerText returns headers as lines. @param {Record<string, string[]> | undefined} headers */
 export const headerText = headers => Object.entries(headers ?? {})
   .flatMap(([name, values]) => values.map(value => `${name}: ${value}`))
