@@ -9,8 +9,8 @@ import (
 )
 
 // A command holds the keys of a bucket in memory, and the values that it reads become garbage. Two
-// policies limit that garbage: PaceGC for a whole command, and CollectEagerly for one pass over a
-// backup, after which the previous setting returns.
+// policies limit that garbage: PaceGC for a command that passes over a whole bucket, and
+// CollectEagerly for one step that reads a backup, after which the previous setting returns.
 
 // PaceGC limits the garbage until the end of the task, unless the user has configured the
 // collector.
