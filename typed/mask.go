@@ -3,205 +3,186 @@ package typed
 import (
 	"bytes"
 	"encoding/json"
-	"maps"
+	"math"
 	"reflect"
-	"slices"
-	"strings"
+	"strconv"
 )
 
-// A maskFinder finds the marshalers with pointer receivers that lose data of a value.
-//
-// Comparing the whole value with its decoded form would not do, because many values that are stored
-// rightly come back changed: a time loses its monotonic reading, and an int in an interface becomes a
-// float64. So the finder tests each marshaler on its own part of the value.
-type maskFinder struct {
-	roles      map[reflect.Type]role
-	hasStrings bool // a suspect is a string type
-	hasPairs   bool // a type has an unmarshaler, and a marshaler with a pointer receiver
-}
-
-// A role says what the finder does with the values of a type.
-type role int
-
+// The two sample texts differ only where a partial mask shows nothing.
 const (
-	ignored   role = iota
-	container      // it can contain a suspect
-	suspect        // it has a marshaler with a pointer receiver, and data that this can hide
+	sampleText = "abcdefgh1aijklmnop@example.com"
+	variedText = "abcdefgh2bijklmnop@example.com"
 )
 
-func newMaskFinder(t reflect.Type) *maskFinder {
-	f := &maskFinder{roles: map[reflect.Type]role{}}
-	f.add(t)
-	return f
+// traits describe the marshalers with pointer receivers in a type. They are found once, with
+// samples, so that ordinary marshalers cost nothing for each value.
+type traits struct {
+	anyNeeded   bool // the default encoding may lose what one of them stores
+	anyOptional bool // it may keep all that one of them stores
+	masks       []mask
 }
 
-// add assigns the roles of t and the types in it, and returns that of t.
-func (f *maskFinder) add(t reflect.Type) role {
-	if known, ok := f.roles[t]; ok {
-		return known
-	}
-	if t.Kind() != reflect.Pointer && hasValueMarshaler(t) {
-		return ignored
-	}
-	f.roles[t] = container // for the parts of a recursive type
-	result := ignored
-	parts := partsOf(t)
-	for _, part := range parts {
-		if f.add(part) != ignored {
-			result = container
-		}
-	}
-	if pointer := reflect.PointerTo(t); isMarshaler(pointer) {
-		f.hasPairs = f.hasPairs || isUnmarshaler(pointer)
-		if t.Kind() != reflect.Struct || len(parts) > 0 || isString(t) {
-			result = suspect
-			f.hasStrings = f.hasStrings || isString(t)
-		}
-	}
-	f.roles[t] = result
-	return result
+// A mask is a type whose marshaler ignores data.
+type mask struct {
+	reflect.Type
+	text     []byte // its output, or nil if that varies
+	isOpaque bool   // the default encoding lacks the data too, so only text shows the loss
 }
 
-// partsOf returns the types of the fields or elements that package json encodes for t.
-func partsOf(t reflect.Type) (parts []reflect.Type) {
+func traitsOf(types []reflect.Type) (found traits) {
+	for _, t := range types {
+		found.add(t)
+	}
+	return found
+}
+
+// findLoss reports whether data, the encoding of a t with all marshalers, lacks something of the
+// value, and returns the mask that can be the cause. plain is the default encoding.
+func (found traits) findLoss(t reflect.Type, data, plain []byte, isReadable bool) (masked reflect.Type, isLossy bool) {
+	for _, m := range found.masks {
+		if m.isOpaque && bytes.Count(data, m.text) > bytes.Count(plain, m.text) {
+			return m.Type, true
+		}
+		if bytes.Contains(data, m.text) {
+			masked = m.Type
+		}
+	}
+	isSuspect := masked != nil || found.anyOptional && isReadable
+	if !isSuspect || sameJSON(reread(t, data), plain) {
+		return nil, false
+	}
+	return masked, true
+}
+
+// add tests the marshaler of t: it varies each part of a sample, and compares the outputs.
+func (found *traits) add(t reflect.Type) {
+	defer func() {
+		if recover() != nil { // a method need not expect the samples
+			found.anyNeeded, found.anyOptional = true, true
+		}
+	}()
+	sample := reflect.New(t)
+	leaves := fill(sample.Elem(), map[reflect.Type]bool{})
+	plain := marshal(sample.Elem())
+	kept := reread(t, plain)
+	isPair := sample.Type().Implements(jsonUnmarshaler) || sample.Type().Implements(textUnmarshaler)
+	isOpaque := string(plain) == "{}"
+	found.anyNeeded = found.anyNeeded || isPair || isOpaque
+	found.anyOptional = found.anyOptional || !isOpaque && (kept == nil || sameJSON(kept, plain))
+	if kept == nil && t.Kind() != reflect.String { // a string may only have rejected the sample
+		found.addTextMask(t, isOpaque)
+		return
+	}
+	data := marshal(sample)
+	isRandom := !bytes.Equal(marshal(sample), data) // as a salted hash is
+	found.anyNeeded = found.anyNeeded || isRandom
+	for _, leaf := range leaves {
+		set(leaf, true)
+		isKept := kept == nil || !bytes.Equal(reread(t, marshal(sample.Elem())), kept)
+		if isKept && data != nil && bytes.Equal(marshal(sample), data) {
+			found.addMask(t, data, false)
+			return
+		}
+		set(leaf, false)
+	}
+}
+
+// addTextMask tests whether t reads two texts as different values, and writes both alike.
+func (found *traits) addTextMask(t reflect.Type, isOpaque bool) {
+	a, b := reflect.New(t), reflect.New(t)
+	errA := json.Unmarshal([]byte(strconv.Quote(sampleText)), a.Interface())
+	errB := json.Unmarshal([]byte(strconv.Quote(variedText)), b.Interface())
+	if errA != nil || errB != nil || reflect.DeepEqual(a.Interface(), b.Interface()) {
+		return
+	}
+	if text := marshal(a); text != nil && bytes.Equal(text, marshal(b)) {
+		found.addMask(t, text, isOpaque)
+	}
+}
+
+// addMask records a mask, with its output for a sample.
+func (found *traits) addMask(t reflect.Type, output []byte, isOpaque bool) {
+	found.masks = append(found.masks, mask{Type: t, isOpaque: isOpaque}) // first, in case the zero value panics
+	if isOpaque || bytes.Equal(output, marshal(reflect.New(t))) {
+		found.masks[len(found.masks)-1].text = output
+	}
+}
+
+// fill makes v a sample, and returns the parts that set can vary. It skips the types in seen.
+func fill(v reflect.Value, seen map[reflect.Type]bool) (leaves []reflect.Value) {
+	t := v.Type()
+	if seen[t] || isMarshaler(t) && t.Kind() != reflect.Pointer || !v.CanSet() && t.Kind() != reflect.Struct {
+		return nil
+	}
+	seen[t] = true
 	switch t.Kind() {
 	case reflect.Struct:
-		for field := range t.Fields() {
-			if isEncoded(field) {
-				parts = append(parts, field.Type)
-			}
-		}
-	case reflect.Array, reflect.Map, reflect.Pointer, reflect.Slice:
-		parts = append(parts, t.Elem())
-	}
-	return parts
-}
-
-// isString reports whether t is a string, or a struct that only wraps an unexported one.
-func isString(t reflect.Type) bool {
-	if t.Kind() == reflect.Struct && t.NumField() == 1 && !t.Field(0).IsExported() {
-		t = t.Field(0).Type
-	}
-	return t.Kind() == reflect.String
-}
-
-// findAddressable is find for the result of the function addressable.
-func (f *maskFinder) findAddressable(v reflect.Value) reflect.Type {
-	if v.Kind() != reflect.Map || f.roles[v.Type()] != container {
-		return f.find(v, true)
-	}
-	for _, element := range v.Seq2() {
-		if masked := f.findAddressable(element); masked != nil {
-			return masked
-		}
-	}
-	return nil
-}
-
-// find returns the type of a part of v whose marshaler is called and loses data, or nil. forced says
-// that the codec makes v addressable, so that marshalers are called which json.Marshal would skip.
-//
-// Where json.Marshal itself calls a marshaler, only strings are tested. Programs rely on the others
-// to omit fields, or to round times.
-func (f *maskFinder) find(v reflect.Value, forced bool) reflect.Type {
-	if !v.IsValid() || f.roles[v.Type()] == ignored {
-		return nil
-	}
-	if t := v.Type(); f.roles[t] == suspect && v.CanInterface() && (forced || v.CanAddr()) {
-		if (forced || isString(t)) && isMasked(v) {
-			return t
-		}
-		return nil
-	}
-	switch v.Kind() {
-	case reflect.Pointer:
-		return f.find(v.Elem(), false)
-	case reflect.Struct:
 		for field, part := range v.Fields() {
-			if !isEncoded(field) || strings.Contains(field.Tag.Get("json"), ",omit") && part.IsZero() {
-				continue
-			}
-			if masked := f.find(part, forced); masked != nil {
-				return masked
+			if isEncoded(field) {
+				leaves = append(leaves, fill(part, seen)...)
 			}
 		}
-	case reflect.Array, reflect.Map, reflect.Slice:
-		for _, element := range v.Seq2() {
-			if masked := f.find(element, forced && v.Kind() == reflect.Array); masked != nil {
-				return masked
-			}
+	case reflect.Pointer:
+		v.Set(reflect.New(t.Elem()))
+		leaves = fill(v.Elem(), seen)
+	case reflect.Slice:
+		v.Set(reflect.MakeSlice(t, 1, 1))
+		leaves = fill(v.Index(0), seen)
+	case reflect.Array:
+		leaves = fill(v.Index(v.Len()/2), seen)
+	default:
+		set(v, false)
+		leaves = []reflect.Value{v}
+	}
+	seen[t] = len(leaves) != 1 // only small types are filled again, which bounds the sample
+	return leaves
+}
+
+// set gives a leaf one of two values. The numbers differ by more than any rounding.
+func set(v reflect.Value, varied bool) {
+	text, number := sampleText, int64(1)
+	if varied {
+		text, number = variedText, math.MaxInt64
+	}
+	switch {
+	case v.Kind() == reflect.String:
+		v.SetString(text)
+	case v.Kind() == reflect.Bool:
+		v.SetBool(!varied)
+	case v.CanInt(), v.CanUint(), v.CanFloat():
+		v.Set(reflect.ValueOf(number).Convert(v.Type()))
+	case v.Kind() == reflect.Interface && v.NumMethod() == 0:
+		v.Set(reflect.ValueOf(text))
+	case v.Kind() == reflect.Map:
+		key, element := reflect.New(v.Type().Key()).Elem(), reflect.New(v.Type().Elem()).Elem()
+		if element.Kind() != reflect.Map { // which could be recursive
+			set(element, varied)
 		}
+		set(key, varied && element.IsZero())
+		v.Set(reflect.MakeMap(v.Type()))
+		v.SetMapIndex(key, element)
 	}
-	return nil
 }
 
-// isMasked reports whether the marshaler of v, which has a pointer receiver, loses data.
-func isMasked(v reflect.Value) bool {
-	t := v.Type()
-	if t.Kind() == reflect.Struct && isString(t) {
-		return isMaskedWrapper(v)
-	}
-	plain, err := json.Marshal(v.Interface())
-	if err != nil {
-		return false
-	}
-	if isUnmarshaler(reflect.PointerTo(t)) && !keepsFields(t, plain, plain) {
-		return false // the pair of methods defines the only readable form
-	}
-	return !keepsFields(t, marshalCopy(v), plain)
-}
-
-// isMaskedWrapper is isMasked for a struct with an unexported string, which the default encoding
-// lacks too. A mask shows in an output that ignores the string.
-func isMaskedWrapper(v reflect.Value) bool {
-	data := marshalCopy(v)
-	if !bytes.Equal(data, marshalCopy(reflect.Zero(v.Type()))) {
-		return false
-	}
-	decoded := reflect.New(v.Type())
-	return json.Unmarshal(data, decoded.Interface()) != nil || !decoded.Elem().Equal(v)
-}
-
-// marshalCopy encodes an addressable copy of v. It returns nil after an error.
-func marshalCopy(v reflect.Value) []byte {
-	p := reflect.New(v.Type())
-	p.Elem().Set(v)
-	data, _ := json.Marshal(p.Interface())
+// marshal returns nil after an error. Only a pointer has the marshalers with pointer receivers.
+func marshal(v reflect.Value) []byte {
+	data, _ := json.Marshal(v.Interface())
 	return data
 }
 
-// keepsFields reports whether data decodes to a t whose default encoding is equivalent to plain.
-func keepsFields(t reflect.Type, data, plain []byte) bool {
+// reread decodes data as a t, and returns its default encoding, or nil after an error.
+func reread(t reflect.Type, data []byte) []byte {
 	decoded := reflect.New(t)
 	if json.Unmarshal(data, decoded.Interface()) != nil {
-		return false
+		return nil
 	}
-	again, err := json.Marshal(decoded.Elem().Interface())
-	return err == nil && sameJSON(again, plain)
+	return marshal(decoded.Elem())
 }
 
 // sameJSON reports whether two documents differ only in ways that any round trip can cause: in the
-// order of fields, in escapes, in digits beyond a float64, or by null for an empty array or object.
+// order of fields, in escapes, or in digits beyond a float64.
 func sameJSON(a, b []byte) bool {
-	if bytes.Equal(a, b) {
-		return true
-	}
-	x, errX := decodeJSON[any](a)
-	y, errY := decodeJSON[any](b)
-	return errX == nil && errY == nil && sameTree(x, y)
-}
-
-func sameTree(x, y any) bool {
-	if x == nil {
-		x, y = y, x
-	}
-	switch x := x.(type) {
-	case map[string]any:
-		other, ok := y.(map[string]any)
-		return (ok || y == nil) && maps.EqualFunc(x, other, sameTree)
-	case []any:
-		other, ok := y.([]any)
-		return (ok || y == nil) && slices.EqualFunc(x, other, sameTree)
-	}
-	return x == y
+	x, _ := decodeJSON[any](a) // it skips a number that exceeds a float64
+	y, _ := decodeJSON[any](b)
+	return a != nil && b != nil && reflect.DeepEqual(x, y)
 }
