@@ -157,25 +157,31 @@ func TestFindLatestSeesALossBehindManyPasses(t *testing.T) {
 	assert.True(t, FindLatest(s.task, s.points).IsLost("shop"))
 }
 
-// A silentServer lets each request for a bucket time out.
-type silentServer struct {
+// A failingServer lets each request for a bucket time out, except the first ones.
+type failingServer struct {
 	backend.Backend
-	requests int
+	responses, timeouts int
 }
 
-func (s *silentServer) Bucket(context.Context, string) (backend.Bucket, error) {
-	s.requests++
-	return nil, context.DeadlineExceeded
+func (s *failingServer) Bucket(ctx context.Context, name string) (backend.Bucket, error) {
+	if s.responses == 0 {
+		s.timeouts++
+		return nil, context.DeadlineExceeded
+	}
+	s.responses--
+	return s.Backend.Bucket(ctx, name)
 }
 
 func TestRunWithoutALossWaitsForOneTimeout(t *testing.T) {
 	s := newSite(t)
 	s.write("shop")
 	s.write("users")
-	s.save()
-	server := &silentServer{}
-	r, err := s.find().Plan(server, false)
-	require.NoError(t, err)
-	assert.ErrorContains(t, r.Unchecked, "bucket shop")
-	assert.Equal(t, 1, server.requests)
+	s.lose()
+	for _, responses := range []int{0, 2} {
+		server := &failingServer{Backend: s.target(), responses: responses}
+		r, err := s.find().Plan(server, false)
+		require.NoError(t, err)
+		assert.ErrorContains(t, r.Unchecked, "bucket shop")
+		assert.Equal(t, 1, server.timeouts)
+	}
 }
