@@ -3,7 +3,6 @@ package typed
 import (
 	"bytes"
 	"encoding/json"
-	"math"
 	"reflect"
 	"strconv"
 )
@@ -77,6 +76,9 @@ func (found *traits) add(t reflect.Type) {
 	isRandom := !bytes.Equal(marshal(sample), data) // as a salted hash is
 	found.anyNeeded = found.anyNeeded || isRandom
 	for _, leaf := range leaves {
+		if isPair && isNumber(leaf) { // it may only be rounded, as a duration to seconds
+			continue
+		}
 		set(leaf, true)
 		isKept := kept == nil || !bytes.Equal(reread(t, marshal(sample.Elem())), kept)
 		if isKept && data != nil && bytes.Equal(marshal(sample), data) {
@@ -138,18 +140,19 @@ func fill(v reflect.Value, seen map[reflect.Type]bool) (leaves []reflect.Value) 
 	return leaves
 }
 
-// set gives a leaf one of two values. The numbers differ by more than any rounding.
+// set gives a leaf one of two values. The numbers are small, because a marshaler can take time or
+// memory in proportion to a count or an exponent.
 func set(v reflect.Value, varied bool) {
 	text, number := sampleText, int64(1)
 	if varied {
-		text, number = variedText, math.MaxInt64
+		text, number = variedText, 100
 	}
 	switch {
 	case v.Kind() == reflect.String:
 		v.SetString(text)
 	case v.Kind() == reflect.Bool:
 		v.SetBool(!varied)
-	case v.CanInt(), v.CanUint(), v.CanFloat():
+	case isNumber(v):
 		v.Set(reflect.ValueOf(number).Convert(v.Type()))
 	case v.Kind() == reflect.Interface && v.NumMethod() == 0:
 		v.Set(reflect.ValueOf(text))
@@ -163,6 +166,8 @@ func set(v reflect.Value, varied bool) {
 		v.SetMapIndex(key, element)
 	}
 }
+
+func isNumber(v reflect.Value) bool { return v.CanInt() || v.CanUint() || v.CanFloat() }
 
 // marshal returns nil after an error. Only a pointer has the marshalers with pointer receivers.
 func marshal(v reflect.Value) []byte {
