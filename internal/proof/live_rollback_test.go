@@ -132,7 +132,7 @@ func TestLiveSetBack(t *testing.T) {
 
 // withoutTTL returns an operation whose effect and answer do not depend on time.
 func withoutTTL(op kvtest.Op) kvtest.Op {
-	makeTimeIndependent(&op)
+	MakeTimeIndependent(&op)
 	op.TTL = 0
 	op.MarkerTTL = 0
 	for i := range op.Batch {

@@ -262,3 +262,16 @@ func (g *Generator) setEviction(op *kvtest.Op) {
 }
 
 func (g *Generator) ttl() time.Duration { return time.Duration(1+g.Choose(8)) * time.Second }
+
+// MakeTimeIndependent changes an operation so that its answer does not depend on how long the test
+// takes.
+func MakeTimeIndependent(op *kvtest.Op) {
+	const stretch = 100_000 // a second becomes more than a day
+	op.TTL *= stretch
+	op.MarkerTTL *= stretch
+	op.Age = -1 // all markers
+	op.Details = false
+	for i := range op.Batch {
+		MakeTimeIndependent(&op.Batch[i])
+	}
+}
