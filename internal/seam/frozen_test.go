@@ -24,8 +24,11 @@ var frozen = []string{
 	"rule", "seam", "share", "shrink", "subject", "sysfile", "testsize",
 }
 
-// The module natstest has only tests, and nobody requires it. It may also import the models.
-const natstest = "natskv/natstest/"
+// These modules have only tests, and nobody requires them. They may also import the models.
+const (
+	natstest = "natskv/natstest/"
+	power    = "tests/power/"
+)
 
 var models = []string{"pastmodel", "proof", "reuse"}
 
@@ -48,7 +51,7 @@ func TestOtherModulesImportOnlyFrozenPackages(t *testing.T) {
 			return err
 		}
 		permitted := frozen
-		if strings.HasPrefix(file, natstest) {
+		if strings.HasPrefix(file, natstest) || strings.HasPrefix(file, power) {
 			permitted = slices.Concat(frozen, models)
 		}
 		for _, name := range internalImports(t, file) {
@@ -56,7 +59,7 @@ func TestOtherModulesImportOnlyFrozenPackages(t *testing.T) {
 		}
 		return nil
 	}
-	for _, module := range []string{"natskv", "cmd/kv", "kvprom", "bench", "examples/todo"} {
+	for _, module := range []string{"natskv", "cmd/kv", "kvprom", "bench", "examples/todo", "tests/power"} {
 		require.NoError(t, fs.WalkDir(tree, module, check))
 	}
 }
