@@ -15,8 +15,8 @@ import (
 	"github.com/revkv/kv/kvtest"
 )
 
-// errIncomplete means that a place was still being created, and that nobody can mistake it for
-// complete.
+// errIncomplete means that a place was still being created, and cannot be mistaken for a complete
+// one.
 var errIncomplete = errors.New("incomplete")
 
 // Examine returns the contents of all complete places on the disk, and continues to use them. If the
@@ -83,7 +83,7 @@ func checkKeyTables() error {
 		return err
 	}
 	defer loaded.Close()
-	onDemand, err := kv.OpenReadOnly(database, kv.LoadOnDemand())
+	onDemand, err := kv.OpenReadOnly(database, kv.LoadOnDemand(), kv.SegmentSize(smallSegments))
 	if err != nil {
 		return err
 	}

@@ -16,7 +16,10 @@ import (
 )
 
 // steps is the number of operations on each bucket in a session.
-const steps = 60
+const steps = 45
+
+// smallSegments is a segment size with which LoadOnDemand applies to small buckets.
+const smallSegments = 4 << 10
 
 // A session is one process of the random workload. It has a concurrent writer for each bucket.
 type session struct {
@@ -25,20 +28,21 @@ type session struct {
 	history *history
 }
 
-// runLibrary runs three sessions. The first is killed, and the last loads its buckets on demand.
+// runLibrary runs four sessions. The second recovers from a kill, and the last uses the key tables of
+// the third.
 func (w workload) runLibrary(t *testing.T, m *mount, h *history, rng *rand.Rand) {
-	for _, kind := range []string{"killed", "closed", "on demand"} {
+	for _, kind := range []string{"killed", "closed", "on demand", "on demand"} {
 		s := session{w, startProcess(t, m), h}
 		err := s.run(kind == "killed", kind == "on demand", rng)
 		s.stop()
-		require.NoError(t, err, "the session that is %s", kind)
+		require.NoError(t, err, "session %q", kind)
 	}
 }
 
 func (s session) run(kill, onDemand bool, rng *rand.Rand) error {
 	options := Options{Policy: s.policy, SegmentSize: pick[int64](rng, 8<<10, 24<<10, 32<<20), OnDemand: onDemand}
 	if onDemand {
-		options.SegmentSize = 4 << 10 // so that small buckets get key tables
+		options.SegmentSize = smallSegments
 	}
 	if err := s.Call("server.Open", options, &none{}); err != nil {
 		return err
@@ -174,8 +178,12 @@ func (w *writer) begin(op kvtest.Op) (step kvtest.Step, changed bool) {
 }
 
 // vary replaces the values of a generator, which repeat one letter. Zeros look like preallocated
-// space, and random bytes show which part of a value is stale.
+// space, and random bytes show which part of a value is stale. In the first bucket it also removes
+// the limits that prevent loading on demand.
 func (w *writer) vary(op *kvtest.Op) {
+	if w.bucket == buckets[0] {
+		op.TTL, op.MaxBytes = 0, 0
+	}
 	value := make([]byte, len(op.Value))
 	alphabet := pick(w.rng, 1, 256, 256)
 	for i := range value {
