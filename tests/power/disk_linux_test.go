@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"math"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -16,6 +17,7 @@ import (
 	"github.com/hanwen/go-fuse/v2/fs"
 	"github.com/hanwen/go-fuse/v2/fuse"
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
 )
 
 const (
@@ -123,6 +125,12 @@ func newDisk(t *testing.T) *disk {
 		t.Skip("cannot mount with FUSE: ", err)
 	}
 	t.Cleanup(func() { require.NoError(t, server.Unmount()) })
+
+	// go-fuse lets children inherit /dev/fuse. If the test were killed, a child that waits for the
+	// disk would keep the connection open, and could never exit.
+	if err := unix.CloseRange(uint(syscall.Stderr)+1, math.MaxUint32, unix.CLOSE_RANGE_CLOEXEC); err != nil {
+		t.Skip("needs Linux 5.11: ", err)
+	}
 	return d
 }
 

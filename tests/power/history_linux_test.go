@@ -121,6 +121,12 @@ func (h *history) save(place string, f func() error) error {
 	return nil
 }
 
+func (h *history) promisedBetween(from, to time.Time) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return slices.ContainsFunc(h.promises, func(p promise) bool { return p.made.After(from) && p.made.Before(to) })
+}
+
 // until returns the history as it was at a power cut.
 func (h *history) until(cut time.Time) *history {
 	h.mu.Lock()

@@ -7,7 +7,6 @@ import (
 	"math/rand/v2"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
@@ -144,13 +143,28 @@ func (r *run) record(start moment) []flush {
 	return log
 }
 
-// cut checks power cuts in a log, and returns those that pass. It cuts just before random flushes,
-// when most writes are in doubt.
+// choose selects the flushes before which the power fails: at those moments most writes are in
+// doubt. Half of them are the first flush after a promise, because the next sync of any file can
+// make up for a missing one.
+func (r *run) choose(log []flush, h *history) map[int]bool {
+	chosen := map[int]bool{}
+	for _, i := range r.rng.Perm(len(log)) {
+		if len(chosen) < *cuts/2 && i > 0 && h.promisedBetween(log[i-1].time, log[i].time) {
+			chosen[i] = true
+		}
+	}
+	for len(chosen) < min(*cuts, len(log)) {
+		chosen[r.rng.IntN(len(log))] = true
+	}
+	return chosen
+}
+
+// cut checks power cuts in a log, and returns those that pass.
 func (r *run) cut(start moment, log []flush) (intact []moment) {
-	chosen := r.rng.Perm(len(log))[:min(*cuts, len(log))]
+	chosen := r.choose(log, start.history)
 	durable := maps.Clone(start.image)
 	for i, f := range log {
-		if slices.Contains(chosen, i) {
+		if chosen[i] {
 			after := moment{durable.withSome(f.writes, r.system.atom, r.rng), start.history.until(f.time)}
 			r.cuts++
 			switch err := r.examine(after); {
