@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -132,4 +134,41 @@ func TestFieldThatIsChangedAfterThePlanStays(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, verdicts, 1, "k1 has nothing left to undo")
 	assert.Equal(t, Verdict{Key: "k0", LeftAlone: Superseded, Merged: true, Conflicts: []string{"price"}}, verdicts[0])
+}
+
+func TestNewRecordUnderAPlannedKeyGetsNoFieldOfTheOldOne(t *testing.T) {
+	erase := func(t *testing.T, b *kv.Bucket) {
+		_, err := b.Erase(t.Context(), "k", 2)
+		require.NoError(t, err)
+	}
+	expire := func(*testing.T, *kv.Bucket) { time.Sleep(2 * time.Minute) }
+	for name, c := range map[string]struct {
+		history uint8
+		remove  func(*testing.T, *kv.Bucket)
+	}{"erased": {5, erase}, "expired": {5, expire}, "expired with a full history": {2, expire}} {
+		for _, opts := range []Options{{Merge: true}, {Fields: []string{"email"}}} {
+			synctest.Test(t, func(t *testing.T) {
+				db := kv.New()
+				defer db.Close()
+				b, err := db.CreateBucket(t.Context(), kv.Config{Bucket: "B", History: c.history})
+				require.NoError(t, err)
+				put := func(value string, opts ...kv.PutOption) {
+					_, err := b.PutString(t.Context(), "k", value, opts...)
+					require.NoError(t, err)
+				}
+				put(`{"name":"old","email":"old@example.org"}`)
+				put(`{"name":"old"}`, kv.KeyTTL(time.Minute))
+				opts.Since = Revision(1)
+				plan, err := NewPlan(t.Context(), b, opts)
+				require.NoError(t, err)
+
+				c.remove(t, b)
+				put(`{"name":"new"}`)
+				put(`{"name":"newer"}`)
+				verdicts, err := plan.Apply(t.Context())
+				require.NoError(t, err)
+				assert.Equal(t, []Verdict{{Key: "k", LeftAlone: WrittenLater}}, verdicts, name)
+			})
+		}
+	}
 }

@@ -78,3 +78,33 @@ func TestClusterUndoesAJobThatItsCacheLacks(t *testing.T) {
 		})
 	}
 }
+
+// On a cluster, a value with a TTL removes the history of its key, which then looks like an erased one.
+func TestClusterMergesAKeyWhoseTTLIsRenewedAfterThePlan(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, server := t.Context(), kv.New()
+		t.Cleanup(func() { assert.NoError(t, server.Close()) })
+		db, err := natskv.OpenCluster(ctx, natskvtest.NewLink(t, server).JetStream())
+		require.NoError(t, err)
+		t.Cleanup(func() { assert.NoError(t, db.Close()) })
+		b, err := db.CreateBucket(ctx, kv.Config{Bucket: "B", History: 5})
+		require.NoError(t, err)
+		put := func(value string, opts ...kv.PutOption) uint64 {
+			revision, err := b.PutString(ctx, "k", value, opts...)
+			require.NoError(t, err)
+			return revision
+		}
+		good := put(`{"price":9}`)
+		put(`{"price":0}`)
+		plan, err := kvundo.NewPlan(ctx, b, kvundo.Options{Since: kvundo.Revision(good), Fields: []string{"price"}})
+		require.NoError(t, err)
+
+		put(`{"price":0,"views":1}`, kv.KeyTTL(time.Hour))
+		_, err = plan.Apply(ctx)
+		require.NoError(t, err)
+		e, err := b.Get(ctx, "k")
+		require.NoError(t, err)
+		assert.Equal(t, `{"price":9,"views":1}`, string(e.Value))
+		assert.WithinDuration(t, time.Now().Add(time.Hour), e.Expires, time.Second)
+	})
+}
