@@ -20,6 +20,7 @@ import (
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/kvbackup"
 	"github.com/revkv/kv/kvundo"
+	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/typed"
 )
 
@@ -144,14 +145,69 @@ func TestFieldsDoNotComeFromAnotherBucketWithoutACommonWrite(t *testing.T) {
 	})
 }
 
+// A server is saved through a replica, whose source has the creation time of the stream.
+func TestFieldsDoNotComeFromAnotherServerWithoutACommonWrite(t *testing.T) {
+	for age, want := range map[time.Duration]error{0: nil, time.Hour: kvundo.ErrOtherHistory} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, created := t.Context(), time.Now()
+			s := newShop(t, "B", 1)
+			s.put("a", 9)
+			time.Sleep(time.Second)
+
+			db, err := kv.Open(t.TempDir(), kv.SyncNever())
+			require.NoError(t, err)
+			defer db.Close()
+			source := fmt.Appendf(nil, `{"created":%q}`, created.Add(-age).Format(time.RFC3339Nano))
+			replica, err := db.NewReplica(ctx, kv.Config{Bucket: "B"}, source)
+			require.NoError(t, err)
+			require.NoError(t, replica.Publish())
+			record := store.Record{Revision: 1, Operation: store.Put, Key: "a", Created: created.UnixNano(), Value: []byte(`{"price":9}`)}
+			require.NoError(t, replica.Apply(&kv.ReplicaPart{Records: []store.Replayed{{Record: record}}}))
+			repository := filepath.Join(t.TempDir(), "backups")
+			backup, err := kvbackup.Start(db, repository, kvbackup.Options{Keep: time.Hour})
+			require.NoError(t, err)
+			require.NoError(t, backup.Close())
+
+			s.put("a", 9)
+			since := kvundo.Time(time.Now())
+			time.Sleep(time.Second)
+			s.put("a", 0)
+			plan, err := kvundo.NewPlan(ctx, s.Bucket, kvundo.Options{Since: since, Fields: []string{"price"}, From: repository})
+			require.ErrorIs(t, err, want)
+			if want == nil {
+				assert.Equal(t, `{"price":9}`, string(plan.Keys[0].Change.Before.Value))
+			}
+		})
+	}
+}
+
 func TestErrorOfAMistypedHeaderHasTheOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := spoiledShop(t, "B")
 		typo := kvundo.Writer{Name: "Job", Value: "14"}
-		_, err := kvundo.NewPlan(t.Context(), s.Bucket, kvundo.Options{Since: kvundo.Revision(2), By: []kvundo.Writer{typo}})
-		assert.Equal(t, &kvundo.NoWriterError{Writer: typo, Others: map[kvundo.Writer]int{job[0]: 3}}, err)
-		assert.EqualError(t, err, `kv: plan rollback: no write in the range has the header "Job: 14"`)
+		for _, from := range []string{"", s.repository} { // a write that both have counts once
+			_, err := kvundo.NewPlan(t.Context(), s.Bucket, kvundo.Options{Since: kvundo.Revision(2), By: []kvundo.Writer{typo}, From: from})
+			assert.Equal(t, &kvundo.NoWriterError{Writer: typo, Others: map[kvundo.Writer]int{job[0]: 3}}, err)
+			assert.EqualError(t, err, `kv: plan rollback: no write in the range has the header "Job: 14"`)
+		}
 	})
+}
+
+func TestErrorOfAFieldThatOnlyTrimmedValuesHaveSuggestsARepository(t *testing.T) {
+	s := newShop(t, "B", 1)
+	s.put("a", 9)
+	s.save()
+	_, err := s.PutString(t.Context(), "a", "{}")
+	require.NoError(t, err)
+	opts := kvundo.Options{Since: kvundo.Revision(1), Fields: []string{"price"}}
+	_, err = kvundo.NewPlan(t.Context(), s.Bucket, opts)
+	assert.ErrorIs(t, err, kv.ErrInvalidOption)
+	assert.ErrorContains(t, err, "a backup can supply")
+
+	opts.From = s.repository
+	plan, err := kvundo.NewPlan(t.Context(), s.Bucket, opts)
+	require.NoError(t, err)
+	assert.Equal(t, `{"price":9}`, string(plan.Keys[0].Change.Before.Value))
 }
 
 func TestUnknownStateStopsARollbackUnlessItIsPartial(t *testing.T) {
