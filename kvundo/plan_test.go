@@ -181,6 +181,53 @@ func TestFieldsDoNotComeFromAnotherServerWithoutACommonWrite(t *testing.T) {
 	}
 }
 
+func TestRangeFromATimeToARevisionThatIsTrimmed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newShop(t, "B", 1)
+		s.put("a", 9)
+		since := kvundo.Time(time.Now())
+		time.Sleep(time.Second)
+		for price := range 3 {
+			s.put("a", price)
+		}
+		plan, err := kvundo.NewPlan(t.Context(), s.Bucket, kvundo.Options{Since: since, Until: kvundo.Revision(2)})
+		require.NoError(t, err)
+		assert.Equal(t, []kvundo.Verdict{{Key: "a", LeftAlone: kvundo.UnknownWrites}}, plan.Keys)
+	})
+}
+
+func TestEditOfAWriteThatHasExpiredSinceIsNamed(t *testing.T) {
+	for name, c := range map[string]struct {
+		origin         []kv.PutOption
+		fields         []string
+		usesRepository bool
+	}{
+		"fields from the bucket":     {nil, []string{"price"}, false},
+		"fields from the repository": {[]kv.PutOption{kv.KeyTTL(time.Minute)}, []string{"price"}, true},
+		"values from the repository": {[]kv.PutOption{kv.KeyTTL(time.Minute)}, nil, true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newShop(t, "B", 2)
+			s.put("edited", 9, c.origin...)
+			s.put("edited", 0, kv.KeyTTL(time.Minute))
+			s.save()
+			s.put("edited", 0)
+			s.put("new", 0)
+			s.save()
+			time.Sleep(2 * time.Minute)
+			opts := kvundo.Options{Since: kvundo.Revision(1), Until: kvundo.Revision(2), Fields: c.fields}
+			if c.usesRepository {
+				opts.From = s.repository
+			}
+			plan, err := kvundo.NewPlan(t.Context(), s.Bucket, opts)
+			require.NoError(t, err)
+			require.Len(t, plan.Keys, 1, name)
+			assert.Equal(t, "edited", plan.Keys[0].Key)
+			assert.NotEmpty(t, plan.Keys[0].LeftAlone)
+		})
+	}
+}
+
 func TestErrorOfAMistypedHeaderHasTheOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := spoiledShop(t, "B")
