@@ -112,6 +112,24 @@ func TestBrowserRevertsFieldsOfAPeriod(t *testing.T) {
 	})
 }
 
+func TestBrowserOffersTheFieldsOfKeysThatAreLeftAlone(t *testing.T) {
+	atBothWidths(t, func(t *testing.T, open opener) {
+		s := newSite(t, func(db *kv.DB) {
+			b := bucket(t, db, "shop", 10)
+			putAll(t, b, "ann", record(9, 1), "jam", "oil", "tea")
+			putAll(t, b, "job", record(0, 1), "jam", "tea")
+			putAll(t, b, "ann", record(0, 2), "jam", "oil", "tea")
+		})
+		w := open(t, s.URL()+"#bucket=shop&at=3&until=5&pane=back")
+		w.shows("Fields that differ: note 2 keys price 2 keys")
+		w.shows("check it above. If the burst")
+		w.press("Revert the field price")
+		w.press("Revert 2 keys in the whole bucket")
+		w.shows("Reverted the field “price” of 2 keys")
+		assert.Equal(t, map[string]string{"jam": record(9, 2), "oil": record(0, 2), "tea": record(9, 2)}, s.values(""))
+	})
+}
+
 // The bucket has lost the job's write of jam, and an archive has no writes.
 func TestBrowserNamesKeysWithUnknownWrites(t *testing.T) {
 	atBothWidths(t, func(t *testing.T, open opener) {

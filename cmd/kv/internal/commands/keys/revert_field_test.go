@@ -143,6 +143,83 @@ func TestPreviewCountsTheFieldsThatDiffer(t *testing.T) {
 	assert.Contains(t, p.Step("revert B large.> --at 9 --dry-run"), "Fields that differ in a sample of 2 keys: price 2 keys\n")
 }
 
+func TestPreviewCountsTheFieldsOfKeysThatAreLeftAlone(t *testing.T) {
+	t.Parallel()
+	p := clitest.NewDirectory(t)
+	p.Step("add B --history 5")
+	addBallast(p)
+	putPrice(p, "", 9, 1, "a", "b", "outside")
+	backups, save := saveTo(p)
+	save()
+	putPrice(p, "", 0, 1, "a", "b")
+	putPrice(p, "", 0, 2, "a", "b", "outside")
+	save()
+	for _, from := range []string{"", " --from " + backups} {
+		line := "revert B --at 4 --until 6 --dry-run" + from
+		said := p.Step(line)
+		assert.Contains(t, said, "Fields that are left alone, and differ: note 2 keys, price 2\n")
+		assert.Contains(t, said, "add --field")
+		assert.Contains(t, p.Step(line+" --except a"), "note 1 key, price 1\n")
+	}
+}
+
+// The writes of a batch share a time, so only a revision can begin a range among them.
+func TestFieldFromABackupWarnsOfMissedWrites(t *testing.T) {
+	t.Parallel()
+	p := clitest.NewDirectory(t)
+	p.Step("add B --history 5")
+	addBallast(p)
+	putPrice(p, "", 9, 1, "a", "b", "c", "d")
+	backups, save := saveTo(p)
+	save()
+	batch := fmt.Sprintf("a=%[1]s\nb=%[1]s\nc=%[1]s\n", recordOf(0, 1))
+	clitest.Succeeded(t, p.Pipe(strings.NewReader(batch), "load B --format properties --header Job:sweeper"))
+	archive := filepath.Join(t.TempDir(), "during.tar")
+	p.KV("backup", archive)
+	putPrice(p, jobHeader, 0, 1, "d")
+	save()
+	const line = "revert B --field price --by Job:sweeper --dry-run --from "
+
+	for _, pattern := range []string{"", " *"} {
+		said := p.Step(line + backups + " --at 7" + pattern)
+		assert.Regexp(t, `misses 2 writes with the header just before it.* --at 5\n`, said)
+		assert.NotContains(t, said, "To undo only the writes with one header")
+	}
+	assert.Regexp(t, `misses 3 writes with the header just before it.* an earlier backup\n`, p.Step(line+archive))
+	assert.NotContains(t, p.Step(line+backups+" --at 5"), "the range misses")
+}
+
+func TestFieldFromABackupOfARecreatedBucket(t *testing.T) {
+	t.Parallel()
+	inAllPlaces(t, func(t *testing.T, p *clitest.Place) {
+		p.Step("add B --history 5")
+		putPrice(p, "", 9, 1, "a", "b")
+		archive := filepath.Join(t.TempDir(), "night.tar")
+		p.KV("backup", archive)
+		steps(p, "del B -f", "add B --history 5")
+		putPrice(p, jobHeader, 0, 1, "a", "b") // with the revisions that the archive has too
+		putPrice(p, "", 0, 2, "b")
+		p.KV("revert", "B", "--field", "price", "--by", jobHeader, "--from", archive, "-f")
+		assert.Equal(t, recordOf(9, 1), valueIn(p, "a"))
+		assert.Equal(t, recordOf(9, 2), valueIn(p, "b"))
+	})
+}
+
+func TestFieldExplainsTheKeysThatItCannotRestore(t *testing.T) {
+	t.Parallel()
+	p := clitest.NewDirectory(t)
+	p.Step("add B --history 5")
+	for _, write := range [][2]string{
+		{"a", `{"size":{"width":1}}`}, {"orphan", `{"size":{"width":1}}`},
+		{"a", `{"size":{"width":0}}`}, {"orphan", `{}`}, {"new", `{"size":{"width":0}}`},
+	} {
+		p.KV("put", "B", write[0], write[1])
+	}
+	said := p.Step("revert B --at 2 --field size.width --except new --dry-run")
+	assert.Contains(t, said, "or has lost its parent object (1 key): orphan\n")
+	assert.Contains(t, said, "Left out by --except: new\n")
+}
+
 func TestMergeNamesItsGuesses(t *testing.T) {
 	t.Parallel()
 	p := clitest.NewDirectory(t)
