@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -273,5 +274,19 @@ func TestByNamesAKeyWhoseTrimmedWriteMayBeOfTheJob(t *testing.T) {
 			said := p.Step("revert B --by Job:sweeper --dry-run --at " + at)
 			assert.Equal(t, []string{"hot"}, namedIn(said, "Left alone"), at)
 		}
+	})
+}
+
+// A marker that has expired while the directory had no writer still names its key, but has no headers.
+func TestByMentionsADeleteWhoseMarkerHasJustExpired(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		p := clitest.NewDirectory(t)
+		steps(p, "add B --history 5 --delete-marker-ttl 1m", "put B a good", "put B b good")
+		job(p, "put B a bad", "del B b -f")
+		time.Sleep(time.Hour)
+		words := []string{"revert", "B", "--at", "2", "--by", jobHeader, "--dry-run"}
+		assert.Contains(t, p.KV(words...).Err, "if a key has disappeared")
+		assert.NotContains(t, p.KV(append(words, "a")...).Err, "if a key has disappeared")
 	})
 }
