@@ -34,7 +34,7 @@ type lastWrite struct {
 // Their last saved revision is a marker, or is in the bucket that the database has now. It also
 // sets the fields that describe a doubt.
 //
-// That a later point merely lacks a key proves nothing, because so it is after "nats stream purge".
+// The absence of a key from a later point proves nothing: "nats stream purge" also causes that.
 func (p *planner) consultLaterPoints(plan *Plan, old kv.Status) error {
 	life, err := p.lifetimeOf(plan.Bucket)
 	if err != nil {
@@ -84,7 +84,8 @@ func (p *planner) lastWrites(plan *Plan, old kv.Status) (map[string]lastWrite, *
 	return writes, coverage, err
 }
 
-// doubtOf returns the doubt about the keys that a bucket lacks of the point of a time.
+// doubtOf returns why keys that were in the point saved at since, and are missing now, may have been
+// removed on purpose, or NoDoubt.
 func (p *planner) doubtOf(since time.Time, life *lifetime, later *repo.Coverage) Doubt {
 	switch {
 	case life.lastEnd().Before(since):
