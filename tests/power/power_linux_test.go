@@ -5,8 +5,10 @@ import (
 	"flag"
 	"maps"
 	"math/rand/v2"
+	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -87,12 +89,25 @@ func format(t *testing.T, d *disk, system fileSystem) image {
 	out, err := exec.Command(mkfs[0], mkfs[1:]...).CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	m, err := newMount(d.file, t.TempDir(), system)
-	if err != nil {
+	if err != nil && !kernelSupports(system) {
 		t.Skip(err)
 	}
+	require.NoError(t, err)
 	require.NoError(t, m.close())
 	empty, _ := d.swap(nil)
 	return empty
+}
+
+// kernelSupports reports whether the kernel has loop devices and a file system. The attempt to mount
+// it has loaded its module.
+func kernelSupports(system fileSystem) bool {
+	loops, err := os.OpenFile("/dev/loop-control", os.O_RDWR, 0)
+	if err != nil {
+		return false
+	}
+	defer loops.Close()
+	kinds, _ := os.ReadFile("/proc/filesystems")
+	return slices.Contains(strings.Fields(string(kinds)), system.kind)
 }
 
 // A run tests one workload on one file system.
