@@ -395,6 +395,7 @@ func TestWatchHonoursContextDuringTreeBuild(t *testing.T) {
 	_, err := s.Watch(ctx, WatchOptions{Options: watch.Options{Patterns: patterns}})
 	resume()
 	require.ErrorIs(t, err, context.Canceled)
+	require.Zero(t, s.Watchers())
 
 	requireTreeIsBuilt(t, s, views.last)
 	require.Equal(t, 2*maxBatch, follow(t, s, WatchOptions{}, "a.>").Remaining())
@@ -729,8 +730,8 @@ func recordViews(e *Engine, idleBytes int64) *viewRecorder {
 	return r
 }
 
-func (r *viewRecorder) OpenView(now int64) *watch.View {
-	view := r.watched.OpenView(now)
+func (r *viewRecorder) OpenView(now int64, continues bool) *watch.View {
+	view := r.watched.OpenView(now, continues)
 	r.last = view.Reader.(*View)
 	r.all = append(r.all, r.last)
 	return view

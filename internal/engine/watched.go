@@ -43,8 +43,9 @@ func (e watched) Admit(seen uint64) error {
 	return nil
 }
 
-func (e watched) OpenView(now int64) *watch.View {
+func (e watched) OpenView(now int64, continues bool) *watch.View {
 	v := e.openView(now)
+	v.continues = continues
 	return &watch.View{
 		Reader:         v,
 		Snapshot:       v.snapshot,

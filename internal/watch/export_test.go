@@ -25,16 +25,35 @@ func (w *Watcher) Snapshot() *index.Snapshot {
 // SetMinDroppedBytes changes the argument of Init for the watcher's registry.
 func (w *Watcher) SetMinDroppedBytes(n int64) { w.registry.minDroppedBytes = n }
 
-// CloseIdleViews closes the views of the watcher's registry as a writer does that finds them idle,
-// and returns their number.
-func (w *Watcher) CloseIdleViews() int {
-	var idle []*index.Snapshot
+// CheckIdleViews looks for idle views in the watcher's registry as a writer does, and closes them.
+// It returns their number.
+func (w *Watcher) CheckIdleViews() int {
 	w.mu.Lock()
-	for range 2 { // the first check marks the watchers
-		w.registry.droppedBytes = w.registry.minDroppedBytes
-		idle = w.registry.takeIdleViews()
-	}
+	w.registry.droppedBytes = w.registry.minDroppedBytes
+	idle := w.registry.takeIdleViews()
 	w.mu.Unlock()
 	w.index.Close(idle...)
 	return len(idle)
+}
+
+// CloseIdleViews makes two checks, the first of which marks the watchers.
+func (w *Watcher) CloseIdleViews() int { return w.CheckIdleViews() + w.CheckIdleViews() }
+
+// Interrupt makes the watcher call f whenever it has checked a deadline or read a value. It holds no
+// lock then, so f can stand for a concurrent writer.
+func (w *Watcher) Interrupt(f func()) { w.source = interrupted{w.source, f} }
+
+type interrupted struct {
+	Source
+	f func()
+}
+
+func (s interrupted) Expired(v *index.Version) bool {
+	defer s.f()
+	return s.Source.Expired(v)
+}
+
+func (s interrupted) Value(v *index.Version) ([]byte, bool, error) {
+	defer s.f()
+	return s.Source.Value(v)
 }
