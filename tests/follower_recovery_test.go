@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -106,6 +107,11 @@ func TestCopyContinuesAfterACorrection(t *testing.T) {
 						require.NotContains(t, v.calls, "unchanged=1")
 						require.True(t, v.IsCurrent())
 					}
+
+					running.calls = nil
+					assign(t, b, "c=1", "c=2")
+					require.NoError(t, running.Update(ctx))
+					require.Equal(t, history > 1, slices.Contains(running.calls, "c=1"), "only a retry skips revisions")
 				})
 			})
 		}
@@ -246,6 +252,7 @@ func corruptBucket(t *testing.T, history uint8) *kv.Bucket {
 func TestViewsContinueAfterCorruptValuesAreReplaced(t *testing.T) {
 	for _, history := range []uint8{1, 10} {
 		ctx, b := t.Context(), corruptBucket(t, history)
+		assign(t, b, "c=typo")
 		v, m := newStrictView(b), typed.New[int](b).Map(">")
 		for range 2 {
 			require.ErrorIs(t, v.Update(ctx), kv.ErrCorrupt)
@@ -254,6 +261,7 @@ func TestViewsContinueAfterCorruptValuesAreReplaced(t *testing.T) {
 
 		assign(t, b, "a=2")
 		require.NoError(t, errOf(b.Delete(ctx, "b")))
+		require.NoError(t, errOf(b.Delete(ctx, "c")))
 		require.NoError(t, v.Update(ctx))
 		require.Equal(t, map[string]string{"first": "1", "a": "2", "last": "1"}, v.values)
 		all, err := m.All(ctx)
@@ -282,9 +290,13 @@ func TestWatcherContinuesAfterCorruptValuesAreReplaced(t *testing.T) {
 			}
 			return events
 		}
+		complete := watch(t, b, []string{"a"}, kv.EveryRevision(10))
 		require.Equal(t, []string{"first", "corrupt", "corrupt"}, read(3))
 		assign(t, b, "a=2", "b=2")
 		require.Equal(t, []string{"corrupt", "last", "a", "b", "caught up"}, read(5))
+		for range 2 {
+			require.ErrorIs(t, errOf(complete.Next(t.Context())), kv.ErrCorrupt, "EveryRevision skips nothing")
+		}
 	}
 }
 

@@ -1,7 +1,9 @@
 package tests_test
 
 import (
+	"context"
 	"fmt"
+	"iter"
 	"slices"
 	"sync"
 	"testing"
@@ -10,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/apitest"
 )
 
 // Readers merge new keys into the B-tree, in place if no other reader holds it. Each listing must
@@ -82,5 +85,29 @@ func TestListingOfABucketThatIsDeleted(t *testing.T) {
 		}
 		require.ErrorIs(t, last, kv.ErrBucketDeleted)
 		require.Less(t, listed, keys)
+	}
+}
+
+// After its context is done, a listing yields only the error, and not even that if the loop has ended.
+func TestListingEndsWithItsContext(t *testing.T) {
+	b := apitest.NewBucket(t, kv.New(), kv.Config{})
+	apitest.Put(t, b, "a", "b", "c")
+	requireEndsWithContext(t, b.Keys)
+	requireEndsWithContext(t, b.Entries)
+}
+
+func requireEndsWithContext[T any](t *testing.T, list func(context.Context, string, ...kv.ListOption) iter.Seq2[T, error]) {
+	for _, want := range [][]error{{nil}, {nil, context.Canceled}} {
+		ctx, cancel := context.WithCancel(t.Context())
+		var got []error
+		for _, err := range list(ctx, ">") {
+			got = append(got, err)
+			cancel()
+			if len(got) == len(want) {
+				break
+			}
+		}
+		cancel()
+		require.Equal(t, want, got)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"math"
 	"runtime"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -17,7 +18,7 @@ import (
 
 // After a peak the heap follows the live data, whether the bucket is then idle or busy.
 func TestHeapAfterPeak(t *testing.T) {
-	const keys, limit = 40_000, 400 << 10
+	keys, limit := testsize.Pick(10_000, 40_000), testsize.Pick(200<<10, 400<<10)
 	ctx := t.Context()
 	name := func(i int) string { return fmt.Sprint("key.", i) }
 	apply := func(b *kv.Bucket, op func(key string) kv.Op) {
@@ -67,6 +68,13 @@ func TestHeapAfterPeak(t *testing.T) {
 			w.Stop()
 			return w
 		},
+		"observer": func(b *kv.Bucket) any {
+			fill(b)
+			stop, err := b.Observe(func(kv.Entry, uint64) {})
+			require.NoError(t, err)
+			erase(b)
+			return stop
+		},
 		"unread watcher":        churn(),
 		"unread updates":        churn(kv.UpdatesOnly()),
 		"unread every revision": churn(kv.EveryRevision(10)),
@@ -105,8 +113,19 @@ func TestHeapAfterPeak(t *testing.T) {
 			require.NoError(t, c.Update(ctx))
 			return c
 		},
+		"copy with failures and resyncs": func(b *kv.Bucket) any {
+			c := b.Copy(">", func(kv.Entry) error { return kv.ErrPositionLost }, nil)
+			for i := range keys / 8 {
+				key := name(i) + strings.Repeat("x", 200)
+				apitest.Put(t, b, key)
+				require.Error(t, c.Update(ctx))
+				erase(b)
+			}
+			require.NoError(t, c.Update(ctx))
+			return c
+		},
 	}
-	for title, peak := range testsize.Only(peaks, "unread watcher", "erased prefix") {
+	for title, peak := range peaks {
 		t.Run(title, func(t *testing.T) {
 			db := kv.New()
 			defer db.Close()

@@ -105,6 +105,17 @@ func TestResultsAreTheSame(t *testing.T) {
 	}
 }
 
+func TestListingKeepsItsOptions(t *testing.T) {
+	db, err := kv.Open(t.TempDir(), once)
+	require.NoError(t, err)
+	defer db.Close()
+	b := apitest.NewBucket(t, db, kv.Config{})
+	apitest.Put(t, b, "a", "b")
+	got, err := apitest.Listed(b.Entries(t.Context(), ">", kv.Reverse()))
+	require.NoError(t, err)
+	require.Equal(t, []string{"b=v2", "a=v1"}, got)
+}
+
 func TestListingOmitsKeysThatExpireMeanwhile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db, err := kv.Open(t.TempDir(), once)
@@ -132,8 +143,9 @@ func TestIncompleteListingEndsWithAnError(t *testing.T) {
 	}
 
 	ctx, cancel := context.WithCancel(t.Context())
-	_, err = entries(ctx, b, cancel)
+	beforeError, err := entries(ctx, b, cancel)
 	require.ErrorIs(t, err, context.Canceled)
+	require.Len(t, beforeError, 1)
 	_, err = entries(t.Context(), b, func() { require.NoError(t, db.Close()) })
 	require.ErrorIs(t, err, kv.ErrClosed)
 
