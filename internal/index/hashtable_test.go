@@ -52,6 +52,30 @@ func TestTable(t *testing.T) {
 		found[v.Key] = v
 	}
 	require.Equal(t, want, found)
+	for v := range index.all() {
+		require.Same(t, want[v.Key], v)
+		break
+	}
+
+	index.reserve(100 * tableShards)
+	for key, v := range want {
+		require.Same(t, v, index.load(HashOf(key), key))
+	}
+}
+
+// A reader without the lock can ask for a revision that has just gone, and keys can share a hash.
+func TestTableFindsOnlyTheWantedRevision(t *testing.T) {
+	const hash = 1
+	var table hashTable
+	require.Nil(t, table.at(hash, 1))
+	versions := []*Version{{Key: "a", Revision: 1}, {Key: "b", Revision: 2}}
+	for _, v := range versions {
+		table.insert(hash, v)
+	}
+	require.Same(t, versions[1], table.at(hash, 2))
+	require.Nil(t, table.at(hash, 3))
+	table.remove(hash, versions[0])
+	require.Nil(t, table.load(hash, ""), "the tombstone has no key")
 }
 
 // While neighboring keys come and go, readers find those that stay, and the shard is not copied.
@@ -137,6 +161,10 @@ func TestLog(t *testing.T) {
 	for i, revision := range all {
 		require.Equal(t, len(all)-i, revisions.countAfter(revision-1))
 		require.Equal(t, len(all)-i-1, revisions.countAfter(revision))
+		batch, upTo := revisions.nextBatch(make([]*Version, ReadAhead), 0, revision-blockSize)
+		require.LessOrEqual(t, upTo, revision-blockSize)
+		require.Subset(t, all[:i], revisionsOf(batch))
 	}
 	require.Less(t, len(revisions.all()), 1000)
+	revisions.prefetch(last + blockSize) // must not panic
 }

@@ -150,16 +150,22 @@ func (m *model) planWrite(t *testing.T, c *Change) {
 	}
 }
 
-// openOrCloseSnapshot opens a snapshot of the published versions, or checks and closes one.
+// openOrCloseSnapshot opens a snapshot of the published versions, or checks one and may close it.
+// Sometimes it discards the B-tree first, as the index does when that lags.
 func (m *model) openOrCloseSnapshot(t *testing.T, published []*Version) {
+	if m.IntN(20) == 0 {
+		m.index.ordered[valueTree].reset()
+	}
 	i := m.IntN(4)
 	if i >= len(m.snapshots) {
 		m.snapshots = append(m.snapshots, modelSnapshot{snapshotOf(m.index), published})
 		return
 	}
 	s := m.snapshots[i]
-	m.snapshots = slices.Delete(m.snapshots, i, i+1)
-	defer m.index.Close(s.Snapshot)
+	if m.IntN(2) == 0 {
+		m.snapshots = slices.Delete(m.snapshots, i, i+1)
+		defer m.index.Close(s.Snapshot)
+	}
 
 	var got, batch []*Version
 	for upTo := uint64(0); upTo < s.revision; {
@@ -170,6 +176,7 @@ func (m *model) openOrCloseSnapshot(t *testing.T, published []*Version) {
 
 	hasValue := map[string]bool{}
 	for _, v := range s.want {
+		require.Same(t, v, s.At(v.Head(), v.Revision))
 		hasValue[v.Key] = true
 		if v.Op != store.Put {
 			delete(hasValue, v.Key)
