@@ -72,7 +72,7 @@ func TestListingFailsIfItCannotAskForRenewals(t *testing.T) {
 		var last error
 		for _, last = range cache.Bucket().Keys(t.Context(), ">") {
 			origin.readErr = errRejected
-			time.Sleep(time.Second)
+			time.Sleep(time.Second) // the lease expires before the listing reaches it
 		}
 		require.ErrorIs(t, last, errRejected)
 	})
@@ -103,7 +103,7 @@ func TestPositionsOfACacheOutliveAnotherCreationTime(t *testing.T) {
 	cache := publishedCache(t, currentOrigin{})
 	b := cache.Bucket()
 	before := b.Position(1)
-	seam.NoteCreated(cache, time.Now().Add(time.Hour), 0)
+	seam.NoteCreated(cache, time.Now().Add(time.Hour), 0) // as a new leader reports it
 	require.NotEqual(t, before, b.Position(1))
 	for position, want := range map[string]uint64{before: 1, b.Position(2): 2, "": 0} {
 		revision, err := b.RevisionOf(position)

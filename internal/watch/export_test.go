@@ -41,19 +41,19 @@ func (w *Watcher) CloseIdleViews() int { return w.CheckIdleViews() + w.CheckIdle
 
 // Interrupt makes the watcher call f whenever it has checked a deadline or read a value. It holds no
 // lock then, so f can stand for a concurrent writer.
-func (w *Watcher) Interrupt(f func()) { w.source = interrupted{w.source, f} }
+func (w *Watcher) Interrupt(f func(point string)) { w.source = interrupted{w.source, f} }
 
 type interrupted struct {
 	Source
-	f func()
+	f func(point string)
 }
 
 func (s interrupted) Expired(v *index.Version) bool {
-	defer s.f()
+	defer s.f("after-deadline")
 	return s.Source.Expired(v)
 }
 
 func (s interrupted) Value(v *index.Version) ([]byte, bool, error) {
-	defer s.f()
+	defer s.f("after-value")
 	return s.Source.Value(v)
 }

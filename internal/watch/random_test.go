@@ -230,7 +230,7 @@ func (p *player) start(f *follower, o watch.Options) error {
 	if err != nil {
 		return err
 	}
-	w.Interrupt(func() {
+	w.Interrupt(func(string) {
 		if p.oneIn(8) {
 			p.change()
 		}
@@ -250,9 +250,13 @@ func (p *player) start(f *follower, o watch.Options) error {
 		}
 		initial += len(history)
 	}
-	countsGone := o.From > 1 && !o.IgnoreDeletes && !o.Log
-	if !countsGone && p.oneIn(2) {
-		require.Equal(p.t, initial, w.Remaining())
+	if p.oneIn(2) {
+		expired := 0 // the keys that a resumed watcher may count too
+		if o.From > 1 && !o.IgnoreDeletes && !o.Log {
+			expired = len(randomKeys)
+		}
+		require.GreaterOrEqual(p.t, w.Remaining(), initial)
+		require.LessOrEqual(p.t, w.Remaining(), initial+expired)
 	}
 	return nil
 }

@@ -3,7 +3,6 @@ package watch_test
 import (
 	"fmt"
 	"math"
-	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -25,13 +24,13 @@ func TestScripts(t *testing.T) {
 		steps   string
 	}{
 		"no event for an expiry that the last value has announced": {
-			steps: "put a; put a 1; watch; next 2 a, caught up; sleep; next nothing"},
+			steps: "put a; put a 1s; watch; next 2 a, caught up; sleep; next nothing"},
 		"no event for an expired key that was never delivered": {
-			steps: "put a; put b; put a 1; watch; next 2 b; sleep; next caught up"},
+			steps: "put a; put b; put a 1s; watch; next 2 b; sleep; next caught up"},
 		"a key expires early while the snapshot reads it": {watch.Options{From: 2},
-			"put a; put a 1; watch; meanwhile sleep; next 2 a gone"},
+			"put a; put a 1s; watch; after-deadline sleep; next 2 a gone"},
 		"a new key is erased while the log reads it": {
-			steps: "watch; next caught up; put a; meanwhile-reading erase a; next 0 a gone, nothing"},
+			steps: "watch; next caught up; put a; after-value erase a; next 0 a gone, nothing"},
 		"a resumed snapshot has a marker that was removed since": {watch.Options{From: 2},
 			"put a; delete a; watch; purge-deletes; next 2 a deleted, caught up"},
 		"a removed marker keeps its headers": {
@@ -49,9 +48,9 @@ func TestScripts(t *testing.T) {
 		"revisions before the first one do not count towards the limit": {watch.Options{Limit: 1, From: 3},
 			"watch; next caught up; put a; put a; put a; next 3 a"},
 		"a queue reports that a key has expired early, although it exists again": {watch.Options{Limit: 5},
-			"put a; watch; next 1 a, caught up; put a 1; sleep; put a 1; next 1 a gone, 3 a"},
+			"put a; watch; next 1 a, caught up; put a 1s; sleep; put a 1s; next 1 a gone, 3 a"},
 		"a queue catches up right after the last renewal of an initial key": {watch.Options{Limit: 5},
-			"put a 1; watch; put b; put a 2; sleep; next 2 b; put a; sleep; next 4 a; put b; next caught up"},
+			"put a 1s; watch; put b; put a 2s; sleep; next 2 b; put a; sleep; next 4 a; put b; next caught up"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -76,10 +75,10 @@ func (s *script) step(step string) {
 	verb, rest, _ := strings.Cut(step, " ")
 	var err error
 	switch verb {
-	case "put": // a key, with an optional TTL in seconds
-		key, ttl, _ := strings.Cut(rest, " ")
-		seconds, _ := strconv.Atoi(ttl)
-		put(s.t, s.engine, key, time.Duration(seconds)*time.Second)
+	case "put": // a key, with an optional TTL
+		key, text, _ := strings.Cut(rest, " ")
+		ttl, _ := time.ParseDuration(text)
+		put(s.t, s.engine, key, ttl)
 	case "put-others":
 		for range 2 * index.ReadAhead {
 			put(s.t, s.engine, "other.key", 0)
@@ -100,10 +99,8 @@ func (s *script) step(step string) {
 		s.watcher, err = s.engine.Watch(s.t.Context(), engine.WatchOptions{Options: s.options})
 	case "idle":
 		s.watcher.CheckIdleViews()
-	case "meanwhile": // a step within Next, after it has checked a deadline
-		s.interrupt(1, rest)
-	case "meanwhile-reading": // after it has also read the value
-		s.interrupt(2, rest)
+	case "after-deadline", "after-value": // a step within Next, when it has checked a deadline or read a value
+		s.interrupt(verb, rest)
 	case "next": // the expected events
 		for want := range strings.SplitSeq(rest, ", ") {
 			require.Equal(s.t, want, s.next(), step)
@@ -114,11 +111,11 @@ func (s *script) step(step string) {
 	require.NoError(s.t, err, step)
 }
 
-// interrupt takes a step at the nth interruption of the watcher.
-func (s *script) interrupt(n int, step string) {
-	s.watcher.Interrupt(func() {
-		n--
-		if n == 0 {
+// interrupt takes a step when the watcher first reaches a point.
+func (s *script) interrupt(point, step string) {
+	s.watcher.Interrupt(func(reached string) {
+		if reached == point {
+			point = ""
 			s.step(step)
 		}
 	})

@@ -115,7 +115,10 @@ func (r *tailRun) start(hidesPositions bool) {
 }
 
 func (r *tailRun) run() {
-	r.policy = disk.SyncInterval(-time.Duration(r.IntN(2)))
+	if r.oneIn(2) { // otherwise each append is synced
+		const never = -1
+		r.policy = disk.SyncInterval(never)
+	}
 	r.inPlace = r.oneIn(2)
 	r.start(r.oneIn(3))
 	for range 60 {

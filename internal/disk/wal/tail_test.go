@@ -60,14 +60,14 @@ func TestTailNoticesThatItsLastFrameWasUndone(t *testing.T) {
 		require.NoError(t, commit(l, recordsOf(3)))
 		require.NoError(t, l.Sync())
 		require.NoError(t, commit(l, recordsOf(4)))
-		tail.lastCreated++
-		tail.active.end++
+		tail.lastCreated++ // as if the Tail had read another record,
+		tail.active.end++  // which was a byte longer
 		require.ErrorIs(t, tail.readFrames(new(Changes), 0), ErrRolledBack)
 	})
 }
 
 // At the limit of mappings, each read opens a sealed segment by its name, which a restore can remove.
-func TestMissingSegmentEndsAComparison(t *testing.T) {
+func TestMissingFileCountsAsARollback(t *testing.T) {
 	require.ErrorIs(t, rolledBackIfGone(fs.ErrNotExist), ErrRolledBack)
 }
 
