@@ -27,6 +27,8 @@ func TestScripts(t *testing.T) {
 			steps: "put a; put a 1s; watch; next 2 a, caught up; sleep; next nothing"},
 		"no event for an expired key that was never delivered": {
 			steps: "put a; put b; put a 1s; watch; next 2 b; sleep; next caught up"},
+		"no event for an expired value that has a successor": {
+			steps: "keep-expired-history; put a; watch; next 1 a, caught up; put a 1s; put a; sleep; next 3 a"},
 		"a key expires early while the snapshot reads it": {watch.Options{From: 2},
 			"put a; put a 1s; watch; after-deadline sleep; next 2 a gone"},
 		"a new key is erased while the log reads it": {
@@ -75,6 +77,8 @@ func (s *script) step(step string) {
 	verb, rest, _ := strings.Cut(step, " ")
 	var err error
 	switch verb {
+	case "keep-expired-history": // as the first step
+		s.engine = onDisk(engine.Config{Depth: 3})
 	case "put": // a key, with an optional TTL
 		key, text, _ := strings.Cut(rest, " ")
 		ttl, _ := time.ParseDuration(text)

@@ -51,6 +51,8 @@ func TestTailComparesRecordsAfterARecovery(t *testing.T) {
 		r.append(0)
 		r.beforeRecovery = func() { require.NoError(t, r.next()) }
 		r.replaceLastRecord()
+		require.ErrorIs(t, r.next(), wal.ErrRolledBack)
+		r.resync()
 		r.finish()
 	})
 }
@@ -194,7 +196,7 @@ func (r *tailRun) replaceDisk(image *crashfs.FS) {
 func (r *tailRun) replaceLastRecord() {
 	image := r.disk.Everything()
 	r.append(0)
-	r.catchUp()
+	r.compare(r.next())
 	r.replaceDisk(image)
 	r.append(0)
 	r.append(8 << 10) // into the next segment
@@ -282,7 +284,7 @@ func (r *tailRun) disturb() error {
 	return nil
 }
 
-// catchUp reads with disturbances, then without, and compares the Tail with the log.
+// catchUp reads with disturbances, and then compares.
 func (r *tailRun) catchUp() {
 	r.hasFault = false
 	r.files.before = r.disturb
@@ -291,6 +293,11 @@ func (r *tailRun) catchUp() {
 	if r.hasFault && errors.Is(err, syscall.EIO) {
 		err = nil
 	}
+	r.compare(err)
+}
+
+// compare reads what is left after a call of Next, given its error, and compares the Tail with the log.
+func (r *tailRun) compare(err error) {
 	time.Sleep(10 * time.Millisecond) // without positions, the Tail polls so often
 	if err == nil && r.tail.Changed() {
 		err = r.next()
