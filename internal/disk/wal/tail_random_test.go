@@ -77,6 +77,25 @@ func TestNewManifestShowsNoFrameBeforeItsSync(t *testing.T) {
 	})
 }
 
+// A replaced manifest can be the cause of an error, so the Tail retries, but not forever.
+func TestTailReportsAnErrorBesideABusyWriter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &tailRun{t: t, Rand: rand.New(rand.NewPCG(1, 0))}
+		r.start(false)
+		r.append(0)
+		require.NoError(t, r.next())
+		r.append(0)
+		r.files.before = func(name string) error {
+			if filepath.Ext(name) != ".seg" {
+				return nil
+			}
+			return errors.Join(syscall.EIO, r.backend.Configure("b", fmt.Append(nil, r.Uint64())))
+		}
+		require.ErrorIs(t, r.next(), syscall.EIO)
+		r.finish()
+	})
+}
+
 // A tailRun is a writer and a reader of one log.
 type tailRun struct {
 	*rand.Rand
@@ -273,7 +292,7 @@ func (r *tailRun) next() error {
 }
 
 // disturb runs before a read of the Tail.
-func (r *tailRun) disturb() error {
+func (r *tailRun) disturb(string) error {
 	switch r.IntN(30) {
 	case 0:
 		r.hasFault = true
@@ -324,8 +343,8 @@ type readerFS struct {
 	vfs.FS         // for the methods that a reader does not call
 	run            *tailRun
 	hidesPositions bool
-	before         func() error // runs before each read; can be nil
-	open           sync.Map     // of *readerFile
+	before         func(name string) error // runs before each read; can be nil
+	open           sync.Map                // of *readerFile
 }
 
 func (d *readerFS) List(dir string) ([]string, error)   { return d.run.disk.List(dir) }
@@ -367,7 +386,7 @@ func (f *readerFile) ReadAt(p []byte, offset int64) (int, error) {
 	// The Tail opens the files of segments concurrently, which a seed could not repeat.
 	isOpening := f.call == f.fs.run.calls && unicode.IsDigit(rune(filepath.Base(f.name)[0]))
 	if f.fs.before != nil && !isOpening {
-		if err := f.fs.before(); err != nil {
+		if err := f.fs.before(f.name); err != nil {
 			return 0, err
 		}
 	}
