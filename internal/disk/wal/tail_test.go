@@ -119,17 +119,20 @@ func TestTailRevivesNoRecordThatCompactionHasCopied(t *testing.T) {
 
 func TestCloseOfATailWaitsForReads(t *testing.T) {
 	runWithTail(t, func(t *testing.T, tail *Tail, _ *Log, disk *testDisk) {
+		read := func() []byte {
+			values := [][]byte{valueOf(1)}
+			tail.ReadValues(filelog.Scan{}, []uint64{1}, values)
+			return values[0]
+		}
 		closed := make(chan error, 1)
 		disk.inject(t, fault{kind: crashfs.ReadAt, then: func() {
 			go func() { closed <- tail.Close() }()
 			synctest.Wait()
 			require.Empty(t, closed)
+			require.Nil(t, read(), "a read has begun during Close")
 		}})
-		tail.ReadValues(filelog.Scan{}, []uint64{1}, [][]byte{valueOf(1)})
+		require.NotNil(t, read())
 		require.NoError(t, <-closed)
-		values := [][]byte{valueOf(1)}
-		tail.ReadValues(filelog.Scan{}, []uint64{1}, values)
-		require.Nil(t, values[0])
 	})
 }
 
