@@ -730,8 +730,8 @@ func recordViews(e *Engine, idleBytes int64) *viewRecorder {
 	return r
 }
 
-func (r *viewRecorder) OpenView(now int64, continues bool) *watch.View {
-	view := r.watched.OpenView(now, continues)
+func (r *viewRecorder) OpenView(now int64, withUnannounced bool) *watch.View {
+	view := r.watched.OpenView(now, withUnannounced)
 	r.last = view.Reader.(*View)
 	r.all = append(r.all, r.last)
 	return view

@@ -43,9 +43,9 @@ func (e watched) Admit(seen uint64) error {
 	return nil
 }
 
-func (e watched) OpenView(now int64, continues bool) *watch.View {
+func (e watched) OpenView(now int64, withUnannounced bool) *watch.View {
 	v := e.openView(now)
-	v.continues = continues
+	v.withUnannounced = withUnannounced
 	return &watch.View{
 		Reader:         v,
 		Snapshot:       v.snapshot,

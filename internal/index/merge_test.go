@@ -132,7 +132,7 @@ func TestClosedSnapshotYieldsNothing(t *testing.T) {
 	require.Equal(t, 1, closes)
 	require.Zero(t, s.links)
 	tree := x.ordered[valueTree].current
-	require.Nil(t, s.acquireIfHeld(valueTree, tree))
+	require.Nil(t, s.acquireIfCurrent(valueTree, tree))
 	require.Zero(t, tree.users.Load())
 }
 

@@ -77,7 +77,7 @@ func (s *script) step(step string) {
 	verb, rest, _ := strings.Cut(step, " ")
 	var err error
 	switch verb {
-	case "keep-expired-history": // as the first step
+	case "keep-expired-history": // comes first, and switches to an engine with history and without an expiry timer
 		s.engine = onDisk(engine.Config{Depth: 3})
 	case "put": // a key, with an optional TTL
 		key, text, _ := strings.Cut(rest, " ")
