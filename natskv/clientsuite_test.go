@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/revkv/kv/internal/testsize"
+	"github.com/revkv/kv/internal/testkit/testsize"
 )
 
 // The tests of key-value buckets in the client's own repository run against a natskv server. They

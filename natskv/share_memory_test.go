@@ -18,7 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/internal/share"
+	"github.com/revkv/kv/internal/outer/share"
 	"github.com/revkv/kv/natskv"
 )
 

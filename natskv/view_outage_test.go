@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/internal/testsize"
+	"github.com/revkv/kv/internal/testkit/testsize"
 	"github.com/revkv/kv/natskv/internal/testutil"
 	"github.com/revkv/kv/natskv/natskvtest"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"

@@ -18,8 +18,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/internal/apitest"
-	"github.com/revkv/kv/internal/reuse"
+	"github.com/revkv/kv/internal/testkit/apitest"
+	"github.com/revkv/kv/internal/testkit/reuse"
 	"github.com/revkv/kv/kvbackup"
 	"github.com/revkv/kv/kvexpvar"
 	"github.com/revkv/kv/store"
@@ -49,7 +49,7 @@ func TestEachMethodHasARowOfArguments(t *testing.T) {
 	for _, row := range reuse.Rows {
 		listed = append(listed, row.Name)
 	}
-	assert.Subset(t, listed, methods, "add the method to internal/reuse/rows.go")
+	assert.Subset(t, listed, methods, "add the method to internal/testkit/reuse/rows.go")
 	assert.Subset(t, methods, reuse.WithoutRow)
 }
 

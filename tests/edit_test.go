@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/internal/apitest"
-	"github.com/revkv/kv/internal/header"
+	"github.com/revkv/kv/internal/base/header"
+	"github.com/revkv/kv/internal/testkit/apitest"
 )
 
 func increment(old kv.Entry) ([]byte, error) {

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/internal/apitest"
+	"github.com/revkv/kv/internal/testkit/apitest"
 )
 
 type headers = map[string][]string

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/internal/apitest"
+	"github.com/revkv/kv/internal/testkit/apitest"
 )
 
 // pausedListing returns a listing after its first key, and a function that returns the others.

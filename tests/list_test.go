@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/internal/apitest"
+	"github.com/revkv/kv/internal/testkit/apitest"
 )
 
 // Readers merge new keys into the B-tree, in place if no other reader holds it. Each listing must

@@ -15,8 +15,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/internal/apitest"
-	"github.com/revkv/kv/internal/testsize"
+	"github.com/revkv/kv/internal/testkit/apitest"
+	"github.com/revkv/kv/internal/testkit/testsize"
 )
 
 // A transaction leaves each key as the same calls on the bucket would. It publishes only the last

@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/revkv/kv/internal/catalog"
+	"github.com/revkv/kv/internal/database/catalog"
 )
 
 // Directories of earlier releases hold these names.

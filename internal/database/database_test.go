@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/revkv/kv/internal/keylock"
+	"github.com/revkv/kv/internal/base/keylock"
 	"github.com/revkv/kv/store/filestore"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 	"github.com/revkv/kv/store/memstore"

@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/revkv/kv/internal/wallclock"
+	"github.com/revkv/kv/internal/base/wallclock"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 

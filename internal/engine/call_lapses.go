@@ -3,7 +3,7 @@ package engine
 import (
 	"sync/atomic"
 
-	"github.com/revkv/kv/internal/index"
+	"github.com/revkv/kv/internal/engine/index"
 )
 
 // lapses records after which versions a key had no value for a time, because it was deleted or has

@@ -15,9 +15,9 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv/internal/base/keylock"
 	"github.com/revkv/kv/internal/engine/reservation"
-	"github.com/revkv/kv/internal/keylock"
-	"github.com/revkv/kv/internal/rule"
+	"github.com/revkv/kv/internal/engine/rule"
 	"github.com/revkv/kv/store"
 )
 

@@ -6,9 +6,9 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/revkv/kv/internal/base/subject"
 	"github.com/revkv/kv/internal/engine/gap"
-	"github.com/revkv/kv/internal/rule"
-	"github.com/revkv/kv/internal/subject"
+	"github.com/revkv/kv/internal/engine/rule"
 )
 
 // An Annotation tells a replica what the engine knows of the revisions before a version, and the

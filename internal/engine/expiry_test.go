@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/revkv/kv/internal/rule"
+	"github.com/revkv/kv/internal/engine/rule"
 	"github.com/revkv/kv/store"
 )
 

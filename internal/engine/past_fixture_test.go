@@ -15,11 +15,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv/internal/base/subject"
 	"github.com/revkv/kv/internal/engine"
 	"github.com/revkv/kv/internal/engine/follow"
 	"github.com/revkv/kv/internal/engine/gap"
-	"github.com/revkv/kv/internal/ondemand"
-	"github.com/revkv/kv/internal/subject"
+	"github.com/revkv/kv/internal/filelog/ondemand"
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/memstore"
 )

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/revkv/kv/internal/index"
+	"github.com/revkv/kv/internal/engine/index"
 )
 
 // In a turn, the function of an Edit can receive a write that is not published yet. If it then reads

@@ -14,8 +14,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv/internal/base/subject"
 	"github.com/revkv/kv/internal/engine/reservation"
-	"github.com/revkv/kv/internal/subject"
 	"github.com/revkv/kv/store"
 )
 

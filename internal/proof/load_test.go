@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/internal/apitest"
-	"github.com/revkv/kv/internal/testsize"
+	"github.com/revkv/kv/internal/testkit/apitest"
+	"github.com/revkv/kv/internal/testkit/testsize"
 )
 
 // TestLoadBesideWriters loads pairs that repeat their keys into a cache, while another writer

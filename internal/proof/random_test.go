@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/revkv/kv/internal/testsize"
+	"github.com/revkv/kv/internal/testkit/testsize"
 	"github.com/revkv/kv/kvtest"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/internal/testsize"
+	"github.com/revkv/kv/internal/testkit/testsize"
 	"github.com/revkv/kv/natskv"
 	"github.com/revkv/kv/natskv/natskvtest"
 )

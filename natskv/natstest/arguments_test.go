@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/internal/reuse"
+	"github.com/revkv/kv/internal/testkit/reuse"
 	"github.com/revkv/kv/natskv"
 	"github.com/revkv/kv/natskv/faults"
 	"github.com/revkv/kv/natskv/lease"

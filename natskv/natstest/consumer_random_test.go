@@ -16,7 +16,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/stretchr/testify/require"
 
-	"github.com/revkv/kv/internal/testsize"
+	"github.com/revkv/kv/internal/testkit/testsize"
 )
 
 var consumerRuns = flag.Int("consumer-runs", testsize.Pick(24, 100), "how many random runs TestRandomConsumers makes")

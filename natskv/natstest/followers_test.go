@@ -22,7 +22,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/internal/testsize"
+	"github.com/revkv/kv/internal/testkit/testsize"
 	"github.com/revkv/kv/kvhttp"
 	"github.com/revkv/kv/kvjson"
 	"github.com/revkv/kv/natskv"

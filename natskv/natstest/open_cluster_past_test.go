@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/internal/pastmodel"
-	"github.com/revkv/kv/internal/testsize"
+	"github.com/revkv/kv/internal/testkit/pastmodel"
+	"github.com/revkv/kv/internal/testkit/testsize"
 	"github.com/revkv/kv/natskv"
 )
 

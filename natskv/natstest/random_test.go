@@ -13,7 +13,7 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/internal/proof"
-	"github.com/revkv/kv/internal/testsize"
+	"github.com/revkv/kv/internal/testkit/testsize"
 	"github.com/revkv/kv/kvtest"
 	"github.com/revkv/kv/natskv"
 	"github.com/revkv/kv/natskv/natsplace"

@@ -8,9 +8,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv/internal/disk/format"
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore"
-	"github.com/revkv/kv/store/filestore/format"
 )
 
 // empty removes everything in a directory, but not the directory itself: it can be a mounted volume.

@@ -18,9 +18,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/internal/testsize"
+	"github.com/revkv/kv/internal/disk/format"
+	"github.com/revkv/kv/internal/testkit/testsize"
 	"github.com/revkv/kv/store"
-	"github.com/revkv/kv/store/filestore/format"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/internal/apitest"
+	"github.com/revkv/kv/internal/testkit/apitest"
 )
 
 const callInterval = time.Millisecond

@@ -14,9 +14,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv/internal/disk/dirlock"
+	"github.com/revkv/kv/internal/disk/format"
 	"github.com/revkv/kv/internal/disk/fsutil"
 	"github.com/revkv/kv/store"
-	"github.com/revkv/kv/store/filestore/format"
 	"github.com/revkv/kv/store/filestore/vfs"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )

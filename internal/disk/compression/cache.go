@@ -3,7 +3,7 @@ package compression
 import (
 	"sync"
 
-	"github.com/revkv/kv/internal/shrink"
+	"github.com/revkv/kv/internal/base/shrink"
 )
 
 // minCached is the length from which compressing a value takes much longer than caching its block.

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/revkv/kv/internal/ondemand"
-	"github.com/revkv/kv/store/filestore/format"
+	"github.com/revkv/kv/internal/disk/format"
+	"github.com/revkv/kv/internal/filelog/ondemand"
 )
 
 // typicalFields is about how many bytes the fields of a record take.

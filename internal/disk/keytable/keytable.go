@@ -14,7 +14,7 @@ import (
 	"hash/crc32"
 	"io"
 
-	"github.com/revkv/kv/store/filestore/format"
+	"github.com/revkv/kv/internal/disk/format"
 )
 
 const (

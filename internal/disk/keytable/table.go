@@ -4,9 +4,9 @@ import (
 	"bytes"
 	"encoding/binary"
 
-	"github.com/revkv/kv/internal/ondemand"
+	"github.com/revkv/kv/internal/disk/format"
+	"github.com/revkv/kv/internal/filelog/ondemand"
 	"github.com/revkv/kv/store"
-	"github.com/revkv/kv/store/filestore/format"
 )
 
 // A Table is the directory of a key table. It holds no file: each search gets a reader of it.

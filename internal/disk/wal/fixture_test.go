@@ -17,8 +17,8 @@ import (
 
 	"github.com/revkv/kv/internal/disk/bucketdir"
 	"github.com/revkv/kv/internal/disk/dirlock"
+	"github.com/revkv/kv/internal/disk/format"
 	"github.com/revkv/kv/store"
-	"github.com/revkv/kv/store/filestore/format"
 	"github.com/revkv/kv/store/filestore/vfs"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )

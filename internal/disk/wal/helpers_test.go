@@ -6,9 +6,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv/internal/disk/format"
 	"github.com/revkv/kv/internal/disk/reserve"
 	"github.com/revkv/kv/store"
-	"github.com/revkv/kv/store/filestore/format"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 

@@ -9,10 +9,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv/internal/disk/format"
 	"github.com/revkv/kv/internal/disk/reserve"
-	"github.com/revkv/kv/internal/ondemand"
+	"github.com/revkv/kv/internal/filelog/ondemand"
 	"github.com/revkv/kv/store"
-	"github.com/revkv/kv/store/filestore/format"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 

@@ -4,8 +4,8 @@ import (
 	"math/bits"
 	"slices"
 
+	"github.com/revkv/kv/internal/disk/format"
 	"github.com/revkv/kv/store"
-	"github.com/revkv/kv/store/filestore/format"
 )
 
 // A log that finds keys on demand appends without decoding its indexes, as long as it changes

@@ -3,7 +3,7 @@ package wal
 import (
 	"io"
 
-	"github.com/revkv/kv/store/filestore/format"
+	"github.com/revkv/kv/internal/disk/format"
 )
 
 // A Snapshot is the published state of a log at one moment, as a manifest and its files. The files

@@ -23,7 +23,7 @@ import (
 	"github.com/revkv/kv/internal/disk"
 	"github.com/revkv/kv/internal/disk/progress"
 	"github.com/revkv/kv/internal/disk/wal"
-	"github.com/revkv/kv/internal/testsize"
+	"github.com/revkv/kv/internal/testkit/testsize"
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore/vfs"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"

@@ -11,11 +11,11 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv/internal/disk/format"
 	"github.com/revkv/kv/internal/disk/progress"
 	"github.com/revkv/kv/internal/filelog"
-	"github.com/revkv/kv/internal/ondemand"
+	"github.com/revkv/kv/internal/filelog/ondemand"
 	"github.com/revkv/kv/store"
-	"github.com/revkv/kv/store/filestore/format"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 

@@ -2,7 +2,7 @@ package follow
 
 import (
 	"github.com/revkv/kv/internal/engine"
-	"github.com/revkv/kv/internal/index"
+	"github.com/revkv/kv/internal/engine/index"
 )
 
 // Learn takes the text of the [engine.Annotation] of a record of the next part. Only an origin that

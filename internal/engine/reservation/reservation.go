@@ -28,7 +28,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/revkv/kv/internal/subject"
+	"github.com/revkv/kv/internal/base/subject"
 )
 
 // A Table holds the claims of one bucket. The zero Table is empty.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/revkv/kv/internal/subject"
+	"github.com/revkv/kv/internal/base/subject"
 )
 
 // A Set contains exactly the keys that one of its patterns matches.

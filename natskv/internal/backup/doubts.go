@@ -4,9 +4,9 @@ import (
 	"time"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/internal/jsonl"
-	"github.com/revkv/kv/internal/onserver"
-	"github.com/revkv/kv/internal/rule"
+	"github.com/revkv/kv/internal/database/jsonl"
+	"github.com/revkv/kv/internal/engine/rule"
+	"github.com/revkv/kv/internal/outer/onserver"
 )
 
 // DoubtsOf returns the doubts that a stream must record to stand for an export, given its reader after

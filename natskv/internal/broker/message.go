@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"strings"
 
-	"github.com/revkv/kv/internal/subject"
+	"github.com/revkv/kv/internal/base/subject"
 )
 
 // A Message is a core NATS message.

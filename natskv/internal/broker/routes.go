@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/revkv/kv/internal/subject"
+	"github.com/revkv/kv/internal/base/subject"
 )
 
 const maxSubscriptions = 1 << 17 // per connection

@@ -17,10 +17,10 @@ import (
 	"slices"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/internal/sysfile"
+	"github.com/revkv/kv/internal/base/sysfile"
+	"github.com/revkv/kv/internal/disk/format"
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore"
-	"github.com/revkv/kv/store/filestore/format"
 	"github.com/revkv/kv/store/filestore/vfs"
 )
 

@@ -6,7 +6,7 @@ import (
 
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/revkv/kv/internal/onserver"
+	"github.com/revkv/kv/internal/outer/onserver"
 )
 
 // maxQuorumPause is the longest pause between two requests that wait for a heartbeat.

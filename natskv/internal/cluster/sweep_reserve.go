@@ -3,7 +3,7 @@ package cluster
 import (
 	"context"
 
-	"github.com/revkv/kv/internal/onserver"
+	"github.com/revkv/kv/internal/outer/onserver"
 )
 
 // A full bucket rejects a rollup like any other message, even though the rollup would free space.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/internal/rule"
+	"github.com/revkv/kv/internal/engine/rule"
 	"github.com/revkv/kv/natskv/internal/advisory"
 	"github.com/revkv/kv/natskv/internal/broker"
 	"github.com/revkv/kv/natskv/internal/jserr"

@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/internal/deadlines"
+	"github.com/revkv/kv/internal/testkit/deadlines"
 	"github.com/revkv/kv/natskv"
 )
 

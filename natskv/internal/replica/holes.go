@@ -4,7 +4,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/revkv/kv/internal/onserver"
+	"github.com/revkv/kv/internal/outer/onserver"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/revkv/kv/internal/onserver"
+	"github.com/revkv/kv/internal/outer/onserver"
 )
 
 // A timeline feeds a holeTracker from a server that is 50 ms away, and whose clock is an hour

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/internal/proxy"
+	"github.com/revkv/kv/internal/testkit/proxy"
 )
 
 var rounds = flag.Int("rounds", 1, "how often TestHistories injects each fault, and TestImportedStoreHasTheStateOfItsServer ends a server")

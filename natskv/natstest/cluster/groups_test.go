@@ -17,7 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/internal/testsize"
+	"github.com/revkv/kv/internal/testkit/testsize"
 )
 
 // Independent transactions of a database share a commit.

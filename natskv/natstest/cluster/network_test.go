@@ -15,8 +15,8 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/stretchr/testify/require"
 
-	"github.com/revkv/kv/internal/proxy"
-	"github.com/revkv/kv/internal/testsize"
+	"github.com/revkv/kv/internal/testkit/proxy"
+	"github.com/revkv/kv/internal/testkit/testsize"
 	"github.com/revkv/kv/natskv/natstest/internal/loopback"
 )
 

@@ -10,7 +10,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/stretchr/testify/require"
 
-	"github.com/revkv/kv/internal/proxy"
+	"github.com/revkv/kv/internal/testkit/proxy"
 	injected "github.com/revkv/kv/natskv/faults"
 	"github.com/revkv/kv/natskv/natskvtest"
 )

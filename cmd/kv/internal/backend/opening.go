@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/internal/share"
+	"github.com/revkv/kv/internal/disk/format"
+	"github.com/revkv/kv/internal/outer/share"
 	"github.com/revkv/kv/store"
-	"github.com/revkv/kv/store/filestore/format"
 )
 
 // shareInterval is how often a wait for the lock checks whether its holder has begun to share. It

@@ -13,7 +13,7 @@ import (
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
-	"github.com/revkv/kv/internal/onserver"
+	"github.com/revkv/kv/internal/outer/onserver"
 )
 
 // A mirror is read from its own stream, and written through its origin. This file rejects the calls

@@ -13,7 +13,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/internal/share"
+	"github.com/revkv/kv/internal/outer/share"
 )
 
 const (

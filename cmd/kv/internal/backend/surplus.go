@@ -7,7 +7,7 @@ import (
 	"github.com/dustin/go-humanize/english"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/internal/rule"
+	"github.com/revkv/kv/internal/engine/rule"
 )
 
 // Loss describes the revisions that b would lose with the configuration cfg, or returns "" if there

@@ -13,8 +13,8 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/failure"
 	"github.com/revkv/kv/cmd/kv/internal/paths"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
-	"github.com/revkv/kv/internal/subject"
-	"github.com/revkv/kv/store/filestore/format"
+	"github.com/revkv/kv/internal/base/subject"
+	"github.com/revkv/kv/internal/disk/format"
 )
 
 // missingKey adds similar keys to the error for a missing key, if standard error is a terminal.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/failure"
-	"github.com/revkv/kv/internal/subject"
+	"github.com/revkv/kv/internal/base/subject"
 )
 
 // IsPattern reports whether an argument contains a wildcard, which no key does.

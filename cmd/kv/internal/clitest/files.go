@@ -17,7 +17,7 @@ import (
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
 	"github.com/revkv/kv/cmd/kv/internal/cli"
-	"github.com/revkv/kv/internal/apitest"
+	"github.com/revkv/kv/internal/testkit/apitest"
 )
 
 // TempFile writes a file to a new directory, and returns its path.

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/assert"
 
 	"github.com/revkv/kv/cmd/kv/internal/input/inputtest"
-	"github.com/revkv/kv/internal/proxy"
+	"github.com/revkv/kv/internal/testkit/proxy"
 )
 
 // Tapped returns a server's place behind a link that shows the traffic to two functions before it

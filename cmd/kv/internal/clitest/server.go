@@ -9,7 +9,7 @@ import (
 	natsserver "github.com/nats-io/nats-server/v2/server"
 	"github.com/stretchr/testify/require"
 
-	"github.com/revkv/kv/internal/proxy"
+	"github.com/revkv/kv/internal/testkit/proxy"
 )
 
 // StartNATS starts a real server with JetStream on a free port. The configuration adds to that.

@@ -23,7 +23,7 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/clitest"
-	repo "github.com/revkv/kv/internal/repository"
+	repo "github.com/revkv/kv/internal/outer/repository"
 )
 
 // Child processes do all the work of these benchmarks, because the peak memory of a child starts at

@@ -8,8 +8,8 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/natsstore"
 	"github.com/revkv/kv/cmd/kv/internal/paths"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
-	repo "github.com/revkv/kv/internal/repository"
-	"github.com/revkv/kv/store/filestore/format"
+	"github.com/revkv/kv/internal/disk/format"
+	repo "github.com/revkv/kv/internal/outer/repository"
 )
 
 // A Kind classifies the file or directory that --dir or --from names. The package comment describes

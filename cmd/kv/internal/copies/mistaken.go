@@ -13,7 +13,7 @@ import (
 	"strings"
 
 	"github.com/revkv/kv/cmd/kv/internal/ui"
-	"github.com/revkv/kv/store/filestore/format"
+	"github.com/revkv/kv/internal/disk/format"
 )
 
 // In a recovery, an intact backup is easily given to the wrong command, or named by the wrong

@@ -17,7 +17,7 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/cli"
 	"github.com/revkv/kv/cmd/kv/internal/clitest"
 	"github.com/revkv/kv/cmd/kv/internal/copies"
-	"github.com/revkv/kv/internal/testsize"
+	"github.com/revkv/kv/internal/testkit/testsize"
 )
 
 // storedRevision returns the newest revision in the member's own replica of a bucket, or 0.

@@ -10,7 +10,7 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/natsstore"
 	"github.com/revkv/kv/cmd/kv/internal/paths"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
-	"github.com/revkv/kv/store/filestore/format"
+	"github.com/revkv/kv/internal/disk/format"
 )
 
 // VolumeError returns an error with advice if name is a volume, or a file in an archive format that

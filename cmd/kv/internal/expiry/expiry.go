@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/revkv/kv/internal/catalog"
-	repo "github.com/revkv/kv/internal/repository"
+	"github.com/revkv/kv/internal/database/catalog"
+	repo "github.com/revkv/kv/internal/outer/repository"
 	"github.com/revkv/kv/store"
 )
 

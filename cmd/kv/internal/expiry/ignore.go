@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"iter"
 
-	"github.com/revkv/kv/internal/catalog"
+	"github.com/revkv/kv/internal/database/catalog"
 	"github.com/revkv/kv/store"
 )
 

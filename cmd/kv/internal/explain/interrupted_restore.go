@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 
 	"github.com/revkv/kv/cmd/kv/internal/cli"
-	"github.com/revkv/kv/store/filestore/format"
+	"github.com/revkv/kv/internal/disk/format"
 )
 
 // IsInterruptedRestore reports whether a directory is what a killed restore or repair leaves. They

@@ -9,7 +9,7 @@ import (
 	"unicode/utf16"
 	"unicode/utf8"
 
-	"github.com/revkv/kv/internal/jsonstring"
+	"github.com/revkv/kv/internal/outer/jsonstring"
 )
 
 // This file reads valid JSON without building a tree, which would take 25 times its size.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	repo "github.com/revkv/kv/internal/repository"
+	repo "github.com/revkv/kv/internal/outer/repository"
 )
 
 // A Report says what the replacements of the database in a repository have lost.

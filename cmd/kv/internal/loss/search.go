@@ -8,7 +8,7 @@ import (
 
 	"github.com/revkv/kv/cmd/kv/internal/copies"
 	"github.com/revkv/kv/cmd/kv/internal/task"
-	repo "github.com/revkv/kv/internal/repository"
+	repo "github.com/revkv/kv/internal/outer/repository"
 )
 
 // Find examines the backup with the given name. The report is empty unless that is a repository

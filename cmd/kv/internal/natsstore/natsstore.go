@@ -14,7 +14,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/revkv/kv/internal/sysfile"
+	"github.com/revkv/kv/internal/base/sysfile"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 
 	"github.com/revkv/kv/cmd/kv/internal/cli"
 	"github.com/revkv/kv/cmd/kv/internal/paths"
-	"github.com/revkv/kv/store/filestore/format"
+	"github.com/revkv/kv/internal/disk/format"
 )
 
 // ShareLikeDatabase lets the group of the database read new files and directories, if that group

@@ -9,7 +9,7 @@ import (
 
 	"github.com/revkv/kv/cmd/kv/internal/backend"
 	"github.com/revkv/kv/cmd/kv/internal/copies"
-	repo "github.com/revkv/kv/internal/repository"
+	repo "github.com/revkv/kv/internal/outer/repository"
 )
 
 // chartBars is the number of bars that a period is divided into.

@@ -16,7 +16,7 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/rollback"
-	repo "github.com/revkv/kv/internal/repository"
+	repo "github.com/revkv/kv/internal/outer/repository"
 )
 
 func (s *site) chartOf(parameters ...string) (c chart, writes []uint64) {

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/revkv/kv/internal/share"
+	"github.com/revkv/kv/internal/outer/share"
 )
 
 // A serviceState says whether a program shares the directory. Only such a service checks writes.

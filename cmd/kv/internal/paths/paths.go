@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/revkv/kv/internal/sysfile"
+	"github.com/revkv/kv/internal/base/sysfile"
 )
 
 // Expand returns the absolute name of a directory. Shells do not expand --dir=~/x.

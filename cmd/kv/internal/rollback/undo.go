@@ -11,7 +11,7 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
-	"github.com/revkv/kv/internal/onserver"
+	"github.com/revkv/kv/internal/outer/onserver"
 )
 
 // A Span is the range of revisions that a rollback has written. A rollback of that range undoes it,

@@ -14,7 +14,7 @@ import (
 
 	"github.com/nats-io/nats-server/v2/server"
 
-	"github.com/revkv/kv/internal/proxy"
+	"github.com/revkv/kv/internal/testkit/proxy"
 )
 
 // A Node is a server that can be killed and started again. Only NewLink is safe for concurrent use.

@@ -19,7 +19,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/revkv/kv/internal/repository"
+	"github.com/revkv/kv/internal/outer/repository"
 )
 
 var (

@@ -21,7 +21,7 @@ import (
 
 	"github.com/revkv/kv/cmd/kv/internal/clitest"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
-	"github.com/revkv/kv/internal/proxy"
+	"github.com/revkv/kv/internal/testkit/proxy"
 	"github.com/revkv/kv/kvbackup"
 	"github.com/revkv/kv/natskv"
 )

@@ -16,7 +16,7 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/cli"
 	"github.com/revkv/kv/cmd/kv/internal/clitest"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
-	"github.com/revkv/kv/store/filestore/format"
+	"github.com/revkv/kv/internal/disk/format"
 )
 
 func TestPipedArchiveIsReadOnlyWhileItIsValid(t *testing.T) {

@@ -20,8 +20,8 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/cli"
 	"github.com/revkv/kv/cmd/kv/internal/clitest"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
-	repo "github.com/revkv/kv/internal/repository"
-	"github.com/revkv/kv/store/filestore/format"
+	"github.com/revkv/kv/internal/disk/format"
+	repo "github.com/revkv/kv/internal/outer/repository"
 )
 
 func TestCorruptPointIsNotReplacedByAnOlderOne(t *testing.T) {

@@ -3,7 +3,7 @@ package keys
 import (
 	"github.com/revkv/kv/cmd/kv/internal/backend"
 	"github.com/revkv/kv/cmd/kv/internal/cli"
-	"github.com/revkv/kv/internal/share"
+	"github.com/revkv/kv/internal/outer/share"
 )
 
 // writePlanned is Env.Write for changes that were planned in an earlier opening of the bucket. It

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv/cmd/kv/internal/clitest"
-	"github.com/revkv/kv/internal/testsize"
+	"github.com/revkv/kv/internal/testkit/testsize"
 )
 
 const jobHeader = "Job: sweeper"

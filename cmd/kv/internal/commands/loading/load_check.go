@@ -10,8 +10,8 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/failure"
 	"github.com/revkv/kv/cmd/kv/internal/load"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
-	"github.com/revkv/kv/internal/header"
-	"github.com/revkv/kv/internal/subject"
+	"github.com/revkv/kv/internal/base/header"
+	"github.com/revkv/kv/internal/base/subject"
 )
 
 // This file has the first pass of a loader, which checks a file and writes nothing.

@@ -2,8 +2,8 @@ package loading
 
 import (
 	"github.com/revkv/kv/cmd/kv/internal/backend"
-	"github.com/revkv/kv/internal/header"
-	"github.com/revkv/kv/internal/onserver"
+	"github.com/revkv/kv/internal/base/header"
+	"github.com/revkv/kv/internal/outer/onserver"
 )
 
 // checkHeaders returns an error if a bucket would reject a write because of --header. The first pass

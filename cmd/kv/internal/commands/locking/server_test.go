@@ -17,7 +17,7 @@ import (
 
 	"github.com/revkv/kv/cmd/kv/internal/cli"
 	"github.com/revkv/kv/cmd/kv/internal/clitest"
-	"github.com/revkv/kv/internal/proxy"
+	"github.com/revkv/kv/internal/testkit/proxy"
 	"github.com/revkv/kv/natskv/lease"
 )
 
