@@ -32,7 +32,7 @@ func readFile(t *testing.T, name string) string {
 // The page on testing for contributors names only tests that exist.
 func TestManualNamesTests(t *testing.T) {
 	var tests string
-	for _, pattern := range []string{"*_test.go", "natstest/*_test.go", "natstest/cluster/*_test.go", "internal/*/*_test.go"} {
+	for _, pattern := range []string{"*_test.go", "natstest/*_test.go", "natstest/cluster/*_test.go", "internal/*/*_test.go", "internal/*/*/*_test.go"} {
 		files, err := filepath.Glob(pattern)
 		require.NoError(t, err)
 		for _, name := range files {

@@ -21,8 +21,8 @@ import (
 	"github.com/revkv/kv/internal/testkit/testsize"
 	"github.com/revkv/kv/kvexpvar"
 	"github.com/revkv/kv/natskv"
-	"github.com/revkv/kv/natskv/internal/cachedir"
-	"github.com/revkv/kv/natskv/internal/cluster"
+	"github.com/revkv/kv/natskv/internal/follow/cachedir"
+	"github.com/revkv/kv/natskv/internal/follow/cluster"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 

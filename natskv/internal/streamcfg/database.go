@@ -7,7 +7,7 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/internal/outer/onserver"
-	"github.com/revkv/kv/natskv/internal/broker"
+	"github.com/revkv/kv/natskv/internal/serve/broker"
 )
 
 // IsDatabase is onserver.IsDatabase for a stream.

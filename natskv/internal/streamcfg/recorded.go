@@ -4,7 +4,7 @@ import (
 	"maps"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/natskv/internal/broker"
+	"github.com/revkv/kv/natskv/internal/serve/broker"
 )
 
 // Buckets of releases without kv.Config.Compression and kv.Config.Evict record the corresponding

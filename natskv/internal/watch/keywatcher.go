@@ -10,7 +10,7 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/natskv/internal/label"
-	"github.com/revkv/kv/natskv/internal/message"
+	"github.com/revkv/kv/natskv/internal/serve/message"
 )
 
 // channelSize is how many entries a watcher's channel holds, as in the client.
