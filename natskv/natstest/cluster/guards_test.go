@@ -77,7 +77,7 @@ func isRemoved(guard string) bool { return slices.Contains(os.Args, guard) }
 // findBody returns the file of a function, and the offset after the opening brace of its body. The
 // texts of files are cached in sources.
 func (r removal) findBody(t *testing.T, sources map[string]string) (file string, offset int) {
-	dir, err := filepath.Abs(filepath.Join("../../internal", r.pkg))
+	dir, err := filepath.Abs(filepath.Join("../../internal/follow", r.pkg))
 	require.NoError(t, err)
 	files, err := filepath.Glob(filepath.Join(dir, "*.go"))
 	require.NoError(t, err)
