@@ -11,6 +11,9 @@ import (
 )
 
 func rollBack(ctx context.Context, b *kv.Bucket, pattern string, revision uint64) error {
+	if revision == 0 {
+		return errors.New("the bucket was empty then, so every key would be deleted")
+	}
 	changes, err := b.ChangesSince(ctx, pattern, revision)
 	if trimmed, ok := errors.AsType[*kv.TrimmedError](err); ok {
 		fmt.Println("take these keys from a backup:", trimmed.Keys)

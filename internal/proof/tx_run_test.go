@@ -302,7 +302,7 @@ func oneOf[T any](rng *rand.Rand, of ...T) T { return of[rng.IntN(len(of))] }
 // randomStep returns a step to follow the earlier ones. It often uses one of their keys again.
 func randomStep(rng *rand.Rand, readOnly bool, earlier []txStep) txStep {
 	s := txStep{
-		do:  oneOf(rng, "get", "list", "put", "delete", "purge", "create", "update"),
+		do:  oneOf(rng, "get", "list", "put", "delete", "purge", "create", "update", "edit"),
 		key: oneOf(rng, txKeys...),
 	}
 	if len(earlier) > 0 && rng.IntN(3) == 0 {
@@ -401,6 +401,8 @@ func (s *txStep) write(tx *kv.Tx) error {
 		return tx.Purge(s.key)
 	case "create":
 		return tx.Create(s.key, []byte(s.value), opts...)
+	case "edit":
+		return tx.Edit(s.key, func(kv.Entry) ([]byte, error) { return []byte(s.value), nil }, opts...)
 	case "update": // only if the key has a value
 		e, err := tx.Get(s.key)
 		if err != nil {

@@ -278,7 +278,7 @@ func TestCommitWithoutRequestMeetsNoFault(t *testing.T) {
 		ctx := t.Context()
 		own := errors.New("own error")
 		require.NoError(t, errorOf(b.Apply(ctx)))
-		require.NoError(t, errorOf(b.RevertAll(ctx, ">", 0)))
+		require.ErrorIs(t, errorOf(b.RevertAll(ctx, ">", 0)), kv.ErrInvalidOption)
 		require.ErrorIs(t, errorOf(b.Transact(ctx, func(*kv.Tx) error { return own })), own)
 		require.ErrorIs(t, errorOf(b.Apply(ctx, kv.PutOp("a b", nil))), kv.ErrInvalidKey)
 		require.ErrorIs(t, errorOf(b.Put(ctx, "k", nil, kv.KeyTTL(-1))), kv.ErrInvalidOption)

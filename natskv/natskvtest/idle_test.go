@@ -193,7 +193,7 @@ func sizesOf(db *kv.DB) string {
 }
 
 func TestKeyExpiresAfterTheTTLOfItsBucketWasRaised(t *testing.T) {
-	for _, raised := range []time.Duration{time.Hour, 0} {
+	for _, raised := range []time.Duration{time.Hour, kv.Forever} {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, db := t.Context(), natskvtest.Cluster(t)
 			b, err := db.CreateBucket(ctx, kv.Config{Bucket: "b", TTL: time.Minute})

@@ -109,7 +109,7 @@ func TestClusterCreatesDeletedKeyAfterHistoryWasReduced(t *testing.T) {
 		db := c.open()
 		b := c.ensure(db, expiringMarkers)
 		c.putAndDelete(b, "k")
-		require.NoError(c, errOf(db.UpdateBucket(c.ctx, kv.Config{Bucket: "b"})))
+		require.NoError(c, errOf(db.UpdateBucket(c.ctx, kv.Config{Bucket: "b", History: 1})))
 		time.Sleep(2 * time.Minute)
 		assert.Empty(c, c.values(b))
 		assert.NoError(c, errOf(b.Create(c.ctx, "k", nil)))

@@ -59,7 +59,7 @@ func TestClusterProcessesAgreeOnMarkersAfterHistoryWasReduced(t *testing.T) {
 		running := c.ensure(db, expiringMarkers)
 		c.putAndDelete(running, "k")
 		c.putAndDelete(running, "other")
-		require.NoError(c, errOf(db.UpdateBucket(c.ctx, kv.Config{Bucket: "b"})))
+		require.NoError(c, errOf(db.UpdateBucket(c.ctx, kv.Config{Bucket: "b", History: 1})))
 		c.requireCurrent(running)
 		time.Sleep(2 * time.Minute)
 		c.requireCurrent(running)

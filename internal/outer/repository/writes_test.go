@@ -225,7 +225,7 @@ func TestUnlistedOldRevisionShowsAnotherHistory(t *testing.T) {
 }
 
 func TestWritesHaveTheLongestTTL(t *testing.T) {
-	for later, want := range map[time.Duration]time.Duration{time.Minute: time.Hour, 2 * time.Hour: 2 * time.Hour, 0: 0} {
+	for later, want := range map[time.Duration]time.Duration{time.Minute: time.Hour, 2 * time.Hour: 2 * time.Hour, kv.Forever: 0} {
 		inProcess(t, func(f *fixture) {
 			_, err := f.db.CreateBucket(f.Context(), kv.Config{Bucket: "shop"})
 			require.NoError(f, err)

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/outer/inside"
 )
 
 // noValue is the state of a key that does not exist or is deleted. Scripts write no empty value.
@@ -146,7 +147,7 @@ func (r *record) erase(t *testing.T, b *kv.Bucket, key string, last uint64) erro
 
 func (r *record) update(t *testing.T, db *kv.DB, config kv.Config, s step) error {
 	reflect.ValueOf(&config).Elem().FieldByName(s.field).Set(reflect.ValueOf(s.setting))
-	_, err := db.UpdateBucket(t.Context(), config)
+	_, err := db.UpdateBucket(t.Context(), inside.Replacement(config))
 	keepsLimitMarkers := s.field == "LimitMarkerTTL" && config.LimitMarkerTTL == 0 && errors.Is(err, kv.ErrInvalidConfig)
 	if errors.Is(err, errors.ErrUnsupported) || keepsLimitMarkers { // a server cannot change every setting
 		return nil

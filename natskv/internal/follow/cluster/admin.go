@@ -87,25 +87,22 @@ func unknownIfInterrupted(op, name string, err error) error {
 	return err
 }
 
-func (r *remote) Configure(ctx context.Context, cfg kv.Config) error {
+func (r *remote) Configure(ctx context.Context, name string, change func(old kv.Config) (kv.Config, error)) error {
 	const op = "update bucket"
-	if err := checkConfig(op, cfg); err != nil {
-		return err
+	if err := r.reconfigure(ctx, op, name, change); err != nil {
+		return bucketError(op, name, err)
 	}
-	if err := r.reconfigure(ctx, op, cfg); err != nil {
-		return bucketError(op, cfg.Bucket, err)
-	}
-	if b := r.opened(cfg.Bucket); b != nil {
+	if b := r.opened(name); b != nil {
 		b.changes.raise()
 		if err := b.settle(ctx, &b.changes); isInterruption(err) {
-			return outcomeUnknown(op, cfg.Bucket, err)
+			return outcomeUnknown(op, name, err)
 		}
 	}
 	return nil
 }
 
 // edit changes a stream. The server has no conditional update, so concurrent edits can be lost.
-func (r *remote) edit(ctx context.Context, op, name string, change func(*jetstream.StreamConfig)) error {
+func (r *remote) edit(ctx context.Context, op, name string, change func(*jetstream.StreamConfig) error) error {
 	unlock, err := r.lock(ctx, name)
 	if err != nil {
 		return err
@@ -118,7 +115,9 @@ func (r *remote) edit(ctx context.Context, op, name string, change func(*jetstre
 	if streamcfg.IsDraft(&info.Config) { // an update would keep its subject and its single replica
 		return unsupported(op, name, "its move is not complete, or its server is restarting")
 	}
-	change(&info.Config)
+	if err := change(&info.Config); err != nil {
+		return err
+	}
 	defer r.announce(name, noticeChanged)
 	return r.updateStream(ctx, op, name, info)
 }

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/outer/inside"
 	"github.com/revkv/kv/natskv/internal/jserr"
 	"github.com/revkv/kv/natskv/internal/streamcfg"
 )
@@ -94,7 +95,7 @@ func (m *Admin) Update(ctx context.Context, cfg *jetstream.KeyValueConfig, set s
 	if err := streamcfg.CheckChange(&current, cfg, set); err != nil {
 		return nil, err
 	}
-	b, err = m.db.UpdateBucket(ctx, streamcfg.EngineConfig(current, cfg, set))
+	b, err = m.db.UpdateBucket(ctx, inside.Replacement(streamcfg.EngineConfig(current, cfg, set)))
 	if err != nil {
 		return nil, jserr.ForClient(err, missing)
 	}
