@@ -53,11 +53,11 @@ func TestOneOfConcurrentCreatesCreates(t *testing.T) {
 
 func TestUpdateCreatesOnlyIfAsked(t *testing.T) {
 	db := New(testAPI)
-	_, err := db.Update(t.Context(), "update", config("a"), false)
+	_, err := db.Update(t.Context(), "update", config("a"), nil, false)
 	require.ErrorIs(t, err, ErrBucketNotFound)
 	require.Empty(t, names(t, db))
 
-	_, err = db.Update(t.Context(), "update", config("a"), true)
+	_, err = db.Update(t.Context(), "update", config("a"), nil, true)
 	require.NoError(t, err)
 	require.Equal(t, []string{"a"}, names(t, db))
 }
@@ -69,7 +69,7 @@ func TestCatalogSurvivesAPowerCut(t *testing.T) {
 	create(t, db, config("deleted"))
 	create(t, db, config("kept"))
 	updated := Config{Bucket: "updated", History: 7, Description: "new"}
-	_, err := db.Update(t.Context(), "update", updated, false)
+	_, err := db.Update(t.Context(), "update", updated, func(Config) (Config, error) { return updated, nil }, false)
 	require.NoError(t, err)
 	require.NoError(t, db.Delete(t.Context(), "deleted"))
 

@@ -93,7 +93,7 @@ func TestPromotedReplicaAcceptsWrites(t *testing.T) {
 	require.NoError(t, b.Publish())
 	require.True(t, db.HasReplica("a"))
 	require.ErrorIs(t, tryPut(t, b, "k", "early", 0), ErrReplica)
-	_, err := db.Update(t.Context(), "update", config("a"), false)
+	_, err := db.Update(t.Context(), "update", config("a"), nil, false)
 	require.ErrorIs(t, err, ErrReplica)
 
 	require.NoError(t, b.Promote(t.Context()))

@@ -38,8 +38,7 @@ func playedOnCluster(t *testing.T, s kvtest.Script, server func(testing.TB) jets
 // OpenCluster on our server has the results of the specification, or else those on nats-server.
 func TestSpecOfClusterOnOurServer(t *testing.T) {
 	differences := map[string]bool{ // docs/testing.md lists them
-		"limit/markers":   true, // a marker always fits
-		"expiry/deadline": true, // a message omits a TTL that the bucket's TTL cuts short
+		"limit/markers": true, // a marker always fits
 	}
 	for file, scripts := range kvtest.Specification() {
 		for _, s := range scripts {

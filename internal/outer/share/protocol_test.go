@@ -47,7 +47,7 @@ func newBucket(t *testing.T) (*kv.DB, *kv.Bucket) {
 func TestFieldsOfTheProtocol(t *testing.T) {
 	require.Equal(t, 11, reflect.TypeFor[kv.Config]().NumField())
 	require.Equal(t, 11, reflect.TypeFor[seam.Op]().NumField())
-	require.Equal(t, 11, reflect.TypeFor[kv.Op]().NumField())
+	require.Equal(t, 12, reflect.TypeFor[kv.Op]().NumField()) // no option of a client sets keepOwn
 }
 
 // The file has the stream of a client of version 1, and must never be recorded again.

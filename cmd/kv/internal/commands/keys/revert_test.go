@@ -121,7 +121,7 @@ func TestRevertReportsEvictionsAfterEvictIsTurnedOff(t *testing.T) {
 	})
 }
 
-// Undo and revert --at keep a value's deadline. Reverting one key is a plain put.
+// Undo and both forms of revert keep a value's deadline.
 func TestRestoredDeadlines(t *testing.T) {
 	clitest.OnBothBackends(t, func(t *testing.T, kv func(string) clitest.Result) {
 		deadline := func() time.Time {
@@ -133,13 +133,11 @@ func TestRestoredDeadlines(t *testing.T) {
 		clitest.Succeeded(t, kv("put B token a --ttl 24h"))
 		original := deadline()
 		require.NotZero(t, original)
-		for _, restore := range []string{"undo B token", "revert B --at 1 -f"} {
+		for _, restore := range []string{"undo B token", "revert B --at 1 -f", "revert B token 1 -f"} {
 			clitest.Succeeded(t, kv("put B token b"))
 			clitest.Succeeded(t, kv(restore))
 			require.WithinDuration(t, original, deadline(), time.Minute, restore)
 		}
-		clitest.Succeeded(t, kv("revert B token 1 -f"))
-		require.Zero(t, deadline())
 	})
 }
 
