@@ -33,8 +33,5 @@ func (l *loader) mayRejectHeaders() bool {
 	if !l.env.OnServer() {
 		return size > l.limits.Value
 	}
-	if l.ttl > 0 || l.keep || l.Revisions {
-		size += maxConditions
-	}
-	return size+maxFraming > l.limits.Value || given[onserver.StatusHeader] != nil
+	return size+maxFraming+maxConditions > l.limits.Value || given[onserver.StatusHeader] != nil
 }

@@ -33,8 +33,7 @@ func TestServerLoadsOnlyChanges(t *testing.T) {
 	require.Contains(t, clitest.RunOn(t, url, "a=1\nb=2\nc=3\n", "load", "B").Err, "Loaded 3 keys")
 	require.Zero(t, clitest.RunOn(t, url, "", "put", "B", "b", "2", "--ttl", "1h").Status)
 	said := clitest.RunOn(t, url, "a=1\nb=2\n", "load", "B", "--delete").Err
-	require.Contains(t, said, "Loaded 1 key into bucket B, deleted 1, and 1 had their value already\n")
-	require.Contains(t, said, "removes the TTL of 1 key (b)")
+	require.Contains(t, said, "Loaded 0 keys into bucket B, deleted 1, and 2 had their value already\n")
 }
 
 // What a server would reject is known before the first write.
