@@ -243,8 +243,7 @@ func TestErrorsOfForeignKeys(t *testing.T) {
 	})
 }
 
-// Headers and foreign keys survive a restart, a compaction, a backup, a repair and an export. Buckets without them stay
-// readable for older releases.
+// Headers and foreign keys survive a restart, a compaction, a backup, a repair and an export.
 func TestExtendedBucketsOnDisk(t *testing.T) {
 	dir := t.TempDir()
 	at := func(name string) string { return filepath.Join(dir, name) }

@@ -4,7 +4,6 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
-	"os/exec"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -12,12 +11,9 @@ import (
 	"github.com/revkv/kv"
 )
 
-var (
-	released = flag.String("released", "", "the kv command of an earlier release, which then takes turns too")
-	turns    = flag.Int("turns", 30, "how often TestWritersTakeTurns opens the directory")
-)
+var turns = flag.Int("turns", 30, "how often TestWritersTakeTurns opens the directory")
 
-// Writers with the option, without it, and of an earlier release see each other's writes.
+// Writers with the option and without it see each other's writes.
 func TestWritersTakeTurns(t *testing.T) {
 	const keys = 500
 	ctx, dir, rng := t.Context(), t.TempDir(), rand.New(rand.NewPCG(1, 2))
@@ -25,15 +21,7 @@ func TestWritersTakeTurns(t *testing.T) {
 	for turn := range *turns {
 		key, value := onDemandKey(rng.IntN(keys)), fmt.Sprint(turn)
 		opts := []kv.OpenOption{kv.SyncNever(), kv.SegmentSize(64 << 10)}
-		switch writer := rng.IntN(4); {
-		case writer == 0 && turn > 0 && *released != "":
-			out, err := exec.Command(*released, "--dir", dir, "get", "b", key, "--raw").Output()
-			require.NoError(t, err)
-			require.Equal(t, want[key], string(out))
-			require.NoError(t, exec.Command(*released, "--dir", dir, "put", "b", key, value).Run())
-			want[key] = value
-			continue
-		case writer > 1:
+		if rng.IntN(2) == 0 {
 			opts = append(opts, kv.LoadOnDemand())
 		}
 		db, err := kv.Open(dir, opts...)

@@ -1,5 +1,5 @@
 // Package wrapper_test tests the stores that users build around the file store. It uses only the
-// public API, so that it also runs in the tree of an earlier release.
+// public API.
 package wrapper_test
 
 import (

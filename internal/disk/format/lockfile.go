@@ -47,6 +47,12 @@ func MarkerProcess(text []byte) (process int) {
 
 // CheckMarker checks the first line of a lock file. name is its path, for errors.
 func CheckMarker(name string, text []byte) error {
-	_, _, _, err := cutVersion(name, text, NewestVersion)
+	_, _, _, err := cutVersion(name, text)
 	return err
+}
+
+// IsCurrentMarker reports whether a lock file has the version that this release writes.
+func IsCurrentMarker(text []byte) bool {
+	version, _, _, err := cutVersion(MarkerName, text)
+	return err == nil && version == Version
 }

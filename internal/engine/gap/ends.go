@@ -101,20 +101,14 @@ func (t *Tracker) SetEnds(list EndList, now int64) {
 	t.unsaved = true
 }
 
-// lossesOfEnds returns the open losses that are saved with the Ends: one for earlier releases (see
-// Loss.Listed), and one for the ends beyond maxEnds.
-func (t *Tracker) lossesOfEnds() (list List) {
-	if len(t.losses.Ends) > 0 {
-		l := AnyDeletion(0)
-		l.Listed = true
-		list = append(list, l)
+// lossesOfEnds returns the open loss that covers the ends beyond maxEnds, if there are any.
+func (t *Tracker) lossesOfEnds() List {
+	if t.omittedEnds == 0 {
+		return nil
 	}
-	if t.omittedEnds > 0 {
-		l := AnyDeletion(0)
-		l.From = t.omittedEnds
-		list = append(list, l)
-	}
-	return list
+	l := AnyDeletion(0)
+	l.From = t.omittedEnds
+	return List{l}
 }
 
 func isDeletion(l Loss) bool { return l.Deleted }

@@ -38,15 +38,15 @@ func TestSavedEndsAreExact(t *testing.T) {
 	require.False(t, losses.isProvisional(), "an opening would need a save")
 }
 
-func TestEarlierReleaseReadsEndsAsALossOfAllKeys(t *testing.T) {
+func TestListedLossOfVersion3IsIgnored(t *testing.T) {
 	losses := decoded(t, savedWith(t, map[uint64]uint64{1: 2}))
-	losses.Ends = nil // an earlier release knows neither Ends nor Listed
-	for i := range losses.List {
-		losses.List[i].Listed = false
-	}
-	deletions := losses.Active(1000, 0, 0).Deletions()
-	require.True(t, deletions.Covers("any.key", 2))
-	require.True(t, deletions.Covers("any.key", 999))
+	require.Empty(t, losses.List)
+	listed := AnyDeletion(0)
+	listed.Listed = true
+	losses.List = List{listed}
+	losses.Open = true
+	require.Empty(t, losses.Active(1000, 0, 0).Deletions())
+	require.False(t, losses.isProvisional())
 }
 
 func TestEndsBeyondTheLimitBecomeALoss(t *testing.T) {

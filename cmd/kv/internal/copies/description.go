@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/revkv/kv/cmd/kv/internal/backend"
-	"github.com/revkv/kv/cmd/kv/internal/natsstore"
+	"github.com/revkv/kv/internal/outer/natsstore"
 )
 
 // A Description has the settings of a stream, and its number of consumers. It comes from the file
@@ -44,7 +44,7 @@ func ReadDescription(dir string) (d Description, err error) {
 }
 
 func readStoredDescription(dir string) (d Description, err error) {
-	data, err := natsstore.ReadMeta(dir)
+	data, err := backend.NATSKV.ReadSettings(dir)
 	if err != nil {
 		return d, err
 	}

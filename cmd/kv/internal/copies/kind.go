@@ -5,10 +5,10 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/revkv/kv/cmd/kv/internal/natsstore"
 	"github.com/revkv/kv/cmd/kv/internal/paths"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
 	"github.com/revkv/kv/internal/disk/format"
+	"github.com/revkv/kv/internal/outer/natsstore"
 	repo "github.com/revkv/kv/internal/outer/repository"
 )
 

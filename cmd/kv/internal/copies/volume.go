@@ -7,10 +7,10 @@ import (
 	"path/filepath"
 	"strings"
 
-	"github.com/revkv/kv/cmd/kv/internal/natsstore"
 	"github.com/revkv/kv/cmd/kv/internal/paths"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
 	"github.com/revkv/kv/internal/disk/format"
+	"github.com/revkv/kv/internal/outer/natsstore"
 )
 
 // VolumeError returns an error with advice if name is a volume, or a file in an archive format that

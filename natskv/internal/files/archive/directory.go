@@ -87,9 +87,16 @@ func ReadMeta(dir string) ([]byte, error) {
 	return meta, nil
 }
 
+// ReadUncheckedMeta is like [ReadMeta], but also returns a corrupt configuration.
+func ReadUncheckedMeta(dir string) ([]byte, error) {
+	if staged, isCommitted := readStagedMeta(dir); isCommitted {
+		return staged, nil
+	}
+	return readFile(MetaPath(dir), maxMeta, nil)
+}
+
 // readStagedMeta returns the configuration of an interrupted update. A server commits it by writing
-// its checksum, and otherwise discards it at the next start. Its twin in the command is
-// natsstore.ReadMeta.
+// its checksum, and otherwise discards it at the next start.
 func readStagedMeta(dir string) (meta []byte, isCommitted bool) {
 	meta, err := readFile(filepath.Join(dir, stagedMetaName), maxMeta, nil)
 	if err != nil {

@@ -17,7 +17,7 @@ import (
 func StreamOf(js jetstream.JetStream, name, prefix string) *onserver.Stream {
 	options := js.Options()
 	return &onserver.Stream{
-		Conn: conn{js.Conn()}, API: APIPrefix(options) + ".", Timeout: options.DefaultTimeout,
+		Conn: ConnOf(js.Conn()), API: APIPrefix(options) + ".", Timeout: options.DefaultTimeout,
 		Name: name, Prefix: prefix,
 	}
 }
@@ -33,7 +33,9 @@ func ClientError(err error) error {
 	return err
 }
 
-// conn implements [onserver.Conn].
+// ConnOf returns a connection as package onserver needs it.
+func ConnOf(nc *nats.Conn) onserver.Conn { return conn{nc} }
+
 type conn struct{ *nats.Conn }
 
 func (c conn) CountReconnects() uint64 { return c.Stats().Reconnects }

@@ -72,7 +72,7 @@ func Buckets(dir string) (streams []Stream, err error) {
 }
 
 // parentsOfStreams returns the directories at or below dir that hold streams, or may do so and cannot
-// be read. It returns none unless dir belongs to a store. Its twin in natskv is backup.streamsBelow.
+// be read. It returns none unless dir belongs to a store.
 func parentsOfStreams(dir string) []string {
 	streams, root := filepath.Join(dir, streamsName), filepath.Join(dir, rootName)
 	switch {
