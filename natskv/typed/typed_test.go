@@ -171,3 +171,20 @@ func TestWatchersHaveValues(t *testing.T) {
 		}
 	})
 }
+
+func TestEditKeepsUnknownFields(t *testing.T) {
+	buckets(t, func(t *testing.T, b *typed.Bucket[User]) {
+		_, err := b.PutString(t.Context(), "ann", "plain text")
+		require.ErrorIs(t, err, kvtyped.ErrInvalidValue)
+		_, err = b.PutString(t.Context(), "ann", `{"Name":"Ann","Email":"ann@example.com"}`)
+		require.NoError(t, err)
+		_, err = b.Edit(t.Context(), "ann", func(old typed.Entry[User]) (User, error) {
+			old.Value.Visits++
+			return old.Value, nil
+		})
+		require.NoError(t, err)
+		e, err := b.Get(t.Context(), "ann")
+		require.NoError(t, err)
+		require.Equal(t, `{"Name":"Ann","Visits":1,"Email":"ann@example.com"}`, string(e.KeyValueEntry.Value()))
+	})
+}
