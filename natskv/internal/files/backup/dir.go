@@ -9,8 +9,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"runtime"
-	"syscall"
 
 	"github.com/gofrs/flock"
 	"github.com/nats-io/nats.go/jetstream"
@@ -22,6 +20,7 @@ import (
 	"github.com/revkv/kv/natskv/internal/jserr"
 	"github.com/revkv/kv/natskv/internal/streamcfg"
 	"github.com/revkv/kv/store"
+	"github.com/revkv/kv/store/filestore/vfs"
 )
 
 // The files of a backup. The name of the stream file does not determine its format: see package
@@ -283,18 +282,11 @@ func createFile(path string, write func(io.Writer) error) error {
 	return errors.Join(err, file.Close())
 }
 
+// syncDir syncs a directory, which can be named by a symbolic link.
 func syncDir(dir string) error {
-	if runtime.GOOS == "windows" { // cannot sync a directory
-		return nil
-	}
-	d, err := os.Open(dir)
+	dir, err := vfs.OS{}.Resolve(dir)
 	if err != nil {
 		return err
 	}
-	defer d.Close()
-	err = d.Sync()
-	if errors.Is(err, errors.ErrUnsupported) || errors.Is(err, syscall.EINVAL) { // some file systems cannot either
-		return nil
-	}
-	return err
+	return vfs.SyncDir(vfs.OS{}, dir)
 }
