@@ -1,6 +1,9 @@
 package tests_test
 
 import (
+	"io/fs"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
@@ -91,4 +94,23 @@ func TestRevertAllRejectsATimeBeforeTheBucket(t *testing.T) {
 	require.NoError(t, err)
 	require.ErrorIs(t, errOf(b.RevertAll(t.Context(), ">", revision)), kv.ErrInvalidOption)
 	require.NoError(t, errOf(b.Get(t.Context(), "k")))
+}
+
+func TestMustExistCreatesNothing(t *testing.T) {
+	mountPoint := t.TempDir()
+	require.ErrorIs(t, errOf(kv.Open(filepath.Join(mountPoint, "data"), kv.MustExist())), fs.ErrNotExist)
+	require.ErrorIs(t, errOf(kv.Open(mountPoint, kv.MustExist())), kv.ErrNoDatabase)
+	files, err := os.ReadDir(mountPoint)
+	require.NoError(t, err)
+	require.Empty(t, files)
+
+	db, err := kv.Open(mountPoint)
+	require.NoError(t, err)
+	require.ErrorIs(t, errOf(kv.Open(mountPoint, kv.MustExist())), kv.ErrLocked)
+	require.NoError(t, db.Close())
+
+	db, err = kv.Open(mountPoint, kv.MustExist())
+	require.NoError(t, err)
+	apitest.Put(t, apitest.NewBucket(t, db, kv.Config{}), "k")
+	require.NoError(t, db.Close())
 }
