@@ -20,6 +20,9 @@ func TestChanges(t *testing.T) {
 		{`{"a":{"b":[1,2]}}`, `{"a":{"b":[1,3]},"c":""}`, `a.b[1]: 2 → 3; c: (none) → ""`},
 		{`{"n":9007199254740992}`, `{"n":9007199254740993}`, "n: 9007199254740992 → 9007199254740993"},
 		{`{"a":1,"b":2}`, `{"b":2,"a":1}`, `{"a":1,"b":2} → {"b":2,"a":1}`},
+		{`{"a":[1],"b":2,"c":3}`, `{"a":[ 1 ],"b":null}`, `b: 2 → null; c: 3 → (none)`},
+		{`{"a":1,"a":2,"b":"\ud83d"}`, `{"a":3,"b":"\ud83d"}`, `a: 2 → 3`},
+		{`{"a":1}`, `null`, `{"a":1} → null`},
 		{`[1,2]`, `[1, 2]`, `"[1,2]" → "[1, 2]"`},
 		{`[0,0,0,0,0,0,0,0,0]`, `[1,1,1,1,1,1,1,1,1]`, "[7]: 0 → 1; and more"},
 		{`[{"p":1},{"p":2}]`, `[{"p":3},{"p":0},{"p":4}]`, `[0].p: 1 → 3; [1].p: 2 → 0; [2]: (none) → {"p":4}`},
@@ -113,5 +116,16 @@ func TestNoInsertedCharacterIsHiddenSilently(t *testing.T) {
 				require.True(t, strings.ContainsRune(shown, mark) || strings.HasSuffix(shown, andMore), "%q and %q: %s", a, b, shown)
 			}
 		}
+	}
+}
+
+// BenchmarkDifferences compares two records in which one field differs, as "kv diff --at" does for
+// each key.
+func BenchmarkDifferences(b *testing.B) {
+	items := strings.Repeat(`{"sku":"A-1","name":"Organic tea","quantity":2},`, 10)
+	record := func(price int) []byte { return fmt.Appendf(nil, `{"id":7,"price":%d,"items":[%s{}]}`, price, items) }
+	before, after := record(350), record(0)
+	for b.Loop() {
+		Differences(before, after, maxShown)
 	}
 }
