@@ -142,7 +142,9 @@ func (m *merger) mergeObjects(base, other, edited *object) []byte {
 // rebuild returns the text of edited with other values, of which nil drops a field. It keeps the
 // order of the fields, and appends those that only other has.
 func rebuild(edited, other *object, valueOf func(name string) []byte) []byte {
-	text := append(make([]byte, 0, edited.size), edited.opening...)
+	const usualSize = 1024 // on the stack
+	text := slices.Grow(make([]byte, 0, usualSize), edited.size)
+	text = append(text, edited.opening...)
 	add := func(f field) {
 		value := valueOf(f.name)
 		if value == nil {
@@ -163,7 +165,7 @@ func rebuild(edited, other *object, valueOf func(name string) []byte) []byte {
 			add(f)
 		}
 	}
-	return append(text, edited.closing...)
+	return slices.Concat(text, edited.closing) // a plan keeps it, so it has no spare capacity
 }
 
 // formatPath joins names with dots. It quotes the names that would make the path ambiguous.
