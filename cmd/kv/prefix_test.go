@@ -24,7 +24,7 @@ func TestServerFiltersByPrefix(t *testing.T) {
 		{"watch B --revision 1 --once", "eu.user-1", "eu.user-1 eu.user-2.x"},
 		{"del B --force", "", ""},
 		{"purge B --force", "", ""},
-		{"load B --format env --delete --force", "", "eu.user-3"},
+		{"load B --format env --delete", "", "eu.user-3"},
 	} {
 		p.Step("put B eu.user-1 4")
 		p.Step("put B eu.user-2.x 5")
