@@ -24,7 +24,7 @@ func (env *Env) missingKey(b backend.Bucket, err error) error {
 		return err
 	}
 	if env.DirKind() == copies.ServerStore { // only the key was unpacked
-		return failure.Hint(err, "To see all keys: %s", env.ListLine(env.Bucket))
+		return failure.Hint(err, "To see all keys: %s", env.ListLine([]string{env.Bucket}))
 	}
 	const maxShown = 5
 	const maxScanned = 10_000
@@ -49,7 +49,7 @@ func (env *Env) missingKey(b backend.Bucket, err error) error {
 	case len(keys) <= maxShown:
 		return failure.Hint(err, "Keys in %s: %s", env.Bucket, strings.Join(keys, ", "))
 	}
-	return failure.Hint(err, "To see all keys: %s", env.ListLine(env.Bucket))
+	return failure.Hint(err, "To see all keys: %s", env.ListLine([]string{env.Bucket}))
 }
 
 // MissingBucket adds the location and the existing buckets to the error for a missing bucket.
@@ -61,11 +61,11 @@ func (env *Env) MissingBucket(p backend.Backend, err error) error {
 	err = fmt.Errorf("%w in %s", err, env.Where())
 	switch kind := env.DirKind(); { // the other buckets are not open
 	case kind == copies.ServerStore:
-		return failure.Hint(err, "\"%s\" lists its buckets. %s", env.CommandLine("ls"), copies.AbsentFromStore)
+		return failure.Hint(err, "\"%s\" lists its buckets. %s", env.CommandLine([]string{"ls"}), copies.AbsentFromStore)
 	case kind == copies.Repository && env.Copies.Point != nil:
-		return failure.Hint(err, "\"%s\" lists its buckets.", env.ListLine())
+		return failure.Hint(err, "\"%s\" lists its buckets.", env.ListLine(nil))
 	case kind.IsOwnBackup():
-		return failure.Hint(err, "\"%s\" lists its buckets.", env.CommandLine("ls"))
+		return failure.Hint(err, "\"%s\" lists its buckets.", env.CommandLine([]string{"ls"}))
 	}
 	names, listErr := p.BucketNames(env.Ctx)
 	has := "It has " + strings.Join(names, ", ")
@@ -75,10 +75,10 @@ func (env *Env) MissingBucket(p backend.Backend, err error) error {
 	case len(names) == 0:
 		has = "There are no buckets yet"
 	case len(names) > maxShown:
-		has = fmt.Sprintf("It has %d others, see \"%s\"", len(names), env.CommandLine("ls"))
+		has = fmt.Sprintf("It has %d others, see \"%s\"", len(names), env.CommandLine([]string{"ls"}))
 	}
 	if env.DirKind() == copies.Database {
-		err = failure.Hint(err, "%s. To create this one: %s%s", has, env.CommandLine("add", env.Bucket), env.DirAdvice())
+		err = failure.Hint(err, "%s. To create this one: %s%s", has, env.CommandLine([]string{"add", env.Bucket}), env.DirAdvice())
 	} else {
 		err = failure.Hint(err, "%s.", has)
 	}
@@ -101,7 +101,7 @@ func (env *Env) missingDirectory(dir string) error {
 	if subject.CheckBucket(bucket) != "" {
 		bucket = "<bucket>"
 	}
-	err = fmt.Errorf("%w, \"%s\" creates it", err, env.CommandLine("add", bucket))
+	err = fmt.Errorf("%w, \"%s\" creates it", err, env.CommandLine([]string{"add", bucket}))
 	if env.DirFlag != "" {
 		return err
 	}

@@ -92,6 +92,6 @@ func TestSecretsInAddresses(t *testing.T) {
 		var root cobra.Command
 		env.AddGlobalFlags(&root)
 		require.NoError(t, root.PersistentFlags().Set("server", url))
-		require.Equal(t, "kv add B --server "+ui.Quoted(want), env.CommandLine("add", "B"))
+		require.Equal(t, "kv add B --server "+ui.Quoted(want), env.CommandLine([]string{"add", "B"}))
 	}
 }

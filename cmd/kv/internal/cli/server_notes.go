@@ -19,7 +19,7 @@ func (env *Env) ExplainTTL(requested, effective time.Duration) string {
 		return fmt.Sprintf("the server lowers the TTL from %v to %v, because it counts whole seconds", requested, effective)
 	}
 	return fmt.Sprintf("the server raises the TTL from %v to %v, the marker TTL of the bucket. To allow shorter TTLs: %s",
-		requested, effective, env.CommandLine("edit", cmp.Or(env.Bucket, "<bucket>"), "--marker-ttl", SuggestedMarkerTTL))
+		requested, effective, env.CommandLine([]string{"edit", cmp.Or(env.Bucket, "<bucket>")}, "--marker-ttl", SuggestedMarkerTTL))
 }
 
 // NoteChangedWrites tells the user if a server has treated a write to b differently than a

@@ -21,7 +21,7 @@ const InterruptedRestore = "If a restore or repair was interrupted, the director
 
 // noDatabaseAdvice says what to do with a directory that has buckets, but is no database.
 func noDatabaseAdvice(env *cli.Env) string {
-	repair := env.CommandLine("repair", "<new-directory>")
+	repair := env.CommandLine([]string{"repair", "<new-directory>"})
 	if IsInterruptedRestore(env.Where()) {
 		return "\n" + InterruptedRestore + "\nOtherwise only that file is lost, and not the buckets. To copy them to a new directory: " + repair
 	}

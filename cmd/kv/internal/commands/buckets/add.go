@@ -55,7 +55,7 @@ func suggestEdit(c *cli.Command, err error) error {
 	})
 	given := env.GivenFlags(names...)
 	if len(given) == 0 {
-		return failure.Hint(err, "To see its configuration: %s", env.CommandLine("info", env.Bucket))
+		return failure.Hint(err, "To see its configuration: %s", env.CommandLine([]string{"info", env.Bucket}))
 	}
-	return failure.Hint(err, "To change its configuration: %s", env.CommandLine(append([]string{"edit", env.Bucket}, given...)...))
+	return failure.Hint(err, "To change its configuration: %s", env.CommandLine([]string{"edit", env.Bucket}, given...))
 }

@@ -27,7 +27,7 @@ that has passed. Its headers are copied, except those that --header replaces.`
 			if !cli.IsValidPattern(args[1]) {
 				return err
 			}
-			return failure.Hint(err, "To find the moment: %s", env.CommandLine("history", env.Bucket, args[1]))
+			return failure.Hint(err, "To find the moment: %s", env.CommandLine([]string{"history", env.Bucket, args[1]}))
 		}
 		return env.WithBucket(cli.Writing, func(p backend.Backend, b backend.Bucket) error { return undoKey(env, p, b, args[1]) })
 	}
