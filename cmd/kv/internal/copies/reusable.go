@@ -73,7 +73,7 @@ func (b *ReusableBackup) Read(ctx context.Context, bucket string, at *moment.Mom
 	r := NewReader(t, b.target)
 	// Package dispatch prints this note for a command line. The present minute stands for its end.
 	if at != nil && time.Until(at.Time) > time.Minute {
-		t.UI.Remarkf("Note: %s is in the future. %s", ui.Time(at.Time), moment.FutureHint)
+		t.UI.Remarkf("Note: %s is in the future.", ui.Time(at.Time))
 	}
 	source, err := b.find(r, bucket, at)
 	if err == nil {

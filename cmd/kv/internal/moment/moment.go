@@ -4,6 +4,7 @@ package moment
 
 import (
 	"errors"
+	"fmt"
 	"regexp"
 	"strconv"
 	"strings"
@@ -32,8 +33,25 @@ func ParseStart(text string, now time.Time) (Moment, error) {
 	return parse(text, now, func(start time.Time, _ time.Duration) time.Time { return start })
 }
 
-// FutureHint explains the usual cause of a time in the future.
-const FutureHint = `A time without a date means today, and "yesterday 23:50" the day before.`
+// Check returns an error for a moment that parses, but cannot be what the user means: a time of day
+// that is still to come, as 23:50 is after midnight, or a duration with the unit M. It accepts a date
+// in the future, because a wrong clock can have given that date to a revision or a point.
+func Check(text string, now time.Time) error {
+	if IsFuture(text, now) && !date.MatchString(text) {
+		return fmt.Errorf("that time is in the future: it is now %s\n"+
+			`A time without a date means today, and "yesterday 23:50" the day before.`, now.Format(time.DateTime+" MST"))
+	}
+	return CheckUnit(text)
+}
+
+// CheckUnit returns an error if a duration has the unit M. That is a month in the nats tool, but
+// looks like a minute.
+func CheckUnit(text string) error {
+	if capitalM.MatchString(text) {
+		return errors.New("the unit M is ambiguous: write m for minutes, or 30d for a month")
+	}
+	return nil
+}
 
 // IsFuture reports whether text is a time that has not begun, so the present day or minute is not
 // in the future. Nor is a time that was copied from a server whose clock is a few seconds ahead.
@@ -116,6 +134,8 @@ var (
 	article = regexp.MustCompile(`^(an?|last) `)
 	clock   = regexp.MustCompile(`^[0-9]{1,2}:[0-9]{2}(:[0-9]{2}([.,][0-9]+)?)?$`)
 
+	date        = regexp.MustCompile(`\d{4}-\d\d-\d\d`)
+	capitalM    = regexp.MustCompile(`[\d.] *M(\d|\b)`)
 	nanoseconds = regexp.MustCompile(`[.,][0-9]{9}$`)
 )
 

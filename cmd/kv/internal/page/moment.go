@@ -10,7 +10,7 @@ import (
 
 // moment returns the revision of a bucket at a time that the user has typed, or 0 for the newest.
 func (s *Server) moment(r *request) (any, error) {
-	m, err := moment.Parse(strings.TrimSpace(r.Get("text")), r.browserTime())
+	m, err := r.parseMoment(strings.TrimSpace(r.Get("text")))
 	if err != nil {
 		return nil, requestErrorf("%v", err)
 	}
@@ -31,6 +31,16 @@ func (s *Server) moment(r *request) (any, error) {
 		m.Revision = 0
 	}
 	return written{Revision: m.Revision}, nil
+}
+
+// parseMoment parses a moment that the user has typed, by the rules of the command line.
+func (r *request) parseMoment(text string) (moment.Moment, error) {
+	now := r.browserTime()
+	m, err := moment.Parse(text, now)
+	if err != nil {
+		return m, err
+	}
+	return m, moment.Check(text, now)
 }
 
 // browserTime returns the current time in the time zone of the browser, in which the page prints
