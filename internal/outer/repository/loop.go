@@ -19,6 +19,9 @@ type Saved struct {
 	Checked time.Time // when the database had that state; later than Time if it is idle
 	Bytes   int64     // of the new point; 0 if none was needed
 	Warning error     // a failure that does not affect this point, or ErrReplaced
+
+	// Retention is how long points stay. It exceeds Keep while a longer one of earlier Writers applies.
+	Retention time.Duration
 }
 
 // Save durably adds a point with every write that returned before the call. If nothing has changed

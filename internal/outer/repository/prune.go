@@ -16,8 +16,8 @@ import (
 // errMixed means that ages and numbers say nothing about the order of the chains.
 var errMixed = errors.New("it mixes the chains of several repositories")
 
-// prune removes the chains before the newest full copy that is older than Keep, except those that
-// are held. It reports whether it has removed a point.
+// prune removes the chains before the newest full copy that is older than the retention, except
+// those that are held. It reports whether it has removed a point.
 func (w *Writer) prune(ctx context.Context) (pruned bool, err error) {
 	chains, err := listChains(w.fsys, w.root)
 	if err != nil {
@@ -92,7 +92,7 @@ func (w *Writer) countObsolete(ctx context.Context, chains []chain) (obsolete in
 		if err != nil {
 			return obsolete, err
 		}
-		if w.age()-first.age < w.Keep {
+		if w.age()-first.age < w.retention() {
 			break
 		}
 		err = w.checkFullCopy(ctx, chains[i], first)
