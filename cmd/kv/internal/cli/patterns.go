@@ -62,6 +62,8 @@ func (env *Env) SelectKeys(pattern string) {
 	}
 	_, invalid := subject.Parse(pattern)
 	env.Copies.WantsForeign = invalid != ""
+	env.Copies.Pattern = pattern
+	env.Copies.Prefix = env.Prefix
 	isKey := !HasWildcardToken(pattern)
 	env.Copies.Wants = func(key string) bool {
 		return strings.HasPrefix(key, env.Prefix) && (key == pattern || !isKey && subject.Match(pattern, key))

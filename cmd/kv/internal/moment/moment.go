@@ -17,6 +17,7 @@ import (
 type Moment struct {
 	Time     time.Time
 	Revision uint64
+	IsNow    bool // the time was given as "now"
 }
 
 var errMoment = errors.New("a moment is yesterday, 10m, 14:18, 2026-12-22, 2026-12-22 14:18, or a revision of the bucket such as 7; " +
@@ -79,7 +80,7 @@ func parse(text string, now time.Time, choose func(start time.Time, length time.
 	}
 	words := strings.ToLower(strings.TrimSpace(text))
 	if words == "now" {
-		return Moment{Time: now}, nil
+		return Moment{Time: now, IsNow: true}, nil
 	}
 	ago, _ := strings.CutSuffix(words, " ago")
 	if d, err := Duration(article.ReplaceAllString(ago, "1 ")); err == nil && d >= 0 {
