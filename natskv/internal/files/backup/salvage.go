@@ -33,7 +33,8 @@ type salvage struct {
 	ttl     time.Duration     // of the stream, if each entry carries it instead of the bucket
 	purged  map[string]uint64 // the newest purge marker of each key
 
-	assumesName bool // of the stream, on which all checksums depend
+	assumesName   bool // of the stream, on which all checksums depend
+	losesSettings bool
 }
 
 var errNameUnknown = errors.New("without the settings, a repair needs the original name of the directory, KV_<bucket>")
@@ -74,6 +75,7 @@ func (s *salvage) source(dir string) (*Source, error) {
 	}
 	if history := stream.MaxMsgsPerSubject; history < 1 || history > jetstream.KeyValueMaxHistory {
 		stream.MaxMsgsPerSubject = jetstream.KeyValueMaxHistory
+		s.losesSettings = true
 		s.notef("max_msgs_per_subject was %d; the history is now %d, the maximum, and older revisions are left out",
 			history, stream.MaxMsgsPerSubject)
 	}
@@ -108,6 +110,7 @@ func (s *salvage) recoverConfig(dir string) (*jetstream.StreamConfig, error) {
 			return nil, errNameUnknown
 		}
 		s.assumesName = true
+		s.losesSettings = true
 		s.damage = append(s.damage, archive.NewDamage(path, 0, "the settings are lost"))
 		s.notef("the settings are lost; assumed the name of the stream's directory, a history of %d, no TTL and no limits",
 			jetstream.KeyValueMaxHistory)
@@ -163,6 +166,7 @@ func (s *salvage) prepare(c *conversion) error {
 	}
 	s.ttl = c.config.TTL
 	c.config.TTL = 0
+	s.losesSettings = true
 	s.notef("removed the bucket's TTL of %v, because some values have \"%s: never\"; the others keep their deadlines",
 		s.ttl, message.TTLHeader)
 	return nil
