@@ -69,10 +69,12 @@ var hintCases = []struct{ name, setup, mistake, after, check, want string }{
 	{"pattern in get", "shop", "d get B 'p.*' --at 1", "purge: ", "", "good"},
 	{"keys below a dot", "shop", "d ls B p --at 1 --display-value", "below it: ", "", "good"},
 	{"keys below a slash", "shop; d put B a/b 1", "d ls B a/", "below it: ", "", "^a/b\n$"},
-	{"split time", "points", "d revert B 'p.>' --from 'my points' --at 2100-01-01 00:02:11 --dry-run", "quotes: ", "", "2100-01-01.*from the backup"},
+	{"split time", "shop", "d revert B 'p.>' --at 2100-01-01 00:02:11 --dry-run", "quotes: ", "", "2100-01-01.*Nothing is different"},
+	{"unproved time", "points; d put B p.a worse", "d revert B --from 'my points' --at 2100-01-01", "later writes: ", "d get B p.a --raw", "bad$"},
 	{"split time in get", "shop", "d get B p.a --at=2100-01-01 00:02 UTC --raw", "quotes: ", "", "^Note: [^\n]*00:02 UTC. is in the future[^\n]*\nbad$"},
 	{"split time as a key", "shop", "d history B --since 2001-01-01 00:02", "quotes: ", "", "good.*bad"},
-	{"time as revision", "points; d put B p.a worse", "d revert B p.a 2100-01-01 00:02 --from 'my points' --dry-run", "For a time: ", "d get B p.a --raw", "00:02. is in the future.*bad.*worse$"},
+	{"time as revision", "points; d put B p.a worse", "d revert B p.a now --from 'my points' --dry-run", "For a time: ", "d get B p.a --raw", "bad.*worse$"},
+	{"date as revision", "shop", "d revert B p.a 2100-01-01 00:02 --dry-run", "For a time: ", "", "00:02. is in the future"},
 	{"pattern with revision", "shop", "d revert B 'p.>' 1", "the bucket: ", "d get B p.a --raw", "good$"},
 	{"pattern in undo", "shop", "d undo B 'p.>'", "the moment: ", "", "good.*bad"},
 	{"revision with --from", "points", "d revert B p.a 1 --from 'my points'", "revision 1: ", "d get B p.a --raw", "good$"},
@@ -85,7 +87,7 @@ var hintCases = []struct{ name, setup, mistake, after, check, want string }{
 	{"diff of a deleted key", "points; d del B p.a -f; save", "kv diff B p.a 1 --dir 'my points'", "earlier one: ", "", "good"},
 	{"expired values", "expired", "kv export B --dir 'my points'", "expired values: ", "", "(?m)^k$"},
 	{"expired revision", "expired", "kv diff B k 1 --dir 'my points'", "its value: ", "", "old"},
-	{"point without --keep", "points", "d backup 'my points'", "are removed: ", "", "point"},
+	{"point without --keep", "points", "d backup 'my points'", "other backups: ", "", "point"},
 	{"write to a repository", "points", "kv put B k v --dir 'my points'", "its buckets: ", "kv get B p.a --raw --dir 'my copy'", "bad$"},
 	{"write to an archive", "shop; d backup 'my tar'", "kv put B k v --dir 'my tar'", "its buckets: ", "kv get B p.a --raw --dir 'my copy'", "bad$"},
 	{"write to a stream", "shop; d export B --nats 'my stream'", "kv put B k v --dir 'my stream'", "its bucket: ", "kv get B p.a --raw --dir 'my copy'", "bad$"},
@@ -160,8 +162,8 @@ func TestSuggestedCommandsRunWhenPasted(t *testing.T) {
 			if strings.HasPrefix(line, "kv revert ") || strings.HasPrefix(line, "kv del ") || c.name == "full of history" {
 				line += " --force" // there is no terminal to confirm on
 			}
-			if strings.HasPrefix(line, "kv verify ") {
-				line = "! " + line + " || exit 1" // it finds the corruption
+			if strings.HasPrefix(line, "kv verify ") || strings.HasPrefix(line, "kv repair ") {
+				line = "! " + line + " || exit 1" // it reports the corruption
 			}
 			require.Regexp(t, "(?s)"+c.want, shell(line+"\n"+c.check), line)
 		})

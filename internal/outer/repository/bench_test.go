@@ -26,7 +26,7 @@ import (
 // These benchmarks report their own metrics. Run them with -benchtime 1x.
 var (
 	benchKeys   = flag.Int("keys", 1_000_000, "the number of keys in benchmarks")
-	benchPoints = flag.Int("points", 86_400, "the number of points in BenchmarkRestore, BenchmarkMonitor and BenchmarkTimeline")
+	benchPoints = flag.Int("points", 86_400, "the number of points in BenchmarkRestore, BenchmarkSequel, BenchmarkMonitor and BenchmarkTimeline")
 	benchPhase  = flag.Duration("phase", 5*time.Second, "the length of each phase of BenchmarkService")
 )
 
@@ -204,6 +204,28 @@ func BenchmarkRestore(b *testing.B) {
 			b.ReportMetric(float64(pointTime)/float64(archiveTime), "time-ratio")
 		})
 	}
+}
+
+// BenchmarkSequel compares the proof of a time with opening the point before it.
+func BenchmarkSequel(b *testing.B) {
+	l := newWorkload(b, kv.SyncNever())
+	w := l.writer(false, unsynced)
+	var at time.Time
+	for i := range *benchPoints {
+		l.overwrite(1)
+		if i == *benchPoints/2 {
+			at = time.Now()
+		}
+		l.save(w)
+	}
+	var p *Point
+	var err error
+	openCPU, _ := cost(func() { p, err = Open(b.Context(), l.repo, at, nil) })
+	require.NoError(b, err)
+	defer p.Close()
+	sequelCPU, _ := cost(func() { _, err = p.ListSequel(b.Context(), "users", at, func(*Write) error { return nil }) })
+	require.NoError(b, err)
+	b.ReportMetric(float64(openCPU+sequelCPU)/float64(openCPU), "cpu-ratio")
 }
 
 // BenchmarkMonitor compares Newest with Verify, on a point for each second of a day.

@@ -58,6 +58,7 @@ func (f *fixture) draw(outlines ...outline) {
 				c = chainIn(f.target, repoDir, t.id)
 				require.NoError(f, f.target.MakeDir(c.dir))
 				s.describeFullCopy(t)
+				t.promise.keep = f.opts.Keep
 			}
 			data, err := t.encode()
 			require.NoError(f, err)

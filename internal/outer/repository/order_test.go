@@ -773,6 +773,7 @@ func TestOnPruneReportsOnlyThePointsOfEarlierWriters(t *testing.T) {
 		to := f.saveChain("2", "3")
 		f.saveChain("4", "5", "6")
 		f.opts.Keep = 2 * time.Second
+		f.opts.Shorten = true
 		f.restartWriter()
 		f.save()
 		assert.Equal(f, []string{exact(from), exact(to)}, reported)

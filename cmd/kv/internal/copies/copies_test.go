@@ -85,10 +85,10 @@ func TestExpiredValuesAreCountedAndNeverRevived(t *testing.T) {
 				dir := t.TempDir()
 				clitest.Done(t, dir, "", "add", bucket)
 				require.Equal(t, cli.StatusUsage, clitest.RunIn(t, dir, "", "ls", bucket, "--ignore-ttl").Status)
-				require.Contains(t, clitest.RunIn(t, dir, "", "revert", bucket, "--from", old, "-f").Err, note)
+				require.Contains(t, clitest.RunIn(t, dir, "", "revert", bucket, "lease", "--from", old, "-f").Err, note)
 				require.Equal(t, cli.StatusNotFound, clitest.RunIn(t, dir, "", "get", bucket, "lease").Status)
 				clitest.Done(t, dir, "", "put", bucket, "lease", "renewed")
-				require.Contains(t, clitest.RunIn(t, dir, "", "revert", bucket, "--from", old, "-f").Err, "Left alone")
+				require.Contains(t, clitest.RunIn(t, dir, "", "revert", bucket, "lease", "--from", old, "-f").Err, "Left alone")
 				require.Equal(t, "renewed", clitest.Done(t, dir, "", "get", bucket, "lease", "--raw"))
 
 				unpack := "restore"

@@ -42,7 +42,11 @@ func repaired(t *testing.T, store string, flags ...string) (dir string, r clites
 	before, err := clitest.DirectoryText(store)
 	require.NoError(t, err)
 	dir = t.TempDir()
-	r = clitest.Succeeded(t, clitest.RunIn(t, store, "", append([]string{"repair", dir}, flags...)...))
+	r = clitest.RunIn(t, store, "", append([]string{"repair", dir}, flags...)...)
+	require.Equal(t, strings.Contains(r.Err, "the copy is written, but"), r.Status != 0, r.Err)
+	if strings.Contains(r.Err, "the settings are lost") || strings.Contains(r.Err, "the history is now") {
+		require.Contains(t, r.Err, "a bucket has lost settings")
+	}
 	after, err := clitest.DirectoryText(store)
 	require.NoError(t, err)
 	require.Equal(t, before, after)
@@ -171,7 +175,8 @@ func TestErrorOfACorruptStoreGivesTheRepair(t *testing.T) {
 	for _, target := range []string{"repaired", "repaired-2"} {
 		advice := clitest.Recommended(clitest.RunIn(t, store, "", "ls").Err)
 		require.Equal(t, [][]string{{"repair", "--dir", store, target}}, advice)
-		r := clitest.Succeeded(t, clitest.RunIn(t, store, "", "repair", target, "--json"))
+		r := clitest.RunIn(t, store, "", "repair", target, "--json")
+		require.NotZero(t, r.Status)
 		require.Contains(t, strings.Join(strings.Fields(r.Out), ""), `"lost":[{"first":2,"last":2}]`)
 		require.Contains(t, r.Err, "older value")
 		require.Equal(t, "green", clitest.Done(t, target, "", "get", "shop", "tea", "--raw"))

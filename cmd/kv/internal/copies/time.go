@@ -69,6 +69,9 @@ func (r *Reader) findAfter(base Backup, keys Selection, at time.Time) (Backup, e
 	case sequel.Time.IsZero():
 		return base, unproved("no later point continues the bucket")
 	}
+	if !sequel.HadBucket { // it was created since, so only the next point can supply it
+		s.Base = time.Time{}
+	}
 	s.BaseNewest = sequel.Base
 	s.revision = max(s.revision, sequel.Base)
 	s.Next = sequel.Time

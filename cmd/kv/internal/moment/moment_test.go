@@ -50,3 +50,13 @@ func TestTimeIsInTheFutureUntilItBegins(t *testing.T) {
 		require.False(t, IsFuture(text, now), text)
 	}
 }
+
+func TestCheck(t *testing.T) {
+	now := time.Date(2026, 12, 23, 0, 10, 0, 0, time.FixedZone("here", 3600))
+	for _, text := range []string{"23:50", "today 23:50", "00:11", "23:50 UTC", "1M", "2 M ago", "1h2M3s"} {
+		require.Error(t, Check(text, now), text)
+	}
+	for _, text := range []string{"7", "now", "today", "00:10", "00:10:05", "yesterday 23:50", "23:05 UTC", "2026-12-23 23:50", "1m", "5 Min"} {
+		require.NoError(t, Check(text, now), text)
+	}
+}

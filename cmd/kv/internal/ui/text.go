@@ -10,7 +10,7 @@ import (
 )
 
 // plainWord matches words that need no quotes in a shell, and placeholders.
-var plainWord = regexp.MustCompile(`^(?:[\pL\pN_@%+=:,./-]+|<(?:bucket|value|size|backup|new-directory|token|password|secret)>)$`)
+var plainWord = regexp.MustCompile(`^(?:[\pL\pN_@%+=:,./-]+|<(?:bucket|value|size|duration|backup|new-directory|token|password|secret)>)$`)
 
 // Quoted joins arguments, with the quotes that a shell needs.
 func Quoted(args ...string) string {

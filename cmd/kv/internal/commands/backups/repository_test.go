@@ -40,7 +40,7 @@ func TestCorruptPointIsNotReplacedByAnOlderOne(t *testing.T) {
 	require.Equal(t, 1, v.Points)
 	require.Equal(t, filepath.Base(file), filepath.Base(v.Damage[0].File))
 	restored := filepath.Join(t.TempDir(), "restored")
-	for _, r := range []clitest.Result{clitest.RunIn(t, restored, "", "restore", points), clitest.RunIn(t, dir, "", "revert", "B", "--from", points, "-f")} {
+	for _, r := range []clitest.Result{clitest.RunIn(t, restored, "", "restore", points), clitest.RunIn(t, dir, "", "revert", "B", "--from", points, "--at", "now", "-f")} {
 		require.Equal(t, cli.StatusFailed, r.Status)
 		require.Contains(t, r.Err, "lists the intact points")
 		require.NotContains(t, r.Err, "repair")
@@ -76,12 +76,12 @@ func TestUnreadableBucketIsReportedByEveryCommand(t *testing.T) {
 	require.False(t, v.OK)
 	require.Equal(t, "B", v.Stale[0].Bucket)
 
-	r := clitest.RunIn(t, restored, "", "revert", "B", "--from", points, "-f")
+	r := clitest.RunIn(t, restored, "", "revert", "B", "--from", points, "--at", "now", "-f")
 	require.Equal(t, cli.StatusFailed, r.Status)
 	_, advised, _ := strings.Cut(strings.TrimSpace(r.Err), "--at ")
 	require.Equal(t, first, parseTime(t, advised).UTC().Format(time.RFC3339Nano))
 	clitest.Done(t, restored, "", "revert", "B", "--from", points, "--at", advised, "-f")
-	clitest.Done(t, restored, "", "revert", "C", "--from", points, "-f")
+	clitest.Done(t, restored, "", "revert", "C", "--from", points, "--at", "now", "-f")
 }
 
 func parseTime(t *testing.T, text string) time.Time {
@@ -186,7 +186,7 @@ func TestLongStepsOfARepositoryShowProgress(t *testing.T) {
 	points := t.TempDir()
 	for _, args := range [][]string{
 		{"backup", points, "--keep", "1h", "--dir", dir}, {"verify", points}, {"restore", points, "--dir", t.TempDir()},
-		{"revert", "B", "--from", points, "--dir", dir},
+		{"revert", "B", "--from", points, "--at", "now", "--dir", dir},
 	} {
 		var said bytes.Buffer
 		require.Zero(t, clitest.Run(t.Context(), args, &ui.Screen{Out: bufio.NewWriter(io.Discard), Err: &said, ErrTerminal: true}))
@@ -201,7 +201,7 @@ func TestShorterKeepSaysWhatItRemoves(t *testing.T) {
 		backup := func(keep string) string {
 			time.Sleep(time.Hour)
 			clitest.Done(t, dir, "", "put", "B", "k", keep)
-			return clitest.RunIn(t, dir, "", "backup", points, "--keep", keep).Err
+			return clitest.RunIn(t, dir, "", "backup", points, "--keep", keep, "--force").Err
 		}
 		require.NotContains(t, backup("30d"), "Removed")
 		from := ui.ExactTime(time.Now())
@@ -224,7 +224,7 @@ func TestPointMuchOlderThanAskedFor(t *testing.T) {
 		require.NotContains(t, clitest.RunIn(t, t.TempDir(), "", "restore", points, "--at", "today").Err, "Warning")
 		time.Sleep(3 * time.Hour)
 		for _, r := range []clitest.Result{
-			clitest.RunIn(t, t.TempDir(), "", "restore", points, "--at", "1h"), clitest.RunIn(t, dir, "", "revert", "B", "--from", points, "--at", "1h"),
+			clitest.RunIn(t, t.TempDir(), "", "restore", points, "--at", "1h"), clitest.RunIn(t, dir, "", "refill", points, "--at", "1h"),
 		} {
 			require.Zero(t, r.Status, r.Err)
 			require.Contains(t, r.Err, "Warning: the last point up to that time is 2h0m0s older")

@@ -5,6 +5,7 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/cli"
+	"github.com/revkv/kv/cmd/kv/internal/copies"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
 )
 
@@ -38,6 +39,9 @@ func suggestFolder(env *cli.Env, name string) {
 	var flags []string
 	if env.Force { // the command must not change a whole folder without a preview
 		flags = append(flags, "--dry-run")
+	}
+	if from := env.GivenFlags("from"); from != nil && env.GivenFlags("at") == nil && copies.KindOf(from[len(from)-1]) == copies.Repository {
+		flags = append(flags, "--at", "now") // a rollback of several keys needs it
 	}
 	switch {
 	case kv.CheckKey(name) != nil:

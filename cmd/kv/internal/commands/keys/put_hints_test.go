@@ -19,8 +19,8 @@ func TestNoHintStoresAnArgumentInPlaceOfTheInput(t *testing.T) {
 	p.Step("put B app old")
 	for step, want := range map[string]string{
 		"!update B app 1 < new":   "kv update B app --revision 1 .*< file\n$",
-		"!update B app - 1 < new": "kv update B app --revision 2 .*< file\n$",
-		"!create B app - < new":   "kv put B app --dir .*< file\n$",
+		"!update B app - 1 < new": "omit the -",
+		"!create B app - < new":   "omit the -",
 		"!update B app 7 1 < new": "kv update B app 7 2 ",
 	} {
 		assert.Regexp(t, want, p.Step(step), step)
@@ -34,11 +34,10 @@ func TestIgnoredInputIsNoted(t *testing.T) {
 	const note = "standard input was ignored"
 	p := clitest.NewDirectory(t)
 	p.Step("add B")
-	assert.Contains(t, p.Step("put B k - < new"), note)
-	assert.Equal(t, "-", p.KV("get", "B", "k", "--raw").Out)
 	assert.Contains(t, p.Step("update B fresh 0 < new"), note)
 	assert.NotContains(t, p.Step("put B k 1 < the next line of a loop"), note)
 	assert.NotContains(t, onTerminal(p, 200, "put B k -"), note)
+	assert.Equal(t, "-", p.KV("get", "B", "k", "--raw").Out)
 
 	null, err := os.Open(os.DevNull)
 	require.NoError(t, err)

@@ -121,7 +121,7 @@ func TestPatternThatSelectsNoKeyIsNoted(t *testing.T) {
 	save()
 	inAllPlaces(t, func(t *testing.T, p *clitest.Place) {
 		steps(p, "add B --history 5", "put B same 1", "put B db.url old", "put B db.url new", "put B late 1")
-		for _, source := range [][]string{{"--at", "2"}, {"--at", "2", "--until", "3"}, {"--from", staging.Dir}, {"--from", backups}} {
+		for _, source := range [][]string{{"--at", "2"}, {"--at", "2", "--until", "3"}, {"--from", staging.Dir}, {"--from", backups, "--at", "now"}} {
 			for _, command := range [][]string{{"diff", "B"}, {"revert", "--dry-run", "B"}} {
 				run := func(pattern string) clitest.Result { return p.KV(append(append(command, pattern), source...)...) }
 				r := run("db")
@@ -135,6 +135,9 @@ func TestPatternThatSelectsNoKeyIsNoted(t *testing.T) {
 				assert.NotContains(t, run("db.url").Err, "no key matches")
 			}
 		}
+		hints := clitest.Recommended(p.KV("revert", "B", "db", "--from", backups, "--dry-run").Err)
+		require.Len(t, hints, 1)
+		assert.Contains(t, clitest.RunWith(t, hints[0], "").Out, "db.url")
 		assert.Contains(t, p.Step("revert B db --at 2 --force"), "--force --dry-run")
 		assert.Contains(t, p.Step("diff B late --at 2 --until 3"), "no key matches late")
 		assert.NotContains(t, p.Step("revert B late --at 2 --until 3"), "no key matches")

@@ -132,7 +132,7 @@ func (m *jobIncident) check(after, until int, pattern string, isExact bool, flag
 	values := valuesOf(m.Place)
 	if r.Status != 0 {
 		require.False(t, isExact, context)
-		require.Contains(t, r.Err, "no write in the range has the header", context)
+		require.Regexp(t, "no write in the range has the header|no key can be restored", r.Err, context)
 		maps.Copy(before, concurrent)
 		require.Equal(t, before, values, context)
 		return 0

@@ -88,7 +88,7 @@ func TestInvalidUsesOfByChangeNothing(t *testing.T) {
 	} {
 		assert.Contains(t, strings.ReplaceAll(p.Step("!"+line+" -f"), `"`, "'"), reason, line)
 	}
-	assert.Equal(t, []string{"a"}, namedIn(p.Step("revert B --at 1 --by Job:sweeper --partial -f"), "Left out"))
+	assert.Equal(t, []string{"a"}, namedIn(p.Step("!revert B --at 1 --by Job:sweeper --partial -f"), "Left out"))
 	p.Step("revert B --at 1 --by Job:sweeper --except a -f")
 	assert.Equal(t, "a,3 b,1", p.Values())
 }
@@ -238,6 +238,7 @@ func TestRangeAfterARestoreDoesNotDependOnANanosecond(t *testing.T) {
 	second := lastPoint()
 	p = clitest.NewDirectory(t)
 	p.KV("restore", backups, "--at", ui.ExactTime(first))
+	p.KV("backup", backups, "--keep", "1h")
 	p.Step("put B price bad")
 	for _, at := range []time.Time{second, second.Add(time.Nanosecond)} {
 		out := p.KV("revert", "B", "--from", backups, "--at", ui.ExactTime(at), "--until", "now", "--dry-run").Out

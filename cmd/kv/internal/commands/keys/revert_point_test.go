@@ -73,7 +73,7 @@ func TestRangeBeginsAtItsTimeBetweenTwoPoints(t *testing.T) {
 	}
 }
 
-func TestRangeWarnsIfALostWriteCanPrecedeItsTime(t *testing.T) {
+func TestRangeFailsIfALostWriteCanPrecedeItsTime(t *testing.T) {
 	t.Parallel()
 	p := clitest.NewDirectory(t)
 	backups, save := saveTo(p)
@@ -83,9 +83,10 @@ func TestRangeWarnsIfALostWriteCanPrecedeItsTime(t *testing.T) {
 	at := ui.ExactTime(time.Now())
 	steps(p, "put B a bad", "compact B -f")
 	save()
-	r := p.KV("revert", "B", "--from", backups, "--at", at, "--until", "3", "--dry-run")
-	assert.Contains(t, r.Err, "cannot prove the state at "+at+". Using the backup of ")
-	assert.Regexp(t, `a +│ bad +│ old `, r.Out)
+	r := p.Try("revert", "B", "--from", backups, "--at", at, "--until", "3", "--force")
+	assert.Contains(t, r.Err, "cannot prove the state at "+at)
+	assert.NotZero(t, r.Status)
+	assert.Equal(t, "a,bad", p.Values())
 }
 
 func TestDiffDoesNotShowAnExpiredValueAsAbsent(t *testing.T) {

@@ -31,8 +31,8 @@ func TestMessagesWithoutAHistory(t *testing.T) {
 			require.Contains(t, said, "--from <backup>", line)
 		}
 		for _, flag := range []string{"--force", "--dry-run", "--json"} {
-			said := p.Step("revert B price.> --at 2 --partial " + flag)
-			require.Contains(t, said, "No key can be restored to revision 2", flag)
+			said := p.Step("!revert B price.> --at 2 --partial " + flag)
+			require.Contains(t, said, "no key can be restored to revision 2", flag)
 			require.NotContains(t, said, "Nothing is different", flag)
 		}
 		require.Equal(t, "[]\n", p.KV("revert", "B", "--at", "2", "--partial", "--json").Out)

@@ -45,3 +45,26 @@ func TestExportRejectsAPatternAsItsFile(t *testing.T) {
 		assert.FileExists(t, file)
 	}
 }
+
+func TestNameOfExportSelectsItsFormat(t *testing.T) {
+	t.Parallel()
+	p := clitest.NewDirectory(t)
+	for _, line := range []string{"add B --history 5", "put B secret hunter2", "del B secret", "put B tea 3"} {
+		p.Step(line)
+	}
+	export := func(name string, flags ...string) string {
+		file := filepath.Join(t.TempDir(), name)
+		p.KV(append([]string{"export", "B", file}, flags...)...)
+		return clitest.ReadText(t, file)
+	}
+	for name, format := range map[string]string{"prices.CSV": "csv", "app.env": "env", ".env.production": "env"} {
+		assert.Equal(t, p.KV("export", "B", "--format", format).Out, export(name), name)
+	}
+	for _, name := range []string{"b.jsonl", "b.json", "monday"} {
+		assert.Contains(t, export(name), "hunter2", name)
+	}
+	assert.Equal(t, p.KV("export", "B", "--format", "json").Out, export("b.yaml", "--format", "json"))
+	file := filepath.Join(t.TempDir(), "b.yaml")
+	assert.Equal(t, cli.StatusUsage, p.Try("export", "B", file).Status)
+	assert.NoFileExists(t, file)
+}

@@ -195,3 +195,16 @@ func TestServeRejectsUnenforcedFlags(t *testing.T) {
 	require.Contains(t, dir.Try("serve", "--listen", "127.0.0.1:0", "--auth", "env://TOKEN").Err, "must be plain text")
 	require.NoDirExists(t, dir.Dir)
 }
+
+func TestServeMakesATokenByDefault(t *testing.T) {
+	server := clitest.StartCommand(t, "serve", "--dir", filepath.Join(t.TempDir(), "buckets"), "--listen", "127.0.0.1:0")
+	url := strings.TrimPrefix(server.Next(), "Listening on ")
+	server.Expect("Clients need the token")
+	clitest.RequireWorks(t, "--server", url)
+	conn, err := nats.Connect(url, nats.Timeout(time.Minute))
+	require.NoError(t, err)
+	conn.Close()
+	_, address, _ := strings.Cut(url, "@")
+	_, err = nats.Connect(address, nats.Timeout(time.Minute))
+	require.ErrorIs(t, err, nats.ErrAuthorization)
+}
