@@ -162,7 +162,7 @@ func TestSuggestedCommandsRunWhenPasted(t *testing.T) {
 			if strings.HasPrefix(line, "kv revert ") || strings.HasPrefix(line, "kv del ") || c.name == "full of history" {
 				line += " --force" // there is no terminal to confirm on
 			}
-			if strings.HasPrefix(line, "kv verify ") || strings.HasPrefix(line, "kv repair ") {
+			if strings.HasPrefix(line, "kv verify ") || strings.HasPrefix(line, "kv repair ") && strings.HasPrefix(c.name, "corrupt") {
 				line = "! " + line + " || exit 1" // it reports the corruption
 			}
 			require.Regexp(t, "(?s)"+c.want, shell(line+"\n"+c.check), line)

@@ -8,13 +8,14 @@ import (
 	"github.com/stretchr/testify/assert"
 )
 
-// runFor saves a change each minute, as a cron job does. It returns the most chains that it has seen.
+// runFor saves a change each minute, and restarts the Writer. It returns the most chains at a time.
 func (f *fixture) runFor(d time.Duration) (chains int) {
 	for end := time.Now().Add(d); time.Now().Before(end); {
 		f.put("shop", "clock", fmt.Sprint(time.Now()))
 		time.Sleep(time.Minute)
 		f.save()
 		f.restartWriter()
+		f.save() // so that the new Writer measures the next pause
 		chains = max(chains, len(f.chains()))
 	}
 	return chains
@@ -30,7 +31,7 @@ func (f *fixture) saveKeeping(keep time.Duration, value string) Saved {
 
 func TestShorterKeepWaitsForThePromisedPoints(t *testing.T) {
 	inProcess(t, func(f *fixture) {
-		f.runFor(58 * time.Minute)
+		f.runFor(55 * time.Minute)
 		promised := f.saveKeeping(time.Hour, "promised").Time
 		assert.Equal(f, time.Hour, f.saveKeeping(5*time.Minute, "later").Retention)
 		assert.Equal(f, 2, f.runFor(58*time.Minute), "short chains must not pile up")

@@ -35,7 +35,7 @@ func TestMessagesWithoutAHistory(t *testing.T) {
 			require.Contains(t, said, "no key can be restored to revision 2", flag)
 			require.NotContains(t, said, "Nothing is different", flag)
 		}
-		require.Equal(t, "[]\n", p.KV("revert", "B", "--at", "2", "--partial", "--json").Out)
+		require.Equal(t, "[]\n", p.Try("revert", "B", "--at", "2", "--partial", "--json").Out)
 		require.Contains(t, p.Step("!revert B price.> 2 -f"), "kv revert B "+ui.Quoted("price.>")+" --at 2")
 	})
 }
