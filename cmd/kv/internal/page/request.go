@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
@@ -69,6 +70,18 @@ func number(parameters url.Values, name string) (uint64, error) {
 	return n, nil
 }
 
+// time returns a parameter, or the zero time if it is empty.
+func (r *request) time(name string) (time.Time, error) {
+	if r.Get(name) == "" {
+		return time.Time{}, nil
+	}
+	t, err := time.Parse(time.RFC3339, r.Get(name))
+	if err != nil {
+		return t, requestErrorf("%s is not a time: %q", name, r.Get(name))
+	}
+	return t, nil
+}
+
 // handle returns a handler that responds with the result of f.
 func (s *Server) handle(f func(*request) (any, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, sent *http.Request) {
@@ -119,8 +132,8 @@ func send(w http.ResponseWriter, result any, err error) {
 	_ = json.NewEncoder(w).Encode(result) // fails only if the browser has disconnected
 }
 
-// httpStatus returns the status code of an error. The page reacts to conflicts, locks and
-// rejections.
+// httpStatus returns the status code of an error. The page reacts to conflicts, locks,
+// rejections and unknown outcomes.
 func httpStatus(err error) int {
 	_, invalid := errors.AsType[requestError](err)
 	_, stale := errors.AsType[staleSettingError](err)
@@ -136,6 +149,11 @@ func httpStatus(err error) int {
 	}
 	return kvhttp.Status(err)
 }
+
+// An unknownOutcome is the error of a write that may have been stored.
+type unknownOutcome struct{ error }
+
+func (unknownOutcome) Is(target error) bool { return target == kv.ErrOutcomeUnknown }
 
 // A requestError reports invalid input. The page shows it as it is, so it is a whole sentence.
 type requestError string

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
 	"testing"
 	"time"
 
@@ -93,4 +94,43 @@ func TestBrowserShowsAuthorsAndRejections(t *testing.T) {
 	w.do(chromedp.SetValue(textField, ""), chromedp.SendKeys(textField, "{}"))
 	w.press("Save")
 	w.shows(`key "search": <i>not</i> a number Save Cancel`) // saving as text would be rejected too
+}
+
+// The service accepts only numbers, and names the author of each write.
+func TestBrowserKeepsADraftThatAHookRejects(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, putK(t, 1, "75", kv.Headers(ofJob), kv.KeyTTL(time.Hour)))
+	before := s.newestK()
+	db, err := kv.Open(s.source.Name, kv.SyncNever())
+	require.NoError(t, err)
+	defer db.Close()
+	admit := func(_ context.Context, _ natskv.Peer, e kv.Entry) (map[string][]string, error) {
+		if _, err := strconv.Atoi(string(e.Value)); err != nil {
+			return nil, errors.New("not a number")
+		}
+		return author("operator"), nil
+	}
+	_, err = natskv.ShareWith(db, natskv.ShareOptions{BeforeWrite: admit})
+	require.NoError(t, err)
+
+	w := open(t, openBrowser(t), s.URL()+keyFragment)
+	w.press("Delete")
+	w.press("Delete the key")
+	w.shows(`key "k": not a number`)
+	w.press("Close")
+	w.edits("many")
+	w.toggles("Schema: v2")
+	w.press("Save")
+	w.shows(`key "k": not a number Save Cancel`)
+	w.lacks("may have happened")
+	require.Equal(t, before, s.newestK())
+
+	w.do(chromedp.SetValue(textField, ""), chromedp.SendKeys(textField, "80"))
+	w.press("Save")
+	w.shows("Saved k.")
+	require.Equal(t, headers{"Author": {"operator"}, "Schema": {"v2"}, "Content-Type": {"text/plain"}}, s.newestK().Headers)
+	require.WithinDuration(t, before.Expires, s.newestK().Expires, time.Minute)
+	w.press("Undo in b")
+	w.shows("Undid the last change")
+	require.Equal(t, "75", string(s.newestK().Value))
 }
