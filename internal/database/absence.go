@@ -75,18 +75,23 @@ func (b *Bucket) absenceAfter(last *engine.Version) Absence {
 	switch {
 	case last.Op == store.Put:
 		return Expired
-	case b.resemblesLimitMarker(last):
+	case b.resemblesLimitMarker(new(last.Record(nil))):
 		return MaybeExpired
 	}
 	return NotExpired
 }
 
+// IsPurge reports whether a record is a purge marker that no expiry can have written.
+func (b *Bucket) IsPurge(r *store.Record) bool {
+	return r.Operation.Kind() == store.Purge && !b.resemblesLimitMarker(r)
+}
+
 // resemblesLimitMarker reports whether v is a limit marker, or a purge with the same lifetime and
 // no headers. Their records are equal.
-func (b *Bucket) resemblesLimitMarker(v *engine.Version) bool {
+func (b *Bucket) resemblesLimitMarker(v *store.Record) bool {
 	cfg := b.Config()
 	switch {
-	case v.Op != store.Purge || v.Flags&store.HasHeaders != 0 || cfg.LimitMarkerTTL == 0:
+	case v.Operation.Kind() != store.Purge || v.Operation&store.HasHeaders != 0 || cfg.LimitMarkerTTL == 0:
 		return false
 	case v.Deadline != 0:
 		return time.Duration(v.Deadline-v.Created) == cfg.LimitMarkerTTL

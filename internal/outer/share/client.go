@@ -87,6 +87,18 @@ func (c Client) Compact(ctx context.Context, bucket Identity) error {
 	return err
 }
 
+// CompactKeys is inside.KV.CompactKeys.
+func (c Client) CompactKeys(ctx context.Context, bucket Identity, pattern, prefix string) error {
+	_, err := c.call(ctx, request{Method: methodCompact, Bucket: bucket.Name, Identity: &bucket, Pattern: pattern, Prefix: prefix}, nil)
+	return err
+}
+
+// Shred returns the number of backups that have saved the shred.
+func (c Client) Shred(ctx context.Context, bucket Identity, pattern string) (backups int, _ error) {
+	r, err := c.call(ctx, request{Method: methodShred, Bucket: bucket.Name, Identity: &bucket, Pattern: pattern}, nil)
+	return r.Backups, err
+}
+
 func (c Client) CreateBucket(ctx context.Context, cfg kv.Config) error {
 	_, err := c.call(ctx, request{Method: methodCreateBucket, Config: cfg}, nil)
 	return err

@@ -22,6 +22,7 @@ const (
 	methodApply        = "Apply"
 	methodPurgeDeletes = "PurgeDeletes"
 	methodCompact      = "Compact"
+	methodShred        = "Shred"
 	methodCreateBucket = "CreateBucket"
 	methodUpdateBucket = "UpdateBucket"
 	methodDeleteBucket = "DeleteBucket"
@@ -34,9 +35,11 @@ type request struct {
 	Method string
 	Bucket string
 
-	Identity  *Identity     // Apply, PurgeDeletes, Compact: of the bucket that the client has read, or nil
+	Identity  *Identity     // Apply, PurgeDeletes, Compact, Shred: of the bucket that the client has read, or nil
 	Ops       int           // Apply: the number of operations
 	MarkerAge time.Duration // PurgeDeletes
+	Pattern   string        // Shred; Compact: unless it is "", only these keys matter, but earlier releases compact all
+	Prefix    string        // Compact: narrows Pattern
 	Config    kv.Config     // CreateBucket, UpdateBucket
 	Base      kv.Config     // UpdateBucket: what the client has edited to get Config
 }
@@ -52,6 +55,7 @@ type chunk struct {
 type response struct {
 	Revision uint64   // Apply: that of the first operation
 	Replaced []string // Apply: the headers of the operations that the check has replaced
+	Backups  int      // Shred: the number of backups that have saved it
 	Bucket   string   // Import: the name of the new bucket
 	Err      *failure
 }

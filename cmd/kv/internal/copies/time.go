@@ -94,7 +94,7 @@ func (r *Reader) findAfter(base Backup, keys Selection, at time.Time) (Backup, e
 // it does not, the error is early.
 func (r *Reader) findBeforeFirstPoint(keys Selection, at time.Time, early *repo.NoPointError) (Backup, error) {
 	s := r.NewWindow(keys, 0)
-	query := repo.Query{Bucket: keys.Bucket, Wants: func(string) bool { return true }}
+	query := repo.Query{Bucket: keys.Bucket}
 	errListed := errors.New("the first point is listed")
 	_, err := repo.ListWrites(r.task.Ctx, keys.Repository, query, func(w *repo.Write) error {
 		if !w.Saved.Equal(early.First) {

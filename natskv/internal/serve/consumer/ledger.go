@@ -11,7 +11,7 @@ import (
 
 // A delivery is an entry that has been delivered but not acknowledged. It is saved as JSON.
 type delivery struct {
-	Key      string    `json:"key"`
+	Key      string    `json:"-"` // a saved key would outlast its shred
 	Revision uint64    `json:"revision"`
 	Sequence uint64    `json:"number"` // of its first delivery, among all deliveries of the consumer
 	Count    uint64    `json:"count"`  // how often it has been delivered

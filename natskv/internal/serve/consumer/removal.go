@@ -166,6 +166,9 @@ func (c *Consumer) forgetRemoved(d *delivery) {
 // lookUp reports whether the bucket contains a revision of a key, and when that expires. After a
 // read error it assumes so, and the delivery of the entry reports the error.
 func lookUp(b *kv.Bucket, key string, revision uint64) (kept bool, expires time.Time) {
+	if key == "" { // see Set.keyOf
+		return false, time.Time{}
+	}
 	newest, err := message.Newest(context.Background(), b, key)
 	if err != nil || newest.Revision == revision {
 		return true, newest.Expires

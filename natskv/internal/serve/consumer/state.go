@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/revkv/kv/internal/outer/inside"
 )
 
 // Consumers are saved as attachments of their bucket, so they survive a restart and are deleted
@@ -31,7 +33,7 @@ type savedConsumer struct {
 	Created time.Time                `json:"created"`
 	progress
 	Unacked  []delivery        `json:"unacked,omitempty"`  // in order of revision
-	Exceeded map[uint64]string `json:"exceeded,omitempty"` // keys by revision
+	Exceeded map[uint64]string `json:"exceeded,omitempty"` // by revision; earlier releases have saved the keys
 }
 
 // A group is a set of consumers that share an attachment. The progress of one consumer rewrites
@@ -175,8 +177,8 @@ func (c *Consumer) toSaved() savedConsumer {
 	for d := range c.ledger.unacked.Ascend {
 		saved.Unacked = append(saved.Unacked, *d)
 	}
-	for revision, d := range c.ledger.exceeded {
-		saved.Exceeded[revision] = d.Key
+	for revision := range c.ledger.exceeded {
+		saved.Exceeded[revision] = ""
 	}
 	return saved
 }
@@ -218,6 +220,9 @@ func (s *Set) load() (consumers []*Consumer) {
 		if err != nil || json.Unmarshal(data, &stored) != nil {
 			return consumers // there is no such group, or its format is unknown
 		}
+		if inside.KV.EngineOf(s.bucket).NeedAll(context.Background()) != nil { // the consumers could not resume
+			return consumers
+		}
 		s.registry.mu.Lock()
 		g := s.addGroup()
 		for _, saved := range stored {
@@ -234,16 +239,21 @@ func (s *Set) fromSaved(saved *savedConsumer) *Consumer {
 	c := s.newConsumer(saved.Name, &saved.Config, saved.Created)
 	c.progress = saved.progress
 	for _, d := range saved.Unacked {
+		d.Key = s.keyOf(d.Revision)
 		c.ledger.add(&d)
 		c.ledger.schedule(&d, d.Due)
 	}
-	for revision, key := range saved.Exceeded {
-		d := &delivery{Key: key, Revision: revision}
+	for revision := range saved.Exceeded {
+		d := &delivery{Key: s.keyOf(revision), Revision: revision}
 		c.ledger.add(d)
 		c.ledger.markExceeded(d)
 	}
 	return c
 }
+
+// keyOf returns the key of a revision, or "" if the bucket has lost it. The first recheck then forgets
+// its delivery. All keys are loaded.
+func (s *Set) keyOf(revision uint64) string { return inside.KV.EngineOf(s.bucket).KeyOf(revision) }
 
 // resume is the counterpart of start for a saved consumer.
 func (c *Consumer) resume() error {
