@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
@@ -147,8 +148,14 @@ func (p *Place) AwaitExpiry() {
 }
 
 // RequestPage starts "kv ui" for one request about bucket B, and returns the first line of the
-// response that has JSON.
+// response that has JSON. The body of a rollback is the plan of its preview.
 func (p *Place) RequestPage(method, target, body string) (status int, line string) {
+	if method == http.MethodPost && strings.HasPrefix(target, "back?") {
+		var preview struct{ Plan json.RawMessage }
+		_, line := p.RequestPage(http.MethodGet, target+"&plan", "")
+		require.NoError(p.T, json.Unmarshal([]byte(line), &preview))
+		body = string(preview.Plan)
+	}
 	ctx, cancel := context.WithCancel(p.T.Context())
 	printed, out := io.Pipe()
 	go func() {

@@ -26,11 +26,11 @@ func (s *site) preview(at uint64, parameters ...string) (p preview) {
 }
 
 // apply writes a plan to the bucket shop.
-func (s *site) apply(at uint64, plan []step, answer any) int {
+func (s *site) apply(at uint64, plan []step, answer any, parameters ...string) int {
 	s.t.Helper()
 	body, err := json.Marshal(plan)
 	require.NoError(s.t, err)
-	return s.ask("POST", "back", string(body), answer, "bucket", "shop", "at", fmt.Sprint(at), "plan", "")
+	return s.ask("POST", "back", string(body), answer, append(parameters, "bucket", "shop", "at", fmt.Sprint(at))...)
 }
 
 // values returns the current values of the keys of the bucket shop that have a prefix.
@@ -159,7 +159,7 @@ func TestStalePlanNamesItsKeysAndWritesNothing(t *testing.T) {
 func TestInvalidPlanWritesNothing(t *testing.T) {
 	s := newSite(t, func(db *kv.DB) { bucket(t, db, "shop", 5, "a", "1", "a", "2") })
 	for _, body := range []string{"", "{}", `[{"key":"a"`} {
-		assert.Equal(t, http.StatusBadRequest, s.ask("POST", "back", body, nil, "bucket", "shop", "at", "1", "newest", "2", "plan", ""), body)
+		assert.Equal(t, http.StatusBadRequest, s.ask("POST", "back", body, nil, "bucket", "shop", "at", "1"), body)
 	}
 	assert.Equal(t, http.StatusConflict, s.apply(1, []step{{Key: "a"}}, nil))
 	require.Equal(t, map[string]string{"a": "2"}, s.values(""))
@@ -199,8 +199,8 @@ func TestBusyKeyDoesNotDefeatUndoOfDeletedFolder(t *testing.T) {
 	s := newRemoteSite(t, func(db *kv.DB) { bucket(t, db, "shop", 5, "cart.1", "apple", "cart.2", "pear") })
 	s.interruptWrites("hits")
 	var p preview
-	require.Equal(t, http.StatusOK, s.ask("POST", "back", "", &p, "bucket", "shop", "prefix", "cart.", "at", "0", "newest", "2"))
+	require.Equal(t, http.StatusOK, s.apply(0, s.preview(0, "prefix", "cart.").Plan, &p, "prefix", "cart."))
 	require.Empty(t, s.values("cart."))
-	require.Equal(t, http.StatusOK, s.ask("POST", "back", "", nil, "bucket", "shop", "prefix", "cart.", "at", "2", "newest", fmt.Sprint(p.Newest)))
+	require.Equal(t, http.StatusOK, s.apply(p.Undo.At, p.Undo.Plan, nil, "prefix", "cart."))
 	require.Equal(t, map[string]string{"cart.1": "apple", "cart.2": "pear"}, s.values("cart."))
 }

@@ -22,20 +22,19 @@ func TestBack(t *testing.T) {
 			_, err := b.Delete(t.Context(), "cart.2")
 			require.NoError(t, err)
 		})
-		var p preview
-		require.Equal(t, http.StatusOK, s.ask("GET", "back", "", &p, "bucket", "shop", "at", "2"))
+		p := s.preview(2)
 		require.Equal(t, 3, p.Count)
 		require.Equal(t, "plum -> apple", text(p.Changes[0].Changes))
 		require.Equal(t, "none -> pear", text(p.Changes[1].Changes))
 		require.Equal(t, "fig -> none", text(p.Changes[2].Changes))
 		require.EqualValues(t, 5, p.Newest)
 
-		require.Equal(t, http.StatusConflict, s.ask("POST", "back", "", nil, "bucket", "shop", "at", "2", "newest", "4"))
+		require.Equal(t, http.StatusConflict, s.apply(3, p.Plan, nil))
 		require.Len(t, s.revisions("shop", "cart.1"), 2)
-		require.Equal(t, http.StatusOK, s.ask("POST", "back", "", &p, "bucket", "shop", "at", "2", "newest", "5"))
+		require.Equal(t, http.StatusOK, s.apply(2, p.Plan, &p))
 		require.Equal(t, "plum -> apple", text(s.revisions("shop", "cart.1")[0].Changes))
 		require.Equal(t, "DELETE", s.revisions("shop", "cart.3")[0].Operation)
-		require.Equal(t, http.StatusOK, s.ask("POST", "back", "", nil, "bucket", "shop", "at", "5", "newest", strconv.FormatUint(p.Newest, 10)))
+		require.Equal(t, http.StatusOK, s.apply(p.Undo.At, p.Undo.Plan, nil))
 		require.Equal(t, "apple -> plum", text(s.revisions("shop", "cart.1")[0].Changes))
 	})
 }
@@ -125,10 +124,9 @@ func TestBucketIsCreatedAgain(t *testing.T) {
 func TestFoldersAndBuckets(t *testing.T) {
 	everywhere(t, func(t *testing.T, newSite siteFunc) {
 		s := newSite(t, func(db *kv.DB) { bucket(t, db, "shop", 5, "cart.1", "apple", "cart.2", "pear", "user", "ann") })
-		var p preview
-		require.Equal(t, http.StatusOK, s.ask("GET", "back", "", &p, "bucket", "shop", "at", "0", "prefix", "cart."))
+		p := s.preview(0, "prefix", "cart.")
 		require.Equal(t, 2, p.Count)
-		require.Equal(t, http.StatusOK, s.ask("POST", "back", "", nil, "bucket", "shop", "at", "0", "prefix", "cart.", "newest", "3"))
+		require.Equal(t, http.StatusOK, s.apply(0, p.Plan, nil, "prefix", "cart."))
 		require.Equal(t, "DELETE", s.revisions("shop", "cart.1")[0].Operation)
 		require.Equal(t, "PUT", s.revisions("shop", "user")[0].Operation)
 

@@ -73,7 +73,7 @@ func TestRollbackOfAFullBucketReportsEvictions(t *testing.T) {
 	})
 	assert.True(t, s.preview(2).MayEvict)
 	var result preview
-	require.Equal(t, http.StatusOK, s.ask("POST", "back", "", &result, "bucket", "shop", "at", "2", "newest", "3"))
+	require.Equal(t, http.StatusOK, s.apply(2, s.preview(2).Plan, &result))
 	assert.Contains(t, result.Note, "has evicted 1 key: setting.")
 }
 
