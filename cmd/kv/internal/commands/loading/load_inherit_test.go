@@ -72,8 +72,22 @@ func TestKeyThatALoadEvictsReturnsWithItsDeadline(t *testing.T) {
 	p.Step("load B --format env < token=abc\nnew=" + value)
 	rewritten := newestOf(p, "token")
 	require.Greater(t, rewritten.Revision, token.Revision)
-	assert.WithinDuration(t, token.Expires, rewritten.Expires, time.Minute)
+	assert.Equal(t, token.Expires, rewritten.Expires)
 	assert.Equal(t, token.Headers, rewritten.Headers)
+}
+
+func TestDeadlineInADirectoryDoesNotMove(t *testing.T) {
+	t.Parallel()
+	p := clitest.NewDirectory(t)
+	p.Step("add B --history 5")
+	p.KV("put", "B", "a", "first", "--ttl", "1h")
+	deadline := newestOf(p, "a").Expires
+	p.Step("load B --format env < a=second")
+	assert.Equal(t, deadline, newestOf(p, "a").Expires)
+	p.KV(editedLoad(p, "--edited", "second", "third")...)
+	assert.Equal(t, deadline, newestOf(p, "a").Expires)
+	p.Step("POST write?key=a&last=3 < fourth")
+	assert.Equal(t, deadline, newestOf(p, "a").Expires)
 }
 
 // editedLoad exports bucket B, and returns the command that loads the export with replacements.
