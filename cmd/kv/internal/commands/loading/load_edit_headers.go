@@ -67,7 +67,8 @@ func (e *editLoader) setHeaders(ed *edit) error {
 	}
 	origin := originIn(exported, ed.Pair)
 	headers, ed.dropped = origin.split(headers)
-	if origin.sameValue {
+	isCopied := exported.Revision == 0 && ed.Revision != nil && ed.Revision.Number > 0 // from the line of another key
+	if origin.sameValue || isCopied {
 		ed.write.Headers = e.env.Stamp.Copy(headers)
 	} else {
 		ed.write.Headers = e.env.Stamp.Over(headers)

@@ -134,6 +134,15 @@ func TestEarlierLineIsRestoredWithItsHeaders(t *testing.T) {
 	assert.Equal(t, headerMap{"Job": {"one"}}, newestOf(p, "a").Headers)
 }
 
+func TestHeadersOfACopiedLineAreNamed(t *testing.T) {
+	t.Parallel()
+	p := clitest.NewDirectory(t)
+	p.Step("add B")
+	p.KV("put", "B", "a", "old", "--header", "Job: import")
+	load := editedLoad(p, "--original", `"key":"a"`, `"key":"b"`, `"old"`, `"new"`)
+	assert.Contains(t, p.KV(load...).Err, "copied from earlier revisions: Job.")
+}
+
 func TestSameValueOfAnotherWriterDoesNotHideAnEditedHeader(t *testing.T) {
 	t.Parallel()
 	for flag, history := range map[string]string{"--original": "1", "--edited": "5"} {
