@@ -1,4 +1,4 @@
-// Package jsonstring writes entries and strings as JSON without reflection, and reads such strings.
+// Package jsonstring writes entries and strings as JSON without reflection.
 // It serves kvhttp and the kv command. The packages that kv imports use jsonquote instead.
 package jsonstring
 
@@ -6,6 +6,3 @@ import "github.com/revkv/kv/internal/base/jsonquote"
 
 // Append is [jsonquote.Append].
 func Append[T string | []byte](to []byte, text T) []byte { return jsonquote.Append(to, text) }
-
-// Cut is [jsonquote.Cut].
-func Cut(data []byte) (text string, rest []byte, ok bool) { return jsonquote.Cut(data) }

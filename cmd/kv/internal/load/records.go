@@ -181,7 +181,7 @@ func (f *File) CheckDuplicate(p Pair, earlier int) error {
 	if f.guessedKey == "" {
 		return nil
 	}
-	e := lineErrorf(p.Line, "%s repeats, and so is not taken for the key: %s is in line %d too", f.guessedKey, shorten(p.Text), earlier)
+	e := lineErrorf(p.Line, "%s repeats, and so is not taken for the key: line %d has the same text", f.guessedKey, earlier)
 	return f.suggestKeys(e)
 }
 

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/maphash"
+	"strings"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/explain"
@@ -128,6 +129,9 @@ func (l *loader) checkKey(p load.Pair) {
 	l.invalid++
 	if l.invalid <= maxInvalidShown {
 		reason := fmt.Sprintf("key %q: %s", ui.Cell([]byte(p.Text)), e.Reason)
+		if strings.Trim(string(p.Value), "=") == "" { // it may be a further line of a secret, in base64
+			reason = "the key, which has no value: " + e.Reason
+		}
 		l.firstInvalid = append(l.firstInvalid, &load.LineError{Line: p.Line, Reason: reason, Try: [][]string{{"--encode-keys"}}})
 	}
 }

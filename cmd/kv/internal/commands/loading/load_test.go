@@ -121,3 +121,14 @@ func TestEmptyExportLoads(t *testing.T) {
 		clitest.Done(t, dir, "", "load", "B", file)
 	}
 }
+
+// In Java properties, each further line of a private key is read as a key.
+func TestInvalidKeyWithoutAValueIsNotQuoted(t *testing.T) {
+	t.Parallel()
+	p := clitest.NewDirectory(t)
+	p.Step("add B")
+	said := p.Step("!load B --format properties < key=-----BEGIN\nZq7hidden+a\nZq7hidden+b==\na@b=1\n")
+	require.Contains(t, said, "line 3: the key, which has no value")
+	require.Contains(t, said, `line 4: key "a@b"`)
+	require.NotContains(t, said, "Zq7hidden")
+}

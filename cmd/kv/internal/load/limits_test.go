@@ -1,0 +1,86 @@
+package load
+
+import (
+	"fmt"
+	"io"
+	"runtime"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/ui"
+)
+
+func totalAllocated() uint64 {
+	var stats runtime.MemStats
+	runtime.ReadMemStats(&stats)
+	return stats.TotalAlloc
+}
+
+func TestLargeJSONValueBuildsNoTree(t *testing.T) {
+	const item = `{"id":1234,"xy":[1234.5,2.25]},`
+	list := "[" + strings.Repeat(item, 100_000) + "0]"
+	nested := strings.Repeat(`{"b":0,"a":`, 100) + list + strings.Repeat("}", 100)
+	for _, value := range []string{list, nested} {
+		f, err := Open(inputOf(`{"places":`+value+"}"), "a.json", Options{})
+		require.NoError(t, err)
+		var e kv.Entry
+		before := totalAllocated()
+		require.NoError(t, f.Each(func() {}, func(p Pair) error {
+			e = kv.Entry{Key: p.Key, Value: p.Value}
+			return nil
+		}))
+		require.Less(t, totalAllocated()-before, uint64(16*len(value)))
+		require.Len(t, e.Value, len(value))
+
+		before = totalAllocated()
+		_, err = Write(io.Discard, JSONL, func(yield func(kv.Entry, error) bool) { yield(e, nil) })
+		require.NoError(t, err)
+		require.Less(t, totalAllocated()-before, uint64(8*len(value)))
+	}
+}
+
+func TestTreesAreRejectedBeforeTheyAreBuilt(t *testing.T) {
+	const million = 1_000_001
+	for name, text := range map[string]string{
+		"commas.yaml":   "a: [" + strings.Repeat("1,", million) + "1]",
+		"brackets.yaml": "a: [" + strings.Repeat("[[[[[[[[[[]]]]]]]]]],", million/10) + "1]",
+		"dashes.yaml":   "a:\n" + strings.Repeat("- - - - - - - - - -\n", million/10),
+		"dots.toml":     strings.Repeat("[[a.a.a.a.a.a.a.a.a]]\n", million/10+1),
+		"lines.ini":     "[a]\n" + strings.Repeat("b\n", million),
+		"commas.json":   `{"a":[` + strings.Repeat("1,", 2*million) + "1]}",
+	} {
+		f, err := Open(inputOf(text), name, Options{Select: "a"})
+		require.NoError(t, err, name)
+		before := totalAllocated()
+		err = f.Each(func() {}, func(Pair) error { return nil })
+		require.ErrorContains(t, err, "the limit for parsing", name)
+		require.Less(t, totalAllocated()-before, uint64(8*len(text)), name)
+	}
+}
+
+func TestLimitsOfRecords(t *testing.T) {
+	fields := []byte(`{"key":"a"`)
+	for i := range maxFields {
+		fields = fmt.Appendf(fields, `,"%x":0`, i)
+	}
+	firstRows := "id,text\n" + strings.Repeat("a,b\n", sampleSize/4)
+	for _, c := range []struct{ name, text, want string }{
+		{"a.jsonl", string(fields) + "}", "more than 1000000 fields"},
+		{"a.csv", firstRows + "c,d" + strings.Repeat(",", maxFields), "more than 1000000 cells"},
+		{"a.csv", firstRows + "c,d" + strings.Repeat("\x01", MaxValue/longestEscape+1), "as JSON"},
+		{"a.properties", "a=" + strings.Repeat("x", maxProperty), "line 1: an entry exceeds 16 MiB"},
+	} {
+		_, _, err := read(c.name, c.text, Options{})
+		require.ErrorContains(t, err, c.want)
+	}
+	_, err := RestoreNumbers([]byte("["+strings.Repeat("1,", numbersLimit.limit)+"1]"), []byte("[1.0]"))
+	require.ErrorContains(t, err, "write it as a string")
+}
+
+func TestEscapedSize(t *testing.T) {
+	const text = "a\"\\\n\b\x00\x1f\x7fü\u2028\u2029<"
+	require.Equal(t, len(ui.Compact(text))-len(`""`), escapedSize(text))
+}
