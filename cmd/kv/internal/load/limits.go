@@ -18,6 +18,8 @@ const (
 
 	// maxTreeFile is the size limit of a YAML, TOML or INI file, which is parsed whole.
 	maxTreeFile = 16 << 20
+	// maxMarks limits the punctuation of a file that is parsed whole: see markLimit.
+	maxMarks = 1_000_000
 	// maxDepth limits the nesting of a file that is parsed whole.
 	maxDepth = 200
 	// maxAliasExpansion limits how much the aliases of a YAML file may add to it, in bytes.
@@ -34,14 +36,14 @@ type markLimit struct {
 }
 
 var markLimits = map[Format]markLimit{
-	YAML: {[]string{",", ":", "?", "[", "{", "- ", "-\t", "-\n"}, "of the marks , : ? [ { and -", 1_000_000},
-	TOML: {[]string{",", ".", "=", "[", "{"}, "of the marks , . = [ and {", 1_000_000},
-	INI:  {[]string{"\n"}, "lines", 1_000_000},
-	JSON: {[]string{",", "[", "{"}, "of the marks , [ and {", 2_000_000},
+	YAML: {[]string{",", ":", "?", "[", "{", "- ", "-\t", "-\n"}, "of the marks , : ? [ { and -", maxMarks},
+	TOML: {[]string{",", ".", "=", "[", "{"}, "of the marks , . = [ and {", maxMarks},
+	INI:  {[]string{"\n"}, "lines", maxMarks},
+	JSON: {[]string{",", "[", "{"}, "of the marks , [ and {", maxMarks},
 }
 
 // numbersLimit is for the values of RestoreNumbers, whose objects are maps.
-var numbersLimit = markLimit{markLimits[JSON].marks, markLimits[JSON].name, 500_000}
+var numbersLimit = markLimit{markLimits[JSON].marks, markLimits[JSON].name, maxMarks / 2}
 
 func (l markLimit) isExceededBy(text []byte) bool {
 	count := 0

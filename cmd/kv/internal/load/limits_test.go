@@ -43,14 +43,14 @@ func TestLargeJSONValueBuildsNoTree(t *testing.T) {
 }
 
 func TestTreesAreRejectedBeforeTheyAreBuilt(t *testing.T) {
-	const million = 1_000_001
+	const million = maxMarks + 1
 	for name, text := range map[string]string{
 		"commas.yaml":   "a: [" + strings.Repeat("1,", million) + "1]",
 		"brackets.yaml": "a: [" + strings.Repeat("[[[[[[[[[[]]]]]]]]]],", million/10) + "1]",
 		"dashes.yaml":   "a:\n" + strings.Repeat("- - - - - - - - - -\n", million/10),
 		"dots.toml":     strings.Repeat("[[a.a.a.a.a.a.a.a.a]]\n", million/10+1),
 		"lines.ini":     "[a]\n" + strings.Repeat("b\n", million),
-		"commas.json":   `{"a":[` + strings.Repeat("1,", 2*million) + "1]}",
+		"commas.json":   `{"a":[` + strings.Repeat("1,", million) + "1]}",
 	} {
 		f, err := Open(inputOf(text), name, Options{Select: "a"})
 		require.NoError(t, err, name)
