@@ -10,7 +10,7 @@ import (
 	"github.com/revkv/kv/internal/testkit/testsize"
 )
 
-// Package internal/sorted of the root module explains why.
+// Package internal/base/sorted of the root module explains why.
 func TestImporterCompilesNoBTree(t *testing.T) {
 	testsize.SkipIfShort(t, "compiles natskv, with the caches of the go command")
 	assembly, err := exec.CommandContext(t.Context(), "go", "build", "-gcflags=-S", "./testdata/importer").CombinedOutput()
