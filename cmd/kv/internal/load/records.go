@@ -188,6 +188,9 @@ func (f *File) CheckDuplicate(p Pair, earlier int) error {
 // suggestKeys adds other possible keys to an error: each column, the first column combined with
 // each other one, and the row number.
 func (f *File) suggestKeys(e *LineError) *LineError {
+	if f.layout.isDoubted {
+		return e.suggest("--number-rows")
+	}
 	var combined []string
 	for i, name := range f.names[:min(len(f.names), maxSuggestions)] {
 		if i == f.value && !f.NoHeader {

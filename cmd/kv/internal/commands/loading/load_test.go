@@ -132,3 +132,13 @@ func TestInvalidKeyWithoutAValueIsNotQuoted(t *testing.T) {
 	require.Contains(t, said, `line 4: key "a@b"`)
 	require.NotContains(t, said, "Zq7hidden")
 }
+
+// The advice tries the first row as a header, whose cells must not become the names in --key.
+func TestAdviceQuotesNoValues(t *testing.T) {
+	t.Parallel()
+	p := clitest.NewDirectory(t)
+	p.Step("add B")
+	said := p.Step("!load B --format csv < ann,p@Zq7hidden\nbob,b\nbob,c\n")
+	require.Contains(t, said, "This works")
+	require.NotContains(t, said, "Zq7hidden")
+}
