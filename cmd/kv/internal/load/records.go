@@ -181,13 +181,16 @@ func (f *File) CheckDuplicate(p Pair, earlier int) error {
 	if f.guessedKey == "" {
 		return nil
 	}
-	e := lineErrorf(p.Line, "%s repeats, and so is not taken for the key: %s is in line %d too", f.guessedKey, shorten(p.Text), earlier)
+	e := lineErrorf(p.Line, "%s repeats, and so is not taken for the key: line %d has the same text", f.guessedKey, earlier)
 	return f.suggestKeys(e)
 }
 
 // suggestKeys adds other possible keys to an error: each column, the first column combined with
 // each other one, and the row number.
 func (f *File) suggestKeys(e *LineError) *LineError {
+	if f.layout.isDoubted {
+		return e.suggest("--number-rows")
+	}
 	var combined []string
 	for i, name := range f.names[:min(len(f.names), maxSuggestions)] {
 		if i == f.value && !f.NoHeader {
