@@ -52,7 +52,7 @@ func requireConnectionClosed(t *testing.T, err error) {
 	t.Helper()
 	require.ErrorIs(t, err, nats.ErrConnectionClosed)
 	require.ErrorIs(t, err, kv.ErrClosed)
-	require.ErrorContains(t, err, `kv: follow bucket "b": `)
+	require.ErrorContains(t, err, `bucket "b": `)
 }
 
 func TestClosedConnectionStopsWaitingFollowers(t *testing.T) {
@@ -74,21 +74,16 @@ func TestClosedConnectionStopsWaitingFollowers(t *testing.T) {
 	})
 }
 
-func TestFollowersDeliverTheCacheOfAClosedConnection(t *testing.T) {
+func TestWatchersDeliverTheCacheOfAClosedConnection(t *testing.T) {
 	onCluster(t, func(t *testing.T, _ *kv.DB, b *kv.Bucket, disconnect func()) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
 		watchers := []*kv.Watcher{opened(b.Watch(ctx, ">")), opened(b.Watch(ctx, ">", kv.EveryRevision(10)))}
-		var viewed []string
-		var position string
-		view := b.Copy(">", func(e kv.Entry) error { viewed = append(viewed, e.Key); return nil }, nil)
-		view.OnCheckpoint(func(p string) error { position = p; return nil })
-		require.NoError(t, view.Update(ctx))
 		opened(b.PutString(ctx, "a", "1"))
-		last := opened(b.PutString(ctx, "b", "2"))
+		opened(b.PutString(ctx, "b", "2"))
 		disconnect()
 
-		for _, w := range append(watchers, opened(b.Watch(ctx, ">"))) {
+		for _, w := range watchers {
 			var keys []string
 			for e, err := range w.Events(ctx) {
 				if err != nil {
@@ -99,9 +94,6 @@ func TestFollowersDeliverTheCacheOfAClosedConnection(t *testing.T) {
 			}
 			require.Equal(t, []string{"a", "b"}, keys)
 		}
-		requireConnectionClosed(t, view.Update(ctx))
-		require.Equal(t, []string{"a", "b"}, viewed)
-		require.Equal(t, b.Position(last), position)
 	})
 }
 
@@ -121,27 +113,57 @@ func TestClosedConnectionStopsACopyWithFreshReads(t *testing.T) {
 	})
 }
 
-func TestReadsOutliveAClosedConnection(t *testing.T) {
+func TestReadsFailOnAClosedConnection(t *testing.T) {
 	onCluster(t, func(t *testing.T, db *kv.DB, b *kv.Bucket, disconnect func()) {
 		ctx, numbers := t.Context(), typed.New[int](b)
-		early := numbers.Map(">")
-		opened(early.All(ctx))
-		opened(numbers.Put(ctx, "permanent", 1))
-		opened(numbers.Put(ctx, "expiring", 2, kv.KeyTTL(time.Hour)))
+		revision := opened(numbers.Put(ctx, "k", 1))
+		filled, view := numbers.Map(">"), b.Copy(">", nil, nil)
+		opened(filled.All(ctx))
+		require.NoError(t, view.Update(ctx))
 		adapted := opened(natskv.New(db).KeyValue(ctx, "b"))
 		disconnect()
 
-		require.Equal(t, 1, opened(numbers.Get(ctx, "permanent")).Value)
-		require.ElementsMatch(t, []string{"permanent", "expiring"}, opened(adapted.Keys(ctx)))
-		require.Len(t, opened(adapted.History(ctx, "permanent")), 1)
-		for _, expired := range []bool{false, true} {
-			for _, m := range []*typed.Map[int]{early, numbers.Map(">")} {
-				_, ok, err := m.Get(ctx, "expiring")
-				require.NoError(t, err)
-				require.Equal(t, !expired, ok)
-			}
-			time.Sleep(time.Hour)
+		requireConnectionClosed(t, errorOf(b.Get(ctx, "k")))
+		requireConnectionClosed(t, errorOf(b.GetRevision(ctx, "k", revision)))
+		requireConnectionClosed(t, errorOf(b.GetAt(ctx, "k", revision)))
+		requireConnectionClosed(t, errorOf(b.History(ctx, "k")))
+		requireConnectionClosed(t, errorOf(b.Watch(ctx, ">")))
+		for _, err := range b.Keys(ctx, ">") {
+			requireConnectionClosed(t, err)
 		}
+		require.ErrorIs(t, errorOf(adapted.Get(ctx, "k")), nats.ErrConnectionClosed)
+		require.False(t, view.IsCurrent())
+		requireConnectionClosed(t, view.Update(ctx))
+		for _, m := range []*typed.Map[int]{filled, numbers.Map(">")} {
+			_, _, err := m.Get(ctx, "k")
+			requireConnectionClosed(t, err)
+			_, _, err = m.LastGood(ctx, "k")
+			requireConnectionClosed(t, err)
+			requireConnectionClosed(t, errorOf(m.All(ctx)))
+		}
+	})
+}
+
+func errorOf[T any](_ T, err error) error { return err }
+
+func TestReadsContinueWhileTheClientReconnects(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, link := t.Context(), natskvtest.NewLink(t, nil)
+		db := opened(natskv.OpenCluster(ctx, link.JetStream()))
+		defer db.Close()
+		numbers := typed.New[int](opened(db.CreateBucket(ctx, kv.Config{Bucket: "b"})))
+		opened(numbers.Put(ctx, "k", 1))
+		r := opened(natskv.OpenReplica(ctx, kv.New(), link.JetStream(), "b"))
+		defer r.Close()
+		require.NoError(t, r.Refresh(ctx))
+		link.LoseResponses()
+		time.Sleep(10 * time.Minute)
+
+		require.True(t, link.JetStream().Conn().IsReconnecting())
+		require.Equal(t, 1, opened(numbers.Get(ctx, "k")).Value)
+		opened(numbers.Map(">").All(ctx))
+		require.Equal(t, "1", string(opened(r.Get(ctx, "k")).Value()))
+		link.Restore()
 	})
 }
 
@@ -165,11 +187,11 @@ func TestClientsOfADatabaseWithAClosedConnection(t *testing.T) {
 			delivered++
 		}
 		require.Equal(t, keys, delivered)
-		require.Len(t, opened(served.Keys(ctx)), keys)
+		require.Error(t, errorOf(served.Get(ctx, "0")))
 	})
 }
 
-func TestReplicaOnlyReportsAClosedConnection(t *testing.T) {
+func TestReplicaFailsOnAClosedConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, nc := t.Context(), natskvtest.Connect(t, kv.New())
 		js := opened(jetstream.New(nc))
@@ -184,7 +206,11 @@ func TestReplicaOnlyReportsAClosedConnection(t *testing.T) {
 
 		require.False(t, r.State().Connected)
 		require.Equal(t, nats.ErrConnectionClosed.Error(), r.State().Reason)
-		require.Equal(t, "v", string(opened(r.Get(ctx, "k")).Value()))
+		require.True(t, r.State().Stale)
+		for _, err := range []error{errorOf(r.Get(ctx, "k")), errorOf(r.Keys(ctx)), errorOf(r.History(ctx, "k")), errorOf(r.WatchAll(ctx))} {
+			require.ErrorIs(t, err, natskv.ErrStale)
+			require.ErrorIs(t, err, nats.ErrConnectionClosed)
+		}
 		require.NoError(t, opened(db.Bucket(ctx, "b")).Copy(">", nil, nil).Update(ctx))
 		select {
 		case <-w.Updates():

@@ -137,7 +137,7 @@ func TestCopyNothing(t *testing.T) {
 }
 
 // Copy turns a limit marker into a purge, and a key with a TTL into one without.
-func TestCopyForgetsTTLs(t *testing.T) {
+func TestCopyKeepsTTLs(t *testing.T) {
 	inBubbles(t, func(t *testing.T, db *kv.DB) {
 		source := newBucket(t, db, jetstream.KeyValueConfig{Bucket: "S", LimitMarkerTTL: time.Hour})
 		target := newBucket(t, db, jetstream.KeyValueConfig{Bucket: "T", LimitMarkerTTL: time.Hour})
@@ -148,8 +148,9 @@ func TestCopyForgetsTTLs(t *testing.T) {
 		time.Sleep(time.Minute + time.Millisecond)
 		_, err := natskv.Copy(t.Context(), target, source)
 		require.NoError(t, err)
-		time.Sleep(24 * time.Hour)
 		assert.Equal(t, []string{"KeyValuePutOp going=", "KeyValuePurgeOp gone="}, contents(t, target))
+		time.Sleep(24 * time.Hour)
+		assert.Empty(t, contents(t, target))
 	})
 }
 

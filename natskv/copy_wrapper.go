@@ -111,11 +111,16 @@ func (w *watchedSource) readStart(ctx context.Context) error {
 	if ofClient, ok := status.(*jetstream.KeyValueBucketStatus); ok && err == nil {
 		w.start = ofClient.StreamInfo().State
 	}
-	_, isRejected := errors.AsType[jetstream.JetStreamError](err)
-	if isRejected || slices.ContainsFunc(unanswered, func(cause error) bool { return errors.Is(err, cause) }) {
+	if isOfServer(err) {
 		return err
 	}
 	return nil
+}
+
+// isOfServer reports whether an error is a rejection by a server, or the lack of its response.
+func isOfServer(err error) bool {
+	_, isRejected := errors.AsType[jetstream.JetStreamError](err)
+	return isRejected || slices.ContainsFunc(unanswered, func(cause error) bool { return errors.Is(err, cause) })
 }
 
 // hasAll reports whether every message of start has been yielded, or every revision since w.from.

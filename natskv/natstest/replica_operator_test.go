@@ -179,7 +179,7 @@ func TestReplicaCloses(t *testing.T) {
 		began := time.Now()
 		require.ErrorIs(t, r.Refresh(t.Context()), nats.ErrConnectionClosed)
 		require.Zero(t, time.Since(began))
-		require.Equal(t, "v", valueOf(t, r, "k"))
+		require.ErrorIs(t, errOf(r.Get(t.Context(), "k")), natskv.ErrStale)
 	})
 }
 

@@ -44,15 +44,6 @@ func (t Traits) HasSafeRollups() bool {
 	return !expires || t.History == 1 || t.LimitMarkerTTL > 0
 }
 
-// WithDoubts returns the metadata of the stream with d. A plain bucket records none, because
-// CreateKeyValue of its clients would then find another configuration.
-func (t Traits) WithDoubts(d Doubts) map[string]string {
-	if !IsDatabase(t.AllowsBatches, t.AllowsTTLs, t.Metadata) {
-		return t.Metadata
-	}
-	return d.In(t.Metadata)
-}
-
 // MetadataAfter returns the metadata of a stream that had other traits before an edit. If the edit
 // stops evictions, their end is [Unsettled].
 func (t Traits) MetadataAfter(old Traits) map[string]string {
@@ -61,7 +52,7 @@ func (t Traits) MetadataAfter(old Traits) map[string]string {
 	}
 	d := DoubtsOf(t.Metadata)
 	d.Evicted = Unsettled
-	return t.WithDoubts(d)
+	return d.In(t.Metadata)
 }
 
 func (t Traits) evicts() bool { return t.Discard == "old" && t.MaxBytes > 0 }

@@ -34,13 +34,9 @@ func TestLimitedAccount(t *testing.T) {
 		func() error { return natskv.Move(ctx, db, ensureBucket(t, kv.New(), reserving)) },
 		func() error { return natskv.Move(ctx, db, large) },
 	} {
-		if err := create(); err == nil && *program != "" { // older servers count a new MaxBytes only once
-			require.Equal(t, 3, (&network{servers, js}).info(t, reserving.Bucket).Config.Replicas)
-			require.NoError(t, db.DeleteBucket(ctx, reserving.Bucket))
-		} else {
-			require.ErrorContains(t, err, "max_file")
-			require.ErrorContains(t, err, "ClusterReplicas")
-		}
+		err := create()
+		require.ErrorContains(t, err, "max_file")
+		require.ErrorContains(t, err, "ClusterReplicas")
 		await(t, "no stream is left", func() bool {
 			names, err := db.BucketNames(ctx)
 			return err == nil && len(names) == 0

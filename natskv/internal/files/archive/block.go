@@ -211,3 +211,13 @@ func (b *block) isIntact(header, body []byte) bool {
 	}
 	return bytes.Equal(b.hash.Sum(b.actual[:0]), body[end:])
 }
+
+// StoredSize returns the length of the message's record, which a server counts towards the limits
+// of a stream.
+func (m *Message) StoredSize() int {
+	size := recordHeaderSize + len(m.Subject) + len(m.Data) + checksumSize
+	if len(m.Header) > 0 {
+		size += headerLengthSize + len(m.Header)
+	}
+	return size
+}

@@ -56,7 +56,7 @@ func TestTimesAreRaisedIfTheClockWasSetBack(t *testing.T) {
 	start := time.Now().Add(-time.Hour).UnixNano()
 	stored, want := []int64{20, 10, 15, 30}, []int64{20, 20, 20, 30}
 	var file bytes.Buffer
-	w, err := archive.NewTarWriter(&file, jetstream.StreamConfig{Name: "KV_B", MaxMsgsPerSubject: 1}, uint64(len(stored)))
+	w, err := archive.NewWriter(&file, jetstream.StreamState{Msgs: 4, FirstSeq: 1, LastSeq: 4})
 	require.NoError(t, err)
 	for i, offset := range stored {
 		require.NoError(t, w.Write(&archive.Message{Sequence: uint64(i + 1), Subject: fmt.Sprint("$KV.B.", i), Time: start + offset}))

@@ -9,7 +9,6 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/internal/engine"
-	"github.com/revkv/kv/natskv/internal/follow/replica"
 	"github.com/revkv/kv/natskv/internal/jserr"
 )
 
@@ -108,22 +107,10 @@ func (g *group) result(c *commit, p *participant) (last uint64, err error) {
 		return 0, g.err
 	}
 	d := &g.delivery
-	if g.last < uint64(len(d.writes)) { // the server has skipped writes, and counting back would overflow
-		return 0, d.unknown(errTorn)
-	}
-	soon, cancel := context.WithTimeout(p.ctx, replica.AwaitTimeout) // one limit for both waits for the cache
-	defer cancel()
 	end := p.offset + len(p.proposal.Writes)
 	last = g.last - uint64(len(d.writes)-end)
 	if err := c.finish(p.ctx, d.part(p), last); err != nil {
 		return 0, err
-	}
-	// If the server has skipped writes, last can precede the batch, so the cache may still lack it.
-	if d.mayTear() {
-		c.bucket.await(soon, d.writes[len(d.writes)-1].Key, g.last)
-	}
-	if d.hasSkippedWrite(g.last) {
-		return 0, d.unknown(errTorn)
 	}
 	return last, nil
 }

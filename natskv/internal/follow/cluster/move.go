@@ -105,12 +105,8 @@ func (r *remote) moveIn(ctx context.Context, source *kv.Bucket, export func(io.W
 	if err := r.checkFree(ctx, name); err != nil {
 		return err
 	}
-	account, err := retry(ctx, r, "INFO", r.js.AccountInfo)
-	if err != nil {
-		return bucketError(opMove, name, err)
-	}
 	to := moveTarget{
-		level: account.API.Level, maxPayload: r.nc.MaxPayload(), isOwnServer: r.nc.ConnectedServerId() == server.ID,
+		maxPayload: r.nc.MaxPayload(), isOwnServer: r.nc.ConnectedServerId() == server.ID,
 		upgrades: r.Upgrade, restores: source.IsReplica(),
 	}
 	b, err := newBackup(ctx, r.tempDir(), export, to, p)
@@ -152,8 +148,7 @@ func nameReserved(name string) error {
 	return &kv.BucketError{Op: opMove, Bucket: name, Reason: reason, Err: kv.ErrBucketExists}
 }
 
-// releaseAdvice says how to remove the remains of a move. A cluster before version 2.15 holds the
-// name without reporting a stream, so DeleteBucket would find nothing.
+// releaseAdvice says how to remove the remains of a move.
 func releaseAdvice(name string) string {
 	return fmt.Sprintf("delete the bucket with DeleteKeyValue of the NATS client or \"kv del %s --force\"", name)
 }

@@ -11,8 +11,7 @@ import (
 // for each. At a limit, or on a full disk, it tears the batch: it keeps the first messages, and
 // drops the others. It sends no response, unless it drops just the last message. So the commit's ID
 // or a delivered message proves only that the first write of such a commit is stored. A healthy
-// commit has an acknowledgement, which proves that all are stored, except on the older servers of
-// hasSkippedWrite.
+// commit has an acknowledgement, which proves that all are stored.
 //
 // If the acknowledgement is late or lost, the delivery of the last message is proof too. But the
 // feed of a busy server can lag beyond the caller's deadline. So the last message has an ID of its
@@ -35,27 +34,6 @@ var errTorn = errors.New("the server has only some writes of the batch. With one
 
 // mayTear reports whether the server can store a part of the commit.
 func (d *delivery) mayTear() bool { return len(d.messages) > 1 && !d.isReplicated() }
-
-// hasSkippedWrite reports whether the feed shows that a batch lacks a write, although its last write
-// is stored, as revision last. At the limit of an account, nats-server before 2.14.6 skips each
-// message that does not fit, stores the smaller ones after it, and acknowledges the batch. The feed
-// has the revision and the position of each message. Suppose that a, b and c are sent at revision 7:
-//
-//	8 a   9 c          b is skipped: a says that the batch begins at 8, and c that it begins at 7
-//	8 x   9 b   10 c   a is skipped: revision 8 is another writer's
-//	(8)   9 b   10 c   unnoticed: the feed has missed revision 8, which may have been a
-//
-// A skipped write also goes unnoticed if the cache lags.
-func (d *delivery) hasSkippedWrite(last uint64) bool {
-	if !d.mayTear() {
-		return false
-	}
-	receipt := d.receipt()
-	if receipt.Replaced || last <= receipt.After { // the revisions have begun again
-		return false
-	}
-	return receipt.Skipped
-}
 
 // lastID returns the message ID of the last message of a commit that can tear.
 func (d *delivery) lastID() string { return d.id + "." }

@@ -7,7 +7,8 @@ import (
 )
 
 const (
-	feedHeartbeat = 30 * time.Second
+	// feedHeartbeat keeps a healthy connection from falling silent: see frozen.go.
+	feedHeartbeat = 5 * time.Second
 
 	// releaseInterval is how often the feed asks whether writes that wait behind a hole are due.
 	releaseInterval = 5 * time.Millisecond

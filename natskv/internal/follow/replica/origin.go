@@ -12,6 +12,7 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/outer/onserver"
 	"github.com/revkv/kv/natskv/internal/jserr"
 	"github.com/revkv/kv/natskv/internal/natsgo"
 	"github.com/revkv/kv/natskv/internal/streamcfg"
@@ -45,6 +46,16 @@ func (o *Origin) Unreachable() error {
 		return nats.ErrDisconnected
 	}
 	return nil
+}
+
+// AwaitConnection waits while the client reconnects: see [onserver.AwaitConnection].
+func (o *Origin) AwaitConnection(ctx context.Context) error {
+	return onserver.AwaitConnection(ctx, o.js.Conn(), o.js.Options().DefaultTimeout)
+}
+
+// Unbuffered keeps a write out of the client's buffer: see [onserver.Unbuffered].
+func (o *Origin) Unbuffered(ctx context.Context, write func(context.Context) error) error {
+	return onserver.Unbuffered(ctx, o.js.Conn(), o.js.Options().DefaultTimeout, write)
 }
 
 // Check returns an error if the bucket does not exist or cannot be replicated.

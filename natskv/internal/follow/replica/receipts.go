@@ -21,10 +21,6 @@ type Receipt struct {
 	Reach uint64
 	Whole bool // the last message of the commit was delivered
 
-	// Skipped means that the revision of a delivered message leaves no room for the messages before it
-	// in its batch. So the server has not stored all of those.
-	Skipped bool
-
 	Replaced bool // the replicator has begun a new cache, so Missed proves nothing
 
 	Next Arrival // the first message since then, of any writer; zero if there is none
@@ -50,8 +46,6 @@ type receipts struct {
 	open map[string]*Receipt
 	next *Arrival // is shared by the receipts that began after the last message
 	successors
-
-	newest, previous uint64 // the revisions of the last two messages
 }
 
 // Expect begins to look for the messages of a commit, until Forget is called. Its batch IDs are id,
@@ -95,7 +89,6 @@ func (r *Replicator) Forget(id string) {
 func (rs *receipts) arrived(a Arrival) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	rs.previous, rs.newest = rs.newest, a.Revision
 	if rs.next != nil {
 		*rs.next = a
 		rs.next = nil
@@ -119,24 +112,10 @@ func (rs *receipts) delivered(revision uint64, h nats.Header) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	if r := rs.open[id]; r != nil {
-		r.Skipped = r.Skipped || rs.followsGap(r, revision, position)
 		r.First = revision + 1 - position
 		r.Reach = max(r.Reach, revision, r.run.last) // a tail delivers revisions that the feed has missed
 		r.Whole = r.Whole || !batchPlaceOf(h).inside
 	}
-}
-
-// followsGap reports whether the message that has just arrived proves that the server has skipped an
-// earlier one of its commit. The caller holds mu.
-func (rs *receipts) followsGap(r *Receipt, revision, position uint64) bool {
-	if r.First != 0 {
-		return revision+1 != r.First+position
-	}
-	other := r.After            // the last revision that is known to precede the commit
-	if rs.previous < revision { // a tail delivers out of order
-		other = max(other, rs.previous)
-	}
-	return revision < other+position
 }
 
 // expects reports whether a message belongs to a commit in progress.
@@ -152,7 +131,6 @@ func (rs *receipts) replaced() {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
 	rs.lastDoubt = 0 // the revisions can begin again
-	rs.newest = 0
 	for _, r := range rs.open {
 		r.Replaced = true
 	}

@@ -68,6 +68,7 @@ type Replicator struct {
 	awaited   atomic.Uint64         // the highest revision that a caller has waited for
 	inexact   atomic.Uint64         // the local bucket has been exact at every revision after this one
 	doubted   atomic.Bool           // see Doubt
+	cutOff    atomic.Bool           // the connection is closed
 	receipts  receipts
 	swept     sweptKeys
 
@@ -164,8 +165,12 @@ func (r *Replicator) State() State {
 // Local returns the local bucket that serves reads, or nil.
 func (r *Replicator) Local() *Local { return r.served.Load() }
 
-// IsStale reports whether the local bucket is older than Options.MaxStaleness.
+// IsStale reports whether the local bucket is older than Options.MaxStaleness, or will never advance
+// because the connection is closed.
 func (r *Replicator) IsStale() bool {
+	if r.cutOff.Load() {
+		return true
+	}
 	if r.opts.MaxStaleness == 0 {
 		return false
 	}
