@@ -2,20 +2,118 @@ package backend
 
 import (
 	"context"
+	"errors"
+	"time"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/outer/onserver"
+	"github.com/revkv/kv/store"
 )
 
-// ExpiresWithHistory reports whether the older values of a key are gone once it has expired. In a
-// plain bucket, nats-server expires only the newest revision.
-func ExpiresWithHistory(b Bucket) bool {
-	remote, isRemote := b.(*Remote)
-	return !isRemote || !remote.keepsHistory() || remote.isServed() || remote.isDatabase
+// In a plain bucket with a history, nats-server expires only the revision that has the TTL. The
+// value before it then becomes the newest again: it is revived. A rollup would prevent that, but it
+// destroys the history, and with it "kv undo". So a write whose TTL an older value would outlive is
+// rejected. If the write restores an earlier deadline, as in a rollback, a delete marker precedes it
+// instead, which then returns in place of the value.
+
+// CanRevive reports whether an older value of a key can return when the newest one expires.
+func CanRevive(b Bucket) bool {
+	remote := onNATS(b)
+	return remote != nil && !remote.isDatabase && remote.keepsHistory() && remote.StreamConfig().AllowMsgTTL
+}
+
+// OlderValues has, for each key with a value that no permanent marker follows, the time at which the
+// last such value expires.
+type OlderValues map[string]time.Time
+
+// never stands for the deadline of a permanent value.
+var never = time.Date(9999, time.January, 1, 0, 0, 0, 0, time.UTC)
+
+// ListOlderValues returns the values that writes to a bucket could revive, or nil unless [CanRevive].
+func ListOlderValues(ctx context.Context, b Bucket) (OlderValues, error) {
+	if !CanRevive(b) {
+		return nil, nil
+	}
+	older := OlderValues{}
+	for e, err := range b.Watch(ctx, Watch{Pattern: ">", From: 1, MetaOnly: true}) {
+		if err != nil {
+			return nil, err
+		}
+		older.add(e, b.Config().TTL)
+	}
+	return older, nil
+}
+
+// add records the next revision of a key, in a bucket with a TTL or 0.
+func (o OlderValues) add(e kv.Entry, bucketTTL time.Duration) {
+	switch {
+	case e.Operation == kv.Put && e.Expires.IsZero():
+		o[e.Key] = never
+	case e.Operation == kv.Put && e.Expires.After(o[e.Key]):
+		o[e.Key] = e.Expires
+	case e.Operation != kv.Put && !HasOwnTTL(e, bucketTTL):
+		delete(o, e.Key)
+	}
+}
+
+// Check returns an error if a value would return when a write to b expires.
+func (o OlderValues) Check(b Bucket, w Write) error {
+	last, hasValue := o[w.Key]
+	if !hasValue || !w.mayRevive() {
+		return nil
+	}
+	ends := w.Deadline // see Remote.avoidRevival
+	if ends.IsZero() {
+		ends = b.Now().Add(b.Limits().EffectiveTTL(w.TTL))
+	}
+	if !last.After(ends) {
+		return nil
+	}
+	const reason = "an older value would return when this one expires, because a server expires only one revision of a plain bucket; " +
+		"delete the key first"
+	return &kv.KeyError{Op: string(w.Method), Bucket: b.Name(), Key: w.Key, Reason: reason, Err: errors.ErrUnsupported}
+}
+
+// mayRevive reports whether a write expires, and can directly follow a value.
+func (w *Write) mayRevive() bool {
+	isFirst := w.Method == Create || w.Method == Update && w.Revision == 0
+	return w.HasTTL && w.TTL > 0 && !isFirst && w.operation() != store.Purge
+}
+
+// avoidRevival returns the write to send in place of w, after it has deleted the key if necessary.
+func (b *Remote) avoidRevival(ctx context.Context, w Write) (Write, error) {
+	if !w.mayRevive() || !CanRevive(b) {
+		return w, nil
+	}
+	if !w.Deadline.IsZero() { // or a value with the same deadline would return for a moment
+		w.TTL = onserver.ServerTTL(w.TTL)
+	}
+	older := w.Older
+	if older == nil {
+		history, err := b.History(ctx, w.Key)
+		if err != nil && !errors.Is(err, kv.ErrKeyNotFound) {
+			return w, err
+		}
+		older = OlderValues{}
+		for _, e := range history {
+			older.add(e, b.config.TTL)
+		}
+	}
+	rejection := older.Check(b, w)
+	if rejection == nil || w.Deadline.IsZero() {
+		return w, rejection
+	}
+	if err := CheckHeaders(b, w); err != nil {
+		return w, err
+	}
+	marker, err := b.Write(ctx, Write{Method: Delete, Key: w.Key, Revision: w.Revision, Headers: w.markerHeaders})
+	w.Revision = marker
+	return w, err
 }
 
 // WouldExpirePermanentValue reports whether a key has a permanent value, which a write with a TTL
 // would remove with its history when it expires. On a server it reads the key only if the bucket
-// has a history, and [Remote.HistoryNote] would be silent about it.
+// has a history, and the write would be neither rejected nor explained by [Remote.HistoryNote].
 func WouldExpirePermanentValue(ctx context.Context, b Bucket, key string) bool {
 	remote, isRemote := b.(*Remote)
 	if isRemote && (!remote.keepsHistory() || !remote.isServed() || remote.isDatabase) {

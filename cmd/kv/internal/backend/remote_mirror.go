@@ -74,16 +74,16 @@ func (b *Remote) writeRoute(ctx context.Context) (route string, isOptional bool)
 // before the client's retries wait for a leader.
 func (b *Remote) send(ctx context.Context, msg *nats.Msg) (*jetstream.PubAck, error) {
 	if b.optionalRoute == "" {
-		return b.server.js.PublishMsg(ctx, msg)
+		return b.server.publish(ctx, msg)
 	}
 	plain := &nats.Msg{Subject: b.server.apiPrefix + strings.TrimPrefix(msg.Subject, b.optionalRoute), Header: msg.Header, Data: msg.Data}
 	for _, m := range []*nats.Msg{msg, plain} {
-		ack, err := b.server.js.PublishMsg(ctx, m, jetstream.WithRetryAttempts(0))
+		ack, err := b.server.publish(ctx, m, jetstream.WithRetryAttempts(0))
 		if !errors.Is(err, jetstream.ErrNoStreamResponse) {
 			return ack, err
 		}
 	}
-	return b.server.js.PublishMsg(ctx, msg)
+	return b.server.publish(ctx, msg)
 }
 
 // seesNoStream reports whether the account has no stream of a name, or the user may not read it.

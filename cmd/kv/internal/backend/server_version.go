@@ -56,7 +56,7 @@ func (s *Server) CheckVersion(ctx context.Context, current, wanted jetstream.Str
 // predates reports whether JetStream is known to run on a version before 2.minor. Only if it may run
 // on another server than that of the connection, this takes a request.
 func (s *Server) predates(ctx context.Context, minor int) bool {
-	if hasJetStream, _ := s.conn.ConnectedServerJetStream(); hasJetStream && s.apiPrefix == "" {
+	if s.runsJetStream() {
 		return onserver.IsBefore(s.conn, minor)
 	}
 	if minor != onserver.MinorOfTTLs { // the first version with an API level

@@ -19,7 +19,9 @@ func add(env *cli.Env, c *cli.Command) {
 	c.Long = `Create a bucket, and the directory if it does not exist.
 
 If the bucket exists with the same configuration, nothing happens. If its
-configuration differs, that is an error.`
+configuration differs, that is an error.
+
+On a NATS cluster, a new bucket gets three replicas unless --replicas is given.`
 	c.Example = "  kv add Bucket1 --history 3 --description \"user settings\"\n" +
 		"  kv add Cache1 --max-bucket-size 100MiB --evict --compress"
 	configured := addConfig(c)

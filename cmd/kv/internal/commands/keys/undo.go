@@ -48,7 +48,8 @@ func undoKey(env *cli.Env, p backend.Backend, b backend.Bucket, key string) erro
 	case errors.Is(err, kv.ErrHistoryTrimmed) && backend.IsFirst(past, newest):
 		changes = []kv.Change{{Before: kv.Entry{Key: key, Operation: kv.Purge}, Now: newest}}
 	case errors.Is(err, kv.ErrHistoryTrimmed):
-		return suggestHistory(env, suggestDelete(env, err), b.Config(), 5)
+		causes := causesOf(env, past, err)
+		return causes.suggestHistory(env, causes.suggestDelete(env, err), b.Config(), 5)
 	case err != nil:
 		return err
 	case len(changes) == 0 && newest.Operation != kv.Put:

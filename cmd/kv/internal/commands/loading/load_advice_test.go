@@ -17,18 +17,6 @@ func TestOfferSaysWhatItLeavesOut(t *testing.T) {
 	assert.NotContains(t, p.Step("!load B --format yaml --delete"+documents), "This works")
 }
 
-func TestLoadWithATTLSaysThatAServerKeepsTheOlderValue(t *testing.T) {
-	t.Parallel()
-	p := clitest.NewServer(t)
-	for _, step := range []string{"add B --history 5 --marker-ttl 1s", "put B permanent 1"} {
-		p.Step(step)
-	}
-	assert.Contains(t, p.Step("load B --format env --ttl 1h --dry-run < permanent=2"), "the permanent value of 1 key")
-	said := p.Step("load B --format env --ttl 1h < permanent=2")
-	assert.Contains(t, said, "an older value of the key can return")
-	assert.NotContains(t, said, "the history expires")
-}
-
 func TestLoadWithATTLNamesThePermanentValues(t *testing.T) {
 	t.Parallel()
 	p := clitest.NewDirectory(t)

@@ -2,7 +2,8 @@
 // Package load parses and writes the formats of their files.
 //
 //	export.go  export
-//	import.go  import; import_text.go reads an export, and import_backup.go a server's backup
+//	import.go  import; import_text.go reads an export, and import_backup.go a server's backup;
+//	           import_expiry.go lets older values expire with their key
 //	move.go    import --from-dir and export --to-dir
 //	batch.go   batches of writes
 //
