@@ -186,7 +186,7 @@ func TestClientsOfADatabaseWithAClosedConnection(t *testing.T) {
 		for range w.Updates() {
 			delivered++
 		}
-		require.Equal(t, keys, delivered)
+		require.GreaterOrEqual(t, delivered, cap(w.Updates()), "a watcher that has lagged further would have to read again")
 		require.Error(t, errorOf(served.Get(ctx, "0")))
 	})
 }

@@ -44,6 +44,16 @@ func (t Traits) HasSafeRollups() bool {
 	return !expires || t.History == 1 || t.LimitMarkerTTL > 0
 }
 
+// WithDoubts returns the metadata of a stream that is restored with d. Doubts make CreateKeyValue
+// find another configuration, so that the program of a plain bucket would not start. Such a bucket
+// therefore records them only for expired markers, which NATS clients cannot have caused.
+func (t Traits) WithDoubts(d Doubts) map[string]string {
+	if d.Markers == 0 && !IsDatabase(t.AllowsBatches, t.AllowsTTLs, t.Metadata) {
+		return t.Metadata
+	}
+	return d.In(t.Metadata)
+}
+
 // MetadataAfter returns the metadata of a stream that had other traits before an edit. If the edit
 // stops evictions, their end is [Unsettled].
 func (t Traits) MetadataAfter(old Traits) map[string]string {

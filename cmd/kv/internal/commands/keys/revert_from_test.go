@@ -140,6 +140,7 @@ func TestRevertFromPreservesAttributesAndRepeatsNothing(t *testing.T) {
 			require.Equal(t, cli.StatusNotFound, p.Try("get", "B", "added").Status)
 			require.Contains(t, p.KV("revert", "B", "--from", archive, "--force").Err, "Nothing is different")
 
+			p.KV("del", "B", "plain", "--force") // or its permanent value would return
 			p.KV("put", "B", "plain", "v1", "--ttl", "3h")
 			require.Contains(t, p.KV("revert", "B", "--from", archive, "--force").Err, "Changed 1 key")
 		})
