@@ -69,7 +69,7 @@ func (c trimCauses) suggestDelete(env *cli.Env, err error) error {
 	if len(c.mayBeNew) == 1 {
 		key = c.mayBeNew[0]
 	}
-	return failure.Hint(err, "A server does not always record that a key was new. If it was: %s", writingLine(env, "del", env.Bucket, key))
+	return failure.Hint(err, "A server does not always record that a key was new. If it was: %s", writingLine(env, []string{"del", env.Bucket, key}))
 }
 
 // suggestHistory adds to an error how to keep what the rollback may have lacked: delete markers, and
@@ -77,10 +77,10 @@ func (c trimCauses) suggestDelete(env *cli.Env, err error) error {
 func (c trimCauses) suggestHistory(env *cli.Env, err error, cfg kv.Config, history uint8) error {
 	if cfg.DeleteMarkerTTL > 0 {
 		err = failure.Hint(err, "A deleted key loses its history after %v. To keep it longer from now on: %s",
-			cfg.DeleteMarkerTTL, env.CommandLine("edit", env.Bucket, "--delete-marker-ttl", "<duration>"))
+			cfg.DeleteMarkerTTL, env.CommandLine([]string{"edit", env.Bucket}, "--delete-marker-ttl", "<duration>"))
 	}
 	if cfg.History >= history || !c.isShallow {
 		return err
 	}
-	return failure.Hint(err, "To keep older values from now on: %s", env.CommandLine("edit", env.Bucket, "--history", fmt.Sprint(history)))
+	return failure.Hint(err, "To keep older values from now on: %s", env.CommandLine([]string{"edit", env.Bucket}, "--history", fmt.Sprint(history)))
 }
