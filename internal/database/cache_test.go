@@ -15,6 +15,8 @@ import (
 // unusedOrigin stands for a cluster. These tests make no call that needs it.
 type unusedOrigin struct{ follow.Origin }
 
+func (unusedOrigin) IsExact(uint64) bool { return true }
+
 func openCacheIn(t *testing.T, fsys vfs.FS) *DB {
 	t.Helper()
 	db, err := OpenCache(testAPI, backendIn(t, fsys))

@@ -44,15 +44,34 @@ func removal(sequence uint64) record {
 
 func encodeBlock(number int, records ...record) (content []byte) {
 	for _, r := range records {
-		var flags uint64
-		if r.tombstone {
-			flags = tombstone
-		}
-		w := &TarWriter{stream: testStream, number: number}
-		_ = w.writeRecord(&r.Message, flags) // its first record ends no block
-		content = append(content, w.block...)
+		content = appendRecord(content, number, &r)
 	}
 	return content
+}
+
+// appendRecord appends a record of the block with a number. See block.go for its layout.
+func appendRecord(b []byte, number int, r *record) []byte {
+	length, sequence := uint32(r.StoredSize()), r.Sequence
+	if len(r.Header) > 0 {
+		length |= hasHeaders
+	}
+	if r.tombstone {
+		sequence |= tombstone
+	}
+	b = binary.LittleEndian.AppendUint32(b, length)
+	start := len(b)
+	b = binary.LittleEndian.AppendUint64(b, sequence)
+	b = binary.LittleEndian.AppendUint64(b, uint64(r.Time))
+	hash := hashFor(fmt.Sprint(testStream, "-", number))
+	_, _ = hash.Write(slices.Concat(b[start:], []byte(r.Subject), r.Header, r.Data)) // a hash never fails
+	b = binary.LittleEndian.AppendUint16(b, uint16(len(r.Subject)))
+	b = append(b, r.Subject...)
+	if len(r.Header) > 0 {
+		b = binary.LittleEndian.AppendUint32(b, uint32(len(r.Header)))
+	}
+	b = append(b, r.Header...)
+	b = append(b, r.Data...)
+	return hash.Sum(b)
 }
 
 func compress(content []byte) []byte {
@@ -240,11 +259,13 @@ func (f streamFiles) readAsDir(t testing.TB, opts Options) reading {
 // readAsTar needs fewer than 10 blocks, because it sorts them by name.
 func (f streamFiles) readAsTar(t testing.TB, opts Options) reading {
 	var packed bytes.Buffer
-	w := &TarWriter{files: tar.NewWriter(&packed)}
+	w := tar.NewWriter(&packed)
 	for _, name := range slices.Sorted(maps.Keys(f)) {
-		require.NoError(t, w.writeFile(name, f[name]))
+		require.NoError(t, w.WriteHeader(&tar.Header{Name: name, Mode: 0o600, Size: int64(len(f[name]))}))
+		_, err := w.Write(f[name])
+		require.NoError(t, err)
 	}
-	require.NoError(t, w.files.Close())
+	require.NoError(t, w.Close())
 	return readAll(Open(t.Context(), "backup", bytes.NewReader(compress(packed.Bytes())), opts))
 }
 
