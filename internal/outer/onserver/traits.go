@@ -44,10 +44,11 @@ func (t Traits) HasSafeRollups() bool {
 	return !expires || t.History == 1 || t.LimitMarkerTTL > 0
 }
 
-// WithDoubts returns the metadata of the stream with d. A plain bucket records none, because
-// CreateKeyValue of its clients would then find another configuration.
+// WithDoubts returns the metadata of a stream that is restored with d. Doubts make CreateKeyValue
+// find another configuration, so that the program of a plain bucket would not start. Such a bucket
+// therefore records them only for expired markers, which NATS clients cannot have caused.
 func (t Traits) WithDoubts(d Doubts) map[string]string {
-	if !IsDatabase(t.AllowsBatches, t.AllowsTTLs, t.Metadata) {
+	if d.Markers == 0 && !IsDatabase(t.AllowsBatches, t.AllowsTTLs, t.Metadata) {
 		return t.Metadata
 	}
 	return d.In(t.Metadata)
@@ -61,7 +62,7 @@ func (t Traits) MetadataAfter(old Traits) map[string]string {
 	}
 	d := DoubtsOf(t.Metadata)
 	d.Evicted = Unsettled
-	return t.WithDoubts(d)
+	return d.In(t.Metadata)
 }
 
 func (t Traits) evicts() bool { return t.Discard == "old" && t.MaxBytes > 0 }
