@@ -4,6 +4,7 @@ package repository
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -20,6 +21,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/engine/shred"
+	"github.com/revkv/kv/internal/outer/inside"
 	"github.com/revkv/kv/store/filestore/vfs"
 )
 
@@ -335,5 +338,62 @@ func BenchmarkTimeline(b *testing.B) {
 			slowest = max(slowest, cpu)
 		}
 		b.ReportMetric(slowest.Seconds(), "cpu-s/"+bucket)
+	}
+}
+
+// BenchmarkShreds measures a bucket of 200,000 keys, without marks and with those of a year of erasures.
+func BenchmarkShreds(b *testing.B) {
+	const keys = 200_000
+	for _, count := range []int{0, 10_000} {
+		b.Run(fmt.Sprint(count), func(b *testing.B) {
+			ctx, repo := b.Context(), filepath.Join(b.TempDir(), "repo")
+			db, err := kv.Open(b.TempDir(), kv.SyncNever())
+			require.NoError(b, err)
+			defer db.Close()
+			bucket, err := db.CreateBucket(ctx, kv.Config{Bucket: "shop"})
+			require.NoError(b, err)
+			if count > 0 {
+				marks := make([]shred.Marks, count)
+				for i := range marks {
+					marks[i] = shred.Of(fmt.Sprint("customer.gone", i, ".>"), shred.Mark{At: time.Now().UnixNano()})
+				}
+				inside.KV.EngineOf(bucket).RestoreShreds(&shred.Record{Marks: shred.Union(marks...)})
+				require.NoError(b, bucket.Shred(ctx, "customer.gone.>"))
+			}
+			w, err := OpenWriter(db, repo, Options{Keep: time.Hour})
+			require.NoError(b, err)
+			defer w.Close()
+			put := func(i int) {
+				_, err := bucket.Put(ctx, fmt.Sprint("customer.", i%keys, ".profile"), make([]byte, 128))
+				require.NoError(b, err)
+			}
+			save := func() {
+				_, err := w.Save(ctx)
+				require.NoError(b, err)
+			}
+			measure := func(unit string, per time.Duration, n int, f func(i int)) {
+				cpu, _ := cost(func() {
+					for i := range n {
+						f(i)
+					}
+				})
+				b.ReportMetric(float64(cpu)/float64(per)/float64(n), unit)
+			}
+			measure("cpu-ns/write", time.Nanosecond, 3*keys, put)
+			require.NoError(b, bucket.Compact(ctx))
+			save()
+			measure("cpu-us/point", time.Microsecond, 200, func(i int) {
+				put(i)
+				save()
+			})
+			measure("cpu-ms/restore", time.Millisecond, 5, func(int) {
+				p, err := Open(ctx, repo, time.Time{}, nil)
+				require.NoError(b, err)
+				require.NoError(b, errors.Join(kv.Restore(ctx, p, b.TempDir()), p.Close()))
+			})
+			measure("cpu-ms/shred", time.Millisecond, 20, func(i int) {
+				require.NoError(b, bucket.Shred(ctx, fmt.Sprint("customer.", i*9973, ".>")))
+			})
+		})
 	}
 }

@@ -1,0 +1,59 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/clitest"
+	"github.com/revkv/kv/kvbackup"
+	"github.com/revkv/kv/natskv"
+)
+
+func TestShredBesideAService(t *testing.T) {
+	s, _ := startChecking(t, func(_ context.Context, _ natskv.Peer, e kv.Entry) (map[string][]string, error) {
+		if strings.HasPrefix(e.Key, "held.") {
+			return nil, errors.New("under a legal hold")
+		}
+		return nil, nil
+	})
+	backup, err := kvbackup.Start(s.DB, filepath.Join(t.TempDir(), "backups"), kvbackup.Options{Keep: time.Hour})
+	require.NoError(t, err)
+	defer backup.Close()
+	for _, key := range []string{"annika", "held.deleted", "purged"} {
+		clitest.Done(t, s.Dir, "", "put", "B", key, "secret of "+key+";")
+	}
+	_, err = s.Bucket.Delete(t.Context(), "held.deleted")
+	require.NoError(t, err)
+
+	for _, pattern := range []string{">", "held.only-in-backups"} {
+		assert.Contains(t, clitest.RunIn(t, s.Dir, "", "shred", "B", pattern, "--force").Stderr, "legal hold")
+	}
+	r := clitest.Succeeded(t, clitest.RunIn(t, s.Dir, "", "shred", "B", "annika", "--force"))
+	assert.Contains(t, r.Stderr, "has saved a point")
+	clitest.Done(t, s.Dir, "", "purge", "B", "purged", "--force")
+	files := clitest.ReadText(t, clitest.ArchiveOf(t, s.Dir))
+	assert.False(t, strings.Contains(files, "annika") || strings.Contains(files, "secret of purged"))
+	assert.True(t, strings.Contains(files, "secret of held.deleted"))
+}
+
+func TestTheMarkerOfAnExpiryIsNoPurge(t *testing.T) {
+	dir, b := clitest.OpenB(t, kv.Config{Bucket: "B", LimitMarkerTTL: time.Hour})
+	_, err := b.PutString(t.Context(), "a", "permanent")
+	require.NoError(t, err)
+	archive := clitest.ArchiveOf(t, dir)
+	_, err = b.PutString(t.Context(), "a", "brief", kv.KeyTTL(time.Millisecond))
+	require.NoError(t, err)
+	require.Eventually(t, func() bool {
+		e, err := b.Newest(t.Context(), "a")
+		return err == nil && e.Operation == kv.Purge
+	}, time.Minute, time.Millisecond)
+	assert.Contains(t, clitest.Done(t, dir, "", "revert", "B", "--from", archive, "--dry-run"), "permanent")
+}

@@ -1,0 +1,60 @@
+package kvundo_test
+
+import (
+	"fmt"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/kvbackup"
+	"github.com/revkv/kv/kvundo"
+)
+
+// A job writes before and after a shred, all between two points.
+func TestAShredHarmsNoRollbackOfOtherKeys(t *testing.T) {
+	for variant := range 8 {
+		isOutside, isSaved, merges := variant&1 != 0, variant&2 != 0, variant&4 != 0
+		t.Run(fmt.Sprint(isOutside, isSaved, merges), func(t *testing.T) {
+			ctx, dir, repo := t.Context(), t.TempDir(), filepath.Join(t.TempDir(), "backups")
+			db := must(kv.Open(dir, kv.SyncNever()))
+			defer db.Close()
+			b := must(db.CreateBucket(ctx, kv.Config{Bucket: "shop"}))
+			source := db
+			if isOutside {
+				source = must(kv.OpenReadOnly(dir, kv.Live()))
+				defer source.Close()
+			}
+			backup := must(kvbackup.Start(source, repo, kvbackup.Options{Keep: time.Hour, Every: time.Hour}))
+			defer backup.Close()
+			for _, key := range []string{"a", "ann", "c"} {
+				must(b.PutString(ctx, key, `{"price":9}`))
+			}
+			must(backup.Save(ctx))
+			job := kv.Headers(map[string][]string{"Job": {"x"}})
+			must(b.PutString(ctx, "a", `{"price":0}`, job))
+			must(b.PutString(ctx, "ann", `{"price":0}`, job))
+			require.NoError(t, b.Shred(ctx, "ann"))
+			must(b.PutString(ctx, "c", `{"price":0}`, job))
+			must(b.PutString(ctx, "ann", `{"price":0}`, job))
+			if isSaved {
+				must(backup.Save(ctx))
+			}
+
+			opts := kvundo.Options{Since: kvundo.Revision(3), By: []kvundo.Writer{{Name: "Job", Value: "x"}}, From: repo, Merge: merges}
+			plan := must(kvundo.NewPlan(ctx, b, opts))
+			for _, v := range plan.Keys {
+				assert.Empty(t, v.LeftAlone, v.Key)
+			}
+			must(plan.Apply(ctx))
+			for _, key := range []string{"a", "c"} {
+				assert.Equal(t, `{"price":9}`, string(must(b.Get(ctx, key)).Value), key)
+			}
+			_, err := b.Get(ctx, "ann")
+			assert.ErrorIs(t, err, kv.ErrKeyNotFound)
+		})
+	}
+}

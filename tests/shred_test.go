@@ -1,0 +1,326 @@
+package tests_test
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"io/fs"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/engine/shred"
+	"github.com/revkv/kv/internal/outer/inside"
+	"github.com/revkv/kv/internal/testkit/apitest"
+	"github.com/revkv/kv/internal/testkit/testsize"
+	"github.com/revkv/kv/store/filestore/vfs/crashfs"
+)
+
+func TestShredRemovesOnlyItsKeys(t *testing.T) {
+	apitest.Everywhere(t, func(t *testing.T, db *kv.DB) {
+		ctx := t.Context()
+		b := apitest.NewBucket(t, db, kv.Config{Bucket: "B", History: 5, DeleteMarkerTTL: time.Hour})
+		apitest.Put(t, b, "ann.mail", "bob.mail", "ann.old", "ann.mail", "bob.mail")
+		_, err := b.Delete(ctx, "ann.old")
+		require.NoError(t, err)
+		w, err := b.Watch(ctx, "ann.mail", kv.UpdatesOnly())
+		require.NoError(t, err)
+		defer w.Stop()
+
+		require.ErrorIs(t, b.Shred(ctx, "ann@"), kv.ErrInvalidPattern)
+		require.NoError(t, b.Shred(ctx, "ann.>"))
+		event, err := w.Next(ctx)
+		require.NoError(t, err)
+		assert.Equal(t, kv.Purge, event.Operation)
+		for _, key := range []string{"ann.mail", "ann.old"} {
+			_, err = b.History(ctx, key)
+			assert.ErrorIs(t, err, kv.ErrKeyNotFound)
+		}
+		past, err := apitest.Listed(b.EntriesAt(ctx, ">", 4))
+		require.NoError(t, err)
+		assert.Len(t, past, 1)
+
+		revision, err := b.Create(ctx, "ann.mail", nil)
+		require.NoError(t, err)
+		changes, err := b.RevertAll(ctx, ">", 3)
+		require.NoError(t, err)
+		require.Len(t, changes, 2)
+		assert.Equal(t, revision, changes[0].Now.Revision)
+		assert.Zero(t, changes[0].Before.Revision)
+		assert.EqualValues(t, 2, changes[1].Before.Revision)
+	})
+}
+
+// With History 1, only the absence of holes proves that a key is new.
+func TestShredLeavesNoHole(t *testing.T) {
+	b := apitest.NewBucket(t, kv.New(), kv.Config{Bucket: "B"})
+	apitest.Put(t, b, "ann", "bob", "new")
+	require.NoError(t, b.Shred(t.Context(), "ann"))
+	changes, err := b.RevertAll(t.Context(), ">", 2)
+	require.NoError(t, err)
+	require.Len(t, changes, 1)
+	assert.Equal(t, "new", changes[0].Now.Key)
+}
+
+func TestAnEarlierPlanRevivesNoShreddedKey(t *testing.T) {
+	ctx := t.Context()
+	old := apitest.NewBucket(t, kv.New(), kv.Config{Bucket: "B"})
+	apitest.Put(t, old, "ann", "bob")
+	b := apitest.NewBucket(t, kv.New(), kv.Config{Bucket: "B"})
+	planned, err := b.ChangesFrom(ctx, ">", old)
+	require.NoError(t, err)
+	text, err := json.Marshal(planned)
+	require.NoError(t, err)
+	var changes []kv.Change
+	require.NoError(t, json.Unmarshal(text, &changes))
+
+	require.NoError(t, b.Shred(ctx, "ann"))
+	_, err = b.Write(ctx, changes[0].Revert())
+	assert.ErrorIs(t, err, kv.ErrRevisionMismatch)
+	_, err = b.Transact(ctx, func(tx *kv.Tx) error { return tx.Write(changes[0].Revert()) })
+	assert.ErrorIs(t, err, kv.ErrRevisionMismatch)
+	changes, err = b.ChangesFrom(ctx, ">", old)
+	require.NoError(t, err)
+	require.Len(t, changes, 1)
+	_, err = b.Write(ctx, changes[0].Revert())
+	assert.NoError(t, err)
+}
+
+// addMarks makes it look as if the keys from 0 to n-1 had been shredded.
+func addMarks(b *kv.Bucket, n int) {
+	marks := make([]shred.Marks, n)
+	for i := range marks {
+		marks[i] = shred.Of(fmt.Sprint(i), shred.Mark{At: 1})
+	}
+	inside.KV.EngineOf(b).RestoreShreds(&shred.Record{Marks: shred.Union(marks...)})
+}
+
+func TestShredBeyondTheLimitChangesNothing(t *testing.T) {
+	b := apitest.NewBucket(t, kv.New(), kv.Config{Bucket: "B"})
+	apitest.Put(t, b, "ann", "0")
+	addMarks(b, shred.MaxMarks)
+	before := apitest.Dump(t, b)
+	require.ErrorIs(t, b.Shred(t.Context(), "ann"), kv.ErrInvalidOption)
+	assert.Equal(t, before, apitest.Dump(t, b))
+	assert.NoError(t, b.Shred(t.Context(), "0"), "a repetition adds no mark")
+}
+
+// fillAroundSecret writes the key annika among others, in several segments.
+func fillAroundSecret(t *testing.T, db *kv.DB, compression bool) *kv.Bucket {
+	b := apitest.NewBucket(t, db, kv.Config{Bucket: "B", History: 2, Compression: compression})
+	for i := range 60 {
+		key, value := fmt.Sprint("other.", i), strings.Repeat("x", 200)
+		if i%20 == 19 {
+			key, value = "annika", "TOPSECRET"+value
+		}
+		_, err := b.PutString(t.Context(), key, value, kv.Headers(map[string][]string{"Of": {key}}))
+		require.NoError(t, err)
+	}
+	return b
+}
+
+func requireShredded(t *testing.T, db *kv.DB, disk *crashfs.FS) {
+	t.Helper()
+	requireGone(t, db, disk, "annika")
+	requireGone(t, db, disk, "TOPSECRET")
+	b, err := db.Bucket(t.Context(), "B")
+	require.NoError(t, err)
+	others, err := apitest.Listed(b.Entries(t.Context(), "other.*"))
+	require.NoError(t, err)
+	require.Len(t, others, 57)
+}
+
+// repeatShred opens the image of a disk, and completes a shred.
+func repeatShred(t *testing.T, image *crashfs.FS) {
+	db, err := kv.Open("db", kv.FileSystem(image), kv.SegmentSize(4096), kv.LoadOnDemand())
+	require.NoError(t, err)
+	b, err := db.Bucket(t.Context(), "B")
+	require.NoError(t, err)
+	require.NoError(t, b.Shred(t.Context(), "annika"))
+	requireShredded(t, db, image)
+	require.NoError(t, db.Close())
+}
+
+func TestShredSurvivesACrashAtEachCall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := crashfs.New()
+		db, err := kv.Open("db", kv.FileSystem(disk), kv.SegmentSize(4096), kv.SyncNever())
+		require.NoError(t, err)
+		b := fillAroundSecret(t, db, false)
+		require.NoError(t, db.Sync(t.Context()))
+		var mu sync.Mutex
+		var images []*crashfs.FS
+		rng := rand.New(rand.NewPCG(1, 2))
+		disk.Before(func(c crashfs.Call) {
+			mu.Lock()
+			defer mu.Unlock()
+			if c.Kind.Changes() {
+				images = append(images, disk.Everything(), disk.Mix(rng))
+			}
+		})
+		require.NoError(t, b.Shred(t.Context(), "annika"))
+		disk.Before(nil)
+
+		cut := disk.Strict()
+		for _, f := range cut.Files() {
+			data, err := cut.ReadFile(f.Name)
+			require.NoError(t, err)
+			require.False(t, bytes.Contains(data, []byte("annika")), "a power cut brings %s back", f.Name)
+		}
+		restarted, err := kv.OpenReadOnly("db", kv.FileSystem(cut))
+		require.NoError(t, err)
+		marked, err := restarted.Bucket(t.Context(), "B")
+		require.NoError(t, err)
+		assert.Equal(t, 1, inside.KV.ShredSource(marked).Marks.Len())
+		require.NoError(t, restarted.Close())
+		require.NoError(t, db.Close())
+		require.Greater(t, len(images), 20)
+		for _, image := range images {
+			repeatShred(t, image)
+		}
+	})
+}
+
+func TestShredReportsEachFailedCall(t *testing.T) {
+	for n, failures := 1, 0; ; n += testsize.Pick(3, 1) {
+		isBeyond := false
+		synctest.Test(t, func(t *testing.T) {
+			disk := crashfs.New()
+			db, err := kv.Open("db", kv.FileSystem(disk), kv.SegmentSize(4096))
+			require.NoError(t, err)
+			b := fillAroundSecret(t, db, n%2 == 0)
+			synctest.Wait()
+			call := disk.Calls() + n
+			disk.Fail(call, syscall.EIO)
+			err = b.Shred(t.Context(), "annika")
+			isBeyond = disk.Calls() < call
+			disk.Fail(call, nil)
+			if err == nil {
+				requireShredded(t, db, disk)
+			} else {
+				failures++
+			}
+			_ = db.Close() // the fault may have stopped the database
+			repeatShred(t, disk.Everything())
+		})
+		if isBeyond {
+			assert.Positive(t, failures)
+			return
+		}
+	}
+}
+
+// The manifest is larger than any segment.
+func TestShredOnAFullDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := crashfs.New()
+		disk.SetCapacity(3 << 20)
+		db, err := kv.Open("db", kv.FileSystem(disk))
+		require.NoError(t, err)
+		defer db.Close()
+		b := fillAroundSecret(t, db, false)
+		addMarks(b, 10_000)
+		require.NoError(t, b.Shred(t.Context(), "0"))
+		for i := 0; err == nil; i++ {
+			_, err = b.Put(t.Context(), fmt.Sprint("filler.", i), make([]byte, 1000))
+		}
+		require.ErrorIs(t, err, syscall.ENOSPC)
+		require.NoError(t, b.Shred(t.Context(), "annika"))
+		requireShredded(t, db, disk)
+	})
+}
+
+func TestShredRewritesOnlyTheSegmentsOfItsKeys(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := crashfs.New()
+		db, err := kv.Open("db", kv.FileSystem(disk), kv.SegmentSize(4096))
+		require.NoError(t, err)
+		defer db.Close()
+		b := apitest.NewBucket(t, db, kv.Config{Bucket: "B"})
+		_, err = b.PutString(t.Context(), "a", "superseded")
+		require.NoError(t, err)
+		for i := range 100 {
+			_, err = b.Put(t.Context(), fmt.Sprint("filler.", i), make([]byte, 500))
+			require.NoError(t, err)
+		}
+		apitest.Put(t, b, "a", "annika")
+		require.NoError(t, b.Shred(t.Context(), "annika"))
+		requireGone(t, db, disk, "annika")
+		var archive bytes.Buffer
+		require.NoError(t, db.Backup(t.Context(), &archive))
+		assert.True(t, bytes.Contains(archive.Bytes(), []byte("superseded")))
+	})
+}
+
+// Real files are mapped, and have key tables.
+func TestShredDuringAListingLeavesNoFile(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("Windows cannot remove a mapped file")
+	}
+	ctx, dir := t.Context(), t.TempDir()
+	open := func() *kv.DB {
+		db, err := kv.Open(dir, kv.SegmentSize(4096), kv.LoadOnDemand(), kv.SyncNever())
+		require.NoError(t, err)
+		return db
+	}
+	db := open()
+	fillAroundSecret(t, db, false)
+	require.NoError(t, db.Close())
+	db = open()
+	defer db.Close()
+	b, err := db.Bucket(ctx, "B")
+	require.NoError(t, err)
+	listed := 0
+	for e, err := range b.Entries(ctx, ">") {
+		require.NoError(t, err)
+		assert.Contains(t, string(e.Value), "xxx")
+		listed++
+		if listed > 1 {
+			continue
+		}
+		require.NoError(t, b.Shred(ctx, "annika"))
+		require.NoError(t, filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
+			data, _ := os.ReadFile(path) // a directory has none
+			assert.False(t, bytes.Contains(data, []byte("annika")), path)
+			return err
+		}))
+	}
+	assert.Equal(t, 58, listed)
+	assert.NoError(t, db.Ping(ctx))
+}
+
+// A write is either shredded, or comes after the shred and stays.
+func TestShredUnderContinuousWrites(t *testing.T) {
+	apitest.Everywhere(t, func(t *testing.T, db *kv.DB) {
+		ctx := t.Context()
+		b := apitest.NewBucket(t, db, kv.Config{Bucket: "B", History: 64})
+		var writer sync.WaitGroup
+		writer.Go(func() {
+			for i := range 300 {
+				_, err := b.PutString(ctx, fmt.Sprint("ann.", i), "v")
+				assert.NoError(t, err)
+			}
+		})
+		for range 10 {
+			require.NoError(t, b.Shred(ctx, "ann.>"))
+		}
+		writer.Wait()
+		mark, _ := inside.KV.ShredSource(b).Marks.Find("ann.>")
+		status, err := b.Status(ctx)
+		require.NoError(t, err)
+		left, err := apitest.Listed(b.Entries(ctx, ">"))
+		require.NoError(t, err)
+		assert.Len(t, left, int(status.Newest-mark.Revision))
+	})
+}
