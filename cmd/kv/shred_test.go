@@ -28,16 +28,17 @@ func TestShredBesideAService(t *testing.T) {
 	require.NoError(t, err)
 	defer backup.Close()
 	for _, key := range []string{"annika", "held.deleted", "purged"} {
-		clitest.Done(t, s.Dir, "", "put", "B", key, "secret of "+key+";")
+		_, err = s.Bucket.PutString(t.Context(), key, "secret of "+key)
+		require.NoError(t, err)
 	}
 	_, err = s.Bucket.Delete(t.Context(), "held.deleted")
 	require.NoError(t, err)
 
 	for _, pattern := range []string{">", "held.only-in-backups"} {
-		assert.Contains(t, clitest.RunIn(t, s.Dir, "", "shred", "B", pattern, "--force").Stderr, "legal hold")
+		assert.Contains(t, clitest.RunIn(t, s.Dir, "", "shred", "B", pattern, "--force").Err, "legal hold")
 	}
 	r := clitest.Succeeded(t, clitest.RunIn(t, s.Dir, "", "shred", "B", "annika", "--force"))
-	assert.Contains(t, r.Stderr, "has saved a point")
+	assert.Contains(t, r.Err, "has saved a point")
 	clitest.Done(t, s.Dir, "", "purge", "B", "purged", "--force")
 	files := clitest.ReadText(t, clitest.ArchiveOf(t, s.Dir))
 	assert.False(t, strings.Contains(files, "annika") || strings.Contains(files, "secret of purged"))
