@@ -87,6 +87,28 @@ func TestEditRestartsTheTTLOfTheBucket(t *testing.T) {
 	})
 }
 
+// A server raises a TTL to the LimitMarkerTTL of a bucket with a history, so it keeps the message after
+// the deadline.
+func TestEditShortlyBeforeTheDeadline(t *testing.T) {
+	everywhere(t, func(t *testing.T, db *kv.DB) {
+		ctx := t.Context()
+		b := bucket(t, db, kv.Config{History: 5, LimitMarkerTTL: time.Minute})
+		for key, edit := range editors {
+			for _, pause := range []time.Duration{0, 30 * time.Second, 58 * time.Second, 2 * time.Minute} {
+				began := time.Now()
+				require.NoError(t, errOf(b.Create(ctx, key, []byte("0"), kv.KeyTTL(time.Minute))))
+				require.Less(t, time.Since(began), time.Second, "no limit marker is due")
+				time.Sleep(59 * time.Second)
+				require.NoError(t, edit(t, b, key, kv.KeyTTL(time.Minute), kv.KeepTTL()))
+				time.Sleep(500 * time.Millisecond)
+				require.NoError(t, edit(t, b, key))
+				time.Sleep(600*time.Millisecond + pause)
+				require.ErrorIs(t, errOf(b.Get(ctx, key)), kv.ErrKeyNotFound)
+			}
+		}
+	})
+}
+
 func TestEditKeepsATTLThatStartsAtTheCommit(t *testing.T) {
 	everywhere(t, func(t *testing.T, db *kv.DB) {
 		b := bucket(t, db, kv.Config{})
