@@ -141,6 +141,22 @@ func TestRestoredDeadlines(t *testing.T) {
 	})
 }
 
+// The TTL of the bucket hides the deadline of the key, until it is removed.
+func TestRevertKeepsALaterDeadlineThanThatOfTheBucket(t *testing.T) {
+	clitest.OnBothBackends(t, func(t *testing.T, kv func(string) clitest.Result) {
+		deadline := time.Now().Add(2 * time.Hour)
+		for _, line := range []string{
+			"add B --history 10 --ttl 1h --marker-ttl 1s", "put B token a --ttl 2h", "put B token b",
+			"revert B token 1 -f", "edit B --ttl 0 -f",
+		} {
+			clitest.Succeeded(t, kv(line))
+		}
+		var entry struct{ Expires time.Time }
+		require.NoError(t, json.Unmarshal([]byte(clitest.Succeeded(t, kv("get B token --json")).Out), &entry))
+		require.WithinDuration(t, deadline, entry.Expires, time.Minute)
+	})
+}
+
 func TestRevertBeforeCreation(t *testing.T) {
 	clitest.OnBothBackends(t, func(t *testing.T, kv func(string) clitest.Result) {
 		clitest.Succeeded(t, kv("add B --history 2"))
