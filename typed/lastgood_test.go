@@ -24,7 +24,7 @@ func TestLastGood(t *testing.T) {
 		"1 bad 3":                     3,
 		"1 bad delete":                0,
 		"1 brief bad":                 7,
-		"1 brief bad wait":            1,
+		"1 brief bad wait":            fails,
 		"bad":                         fails,
 		"1 bad bad bad bad":           fails,
 		"1 delete bad":                fails,

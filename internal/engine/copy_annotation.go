@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/revkv/kv/internal/base/subject"
 	"github.com/revkv/kv/internal/engine/gap"
@@ -30,9 +31,12 @@ type Annotation struct {
 	// Trimmed is how many revisions right before the version are missing, but hide no key.
 	Trimmed uint64
 
-	// Ended is the revision of a marker that has expired, and may have deleted the previous value of the
-	// key; or 0.
+	// Ended is the revision of a marker or a value that has expired, and may have replaced the previous
+	// value of the key; or 0.
 	Ended uint64
+
+	// ShortestLife is [gap.Losses.ShortestLife]. It qualifies IsFirst, which ignores expired values.
+	ShortestLife time.Duration
 }
 
 // The words of the text of an Annotation. Other releases read it, and ignore unknown words.
@@ -40,6 +44,7 @@ const (
 	firstWord   = "first"
 	trimmedWord = "trimmed"
 	endedWord   = "ended"
+	lifeWord    = "life"
 )
 
 // String returns the words that apply, separated by spaces.
@@ -53,6 +58,9 @@ func (a Annotation) String() string {
 	}
 	if a.Ended > 0 {
 		words = append(words, fmt.Sprint(endedWord, "=", a.Ended))
+	}
+	if a.ShortestLife > 0 {
+		words = append(words, fmt.Sprint(lifeWord, "=", int64(a.ShortestLife)))
 	}
 	return strings.Join(words, " ")
 }
@@ -69,6 +77,8 @@ func ParseAnnotation(text string) (a Annotation) {
 			a.Trimmed = number
 		case endedWord:
 			a.Ended = number
+		case lifeWord:
+			a.ShortestLife = time.Duration(number)
 		}
 	}
 	return a
@@ -81,6 +91,9 @@ func (e *Engine) Annotate(key string, revision, previous uint64) string {
 		return ""
 	}
 	a := Annotation{IsFirst: e.isFirst(key, revision), Ended: e.endBefore(key, revision)}
+	if a.IsFirst {
+		a.ShortestLife = e.shortestLife()
+	}
 	if revision > previous+1 && e.hasOnlyTrimmed(previous, revision) && !e.hasLossBetween(previous, revision) {
 		a.Trimmed = revision - previous - 1
 	}

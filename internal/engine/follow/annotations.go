@@ -1,6 +1,8 @@
 package follow
 
 import (
+	"cmp"
+
 	"github.com/revkv/kv/internal/engine"
 	"github.com/revkv/kv/internal/engine/index"
 )
@@ -15,6 +17,7 @@ func (r *Replica) Learn(revision uint64, annotation string) {
 		r.witness.annotations = map[uint64]engine.Annotation{}
 	}
 	r.witness.annotations[revision] = a
+	r.witness.shortestLife = cmp.Or(a.ShortestLife, r.witness.shortestLife)
 }
 
 // missBefore notes that the revisions after one and before v will never be seen.

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// Ends lists kept values that were deleted by a marker which has expired, or will. Without its
-// marker, a value would seem to last until the next version of its key. Each entry has the revision
+// Ends lists kept values that were replaced by a marker or a value which expires first. Without
+// that, a value would seem to last until the next version of its key. Each entry has the revision
 // of the value and that of the marker, so it needs no key:
 //
 //	1 put a   2 delete a, expired   3 put b   4 put a     the entry is (1, 2)

@@ -57,8 +57,8 @@ type record struct {
 }
 
 // states returns the true answers to what a key held at a revision. There is one, unless the value
-// of that time has since expired: then the key has no value, or falls back to the one before. A
-// marker ends the search even if it has expired.
+// of that time has since expired: then the key has no value. After an eviction, it has none or the
+// evicted one.
 func (r *record) states(key string, revision uint64) []string {
 	var states []string
 	for _, e := range slices.Backward(r.events[key]) {
@@ -72,6 +72,9 @@ func (r *record) states(key string, revision uint64) []string {
 			states = append(states, e.value)
 		}
 		states = append(states, noValue)
+		if !e.evicted {
+			return states
+		}
 	}
 	return append(states, noValue)
 }
