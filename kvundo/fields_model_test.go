@@ -35,9 +35,7 @@ func (m *incident) checkField(s *Options, v Verdict, key string) bool {
 	require.True(t, slices.ContainsFunc(events, func(e event) bool { return e.value["a"] == got["a"] }), "another past: %s", context)
 	require.False(t, m.isErased(key, "a", got["a"]), "erased: %s", context)
 	require.True(t, isNamed || !m.ofJob[got["a"]], "it stays wrong, and is not named: %s", context)
-	// The history hides an expired value, whose changes then count as those of the next write.
-	hasExpired := slices.ContainsFunc(events, func(e event) bool { return hasPassed(e.deadline) })
-	require.True(t, isNamed || hasExpired || m.ofJob[was["a"]] || got["a"] == was["a"], "a good write is lost: %s", context)
+	require.True(t, isNamed || m.ofJob[was["a"]] || got["a"] == was["a"], "a good write is lost: %s", context)
 	if m.knowsAll() && v.LeftAlone != NoObject {
 		want, _ := beforeRun(events, true)
 		require.Equal(t, want.value["a"], got["a"], context)

@@ -11,6 +11,7 @@ import (
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/internal/testkit/pastmodel"
 	"github.com/revkv/kv/internal/testkit/testsize"
+	"github.com/revkv/kv/kvundo"
 	"github.com/revkv/kv/natskv"
 )
 
@@ -155,4 +156,70 @@ func TestServedDirectoryTakesNoOverwriteForANewKey(t *testing.T) {
 		_, err = b.ChangesSince(ctx, ">", good)
 		require.ErrorIs(t, err, kv.ErrHistoryTrimmed)
 	})
+}
+
+// The server removes the expired value of a moved history, and a new process has not seen that.
+func TestMovedHistoryDoesNotReviveTheValueBeforeAnExpiredOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, open := t.Context(), pastCluster(t)
+		source, err := kv.New().CreateBucket(ctx, kv.Config{Bucket: "b", History: 5})
+		require.NoError(t, err)
+		_, err = source.Apply(ctx, kv.PutOp("token", []byte("permanent")))
+		require.NoError(t, err)
+		phasedOut, err := source.PutString(ctx, "token", "phased out", kv.KeyTTL(time.Minute))
+		require.NoError(t, err)
+		_, err = source.Delete(ctx, "token")
+		require.NoError(t, err)
+		require.NoError(t, natskv.Move(ctx, open(), source))
+		time.Sleep(time.Hour)
+
+		b, err := open().Bucket(ctx, "b")
+		require.NoError(t, err)
+		_, err = b.GetAt(ctx, "token", phasedOut)
+		require.ErrorIs(t, err, kv.ErrHistoryTrimmed)
+	})
+}
+
+func TestRollbackThroughAServerNamesAKeyWhoseWriteByTheJobIsGone(t *testing.T) {
+	job := kv.Headers(map[string][]string{"Job": {"41"}})
+	for name, c := range map[string]struct {
+		place  func(*testing.T) (*kv.DB, pastmodel.Handover)
+		config kv.Config
+		ofJob  []kv.PutOption
+	}{
+		"trimmed":                 {pastOfSameProcess, kv.Config{}, nil},
+		"own TTL":                 {pastOfSameProcess, kv.Config{History: 9}, []kv.PutOption{kv.KeyTTL(time.Minute)}},
+		"TTL of the bucket":       {pastOfSameProcess, kv.Config{History: 9, TTL: time.Minute}, nil},
+		"new process, own TTL":    {pastOfNewProcess, kv.Config{History: 9}, []kv.PutOption{kv.KeyTTL(time.Minute)}},
+		"new process, bucket TTL": {pastOfNewProcess, kv.Config{History: 9, TTL: time.Minute}, nil},
+		"served, own TTL":         {pastServed, kv.Config{History: 9}, []kv.PutOption{kv.KeyTTL(time.Minute)}},
+		"served, bucket TTL":      {pastServed, kv.Config{History: 9, TTL: time.Minute}, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				ctx := t.Context()
+				db, handOver := c.place(t)
+				c.config.Bucket = "b"
+				b, err := db.CreateBucket(ctx, c.config)
+				require.NoError(t, err)
+				put := func(key string, opts ...kv.PutOption) {
+					_, err := b.PutString(ctx, key, "value", opts...)
+					require.NoError(t, err)
+				}
+				put("heartbeat")
+				put("order", append(c.ofJob, job)...)
+				time.Sleep(40 * time.Second)
+				put("order")
+				put("report", job)
+				put("heartbeat")
+				time.Sleep(40 * time.Second)
+
+				b, err = handOver(b).Bucket(ctx, "b")
+				require.NoError(t, err)
+				plan, err := kvundo.NewPlan(ctx, b, kvundo.Options{Since: kvundo.Revision(0), By: []kvundo.Writer{{Name: "Job", Value: "41"}}})
+				require.NoError(t, err)
+				require.Contains(t, plan.Keys, kvundo.Verdict{Key: "order", LeftAlone: kvundo.UnknownWrites})
+			})
+		})
+	}
 }
