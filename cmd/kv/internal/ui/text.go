@@ -2,27 +2,24 @@ package ui
 
 import (
 	"regexp"
-	"runtime"
 	"strings"
 
 	humanize "github.com/dustin/go-humanize"
 	"github.com/dustin/go-humanize/english"
+
+	"github.com/revkv/kv/internal/base/shell"
 )
 
-// plainWord matches words that need no quotes in a shell, and placeholders.
-var plainWord = regexp.MustCompile(`^(?:[\pL\pN_@%+=:,./-]+|<(?:bucket|value|size|duration|backup|new-directory|token|password|secret)>)$`)
+// placeholder matches the words that the user has to replace.
+var placeholder = regexp.MustCompile(`^<(?:bucket|value|size|duration|backup|new-directory|token|password|secret)>$`)
 
 // Quoted joins arguments, with the quotes that a shell needs.
 func Quoted(args ...string) string {
 	words := make([]string, len(args))
 	for i, arg := range args {
-		switch {
-		case plainWord.MatchString(arg):
-			words[i] = arg
-		case runtime.GOOS == "windows":
-			words[i] = `"` + arg + `"`
-		default:
-			words[i] = "'" + strings.ReplaceAll(arg, "'", `'\''`) + "'"
+		words[i] = arg
+		if !placeholder.MatchString(arg) {
+			words[i] = shell.Quote(arg)
 		}
 	}
 	return strings.Join(words, " ")
