@@ -34,7 +34,7 @@ import (
 // writingScripts are the scripts of the commands that work through the holder of the lock.
 var writingScripts = []string{
 	"add", "article", "compact", "compress", "create", "del", "delete-marker", "edit", "evict", "import", "load",
-	"lock", "purge", "put", "revert", "revertfrom", "serverbackup", "undo", "update",
+	"lock", "purge", "put", "revert", "revertfrom", "revertpurged", "serverbackup", "undo", "update",
 }
 
 // TestSharedScript runs scripts while this process holds and shares KV_DIR, from the moment that

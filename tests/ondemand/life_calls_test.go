@@ -265,6 +265,7 @@ func (l *life) largeCall() call {
 		{1, "PurgeDeletes", manySteps, func(h *handle) string { return show(h.PurgeDeletes(ctx, age)) }},
 		{4, "Erase", manySteps, func(h *handle) string { return show(h.Erase(ctx, key, revision)) }},
 		{1, "Erase the pattern", manySteps, func(h *handle) string { return show(h.Erase(ctx, pattern, revision)) }},
+		{1, "Shred", manySteps, func(h *handle) string { return show(h.Shred(ctx, key)) }},
 		{1, "Undo", manySteps | undoes, func(h *handle) string { return show(h.Undo(ctx, key, revision)) }},
 		{1, "RevertAll", manySteps | undoes, func(h *handle) string { return show(h.RevertAll(ctx, pattern, at)) }},
 		{1, "Transact with " + other, manySteps, func(h *handle) string {
