@@ -89,9 +89,10 @@ func TestRemovedEntriesLeaveTheState(t *testing.T) {
 						synctest.Wait()
 						connect(t, db)
 					}
-					require.Contains(t, savedState(t, b), `"job"`)
+					const delivery = `"unacked":|"exceeded":`
+					require.Regexp(t, delivery, savedState(t, b))
 					remove(t, b)
-					require.NotContains(t, savedState(t, b), `"job"`)
+					require.NotRegexp(t, delivery, savedState(t, b))
 				})
 			})
 		}
