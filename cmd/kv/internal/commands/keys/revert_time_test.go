@@ -67,6 +67,24 @@ func TestLostWriteConcernsOnlyTheKeysThatItCanHaveChanged(t *testing.T) {
 	assert.Contains(t, r.Err, "may have changed counter")
 }
 
+func TestKeyThatALostWriteHasCreatedIsNotTakenForAbsent(t *testing.T) {
+	t.Parallel()
+	for _, removal := range [][]string{{"purge B order -f"}, {"del B order", "compact B -f"}} {
+		p := clitest.NewDirectory(t)
+		backups, save := saveTo(p)
+		steps(p, "add B --history 5", "put B tea old")
+		save()
+		steps(p, "put B order paid")
+		at := lastWriteOf(p, "order")
+		steps(p, removal...)
+		save()
+		r := p.Try("revert", "B", "--from", backups, "--at", at, "--force")
+		assert.Equal(t, cli.StatusFailed, r.Status, removal)
+		assert.Contains(t, r.Err, "may have changed order")
+		assert.Equal(t, "old", clitest.Done(t, backups, "", "get", "B", "tea", "--raw", "--at", at))
+	}
+}
+
 func TestTimeAfterTheLastPointOffersThatPoint(t *testing.T) {
 	t.Parallel()
 	p := clitest.NewDirectory(t)
