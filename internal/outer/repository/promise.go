@@ -36,11 +36,13 @@ func (p promise) at(age time.Duration) time.Duration {
 }
 
 // retention returns how long points stay: Keep, or longer if that was promised.
-func (w *Writer) retention() time.Duration {
+func (w *Writer) retention() time.Duration { return w.retentionAt(w.age()) }
+
+func (w *Writer) retentionAt(age time.Duration) time.Duration {
 	if w.Shorten {
 		return w.Keep
 	}
-	return max(w.Keep, w.state.promise.at(w.age()))
+	return max(w.Keep, w.state.promise.at(age))
 }
 
 // promiseIsOutdated reports whether the chain would let the next writer remove the new points too

@@ -43,6 +43,18 @@ func TestShorterKeepWaitsForThePromisedPoints(t *testing.T) {
 	})
 }
 
+func TestPromiseEndsInTimeForACronJob(t *testing.T) {
+	inProcess(t, func(f *fixture) {
+		f.saveKeeping(time.Hour, "promised")
+		var saved Saved
+		for i := range 26 {
+			time.Sleep(5 * time.Minute)
+			saved = f.saveKeeping(5*time.Minute, fmt.Sprint(i))
+		}
+		assert.Equal(f, 5*time.Minute, saved.Retention)
+	})
+}
+
 func TestLongerKeepIsPromisedAtOnce(t *testing.T) {
 	inProcess(t, func(f *fixture) {
 		f.saveKeeping(time.Minute, "brief")
