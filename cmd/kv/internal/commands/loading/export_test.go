@@ -57,14 +57,16 @@ func TestNameOfExportSelectsItsFormat(t *testing.T) {
 		p.KV(append([]string{"export", "B", file}, flags...)...)
 		return clitest.ReadText(t, file)
 	}
-	for name, format := range map[string]string{"prices.CSV": "csv", "app.env": "env", ".env.production": "env"} {
+	for name, format := range map[string]string{"prices.CSV": "csv", "prices.json": "json", "app.env": "env", ".env.production": "env"} {
 		assert.Equal(t, p.KV("export", "B", "--format", format).Out, export(name), name)
 	}
-	for _, name := range []string{"b.jsonl", "b.json", "monday"} {
+	for _, name := range []string{"b.jsonl", "monday"} {
 		assert.Contains(t, export(name), "hunter2", name)
 	}
 	assert.Equal(t, p.KV("export", "B", "--format", "json").Out, export("b.yaml", "--format", "json"))
-	file := filepath.Join(t.TempDir(), "b.yaml")
-	assert.Equal(t, cli.StatusUsage, p.Try("export", "B", file).Status)
-	assert.NoFileExists(t, file)
+	for _, name := range []string{"b.yaml", "prices.XLSX"} {
+		file := filepath.Join(t.TempDir(), name)
+		assert.Equal(t, cli.StatusUsage, p.Try("export", "B", file).Status, name)
+		assert.NoFileExists(t, file)
+	}
 }
