@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv/cmd/kv/internal/cli"
 	"github.com/revkv/kv/cmd/kv/internal/clitest"
 )
 
@@ -28,12 +29,13 @@ func TestListNamesUnavailableBuckets(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, server.Conn.Flush())
 
-	const note = "Note: bucket b is not listed, because it is offline or has no leader\n"
-	r := server.KV("ls", "--names", "--js-domain", "degraded")
-	assert.Equal(t, "a\nc\n", r.Out)
-	assert.Equal(t, note, r.Err)
-	assert.Equal(t, note, server.KV("ls", "--json", "--js-domain", "degraded").Err)
-	r = server.KV("ls", "--js-domain", "down") // a cluster lists an offline stream as empty
-	assert.Empty(t, r.Out)
-	assert.Equal(t, note, r.Err)
+	list := func(flags ...string) string {
+		r := server.Try(append([]string{"ls"}, flags...)...)
+		assert.Equal(t, cli.StatusFailed, r.Status, flags)
+		assert.Equal(t, "Error: bucket b is not listed, because it is offline or has no leader\n", r.Err)
+		return r.Out
+	}
+	assert.Equal(t, "a\nc\n", list("--names", "--js-domain", "degraded"))
+	assert.Contains(t, list("--json", "--js-domain", "degraded"), `"bucket": "c"`)
+	assert.Empty(t, list("--js-domain", "down")) // a cluster lists an offline stream as empty
 }
