@@ -5,24 +5,31 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv/cmd/kv/internal/cli"
 	"github.com/revkv/kv/cmd/kv/internal/clitest"
+	"github.com/revkv/kv/cmd/kv/internal/ui"
 )
 
 func TestCopyOfADatabaseThatCameBackEmptyFails(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, clitest.NewDirectory)
-	restore := func() int { return clitest.NewDirectory(t).Try("restore", s.points).Status }
+	restore := func(flags ...string) int {
+		return clitest.NewDirectory(t).Try(append([]string{"restore", s.points}, flags...)...).Status
+	}
 	assert.Equal(t, cli.StatusNotFound, restore())
 	s.run("add B", "put B order paid")
 	s.lose()
+	beforeLoss := ui.ExactTime(time.Now())
 	s.run("add B", "put B started yes", "add C")
 	s.save()
 	assert.Equal(t, cli.StatusFailed, restore())
+	assert.Equal(t, cli.StatusFailed, restore("--at", "now"))
+	assert.Equal(t, cli.StatusDone, restore("--at", beforeLoss))
 	assert.Equal(t, cli.StatusFailed, clitest.NewServer(t).Try("import", "--from-dir", s.points).Status)
 	server := clitest.NewServer(t)
 	assert.Equal(t, cli.StatusFailed, server.Try("import", "B", "--from-dir", s.points).Status)
