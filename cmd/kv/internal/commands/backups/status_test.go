@@ -64,6 +64,25 @@ func TestRefillFailsOnlyForKeysOfTheNewestPoint(t *testing.T) {
 	assert.Contains(t, r.Err, "lacks buckets or keys of the newest point: shop")
 }
 
+func TestEntrypointStartsAfterARestoreOfAnEarlierPoint(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, clitest.NewDirectory)
+	s.run("add shop", "put shop tea good")
+	s.save()
+	good := ui.ExactTime(time.Now())
+	s.run("put shop tea bad", "put shop extra bad", "add later")
+	s.lose()
+	s.KV("restore", s.points, "--at", good)
+	clitest.Succeeded(t, s.refill())
+	assert.Equal(t, map[string]string{"tea": "good"}, s.values("shop"))
+
+	snapshot := clitest.NewDirectory(t)
+	require.NoError(t, os.CopyFS(snapshot.Dir, os.DirFS(s.Dir)))
+	s.run("put shop order paid")
+	s.save()
+	assert.Contains(t, snapshot.Try("refill", s.points, "--force").Err, "Error: "+snapshot.Dir+" lacks buckets or keys")
+}
+
 func TestRepairFailsIfItLosesSomething(t *testing.T) {
 	t.Parallel()
 	p := clitest.NewDirectory(t)
