@@ -82,3 +82,10 @@ func TestHalfOfASurrogatePairIsRejected(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, `a=\ud83d 😀`+"\n", pairs)
 }
+
+func TestSelectRejectsTextAfterTheValue(t *testing.T) {
+	for _, rest := range []string{`{"a":{"c":2}}`, `,{"a":{"c":2}}`, `},"c":2}`, "text"} {
+		_, _, err := read("a.json", `{"a":{"b":1}}`+"\n"+rest, Options{Select: "a"})
+		assert.ErrorContains(t, err, "line 2: --select needs a file with one JSON value", rest)
+	}
+}
