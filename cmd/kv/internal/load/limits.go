@@ -20,6 +20,8 @@ const (
 	maxTreeFile = 16 << 20
 	// maxMarks limits the punctuation of a file that is parsed whole: see markLimit.
 	maxMarks = 1_000_000
+	// maxJSONNodes limits the nodes of a JSON file that exist at the same time.
+	maxJSONNodes = 1_000_000
 	// maxDepth limits the nesting of a file that is parsed whole.
 	maxDepth = 200
 	// maxAliasExpansion limits how much the aliases of a YAML file may add to it, in bytes.
@@ -39,11 +41,10 @@ var markLimits = map[Format]markLimit{
 	YAML: {[]string{",", ":", "?", "[", "{", "- ", "-\t", "-\n"}, "of the marks , : ? [ { and -", maxMarks},
 	TOML: {[]string{",", ".", "=", "[", "{"}, "of the marks , . = [ and {", maxMarks},
 	INI:  {[]string{"\n"}, "lines", maxMarks},
-	JSON: {[]string{",", "[", "{"}, "of the marks , [ and {", maxMarks},
 }
 
 // numbersLimit is for the values of RestoreNumbers, whose objects are maps.
-var numbersLimit = markLimit{markLimits[JSON].marks, markLimits[JSON].name, maxMarks / 2}
+var numbersLimit = markLimit{[]string{",", "[", "{"}, "of the marks , [ and {", maxMarks / 2}
 
 func (l markLimit) isExceededBy(text []byte) bool {
 	count := 0

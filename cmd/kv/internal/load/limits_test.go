@@ -50,7 +50,6 @@ func TestTreesAreRejectedBeforeTheyAreBuilt(t *testing.T) {
 		"dashes.yaml":   "a:\n" + strings.Repeat("- - - - - - - - - -\n", million/10),
 		"dots.toml":     strings.Repeat("[[a.a.a.a.a.a.a.a.a]]\n", million/10+1),
 		"lines.ini":     "[a]\n" + strings.Repeat("b\n", million),
-		"commas.json":   `{"a":[` + strings.Repeat("1,", million) + "1]}",
 	} {
 		f, err := Open(inputOf(text), name, Options{Select: "a"})
 		require.NoError(t, err, name)
@@ -59,6 +58,19 @@ func TestTreesAreRejectedBeforeTheyAreBuilt(t *testing.T) {
 		require.ErrorContains(t, err, "the limit for parsing", name)
 		require.Less(t, totalAllocated()-before, uint64(8*len(text)), name)
 	}
+}
+
+func TestSelectBuildsOneRecordAtATime(t *testing.T) {
+	list := "[" + strings.Repeat("1,", maxJSONNodes/2) + "1]"
+	record := `{"id":{"n":"x"},"list":` + list + "}"
+	_, _, err := read("a.json", `{"a":[`+record+","+record+"]}", Options{Select: "a", Key: "id.n"})
+	require.NoError(t, err)
+
+	_, _, err = read("a.json", `{"b":`+list+`,"a":[`+record+"]}", Options{Select: "a", Key: "id.n"})
+	require.ErrorIs(t, err, errTooManyValues)
+
+	_, _, err = read("a.json", "{\"a\": {\n\"b\":\n{\n\"c\": "+strings.Repeat("[", 300)+strings.Repeat("]", 300)+"}}}", Options{Select: "a", Flatten: true})
+	require.ErrorContains(t, err, "line 4: values are nested")
 }
 
 func TestLimitsOfRecords(t *testing.T) {
