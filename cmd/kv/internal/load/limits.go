@@ -3,6 +3,7 @@ package load
 import (
 	"bytes"
 	"fmt"
+	"regexp"
 	"strings"
 )
 
@@ -19,7 +20,9 @@ const (
 	// maxTreeFile is the size limit of a YAML, TOML or INI file, which is parsed whole.
 	maxTreeFile = 16 << 20
 	// maxMarks limits the punctuation of a file that is parsed whole: see markLimit.
-	maxMarks = 1_000_000
+	maxMarks = 1_300_000
+	// maxYAMLMarks is less, because the library builds a tree of its own first.
+	maxYAMLMarks = 1_000_000
 	// maxJSONNodes limits the nodes of a JSON file that exist at the same time.
 	maxJSONNodes = 1_000_000
 	// maxDepth limits the nesting of a file that is parsed whole.
@@ -30,28 +33,44 @@ const (
 
 // A markLimit bounds the nodes of a tree, each of which takes some hundred bytes. The libraries
 // build a whole tree in one call, so the text is checked before: each node needs punctuation, and
-// no mark begins more than two. Marks in strings count too.
+// no mark begins more than two.
 type markLimit struct {
 	marks []string
 	name  string // of the marks, for a message
 	limit int
+	// opaque matches text whose marks begin no node. It can be nil.
+	opaque func() *regexp.Regexp
 }
 
 var markLimits = map[Format]markLimit{
-	YAML: {[]string{",", ":", "?", "[", "{", "- ", "-\t", "-\n"}, "of the marks , : ? [ { and -", maxMarks},
-	TOML: {[]string{",", ".", "=", "[", "{"}, "of the marks , . = [ and {", maxMarks},
-	INI:  {[]string{"\n"}, "lines", maxMarks},
+	YAML: {
+		marks: []string{",", ":", "?", "[", "{", "- ", "-\t", "-\n"},
+		name:  "of the marks , : ? [ { and -", limit: maxYAMLMarks, opaque: colonInWord,
+	},
+	TOML: {marks: []string{",", ".", "=", "[", "{"}, name: "of the marks , . = [ and {", limit: maxMarks, opaque: tomlStringOrComment},
+	INI:  {marks: []string{"\n"}, name: "lines", limit: maxMarks},
 }
 
 // numbersLimit is for the values of RestoreNumbers, whose objects are maps.
-var numbersLimit = markLimit{[]string{",", "[", "{"}, "of the marks , [ and {", maxMarks / 2}
+var numbersLimit = markLimit{marks: []string{",", "[", "{"}, name: "of the marks , [ and {", limit: 500_000}
+
+// colonInWord matches the colon of a URL or a time.
+var colonInWord = newPattern(`\w:[\w/]`)
+
+var tomlStringOrComment = newPattern(`"""(?s:\\.|.)*?"{3,5}|'''(?s:.)*?'{3,5}|"(?:[^"\\\n]|\\.)*"|'[^'\n]*'|#.*`)
 
 func (l markLimit) isExceededBy(text []byte) bool {
-	count := 0
-	for _, mark := range l.marks {
-		count += bytes.Count(text, []byte(mark))
+	if l.opaque != nil && l.count(text) > l.limit { // the search is slow
+		text = l.opaque().ReplaceAll(text, nil)
 	}
-	return count > l.limit
+	return l.count(text) > l.limit
+}
+
+func (l markLimit) count(text []byte) (n int) {
+	for _, mark := range l.marks {
+		n += bytes.Count(text, []byte(mark))
+	}
+	return n
 }
 
 func (l markLimit) String() string { return fmt.Sprintf("more than %d %s", l.limit, l.name) }

@@ -43,13 +43,13 @@ func TestLargeJSONValueBuildsNoTree(t *testing.T) {
 }
 
 func TestTreesAreRejectedBeforeTheyAreBuilt(t *testing.T) {
-	const million = maxMarks + 1
+	const many = maxMarks + 1
 	for name, text := range map[string]string{
-		"commas.yaml":   "a: [" + strings.Repeat("1,", million) + "1]",
-		"brackets.yaml": "a: [" + strings.Repeat("[[[[[[[[[[]]]]]]]]]],", million/10) + "1]",
-		"dashes.yaml":   "a:\n" + strings.Repeat("- - - - - - - - - -\n", million/10),
-		"dots.toml":     strings.Repeat("[[a.a.a.a.a.a.a.a.a]]\n", million/10+1),
-		"lines.ini":     "[a]\n" + strings.Repeat("b\n", million),
+		"commas.yaml":   "a: [" + strings.Repeat("1,", many) + "1]",
+		"brackets.yaml": "a: [" + strings.Repeat("[[[[[[[[[[]]]]]]]]]],", many/10) + "1]",
+		"dashes.yaml":   "a:\n" + strings.Repeat("- - - - - - - - - -\n", many/10),
+		"dots.toml":     strings.Repeat("[[a.a.a.a.a.a.a.a.a]]\n", many/10+1),
+		"lines.ini":     "[a]\n" + strings.Repeat("b\n", many),
 	} {
 		f, err := Open(inputOf(text), name, Options{Select: "a"})
 		require.NoError(t, err, name)
@@ -57,6 +57,18 @@ func TestTreesAreRejectedBeforeTheyAreBuilt(t *testing.T) {
 		err = f.Each(func() {}, func(Pair) error { return nil })
 		require.ErrorContains(t, err, "the limit for parsing", name)
 		require.Less(t, totalAllocated()-before, uint64(8*len(text)), name)
+	}
+}
+
+func TestAddressesAndTimesAreNoMarks(t *testing.T) {
+	for format, line := range map[Format]string{
+		YAML: "a: https://example.com:443/12:00:00\n",
+		TOML: "a = \"10.0.0.1\" # b, c.\n",
+	} {
+		limit := markLimits[format]
+		limit.limit = 10
+		require.False(t, limit.isExceededBy([]byte(strings.Repeat(line, 10))), format)
+		require.True(t, limit.isExceededBy([]byte(strings.Repeat(line, 11))), format)
 	}
 }
 
