@@ -89,3 +89,26 @@ func TestSelectRejectsTextAfterTheValue(t *testing.T) {
 		assert.ErrorContains(t, err, "line 2: --select needs a file with one JSON value", rest)
 	}
 }
+
+func TestFirstRowWithoutAHeaderIsNotQuoted(t *testing.T) {
+	const rows = "ann," + secret + "7,admin\nbob,b,user\n"
+	for _, c := range []struct {
+		text    string
+		options Options
+		want    string
+	}{
+		{rows, Options{Key: "1"}, "only ann, (column 2), admin"},
+		{rows, Options{Value: "admin"}, `"(column 2)" was left out`},
+		{rows + ",c,user\n", Options{}, "[--key admin]"},
+		{"ann," + secret + ",a@example.com\nbob,b,c\n", Options{First: 1, Key: "user"}, "(column 2)"},
+		{"id,name,line1\na,b,c\n", Options{Key: "id", Value: "name"}, `"line1" was left out`},
+	} {
+		_, notes, err := read("a.csv", c.text, c.options)
+		said := fmt.Sprint(err, notes)
+		if e, ok := errors.AsType[*LineError](err); ok {
+			said += fmt.Sprint(e.Try)
+		}
+		assert.Contains(t, said, c.want)
+		assert.NotContains(t, said, secret)
+	}
+}

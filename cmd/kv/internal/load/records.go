@@ -38,7 +38,7 @@ func (f *File) chooseColumns(line int, names []string, fallback int) error {
 		if i := nameIndex(names, trimName(name)); i >= 0 {
 			return i, nil
 		}
-		return 0, noColumnError(line, noun, name, names)
+		return 0, noColumnError(line, noun, name, f.shownNames())
 	}
 	f.columns = columns{names: names, value: wholeRecord}
 	named := nameIndex(names, keyField)
@@ -144,10 +144,10 @@ func (f *File) missingValueError(line int) error {
 	return lineErrorf(line, "field %s is missing, which the first object has; --key and --value name other fields", quote(f.names[f.value]))
 }
 
-// omitUnlessUsed records a field of a record, unless its index is that of the key or the value.
-func (f *File) omitUnlessUsed(i int, name string) {
+// omitUnlessUsed records a column, unless it is the key or the value.
+func (f *File) omitUnlessUsed(i int) {
 	if i != f.value && !slices.Contains(f.key, i) {
-		f.omit(name)
+		f.omit(f.shownName(i))
 	}
 }
 
@@ -188,16 +188,13 @@ func (f *File) CheckDuplicate(p Pair, earlier int) error {
 // suggestKeys adds other possible keys to an error: each column, the first column combined with
 // each other one, and the row number.
 func (f *File) suggestKeys(e *LineError) *LineError {
-	if f.layout.isDoubted {
-		return e.suggest("--number-rows")
-	}
 	var combined []string
 	for i, name := range f.names[:min(len(f.names), maxSuggestions)] {
-		if i == f.value && !f.NoHeader {
+		if i == f.value && !f.NoHeader || !f.mayShow(name) {
 			continue
 		}
 		e.suggest("--key", name)
-		if i > 0 {
+		if i > 0 && f.mayShow(f.names[0]) {
 			combined = append(combined, f.names[0]+","+name)
 		}
 	}
