@@ -23,6 +23,8 @@ const (
 	maxMarks = 1_300_000
 	// maxYAMLMarks is less, because the library builds a tree of its own first.
 	maxYAMLMarks = 1_000_000
+	// maxTreeFields is maxFields for a file that is parsed whole, whose tree takes memory too.
+	maxTreeFields = 100_000
 	// maxJSONNodes limits the nodes of a JSON file that exist at the same time.
 	maxJSONNodes = 1_000_000
 	// maxDepth limits the nesting of a file that is parsed whole.

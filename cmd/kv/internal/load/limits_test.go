@@ -1,6 +1,7 @@
 package load
 
 import (
+	"bytes"
 	"fmt"
 	"io"
 	"runtime"
@@ -93,6 +94,7 @@ func TestLimitsOfRecords(t *testing.T) {
 	firstRows := "id,text\n" + strings.Repeat("a,b\n", sampleSize/4)
 	for _, c := range []struct{ name, text, want string }{
 		{"a.jsonl", string(fields) + "}", "more than 1000000 fields"},
+		{"a.yaml", "- " + string(fields[:bytes.Index(fields, []byte(`,"20000"`))]) + "}", "more than 100000 fields"},
 		{"a.csv", firstRows + "c,d" + strings.Repeat(",", maxFields), "more than 1000000 cells"},
 		{"a.csv", firstRows + "c,d" + strings.Repeat("\x01", MaxValue/longestEscape+1), "as JSON"},
 		{"a.properties", "a=" + strings.Repeat("x", maxProperty), "line 1: an entry exceeds 16 MiB"},
