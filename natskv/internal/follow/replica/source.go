@@ -41,6 +41,9 @@ func (s *source) config(stream *jetstream.StreamConfig, o *Options) (kv.Config, 
 	if o.AsDatabase {
 		cfg = onserver.Decode(cfg)
 	}
+	if ttl, err := time.ParseDuration(stream.Metadata[onserver.ServedDeleteTTLKey]); err == nil {
+		cfg.DeleteMarkerTTL = max(ttl, 0)
+	}
 	cfg.Bucket = o.LocalName
 	if s.TTL != nil {
 		cfg.TTL = 0
