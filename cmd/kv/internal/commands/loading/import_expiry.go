@@ -20,7 +20,8 @@ func planExpiry(env *cli.Env, b backend.Bucket, in input.Source) (keyDeadlines, 
 	}
 	last := map[string]backend.Write{}
 	isMarked := map[uint64]bool{} // by the hash of the key: a line hides the values of the bucket
-	err := eachWrite(withoutBOM(in.Reader()), func(w backend.Write) error {
+	lines := exportLines{limits: b.Limits()}
+	err := lines.eachWrite(withoutBOM(in.Reader()), func(w backend.Write) error {
 		delete(last, w.Key)
 		switch {
 		case w.Method == backend.Purge, w.Method == backend.Delete && !w.HasTTL:

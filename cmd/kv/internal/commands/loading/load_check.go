@@ -86,10 +86,14 @@ func (l *loader) invalidKeysError() error {
 // checkPair rejects a pair that the bucket would reject, and records the position of its key.
 func (l *loader) checkPair(p load.Pair) error {
 	l.checkKey(p)
-	if err := l.limits.Check(l.writeOf(p)); err != nil {
+	w := l.writeOf(p)
+	if !w.Deadline.IsZero() && !l.limits.TTL {
+		return failure.Hint(fmt.Errorf("line %d has a deadline: %w", p.Line, l.limits.CheckTTL()), "--ttl 0 makes the values permanent.")
+	}
+	if err := l.limits.Check(w); err != nil {
 		return &load.LineError{Line: p.Line, Reason: err.Error()}
 	}
-	if r := p.Revision; r != nil && p.Value != nil && !r.Deadline.IsZero() && !l.limits.TTL {
+	if r := p.Revision; l.Revisions && r != nil && p.Value != nil && !r.Deadline.IsZero() && !l.limits.TTL {
 		return fmt.Errorf("line %d has a deadline: %w", p.Line, l.limits.CheckTTL())
 	}
 	hash := hashKey(p.Key)

@@ -8,8 +8,8 @@ import (
 	"github.com/revkv/kv/internal/outer/onserver"
 )
 
-// An inheritance is what a write takes from the value that it replaces: the deadline unless --ttl is
-// given, and the headers if the value is the same.
+// An inheritance is what a write takes from the value that it replaces: the deadline unless --ttl or
+// the file gives one, and the headers if the value is the same.
 type inheritance struct {
 	deadline time.Time
 	headers  map[string][]string
@@ -50,7 +50,9 @@ func (l *loader) inherit(b backend.Bucket, w *backend.Write, in inheritance) {
 	if w.Method == backend.Delete {
 		return
 	}
-	w.ExpireAt(b, in.deadline)
+	if w.Deadline.IsZero() {
+		w.ExpireAt(b, in.deadline)
+	}
 	if len(in.headers) > 0 {
 		w.Headers = l.env.Stamp.Copy(in.headers)
 	}
