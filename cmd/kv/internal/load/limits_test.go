@@ -1,6 +1,7 @@
 package load
 
 import (
+	"bytes"
 	"fmt"
 	"io"
 	"runtime"
@@ -43,14 +44,13 @@ func TestLargeJSONValueBuildsNoTree(t *testing.T) {
 }
 
 func TestTreesAreRejectedBeforeTheyAreBuilt(t *testing.T) {
-	const million = maxMarks + 1
+	const many = maxMarks + 1
 	for name, text := range map[string]string{
-		"commas.yaml":   "a: [" + strings.Repeat("1,", million) + "1]",
-		"brackets.yaml": "a: [" + strings.Repeat("[[[[[[[[[[]]]]]]]]]],", million/10) + "1]",
-		"dashes.yaml":   "a:\n" + strings.Repeat("- - - - - - - - - -\n", million/10),
-		"dots.toml":     strings.Repeat("[[a.a.a.a.a.a.a.a.a]]\n", million/10+1),
-		"lines.ini":     "[a]\n" + strings.Repeat("b\n", million),
-		"commas.json":   `{"a":[` + strings.Repeat("1,", million) + "1]}",
+		"commas.yaml":   "a: [" + strings.Repeat("1,", many) + "1]",
+		"brackets.yaml": "a: [" + strings.Repeat("[[[[[[[[[[]]]]]]]]]],", many/10) + "1]",
+		"dashes.yaml":   "a:\n" + strings.Repeat("- - - - - - - - - -\n", many/10),
+		"dots.toml":     strings.Repeat("[[a.a.a.a.a.a.a.a.a]]\n", many/10+1),
+		"lines.ini":     "[a]\n" + strings.Repeat("b\n", many),
 	} {
 		f, err := Open(inputOf(text), name, Options{Select: "a"})
 		require.NoError(t, err, name)
@@ -61,6 +61,31 @@ func TestTreesAreRejectedBeforeTheyAreBuilt(t *testing.T) {
 	}
 }
 
+func TestAddressesAndTimesAreNoMarks(t *testing.T) {
+	for format, line := range map[Format]string{
+		YAML: "a: https://example.com:443/12:00:00\n",
+		TOML: "a = \"10.0.0.1\" # b, c.\n",
+	} {
+		limit := markLimits[format]
+		limit.limit = 10
+		require.False(t, limit.isExceededBy([]byte(strings.Repeat(line, 10))), format)
+		require.True(t, limit.isExceededBy([]byte(strings.Repeat(line, 11))), format)
+	}
+}
+
+func TestSelectBuildsOneRecordAtATime(t *testing.T) {
+	list := "[" + strings.Repeat("1,", maxJSONNodes/2) + "1]"
+	record := `{"id":{"n":"x"},"list":` + list + "}"
+	_, _, err := read("a.json", `{"a":[`+record+","+record+"]}", Options{Select: "a", Key: "id.n"})
+	require.NoError(t, err)
+
+	_, _, err = read("a.json", `{"b":`+list+`,"a":[`+record+"]}", Options{Select: "a", Key: "id.n"})
+	require.ErrorIs(t, err, errTooManyValues)
+
+	_, _, err = read("a.json", "{\"a\": {\n\"b\":\n{\n\"c\": "+strings.Repeat("[", 300)+strings.Repeat("]", 300)+"}}}", Options{Select: "a", Flatten: true})
+	require.ErrorContains(t, err, "line 4: values are nested")
+}
+
 func TestLimitsOfRecords(t *testing.T) {
 	fields := []byte(`{"key":"a"`)
 	for i := range maxFields {
@@ -69,6 +94,7 @@ func TestLimitsOfRecords(t *testing.T) {
 	firstRows := "id,text\n" + strings.Repeat("a,b\n", sampleSize/4)
 	for _, c := range []struct{ name, text, want string }{
 		{"a.jsonl", string(fields) + "}", "more than 1000000 fields"},
+		{"a.yaml", "- " + string(fields[:bytes.Index(fields, []byte(`,"20000"`))]) + "}", "more than 100000 fields"},
 		{"a.csv", firstRows + "c,d" + strings.Repeat(",", maxFields), "more than 1000000 cells"},
 		{"a.csv", firstRows + "c,d" + strings.Repeat("\x01", MaxValue/longestEscape+1), "as JSON"},
 		{"a.properties", "a=" + strings.Repeat("x", maxProperty), "line 1: an entry exceeds 16 MiB"},
