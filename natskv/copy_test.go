@@ -136,7 +136,7 @@ func TestCopyNothing(t *testing.T) {
 	})
 }
 
-// Copy turns a limit marker into a purge, and a key with a TTL into one without.
+// Copy turns a limit marker into a purge, and keeps the TTL of a key.
 func TestCopyKeepsTTLs(t *testing.T) {
 	inBubbles(t, func(t *testing.T, db *kv.DB) {
 		source := newBucket(t, db, jetstream.KeyValueConfig{Bucket: "S", LimitMarkerTTL: time.Hour})
