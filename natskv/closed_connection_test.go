@@ -213,9 +213,10 @@ func TestReplicaFailsOnAClosedConnection(t *testing.T) {
 		}
 		require.NoError(t, opened(db.Bucket(ctx, "b")).Copy(">", nil, nil).Update(ctx))
 		select {
-		case <-w.Updates():
-			t.Error("the watcher has stopped")
+		case _, open := <-w.Updates():
+			require.False(t, open)
 		default:
+			t.Error("the watcher waits for changes that cannot arrive")
 		}
 	})
 }

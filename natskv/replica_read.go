@@ -181,7 +181,8 @@ func (r *Replica) WatchAll(ctx context.Context, opts ...jetstream.WatchOpt) (jet
 }
 
 // WatchFiltered watches the keys that match one of the patterns. Get reflects every entry that the
-// watcher has delivered. The watcher's channel is closed if the bucket is recreated or restored.
+// watcher has delivered. The watcher's channel is closed if the bucket is recreated or restored, or
+// if the connection is closed.
 //
 // Before the first download is complete, WatchFiltered waits up to a second for it, and then
 // watches the server.

@@ -58,6 +58,9 @@ type Replicator struct {
 	demand  chan struct{} // wakes the control loop after requestCheck
 	stirred chan struct{} // is signalled by Stir, and drained before each check
 
+	cutOff     context.Context // is done once the connection is closed
+	noteCutOff context.CancelFunc
+
 	checkedTTL       time.Duration // see noteTTL; only the control loop uses these two
 	mayLackDeadlines bool
 
@@ -68,7 +71,6 @@ type Replicator struct {
 	awaited   atomic.Uint64         // the highest revision that a caller has waited for
 	inexact   atomic.Uint64         // the local bucket has been exact at every revision after this one
 	doubted   atomic.Bool           // see Doubt
-	cutOff    atomic.Bool           // the connection is closed
 	receipts  receipts
 	swept     sweptKeys
 
@@ -120,6 +122,7 @@ func Start(ctx context.Context, db *kv.DB, js jetstream.JetStream, existing *kv.
 		changed: make(chan struct{}),
 		swept:   sweptKeys{arrived: make(chan struct{}, 1)},
 	}
+	r.cutOff, r.noteCutOff = context.WithCancel(context.Background())
 	if o.LocalName != o.Bucket {
 		r.log = r.log.With("local", o.LocalName)
 	}
@@ -168,7 +171,7 @@ func (r *Replicator) Local() *Local { return r.served.Load() }
 // IsStale reports whether the local bucket is older than Options.MaxStaleness, or will never advance
 // because the connection is closed.
 func (r *Replicator) IsStale() bool {
-	if r.cutOff.Load() {
+	if r.cutOff.Err() != nil {
 		return true
 	}
 	if r.opts.MaxStaleness == 0 {
