@@ -9,6 +9,7 @@ import (
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/internal/base/subject"
 	"github.com/revkv/kv/natskv/internal/adapter"
+	"github.com/revkv/kv/natskv/internal/serve/message"
 )
 
 // A Local is a complete local bucket. It serves reads.
@@ -49,6 +50,9 @@ type renamedEntry struct {
 }
 
 func (e renamedEntry) Bucket() string { return e.bucket }
+
+// Details implements [message.Detailed], as every entry of a local bucket does.
+func (e renamedEntry) Details() kv.Entry { return e.KeyValueEntry.(message.Detailed).Details() }
 
 type renamedStatus struct {
 	jetstream.KeyValueStatus
