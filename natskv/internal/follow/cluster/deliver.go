@@ -58,6 +58,7 @@ type delivery struct {
 	disputed   bool                // a send was rejected, but may be stored
 	unanswered bool                // a send may still be in flight
 	rejection  *jetstream.APIError // of the last send, or nil
+	sentAfter  uint64              // the connection's count of reconnects at the last send
 
 	// From before the first send:
 	began      time.Time
@@ -143,6 +144,7 @@ func (d *delivery) send() (last uint64, err error) {
 		return 0, errDisconnected
 	}
 	d.sent++
+	d.sentAfter = d.checked
 	d.exposed = d.exposure()
 	sent := time.Now()
 	n := len(d.messages)
