@@ -34,24 +34,24 @@ func ListOlderValues(ctx context.Context, b Bucket) (OlderValues, error) {
 	if !CanRevive(b) {
 		return nil, nil
 	}
-	older := OlderValues{}
+	older, cfg := OlderValues{}, b.Config()
 	for e, err := range b.Watch(ctx, Watch{Pattern: ">", From: 1, MetaOnly: true}) {
 		if err != nil {
 			return nil, err
 		}
-		older.add(e, b.Config().TTL)
+		older.add(e, cfg)
 	}
 	return older, nil
 }
 
-// add records the next revision of a key, in a bucket with a TTL or 0.
-func (o OlderValues) add(e kv.Entry, bucketTTL time.Duration) {
+// add records the next revision of a key.
+func (o OlderValues) add(e kv.Entry, cfg kv.Config) {
 	switch {
 	case e.Operation == kv.Put && e.Expires.IsZero():
 		o[e.Key] = never
 	case e.Operation == kv.Put && e.Expires.After(o[e.Key]):
 		o[e.Key] = e.Expires
-	case e.Operation != kv.Put && !HasOwnTTL(e, bucketTTL):
+	case e.Operation != kv.Put && onserver.OwnDeadline(e, cfg).IsZero():
 		delete(o, e.Key)
 	}
 }
@@ -96,7 +96,7 @@ func (b *Remote) avoidRevival(ctx context.Context, w Write) (Write, error) {
 		}
 		older = OlderValues{}
 		for _, e := range history {
-			older.add(e, b.config.TTL)
+			older.add(e, b.config)
 		}
 	}
 	rejection := older.Check(b, w)

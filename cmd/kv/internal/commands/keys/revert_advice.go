@@ -9,6 +9,7 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/cli"
 	"github.com/revkv/kv/cmd/kv/internal/failure"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
+	"github.com/revkv/kv/internal/outer/onserver"
 )
 
 // This file has the advice for a rollback that lacks the earlier state of some keys.
@@ -29,7 +30,7 @@ func causesOf(env *cli.Env, past *kv.Bucket, err error) (c trimCauses) {
 	cfg, rollsUp := past.Config(), followsDatabase(env)
 	for _, key := range trimmed.Keys {
 		history, _ := past.History(env.Ctx, key) // a key can be gone
-		if rollsUp && len(history) > 0 && history[0].Operation == kv.Put && backend.HasOwnTTL(history[0], cfg.TTL) {
+		if rollsUp && len(history) > 0 && history[0].Operation == kv.Put && !onserver.OwnDeadline(history[0], cfg).IsZero() {
 			c.rolledUp = append(c.rolledUp, key)
 			continue
 		}
