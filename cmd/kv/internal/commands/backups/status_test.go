@@ -5,24 +5,31 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv/cmd/kv/internal/cli"
 	"github.com/revkv/kv/cmd/kv/internal/clitest"
+	"github.com/revkv/kv/cmd/kv/internal/ui"
 )
 
 func TestCopyOfADatabaseThatCameBackEmptyFails(t *testing.T) {
 	t.Parallel()
 	s := newSite(t, clitest.NewDirectory)
-	restore := func() int { return clitest.NewDirectory(t).Try("restore", s.points).Status }
+	restore := func(flags ...string) int {
+		return clitest.NewDirectory(t).Try(append([]string{"restore", s.points}, flags...)...).Status
+	}
 	assert.Equal(t, cli.StatusNotFound, restore())
 	s.run("add B", "put B order paid")
 	s.lose()
+	beforeLoss := ui.ExactTime(time.Now())
 	s.run("add B", "put B started yes", "add C")
 	s.save()
 	assert.Equal(t, cli.StatusFailed, restore())
+	assert.Equal(t, cli.StatusFailed, restore("--at", "now"))
+	assert.Equal(t, cli.StatusDone, restore("--at", beforeLoss))
 	assert.Equal(t, cli.StatusFailed, clitest.NewServer(t).Try("import", "--from-dir", s.points).Status)
 	server := clitest.NewServer(t)
 	assert.Equal(t, cli.StatusFailed, server.Try("import", "B", "--from-dir", s.points).Status)
@@ -55,6 +62,25 @@ func TestRefillFailsOnlyForKeysOfTheNewestPoint(t *testing.T) {
 	r := s.refill()
 	assert.Equal(t, cli.StatusFailed, r.Status)
 	assert.Contains(t, r.Err, "lacks buckets or keys of the newest point: shop")
+}
+
+func TestEntrypointStartsAfterARestoreOfAnEarlierPoint(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, clitest.NewDirectory)
+	s.run("add shop", "put shop tea good")
+	s.save()
+	good := ui.ExactTime(time.Now())
+	s.run("put shop tea bad", "put shop extra bad", "add later")
+	s.lose()
+	s.KV("restore", s.points, "--at", good)
+	clitest.Succeeded(t, s.refill())
+	assert.Equal(t, map[string]string{"tea": "good"}, s.values("shop"))
+
+	snapshot := clitest.NewDirectory(t)
+	require.NoError(t, os.CopyFS(snapshot.Dir, os.DirFS(s.Dir)))
+	s.run("put shop order paid")
+	s.save()
+	assert.Contains(t, snapshot.Try("refill", s.points, "--force").Err, "Error: "+snapshot.Dir+" lacks buckets or keys")
 }
 
 func TestRepairFailsIfItLosesSomething(t *testing.T) {
