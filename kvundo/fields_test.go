@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/outer/undo"
 )
 
 func TestRecordThatCannotBeSplitIsNamed(t *testing.T) {
@@ -41,7 +42,7 @@ func TestRecordThatCannotBeSplitIsNamed(t *testing.T) {
 
 func TestPathHasAtMost32Names(t *testing.T) {
 	assert.NoError(t, internals{}.CheckField(strings.Repeat("a.", 31)+"p"))
-	_, err := newSelection(Options{Since: Revision(1), Fields: []string{strings.Repeat("a.", 32) + "p"}}, extras{})
+	_, err := newSelection(Options{Since: Revision(1), Fields: []string{strings.Repeat("a.", 32) + "p"}}, undo.Options{})
 	assert.ErrorIs(t, err, kv.ErrInvalidOption)
 	assert.ErrorContains(t, err, "at most 32 names")
 }

@@ -35,7 +35,7 @@ func (v *survey) settleUnsure(ctx context.Context, matters func(*trail) bool) er
 		return err
 	}
 	defer view.Close()
-	renewals := view.Renewals(max(v.holes.firstInRange, v.firstInRange()), v.holes.lastInRange, v.Since.time)
+	renewals := view.Renewals(max(v.holes.firstInRange, v.firstInRange()), v.holes.lastInRange, v.selection.Since.time)
 	for key, t := range v.trails {
 		switch {
 		case !matters(t):
@@ -54,7 +54,7 @@ func (v *survey) settleUnsure(ctx context.Context, matters func(*trail) bool) er
 // firstInRange returns the first revision that can be in the range. The revision of a time can be a
 // hole that follows that time.
 func (v *survey) firstInRange() uint64 {
-	if v.Since.isTime() {
+	if v.selection.Since.isTime() {
 		return v.after
 	}
 	return v.after + 1
