@@ -24,6 +24,7 @@ func TestDeleteBucketFirstSavesAPointOfEachBackup(t *testing.T) {
 			defer backup.Close()
 		}
 		time.Sleep(time.Minute)
+		synctest.Wait() // a heartbeat is due at this moment
 		setPrice(t, shop, "4")
 		require.NoError(t, db.DeleteBucket(t.Context(), "shop"))
 		for _, repo := range repos {
@@ -67,6 +68,7 @@ func TestOnErrorCanDeleteABucketOfAFailingBackup(t *testing.T) {
 		backup, err := kvbackup.Start(db, repo, kvbackup.Options{Keep: time.Hour, OnError: onError})
 		require.NoError(t, err)
 		time.Sleep(time.Minute)
+		synctest.Wait() // a heartbeat is due at this moment
 		chains, err := filepath.Glob(filepath.Join(repo, "*.chain"))
 		require.NoError(t, err)
 		require.NoError(t, os.MkdirAll(filepath.Join(chains[0], "point.tmp", "full"), 0o700)) // no point can be written
