@@ -66,7 +66,7 @@ func TestOnErrorCanDeleteABucketOfAFailingBackup(t *testing.T) {
 		}
 		backup, err := kvbackup.Start(db, repo, kvbackup.Options{Keep: time.Hour, OnError: onError})
 		require.NoError(t, err)
-		time.Sleep(time.Minute)
+		time.Sleep(time.Minute + time.Second/2) // between two points
 		chains, err := filepath.Glob(filepath.Join(repo, "*.chain"))
 		require.NoError(t, err)
 		require.NoError(t, os.MkdirAll(filepath.Join(chains[0], "point.tmp", "full"), 0o700)) // no point can be written
