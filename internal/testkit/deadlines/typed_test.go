@@ -40,6 +40,7 @@ var typedTable = deadlines.Table{
 	"Bucket.History":     onNumbers(func(ctx ctx, b numbers) error { return errOf(b.History(ctx, key)) }),
 	"Bucket.Load":        onNumbers(func(ctx ctx, b numbers) error { return errOf(b.Load(ctx, maps.All(map[string]int{key: 0}))) }),
 	"Bucket.Put":         onNumbers(func(ctx ctx, b numbers) error { return errOf(b.Put(ctx, key, 0)) }),
+	"Bucket.PutString":   onNumbers(func(ctx ctx, b numbers) error { return errOf(b.PutString(ctx, key, "0")) }),
 	"Bucket.Transact": onNumbers(func(ctx ctx, b numbers) error {
 		return errOf(b.Transact(ctx, func(tx *typed.Tx[int]) error { return tx.Put(key, 0) }))
 	}),
