@@ -33,6 +33,7 @@ func (r *Reader) FindTime(keys Selection, at moment.Moment) (Backup, error) {
 		return r.FindBackup(keys.Repository, keys.Bucket, &at)
 	}
 	defer func() { r.Point = &at }() // for the advice of NoteExpired
+	r.awaitPoint(keys.Repository, at.Time)
 	point, err := r.openPoint(keys.Repository, at.Time)
 	if early, ok := errors.AsType[*repo.NoPointError](err); ok && !early.First.IsZero() {
 		return r.findBeforeFirstPoint(keys, at.Time, early)
@@ -45,6 +46,23 @@ func (r *Reader) FindTime(keys Selection, at moment.Moment) (Backup, error) {
 		return base, err
 	}
 	return r.findAfter(base, keys, at.Time)
+}
+
+// awaitPoint waits for the point that follows a time of the last few seconds. A script can roll back
+// a failed job sooner than the running backup saves that point. Errors are left to the next read.
+func (r *Reader) awaitPoint(name string, at time.Time) {
+	const patience = 5 * time.Second // a backup usually saves a point each second
+	for at.Before(time.Now()) && time.Since(at) < patience {
+		newest, _, err := repo.Newest(r.task.Ctx, name)
+		if err != nil || !newest.Before(at) {
+			return
+		}
+		select {
+		case <-r.task.Ctx.Done():
+			return
+		case <-time.After(patience / 50):
+		}
+	}
 }
 
 // findAfter is FindTime for a time after the point base.
