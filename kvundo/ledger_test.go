@@ -82,6 +82,7 @@ func TestRollbackNamesEachKeyThatDiffersFromTheLedger(t *testing.T) {
 		require.NoError(m.t, err)
 		verdicts, err := plan.Apply(m.t.Context())
 		require.NoError(m.t, err)
+		checkForm(m.t, verdicts)
 		for _, key := range modelKeys {
 			v := verdictOf(verdicts, key)
 			if selects(s, key) && v.LeftAlone == "" && len(v.Conflicts) == 0 && !v.Check {
