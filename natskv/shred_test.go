@@ -1,6 +1,7 @@
 package natskv_test
 
 import (
+	"bytes"
 	"testing"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -47,6 +48,18 @@ func TestASavedConsumerKeepsNoShreddedKey(t *testing.T) {
 	require.NoError(t, err)
 	assert.Contains(t, string(saved), "unacked")
 	assert.NotContains(t, string(saved), "annika")
+
+	// An earlier release has saved the keys. They go when the consumers are restored.
+	named := bytes.Replace(saved, []byte(`{"revision":2`), []byte(`{"key":"bob","revision":2`), 1)
+	require.NotEqual(t, saved, named)
+	require.NoError(t, b.Attach(ctx, "natskv-consumers", named))
+	nc, err := natskv.Connect(db)
+	require.NoError(t, err)
+	defer nc.Close()
+	saved, err = b.Attachment(ctx, "natskv-consumers")
+	require.NoError(t, err)
+	assert.NotContains(t, string(saved), "bob")
+
 	info, err := consumer(db).Info(ctx)
 	require.NoError(t, err)
 	assert.Equal(t, 1, info.NumAckPending)

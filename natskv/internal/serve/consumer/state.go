@@ -230,6 +230,9 @@ func (s *Set) load() (consumers []*Consumer) {
 			c.group = g
 			g.consumers[c] = true
 			consumers = append(consumers, c)
+			if len(saved.Unacked)+len(saved.Exceeded) > 0 { // Restore saves them again, in case they name keys
+				g.dirty.Store(true)
+			}
 		}
 		s.registry.mu.Unlock()
 	}
