@@ -97,6 +97,32 @@ func TestAnEarlierPlanRevivesNoShreddedKey(t *testing.T) {
 	assert.NoError(t, err)
 }
 
+func TestMarksOutliveTheirBucket(t *testing.T) {
+	apitest.Everywhere(t, func(t *testing.T, db *kv.DB) {
+		ctx := t.Context()
+		old := apitest.NewBucket(t, kv.New(), kv.Config{Bucket: "B"})
+		apitest.Put(t, old, "ann", "bob", "carl")
+		time.Sleep(time.Second) // only the time orders a shred and the writes of another bucket
+		var export bytes.Buffer
+		require.NoError(t, apitest.NewBucket(t, kv.New(), kv.Config{Bucket: "B"}).Export(ctx, &export))
+
+		require.NoError(t, apitest.NewBucket(t, db, kv.Config{Bucket: "B"}).Shred(ctx, "ann"))
+		require.NoError(t, db.DeleteBucket(ctx, "B"))
+		imported, err := db.Import(ctx, &export)
+		require.NoError(t, err)
+		require.NoError(t, imported.Shred(ctx, "bob"))
+		require.NoError(t, db.DeleteBucket(ctx, "B"))
+		names, err := db.BucketNames(ctx)
+		require.NoError(t, err)
+		assert.Empty(t, names)
+
+		changes, err := apitest.NewBucket(t, db, kv.Config{Bucket: "B"}).ChangesFrom(ctx, ">", old)
+		require.NoError(t, err)
+		require.Len(t, changes, 1)
+		assert.Equal(t, "carl", changes[0].Now.Key)
+	})
+}
+
 // addMarks makes it look as if the keys from 0 to n-1 had been shredded.
 func addMarks(b *kv.Bucket, n int) {
 	marks := make([]shred.Marks, n)
@@ -238,6 +264,14 @@ func TestShredOnAFullDisk(t *testing.T) {
 		require.ErrorIs(t, err, syscall.ENOSPC)
 		require.NoError(t, b.Shred(t.Context(), "annika"))
 		requireShredded(t, db, disk)
+
+		for i := 0; ; i++ {
+			if _, err = b.Put(t.Context(), fmt.Sprint("more.", i), make([]byte, 1000)); err != nil {
+				break
+			}
+		}
+		require.ErrorIs(t, err, syscall.ENOSPC)
+		require.NoError(t, db.DeleteBucket(t.Context(), "B"), "its marks need space too")
 	})
 }
 
