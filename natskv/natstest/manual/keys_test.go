@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -69,7 +70,11 @@ func rename(ctx context.Context, b *kv.Bucket, from, to string) error {
 		if err != nil {
 			return err
 		}
-		if err := tx.Create(to, e.Value, kv.Headers(e.Headers)); err != nil {
+		opts := []kv.PutOption{kv.Headers(e.Headers)}
+		if !e.Expires.IsZero() {
+			opts = append(opts, kv.KeyTTL(max(time.Until(e.Expires), time.Nanosecond)))
+		}
+		if err := tx.Create(to, e.Value, opts...); err != nil {
 			return err // kv.ErrKeyExists: the new name is taken
 		}
 		return tx.Delete(from)
@@ -96,6 +101,19 @@ func TestRenameLeavesTheHistoryUnderTheOldName(t *testing.T) {
 		history, err := b.History(ctx, "old")
 		require.NoError(t, err)
 		require.Len(t, history, 3)
+	})
+}
+
+func TestRenamedKeyStillExpires(t *testing.T) {
+	everywhere(t, func(t *testing.T, db *kv.DB) {
+		ctx, b := t.Context(), bucket(t, db, kv.Config{})
+		put(t, b, "old", "1", kv.KeyTTL(time.Hour))
+		old, err := b.Get(ctx, "old")
+		require.NoError(t, err)
+		require.NoError(t, rename(ctx, b, "old", "new"))
+		renamed, err := b.Get(ctx, "new")
+		require.NoError(t, err)
+		require.WithinDuration(t, old.Expires, renamed.Expires, time.Minute)
 	})
 }
 
