@@ -69,6 +69,24 @@ func TestDurationNeedsItsUnit(t *testing.T) {
 	}
 }
 
+// With such a TTL, a deleted key would lose its history at once, and a watcher could miss an expiry.
+func TestMarkerTTLNeedsItsUnit(t *testing.T) {
+	ctx, db := t.Context(), kv.New()
+	for field, cfg := range map[string]kv.Config{
+		"LimitMarkerTTL":  {Bucket: "b", LimitMarkerTTL: 60},
+		"DeleteMarkerTTL": {Bucket: "b", DeleteMarkerTTL: 86400},
+	} {
+		_, err := db.CreateOrUpdateBucket(ctx, cfg)
+		require.ErrorIs(t, err, kv.ErrInvalidConfig)
+		var details *kv.BucketError
+		require.ErrorAs(t, err, &details)
+		require.Equal(t, field, details.Field)
+	}
+	require.ErrorIs(t, errOf(db.Bucket(ctx, "b")), kv.ErrBucketNotFound)
+	short := kv.Config{Bucket: "b", LimitMarkerTTL: time.Millisecond, DeleteMarkerTTL: time.Millisecond}
+	require.NoError(t, errOf(db.CreateBucket(ctx, short)))
+}
+
 func TestStoredTTLWithoutAUnitOpens(t *testing.T) {
 	ctx, dir := t.Context(), t.TempDir()
 	db, err := kv.Open(dir)
