@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// A Slot holds the timelines of a database. kv.DB and kv.Bucket embed it, so a test kit needs no
-// hook to reach it. It has no exported methods, because those would become part of the API.
+// A Slot holds the timelines of a database. kv.DB and kv.Bucket embed it, so a test kit can reach
+// it. It has no exported methods, because those would become part of the API.
 type Slot struct {
 	timelines atomic.Pointer[[]*timeline] // copied on write; nil outside of tests
 

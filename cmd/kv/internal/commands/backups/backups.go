@@ -2,9 +2,9 @@
 // reads backups for all commands.
 //
 //	backup.go   backup; backup_points.go writes to a repository, and backup_server.go reads a server
-//	restore.go  restore
+//	restore.go  restore; setback.go records a restore of an earlier point, for refill
 //	refill.go   refill; package loss decides, refill_show.go prints, and refill_apply.go writes
-//	verify.go   verify; verify_repository.go checks a repository
+//	verify.go   verify; verify_repository.go checks a repository, and verify_age.go its newest point
 //	repair.go   repair
 //	report.go   the output of verify and repair
 package backups

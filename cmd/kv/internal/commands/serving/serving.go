@@ -2,7 +2,7 @@
 // implements the web interface.
 //
 //	serve.go   serve
-//	ui.go      ui; detach_unix.go and detach_other.go detach the browser
+//	ui.go      ui; browser.go opens the browser, and detach_unix.go and detach_other.go detach it
 //	listen.go  the loopback address of both
 package serving
 
