@@ -112,3 +112,18 @@ func TestMapRecoversAfterAPanicOfItsDecoder(t *testing.T) {
 	require.True(t, ok)
 	require.Equal(t, byte('r'), got)
 }
+
+func TestContextInterruptsAReadThatWaitsForAnUpdate(t *testing.T) {
+	b, err := kv.New().CreateBucket(t.Context(), kv.Config{Bucket: "b"})
+	require.NoError(t, err)
+	_, err = b.PutString(t.Context(), "k", "worse")
+	require.NoError(t, err)
+	done, cancel := context.WithCancel(t.Context())
+	cancel()
+	var m *typed.Map[int]
+	var waitErr error
+	m = decoding(b, func() { _, _, waitErr = m.Get(done, "k") })
+	_, _, err = m.Get(t.Context(), "k")
+	require.ErrorIs(t, err, typed.ErrInvalidValue)
+	require.ErrorIs(t, waitErr, context.Canceled)
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding"
 	"fmt"
+	"io"
 	"log"
 	"maps"
 	"math"
@@ -271,4 +272,43 @@ func TestTransact(t *testing.T) {
 	ann, err := users.Get(ctx, "ann")
 	require.NoError(t, err)
 	require.Equal(t, 2, ann.Value.Visits)
+}
+
+func TestValueErrorNamesOnlyARevisionThatExists(t *testing.T) {
+	err := &typed.ValueError{Bucket: "b", Key: "k", Err: io.EOF}
+	require.EqualError(t, err, `kv: invalid value of key "k" in bucket "b": EOF`)
+	err.Revision = 1
+	require.EqualError(t, err, `kv: invalid value of key "k" in bucket "b" at revision 1: EOF`)
+}
+
+func TestSequencesStop(t *testing.T) {
+	ctx, b := t.Context(), bucket(t)
+	_, err := b.Load(ctx, func(yield func(string, User) bool) {
+		for yield("no key", User{}) {
+		}
+	})
+	require.ErrorIs(t, err, kv.ErrInvalidKey)
+
+	_, err = b.Load(ctx, maps.All(map[string]User{"a": {}, "b": {}}))
+	require.NoError(t, err)
+	for e := range b.Entries(ctx, ">") {
+		require.Equal(t, "a", e.Key)
+		break
+	}
+	all, err := b.Map(">").All(ctx)
+	require.NoError(t, err)
+	for key := range all {
+		require.Equal(t, "a", key)
+		break
+	}
+
+	w, err := b.Watch(ctx, ">")
+	require.NoError(t, err)
+	w.Stop()
+	failures := 0
+	for _, err := range w.Events(ctx) {
+		failures++
+		require.Error(t, err)
+		require.Equal(t, 1, failures)
+	}
 }

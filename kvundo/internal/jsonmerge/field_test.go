@@ -20,6 +20,7 @@ var fieldExamples = []struct{ now, earlier, path, want string }{
 	{`{}`, `{"o":{"p":9,"q":9}}`, `o.p`, `{}`},
 	{`{"o":[0]}`, `{"o":{"p":9}}`, `o.p`, `{"o":[0]}`},
 	{`{"a.b":{"":0}}`, `{"a.b":{"":9}}`, `"a.b".""`, `{"a.b":{"":9}}`},
+	{`{"'a'":0,"a":0}`, `{"'a'":9,"a":9}`, `'a'`, `{"'a'":9,"a":0}`},
 }
 
 func TestWithReplacesOnlyOneField(t *testing.T) {
@@ -29,9 +30,30 @@ func TestWithReplacesOnlyOneField(t *testing.T) {
 		require.Equal(t, c.path, p.String())
 		require.Equal(t, c.want, string(Parse([]byte(c.now)).With(Parse([]byte(c.earlier)), p).Text))
 	}
-	for _, text := range []string{``, `.`, `a.`, `.a`, `a..b`, `"a"b`} {
+	for _, text := range []string{``, `.`, `a.`, `.a`, `a..b`, `"a"b`, `"a"bc`} {
 		_, err := ParsePath(text)
 		require.Error(t, err, text)
+	}
+}
+
+func TestPathOverlapsItsParentsAndItsFields(t *testing.T) {
+	for listed, want := range map[string]bool{Whole: true, "o": true, "o.p": true, "o.p.q": true, "o.pq": false, "p": false} {
+		assert.Equal(t, want, Path{"o", "p"}.Overlaps(listed), listed)
+	}
+}
+
+func TestOnlyARepeatedNameInAParentHidesAField(t *testing.T) {
+	p := Path{"o", "p"}
+	for text, want := range map[string][2]bool{
+		`{"o":{"p":1}}`:             {true, true},
+		`{"o":{"p":{"n":1,"n":2}}}`: {true, true},
+		`{"o":{}}`:                  {true, false},
+		`{"o":1}`:                   {true, false},
+		`{"o":{"p":1,"p":2}}`:       {false, false},
+		`1`:                         {false, false},
+	} {
+		o := Parse([]byte(text))
+		assert.Equal(t, want, [2]bool{o.Reaches(p), o.Has(p)}, text)
 	}
 }
 

@@ -22,6 +22,7 @@ var examples = []struct{ name, other, base, edited, want, conflicts string }{
 	{"omitted", `{"p":9,"l":[1],"n":1}`, `{"p":0,"l":[ ],"n":1}`, `{"n":2}`, `{"n":2,"p":9,"l":[1]}`, "(p)(l)"},
 	{"dropped", `{"p":9}`, `{"p":1}`, `{}`, `{}`, "[p]"},
 	{"removed, then zero", `{"p":9}`, `{}`, `{"p":0}`, `{"p":9}`, "(p)"},
+	{"removed, then set", `{"p":9}`, `{}`, `{"p":1}`, `{"p":1}`, "[p]"},
 	{"null and empty", `{"p":9,"q":9}`, `{"p":null,"q":[]}`, `{"p":"","q":null}`, `{"p":9,"q":9}`, "(p)(q)"},
 	{"two empty values", `{"p":9}`, `{"p":0}`, `{"p":""}`, `{"p":""}`, "[p]"},
 	{"null stays null", `{"p":null}`, `{"p":1}`, `{"p":1,"n":2}`, `{"p":null,"n":2}`, ""},
@@ -37,14 +38,20 @@ var examples = []struct{ name, other, base, edited, want, conflicts string }{
 	{"carried array", `{"l":[1]}`, `{"l":[0,{"a":1,"b":[]}]}`, `{"l":[ 0.0, {"b":[],"a":1} ]}`, `{"l":[1]}`, ""},
 	{"edited array", `{"l":[1,2]}`, `{"l":[0,2]}`, `{"l":[0,3]}`, `{"l":[0,3]}`, "[l]"},
 	{"longer array", `{"l":[1]}`, `{"l":[0]}`, `{"l":[0,0]}`, `{"l":[0,0]}`, "[l]"},
+	{"larger element", `{"l":[]}`, `{"l":[{"a":1}]}`, `{"l":[{"a":1,"b":2}]}`, `{"l":[{"a":1,"b":2}]}`, "[l]"},
 	{"duplicates", `{"p":9}`, `{"p":0}`, `{"p":0,"p":0,"n":1}`, `{"p":0,"p":0,"n":1}`, "[]"},
 	{"text written again", `on`, `off`, `off`, `off`, "[]"},
 	{"number written again", `9`, `0`, `0`, `0`, "[]"},
 	{"base is no JSON", `{"p":9}`, `oops`, `{"n":1}`, `{"n":1}`, "[]"},
+	{"base is truncated", `{"p":9}`, `{"p":`, `{"p": 9}`, `{"p": 9}`, ""},
+	{"other is truncated", `{"p":`, `{"p":0}`, `{"p":1}`, `{"p":1}`, "[]"},
+	{"edited is truncated", `{"p":9}`, `{"p":0}`, `{"p":`, `{"p":`, "[]"},
+	{"other is no object", `9`, `{"p":0}`, `{"p":1}`, `{"p":1}`, "[]"},
+	{"text corrected", `on`, `off`, `on`, `on`, ""},
 	{"created", absent, `{"p":0}`, `{"p":0,"n":1}`, `{"p":0,"n":1}`, "[]"},
 	{"deleted", `{"p":9}`, `{"p":0}`, absent, absent, "[]"},
 	{"empty is not absent", ``, absent, `x`, `x`, "[]"},
-	{"only reformatted", `{"p": 9}`, `{"p":9}`, absent, absent, ""},
+	{"only reformatted", ` {"p": 9}`, "\t{\"p\":9}", absent, absent, ""},
 	{"corrected", `{"p":9}`, `{"p":0}`, `{"p":9.0}`, `{"p":9.0}`, ""},
 }
 
@@ -93,6 +100,19 @@ func TestValuesBeyondTheLimitsAreAtoms(t *testing.T) {
 		assert.True(t, bytes.Equal(want, merged), name)
 		assert.Equal(t, c.isMerged, len(conflicts) == 0, name)
 	}
+}
+
+func TestConflictsEndAtTheSizeOfTheLargestValue(t *testing.T) {
+	const fields = 100
+	record := func(value int) []byte {
+		text := fmt.Appendf(nil, `{"%s":{"same":0`, strings.Repeat("o", maxSize/64))
+		for i := range fields {
+			text = fmt.Appendf(text, `,"f%d":%d`, i, value)
+		}
+		return append(text, "}}"...)
+	}
+	_, conflicts, _ := Merge(record(0), record(1), record(2))
+	assert.Equal(t, 64, len(conflicts))
 }
 
 func FuzzMerge(f *testing.F) {
@@ -144,6 +164,8 @@ func TestCarriedListsTheFieldsThatStillHaveTheValueOfTheBase(t *testing.T) {
 		{`on`, `off`, `off`, []string{Whole}},
 		{`on`, `off`, `auto`, nil},
 		{`off`, `off`, `off`, nil},
+		{`{"p":`, `{"p":0}`, `{"p":0}`, []string{Whole}},
+		{`{"p":9}`, `{"p":0}`, `{"p":`, nil},
 	} {
 		assert.Equal(t, c.want, Carried([]byte(c.base), []byte(c.other), []byte(c.edited)), c)
 	}
