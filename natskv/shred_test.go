@@ -2,7 +2,10 @@ package natskv_test
 
 import (
 	"bytes"
+	"fmt"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/stretchr/testify/assert"
@@ -63,4 +66,51 @@ func TestASavedConsumerKeepsNoShreddedKey(t *testing.T) {
 	info, err := consumer(db).Info(ctx)
 	require.NoError(t, err)
 	assert.Equal(t, 1, info.NumAckPending)
+}
+
+// The shred has more keys than a watcher may lag, and it is complete before the client reads.
+func TestAWatcherGetsEachPurgeOfALargeShred(t *testing.T) {
+	const keys = 20_000
+	managers := map[string]func(*testing.T, *kv.DB) jetstream.KeyValueManager{
+		"adapter": func(_ *testing.T, db *kv.DB) jetstream.KeyValueManager { return natskv.New(db) },
+		"connection": func(t *testing.T, db *kv.DB) jetstream.KeyValueManager {
+			nc, err := natskv.Connect(db)
+			require.NoError(t, err)
+			t.Cleanup(nc.Close)
+			js, err := jetstream.New(nc)
+			require.NoError(t, err)
+			return js
+		},
+	}
+	for name, manager := range managers {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				ctx, db := t.Context(), kv.New()
+				t.Cleanup(func() { assert.NoError(t, db.Close()) })
+				b, err := db.CreateBucket(ctx, kv.Config{Bucket: "B"})
+				require.NoError(t, err)
+				for i := range keys {
+					_, err = b.Put(ctx, fmt.Sprint("ann.", i), nil)
+					require.NoError(t, err)
+				}
+				client, err := manager(t, db).KeyValue(ctx, "B")
+				require.NoError(t, err)
+				w, err := client.WatchAll(ctx, jetstream.UpdatesOnly())
+				require.NoError(t, err)
+				defer w.Stop()
+				synctest.Wait()
+
+				require.NoError(t, b.Shred(ctx, "ann.>"))
+				synctest.Wait()
+				for i := range keys {
+					select {
+					case e := <-w.Updates():
+						require.Equal(t, jetstream.KeyValuePurge, e.Operation())
+					case <-time.After(time.Minute):
+						t.Fatalf("only %d purges have arrived", i)
+					}
+				}
+			})
+		})
+	}
 }

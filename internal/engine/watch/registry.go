@@ -20,6 +20,10 @@ type Registry struct {
 
 	withWrites int // how many of the open watchers have a Limit or an Observer
 
+	// Shreds is set while a shred writes its markers. Like removals, they do not count towards the
+	// limit of a watcher: they are erased at once, so a watcher that resumed after a lag would miss them.
+	Shreds bool
+
 	droppedBytes    int64 // memory of the versions dropped since the last idle check
 	minDroppedBytes int64 // the least droppedBytes between two idle checks
 
@@ -101,7 +105,7 @@ func (ws *Registry) notify(a *index.Addition) {
 			if shared == nil && !v.HoldsValue() && w.wantsValue(v) {
 				shared = bytes.Clone(a.Value)
 			}
-			if overflowed := w.enqueue(v, shared); overflowed && w.view.Load() == nil {
+			if overflowed := w.enqueue(v, shared, ws.Shreds); overflowed && w.view.Load() == nil {
 				lagged = append(lagged, w)
 			}
 		}
