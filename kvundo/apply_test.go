@@ -100,6 +100,39 @@ func TestFailedRollbackReturnsOnlyTheKeysThatItHasWritten(t *testing.T) {
 	assert.False(t, inBatches, "no concurrent write was the cause")
 }
 
+// The entries show only the end of the bucket's TTL, which each write starts again.
+func TestMergeKeepsADeadlineBeyondTheTTLOfTheBucket(t *testing.T) {
+	for _, opts := range []Options{{Merge: true, Until: Revision(2)}, {Fields: []string{"price"}}} {
+		for _, isBusy := range []bool{false, true} {
+			synctest.Test(t, func(t *testing.T) {
+				b, err := kv.New().CreateBucket(t.Context(), kv.Config{Bucket: "B", History: 20, TTL: time.Hour})
+				require.NoError(t, err)
+				deadline := time.Now().Add(90 * time.Minute)
+				put := func(value string) {
+					_, err := b.PutString(t.Context(), "k", value, kv.KeyTTL(time.Until(deadline)))
+					require.NoError(t, err)
+				}
+				put(`{"price":9}`)
+				put(`{"price":0}`)
+				put(`{"price":0,"note":1}`)
+				opts.Since = Revision(1)
+				plan, err := NewPlan(t.Context(), b, opts)
+				require.NoError(t, err)
+				if isBusy {
+					put(`{"price":0,"note":2}`)
+				}
+				time.Sleep(50 * time.Minute)
+				_, err = plan.Apply(t.Context())
+				require.NoError(t, err)
+				e, err := b.Get(t.Context(), "k")
+				require.NoError(t, err)
+				assert.Contains(t, string(e.Value), `"price":9`)
+				assert.WithinDuration(t, deadline, e.Expires, 0)
+			})
+		}
+	}
+}
+
 func TestBusyKeyIsMergedAgainUpToFiveTimes(t *testing.T) {
 	for _, opts := range []Options{{Merge: true, Until: Revision(2)}, {Fields: []string{"price"}}} {
 		for writes, price := range map[int]int{5: 9, 6: 0} {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -22,7 +23,7 @@ import (
 // The table of this file has a row for each way in which a value is written again. Its columns are
 // the keys of bucket B, which has a TTL of 30 hours or none:
 //
-//	own     expires in 5 hours by a TTL of its own, and has a header
+//	own     expires by a TTL of its own, before or after the TTL of the bucket would end it, and has a header
 //	aged    is 10 hours old, so it expires in 20 hours by the TTL of the bucket, or never
 //	ended   was permanent, and then got a deadline that has passed
 //	stale   is 31 hours old, so it has expired by the TTL of the bucket, if there is one
@@ -44,15 +45,18 @@ var lifeKeys = []lifeKey{{"aged", 5, 6}, {"ended", 3, 7}, {"stale", 1, 8}, {"own
 // lifeEpoch gives all exports the same times.
 var lifeEpoch = time.Now()
 
+// A lifeSetup has the TTL of bucket B, and the hours until the deadline of the key own.
+type lifeSetup struct{ ttl, ownHours time.Duration }
+
 // lifeExport returns an export of bucket B, with or without the writes of the job.
-func lifeExport(ttl time.Duration, isSpoiled bool) string {
+func lifeExport(setup lifeSetup, isSpoiled bool) string {
 	in := func(hours time.Duration) string { return lifeEpoch.Add(hours * time.Hour).Format(time.RFC3339Nano) }
 	var lines []string
 	add := func(key, price string, created time.Duration, more string) {
 		const format = `{"revision":%d,"key":%q,"operation":"PUT","created":%q,"value":"{\"p\":%s}"%s}`
 		lines = append(lines, fmt.Sprintf(format, len(lines)+1, key, in(created), price, more))
 	}
-	ownDeadline := fmt.Sprintf(`,"deadline":%q`, in(5))
+	ownDeadline := fmt.Sprintf(`,"deadline":%q`, in(setup.ownHours))
 	add("stale", "9", -31, "")
 	add("ended", "9", -10, "")
 	add("ended", "9", -10, fmt.Sprintf(`,"deadline":%q`, in(-3)))
@@ -64,7 +68,7 @@ func lifeExport(ttl time.Duration, isSpoiled bool) string {
 		}
 	}
 	const first = `{"format":"revkv-export","version":2,"config":{"bucket":"B","history":5,"ttl":%d},"newest":%d}`
-	return fmt.Sprintf(first+"\n%s\n"+`{"records":%[2]d}`+"\n", ttl, len(lines), strings.Join(lines, "\n"))
+	return fmt.Sprintf(first+"\n%s\n"+`{"records":%[2]d}`+"\n", setup.ttl, len(lines), strings.Join(lines, "\n"))
 }
 
 // A lifeRun is one row in one place.
@@ -229,12 +233,12 @@ func importLives(t *testing.T, export string) *kv.Bucket {
 }
 
 // prepare gives bucket B its state before a route.
-func (r *lifeRun) prepare(start lifeStart, ttl time.Duration) {
+func (r *lifeRun) prepare(start lifeStart, setup lifeSetup) {
 	r.withDB(func(ctx context.Context, db *kv.DB) {
 		_ = db.DeleteBucket(ctx, "B") // of the previous row
 		switch start {
 		case good, spoiled:
-			require.NoError(r.T, natskv.Move(ctx, db, importLives(r.T, lifeExport(ttl, start == spoiled))))
+			require.NoError(r.T, natskv.Move(ctx, db, importLives(r.T, lifeExport(setup, start == spoiled))))
 		case empty:
 			_, err := db.CreateBucket(ctx, r.good.Config())
 			require.NoError(r.T, err)
@@ -255,17 +259,18 @@ func lifeOf(t *testing.T, b *kv.Bucket, key string) string {
 func TestNoRouteExtendsALife(t *testing.T) {
 	t.Parallel()
 	server := clitest.NewServer(t)
-	for _, ttl := range []time.Duration{0, bucketTTL} {
+	for _, setup := range []lifeSetup{{0, 5}, {bucketTTL, 5}, {bucketTTL, 25}} {
+		ttl := setup.ttl
 		source := clitest.NewDirectory(t)
-		shared := lifeRun{export: clitest.TempFile(t, "B.jsonl", lifeExport(ttl, false)), good: importLives(t, lifeExport(ttl, false))}
+		shared := lifeRun{export: clitest.TempFile(t, "B.jsonl", lifeExport(setup, false)), good: importLives(t, lifeExport(setup, false))}
 		source.KV("import", shared.export)
 		shared.archive = clitest.ArchiveOf(t, source.Dir)
 		for _, route := range lifeRoutes {
 			for name, place := range map[string]func(*testing.T) *clitest.Place{"directory": clitest.NewDirectory, "cluster": server.In} {
-				t.Run(fmt.Sprint(route.name, ", TTL ", ttl.Hours(), ", ", name), func(t *testing.T) {
+				t.Run(fmt.Sprint(route.name, ", TTL ", ttl.Hours(), ", own ", int(setup.ownHours), ", ", name), func(t *testing.T) {
 					r := shared
 					r.Place = place(t)
-					r.prepare(route.start, ttl)
+					r.prepare(route.start, setup)
 					route.run(&r)
 					b, err := programOn(r.Place).Bucket(t.Context(), "B")
 					require.NoError(t, err)
@@ -280,7 +285,11 @@ func TestNoRouteExtendsALife(t *testing.T) {
 					if route.keepsAge {
 						aged = max(aged-10, 0)
 					}
-					assert.Equal(t, fmt.Sprintf("%s 5 %s", value, headers), lifeOf(t, b, "own"))
+					own := float64(setup.ownHours)
+					if ttl > 0 {
+						own = min(own, aged)
+					}
+					assert.Equal(t, fmt.Sprintf("%s %v %s", value, own, headers), lifeOf(t, b, "own"))
 					assert.Equal(t, fmt.Sprintf("%s %v []", value, aged), lifeOf(t, b, "aged"))
 					assert.NotContains(t, lifeOf(t, b, "ended"), `"p":9`)
 					if ttl > 0 {
@@ -301,7 +310,7 @@ func TestPlainBucketRestartsItsTTLOnlyForValuesThatAreAlive(t *testing.T) {
 	t.Parallel()
 	p, source := clitest.NewServer(t), clitest.NewDirectory(t)
 	var lines []string
-	for line := range strings.Lines(lifeExport(bucketTTL, false)) {
+	for line := range strings.Lines(lifeExport(lifeSetup{bucketTTL, 5}, false)) {
 		if !strings.Contains(line, `"own"`) && !strings.Contains(line, `"ended"`) {
 			lines = append(lines, line)
 		}
@@ -322,6 +331,27 @@ func TestPlainBucketRestartsItsTTLOnlyForValuesThatAreAlive(t *testing.T) {
 	}
 	p.Step("import " + export)
 	assert.Equal(t, "aged\n", p.KV("ls", "B").Out)
+}
+
+// A plain bucket with history starts its TTL again, but can keep a deadline that lies beyond it.
+func TestPlainBucketKeepsADeadlineBeyondItsTTL(t *testing.T) {
+	t.Parallel()
+	p, source := clitest.NewServer(t), clitest.NewDirectory(t)
+	export := clitest.TempFile(t, "B.jsonl", lifeExport(lifeSetup{bucketTTL, 25}, false))
+	source.KV("import", export)
+	archive := clitest.ArchiveOf(t, source.Dir)
+	revert := "revert B own --from " + archive + " -f"
+	for _, step := range []string{"import " + export + " --into B", "load B " + export, "refill " + archive + " B -f", revert} {
+		p.Step("add B --ttl 30h --history 5 --marker-ttl 1s")
+		p.Step(step)
+		var e struct{ Expires time.Time }
+		require.NoError(t, json.Unmarshal([]byte(p.KV("get", "B", "own", "--json").Out), &e))
+		assert.WithinDuration(t, lifeEpoch.Add(25*time.Hour), e.Expires, time.Minute, step)
+		if step == revert {
+			assert.Contains(t, p.Step(revert), "othing")
+		}
+		p.Step("del B -f")
+	}
 }
 
 func TestRefillRespectsARevocationAndNamesOtherSettings(t *testing.T) {

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/engine"
+	"github.com/revkv/kv/internal/outer/inside"
 )
 
 // A server cannot reproduce an entry exactly. It takes a TTL in whole seconds instead of a
@@ -51,7 +53,9 @@ func RemoveInstructions(headers map[string][]string, isDatabase bool) {
 	maps.DeleteFunc(headers, func(name string, _ []string) bool { return !CanRewrite(name, isDatabase) })
 }
 
-// OwnDeadline returns when an entry of a bucket expires by a TTL of its own, or the zero time.
+// OwnDeadline returns when an entry of a bucket expires by a TTL of its own, or the zero time. The
+// entry does not show a deadline that follows the end of the bucket's TTL. A write of the value starts
+// that TTL again, so it needs DeadlineIn or DeadlineBefore instead.
 func OwnDeadline(e kv.Entry, cfg kv.Config) time.Time {
 	if cfg.TTL > 0 && !e.Expires.Before(e.Created.Add(cfg.TTL)) {
 		return time.Time{}
@@ -59,20 +63,41 @@ func OwnDeadline(e kv.Entry, cfg kv.Config) time.Time {
 	return e.Expires
 }
 
-// IsRestored reports whether a key is already as close to its earlier state as a server can get.
+// DeadlineIn returns the own deadline of an entry that was read from b, or the zero time.
+func DeadlineIn(b *kv.Bucket, e kv.Entry) time.Time {
+	deadline := OwnDeadline(e, b.Config())
+	if !deadline.IsZero() || e.Expires.IsZero() {
+		return deadline
+	}
+	local := inside.KV.EngineOf(b).Engine
+	if v, _, _ := local.Revision(e.Key, e.Revision); v != nil && v.Deadline != 0 {
+		return time.Unix(0, local.Deadline(v)).UTC()
+	}
+	return time.Time{}
+}
+
+// DeadlineBefore returns the own deadline of the earlier value of a change, or the zero time.
+func DeadlineBefore(c *kv.Change) time.Time {
+	if c.Before.Operation != kv.Put || c.Deadline.Equal(time.Unix(0, engine.Exempt)) {
+		return time.Time{}
+	}
+	return c.Deadline
+}
+
+// IsRestored reports whether a key of b is already as close to its earlier state as a server can get.
 // That makes a rollback on a server idempotent. effectiveTTL returns the TTL that the bucket applies
 // in place of a requested one.
 //
 // A value with the deadline 15:00:00.4 that is restored at 14:30:00.0 gets a TTL of 1,800 seconds,
 // and expires at 15:00:00.0. An exact comparison would list that key again after every rollback.
-func IsRestored(c *kv.Change, cfg kv.Config, effectiveTTL func(time.Duration) time.Duration) bool {
+func IsRestored(c *kv.Change, b *kv.Bucket, effectiveTTL func(time.Duration) time.Duration) bool {
 	if c.Before.Operation != c.Now.Operation || !bytes.Equal(c.Before.Value, c.Now.Value) {
 		return false
 	}
 	if !SameHeaders(c.Before.Headers, c.Now.Headers) {
 		return false
 	}
-	want, have := OwnDeadline(c.Before, cfg), OwnDeadline(c.Now, cfg)
+	want, have := DeadlineBefore(c), DeadlineIn(b, c.Now)
 	if want.IsZero() || have.IsZero() {
 		return want.IsZero() && have.IsZero()
 	}

@@ -55,6 +55,8 @@ type Target interface {
 	// Newest returns the newest revision of a key, which can be a marker and need not have its value.
 	Newest(ctx context.Context, key string) (kv.Entry, error)
 	History(ctx context.Context, key string) ([]kv.Entry, error)
+	// OwnDeadline returns when the newest entry of a history expires by a TTL of its own, or zero.
+	OwnDeadline(e kv.Entry) time.Time
 	// Revert reverts changes atomically. If a key has changed again, the error matches
 	// kv.ErrRevisionMismatch. If there are too many for one commit, it matches errors.ErrUnsupported.
 	Revert(ctx context.Context, changes []kv.Change) error

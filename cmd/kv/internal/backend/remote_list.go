@@ -58,7 +58,7 @@ func (b *Remote) list(ctx context.Context, q onserver.Query) iter.Seq2[kv.Entry,
 }
 
 func (b *Remote) listedEntry(m *onserver.Message) kv.Entry {
-	return b.entry(&jetstream.RawStreamMsg{
+	return b.recordedEntry(&jetstream.RawStreamMsg{
 		Subject: m.Subject, Header: nats.Header(m.Header), Data: m.Data, Sequence: m.Revision, Time: m.Created,
 	})
 }
@@ -117,7 +117,7 @@ func (b *Remote) getRevisions(ctx context.Context, key string, n int) (list []kv
 		if err != nil {
 			return nil, b.keyError("history", key, from, err)
 		}
-		list = append(list, b.entry(msg))
+		list = append(list, b.recordedEntry(msg))
 		from = msg.Sequence + 1
 		misses = 0
 	}

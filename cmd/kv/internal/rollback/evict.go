@@ -26,7 +26,7 @@ func MayEvict(ctx context.Context, b backend.Bucket, changes []kv.Change, stamp 
 	}
 	size := status.Bytes
 	for _, c := range changes {
-		w := backend.Rewrite(cfg, c.Now.Key, c.Before, c.Now.Revision, b.Now())
+		w := backend.Rewrite(&c, b.Now())
 		w.Headers = stamp.Over(w.Headers)
 		added, err := backend.SizeOf(b, w)
 		if err != nil {
@@ -54,7 +54,7 @@ func TakeCensus(ctx context.Context, b backend.Bucket, changes []kv.Change) (Cen
 	}
 	for _, c := range changes {
 		if c.Before.Operation == kv.Put {
-			census[c.Now.Key] = onserver.OwnDeadline(c.Before, b.Config())
+			census[c.Now.Key] = onserver.DeadlineBefore(&c)
 		} else {
 			delete(census, c.Now.Key)
 		}

@@ -86,11 +86,8 @@ func CheckHistoryKept(b backend.Bucket, reverted []kv.Change) error {
 	if !isRemote || backend.IsPlain(b) || !remote.StreamConfig().AllowRollup {
 		return nil
 	}
-	cfg := b.Config()
 	for i := range reverted {
-		c := &reverted[i]
-		hasTTL := c.Before.Operation == kv.Put && !onserver.OwnDeadline(c.Before, cfg).IsZero()
-		if hasTTL && c.Now.Revision > 0 {
+		if c := &reverted[i]; !onserver.DeadlineBefore(c).IsZero() && c.Now.Revision > 0 {
 			return errors.New("a value with a TTL has removed the history of its key")
 		}
 	}

@@ -5,7 +5,6 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
-	"github.com/revkv/kv/internal/outer/onserver"
 )
 
 // An inheritance is what a write takes from the value that it replaces: the deadline unless --ttl or
@@ -17,13 +16,13 @@ type inheritance struct {
 
 // inheritanceOf returns what a write takes from the newest revision of its key, and records that if a
 // later pass needs it. If the key has no value, it returns the record.
-func (l *loader) inheritanceOf(key string, newest kv.Entry, cfg kv.Config, sameValue bool) inheritance {
+func (l *loader) inheritanceOf(b backend.Bucket, key string, newest kv.Entry, sameValue bool) inheritance {
 	if newest.Operation != kv.Put {
 		return l.recordedInheritance(key)
 	}
 	var in inheritance
 	if !l.ttlGiven {
-		in.deadline = onserver.OwnDeadline(newest, cfg)
+		in.deadline = b.OwnDeadline(newest)
 	}
 	if sameValue {
 		in.headers = newest.Headers
