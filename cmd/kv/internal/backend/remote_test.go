@@ -121,7 +121,7 @@ func TestRevertOfAnExpiredValueDeletesNoNewKey(t *testing.T) {
 	_, err := b.PutString(t.Context(), "lease", "written since the plan")
 	require.NoError(t, err)
 	expired := kv.Entry{Key: "lease", Operation: kv.Put, Expires: time.Now().Add(-time.Hour)}
-	done, err := remote.RevertChanges(t.Context(), []kv.Change{{Before: expired, Now: kv.Entry{Key: "lease"}}}, &Stamp{})
+	done, err := remote.RevertChanges(t.Context(), []kv.Change{{Before: expired, Now: kv.Entry{Key: "lease"}, Deadline: expired.Expires}}, &Stamp{})
 	require.NoError(t, err)
 	require.Zero(t, done)
 	_, err = b.Get(t.Context(), "lease")
