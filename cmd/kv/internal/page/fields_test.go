@@ -87,10 +87,12 @@ func testRollbackOfAField(t *testing.T, newSite siteFunc, source, end string) {
 	p := s.preview(at, parameters...)
 	assert.Equal(t, []string{"deleted"}, p.Spared.NoObject)
 	repriced := record(7, 1)
+	var repeated []rollback.Conflict
 	if end == "alone" {
 		repriced = record(9, 1)
 		assert.Equal(t, []rollback.FieldCount{{Field: "price", Keys: 6}, {Field: "note", Keys: 1}}, p.Fields)
-		assert.Empty(t, p.Conflicts)
+		repeated = []rollback.Conflict{{Field: "price", Keys: []string{"repriced"}, IsRepeated: true}}
+		assert.Equal(t, repeated, p.Conflicts)
 	} else {
 		assert.Equal(t, []rollback.FieldCount{{Field: "price", Keys: 5}}, p.Fields)
 		assert.Equal(t, []rollback.Conflict{{Field: "price", Keys: []string{"repriced"}}}, p.Conflicts)
@@ -108,7 +110,8 @@ func testRollbackOfAField(t *testing.T, newSite siteFunc, source, end string) {
 		"corrected": record(5, 1), "edited": record(9, 2), "late": record(9, 3), "new": record(0, 0),
 		"plain": record(9, 1), "repriced": repriced, "unselected": record(0, 1),
 	}, s.values(""))
-	require.Len(t, result.Conflicts, 1)
+	require.Len(t, result.Conflicts, 1+len(repeated))
+	assert.Subset(t, result.Conflicts, repeated)
 	assert.Contains(t, result.Conflicts[0].Keys, "corrected")
 
 	require.Equal(t, http.StatusOK, s.apply(result.Undo.At, result.Undo.Plan, nil))
