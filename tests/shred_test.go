@@ -95,6 +95,12 @@ func TestAnEarlierPlanRevivesNoShreddedKey(t *testing.T) {
 	require.Len(t, changes, 1)
 	_, err = b.Write(ctx, changes[0].Revert())
 	assert.NoError(t, err)
+
+	apitest.Put(t, b, "ann")
+	changes, err = b.ChangesFrom(ctx, "ann", old)
+	require.NoError(t, err)
+	require.Len(t, changes, 1, "it is a new key, and not the successor of an expired one")
+	assert.Zero(t, changes[0].Before.Revision)
 }
 
 func TestMarksOutliveTheirBucket(t *testing.T) {
@@ -294,6 +300,29 @@ func TestShredRewritesOnlyTheSegmentsOfItsKeys(t *testing.T) {
 		var archive bytes.Buffer
 		require.NoError(t, db.Backup(t.Context(), &archive))
 		assert.True(t, bytes.Contains(archive.Bytes(), []byte("superseded")))
+	})
+}
+
+func TestRewritingAfterAPurgeLoadsNoOtherKey(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, disk := t.Context(), crashfs.New()
+		db, err := kv.Open("db", kv.FileSystem(disk), kv.SegmentSize(4096))
+		require.NoError(t, err)
+		fillAroundSecret(t, db, false)
+		require.NoError(t, db.Close())
+		db, err = kv.Open("db", kv.FileSystem(disk), kv.SegmentSize(4096), kv.LoadOnDemand())
+		require.NoError(t, err)
+		defer db.Close()
+		b, err := db.Bucket(ctx, "B")
+		require.NoError(t, err)
+		_, err = b.Purge(ctx, "annika")
+		require.NoError(t, err)
+		require.NoError(t, inside.KV.CompactKeys(ctx, b, "annika", ""))
+		assert.True(t, inside.KV.EngineOf(b).IsPartial())
+		requireGone(t, db, disk, "TOPSECRET")
+		others, err := apitest.Listed(b.Entries(ctx, "other.*"))
+		require.NoError(t, err)
+		assert.Len(t, others, 57)
 	})
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/outer/inside"
 )
 
 // A call does the same in each database, and returns its result as text.
@@ -266,6 +267,9 @@ func (l *life) largeCall() call {
 		{4, "Erase", manySteps, func(h *handle) string { return show(h.Erase(ctx, key, revision)) }},
 		{1, "Erase the pattern", manySteps, func(h *handle) string { return show(h.Erase(ctx, pattern, revision)) }},
 		{1, "Shred", manySteps, func(h *handle) string { return show(h.Shred(ctx, key)) }},
+		{3, "Purge and rewrite", manySteps, func(h *handle) string {
+			return show(show(h.Purge(ctx, key)), inside.KV.CompactKeys(ctx, h.Bucket, key, ""))
+		}},
 		{1, "Undo", manySteps | undoes, func(h *handle) string { return show(h.Undo(ctx, key, revision)) }},
 		{1, "RevertAll", manySteps | undoes, func(h *handle) string { return show(h.RevertAll(ctx, pattern, at)) }},
 		{1, "Transact with " + other, manySteps, func(h *handle) string {
