@@ -184,6 +184,49 @@ func repeatShred(t *testing.T, image *crashfs.FS) {
 	require.NoError(t, db.Close())
 }
 
+// crashesDuring returns the disk after a kill and after a power cut, before each call that changes it.
+func crashesDuring(disk *crashfs.FS, work func()) (images []*crashfs.FS) {
+	var mu sync.Mutex
+	rng := rand.New(rand.NewPCG(1, 2))
+	disk.Before(func(c crashfs.Call) {
+		mu.Lock()
+		defer mu.Unlock()
+		if c.Kind.Changes() {
+			images = append(images, disk.Everything(), disk.Mix(rng))
+		}
+	})
+	work()
+	synctest.Wait()
+	disk.Before(nil)
+	return images
+}
+
+func TestMarksSurviveACrashDuringADeletion(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := crashfs.New()
+		db, err := kv.Open("db", kv.FileSystem(disk))
+		require.NoError(t, err)
+		defer db.Close()
+		require.NoError(t, fillAroundSecret(t, db, false).Shred(t.Context(), "annika"))
+		images := crashesDuring(disk, func() {
+			require.NoError(t, db.DeleteBucket(t.Context(), "B"))
+			apitest.NewBucket(t, db, kv.Config{Bucket: "B"})
+			require.NoError(t, db.DeleteBucket(t.Context(), "B"))
+		})
+		require.NotEmpty(t, images)
+		for _, image := range images {
+			restarted, err := kv.Open("db", kv.FileSystem(image))
+			require.NoError(t, err)
+			b, err := restarted.Bucket(t.Context(), "B")
+			if err != nil {
+				b = apitest.NewBucket(t, restarted, kv.Config{Bucket: "B"})
+			}
+			assert.Equal(t, 1, inside.KV.ShredSource(b).Marks.Len())
+			require.NoError(t, restarted.Close())
+		}
+	})
+}
+
 func TestShredSurvivesACrashAtEachCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := crashfs.New()
@@ -191,18 +234,11 @@ func TestShredSurvivesACrashAtEachCall(t *testing.T) {
 		require.NoError(t, err)
 		b := fillAroundSecret(t, db, false)
 		require.NoError(t, db.Sync(t.Context()))
-		var mu sync.Mutex
-		var images []*crashfs.FS
-		rng := rand.New(rand.NewPCG(1, 2))
-		disk.Before(func(c crashfs.Call) {
-			mu.Lock()
-			defer mu.Unlock()
-			if c.Kind.Changes() {
-				images = append(images, disk.Everything(), disk.Mix(rng))
-			}
+		images := crashesDuring(disk, func() {
+			_, err := b.PutString(t.Context(), "annika", strings.Repeat("TOPSECRET, torn", 200))
+			require.NoError(t, err)
+			require.NoError(t, b.Shred(t.Context(), "annika"))
 		})
-		require.NoError(t, b.Shred(t.Context(), "annika"))
-		disk.Before(nil)
 
 		cut := disk.Strict()
 		for _, f := range cut.Files() {
