@@ -8,6 +8,9 @@ import (
 	"github.com/revkv/kv"
 )
 
+// Purged is the kvundo.Reason for a key that the bucket has purged since its value in the backup.
+const Purged = "purged"
+
 // Options extend kvundo.Options.
 type Options struct {
 	// Prefix selects keys, together with the pattern.
