@@ -95,6 +95,38 @@ func TestAnEarlierPlanRevivesNoShreddedKey(t *testing.T) {
 	require.Len(t, changes, 1)
 	_, err = b.Write(ctx, changes[0].Revert())
 	assert.NoError(t, err)
+
+	apitest.Put(t, b, "ann")
+	changes, err = b.ChangesFrom(ctx, "ann", old)
+	require.NoError(t, err)
+	require.Len(t, changes, 1, "it is a new key, and not the successor of an expired one")
+	assert.Zero(t, changes[0].Before.Revision)
+}
+
+func TestMarksOutliveTheirBucket(t *testing.T) {
+	apitest.Everywhere(t, func(t *testing.T, db *kv.DB) {
+		ctx := t.Context()
+		old := apitest.NewBucket(t, kv.New(), kv.Config{Bucket: "B"})
+		apitest.Put(t, old, "ann", "bob", "carl")
+		time.Sleep(time.Second) // only the time orders a shred and the writes of another bucket
+		var export bytes.Buffer
+		require.NoError(t, apitest.NewBucket(t, kv.New(), kv.Config{Bucket: "B"}).Export(ctx, &export))
+
+		require.NoError(t, apitest.NewBucket(t, db, kv.Config{Bucket: "B"}).Shred(ctx, "ann"))
+		require.NoError(t, db.DeleteBucket(ctx, "B"))
+		imported, err := db.Import(ctx, &export)
+		require.NoError(t, err)
+		require.NoError(t, imported.Shred(ctx, "bob"))
+		require.NoError(t, db.DeleteBucket(ctx, "B"))
+		names, err := db.BucketNames(ctx)
+		require.NoError(t, err)
+		assert.Empty(t, names)
+
+		changes, err := apitest.NewBucket(t, db, kv.Config{Bucket: "B"}).ChangesFrom(ctx, ">", old)
+		require.NoError(t, err)
+		require.Len(t, changes, 1)
+		assert.Equal(t, "carl", changes[0].Now.Key)
+	})
 }
 
 // addMarks makes it look as if the keys from 0 to n-1 had been shredded.
@@ -238,6 +270,14 @@ func TestShredOnAFullDisk(t *testing.T) {
 		require.ErrorIs(t, err, syscall.ENOSPC)
 		require.NoError(t, b.Shred(t.Context(), "annika"))
 		requireShredded(t, db, disk)
+
+		for i := 0; ; i++ {
+			if _, err = b.Put(t.Context(), fmt.Sprint("more.", i), make([]byte, 1000)); err != nil {
+				break
+			}
+		}
+		require.ErrorIs(t, err, syscall.ENOSPC)
+		require.NoError(t, db.DeleteBucket(t.Context(), "B"), "its marks need space too")
 	})
 }
 
@@ -260,6 +300,29 @@ func TestShredRewritesOnlyTheSegmentsOfItsKeys(t *testing.T) {
 		var archive bytes.Buffer
 		require.NoError(t, db.Backup(t.Context(), &archive))
 		assert.True(t, bytes.Contains(archive.Bytes(), []byte("superseded")))
+	})
+}
+
+func TestRewritingAfterAPurgeLoadsNoOtherKey(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, disk := t.Context(), crashfs.New()
+		db, err := kv.Open("db", kv.FileSystem(disk), kv.SegmentSize(4096))
+		require.NoError(t, err)
+		fillAroundSecret(t, db, false)
+		require.NoError(t, db.Close())
+		db, err = kv.Open("db", kv.FileSystem(disk), kv.SegmentSize(4096), kv.LoadOnDemand())
+		require.NoError(t, err)
+		defer db.Close()
+		b, err := db.Bucket(ctx, "B")
+		require.NoError(t, err)
+		_, err = b.Purge(ctx, "annika")
+		require.NoError(t, err)
+		require.NoError(t, inside.KV.CompactKeys(ctx, b, "annika", ""))
+		assert.True(t, inside.KV.EngineOf(b).IsPartial())
+		requireGone(t, db, disk, "TOPSECRET")
+		others, err := apitest.Listed(b.Entries(ctx, "other.*"))
+		require.NoError(t, err)
+		assert.Len(t, others, 57)
 	})
 }
 
