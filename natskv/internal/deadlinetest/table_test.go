@@ -300,6 +300,7 @@ func (d door) typedTable() deadlines.Table {
 		"Bucket.GetRevision":   onNumbers(func(ctx ctx, b numbers) error { return errOf(b.GetRevision(ctx, key, 1)) }),
 		"Bucket.History":       onNumbers(func(ctx ctx, b numbers) error { return listed(ctx, errOf(b.History(ctx, key))) }),
 		"Bucket.Put":           onNumbers(func(ctx ctx, b numbers) error { return errOf(b.Put(ctx, key, 0)) }),
+		"Bucket.PutString":     onNumbers(func(ctx ctx, b numbers) error { return errOf(b.PutString(ctx, key, "0")) }),
 		"Bucket.Update":        onNumbers(func(ctx ctx, b numbers) error { return errOf(b.Update(ctx, key, 0, newest)) }),
 		"Bucket.Watch":         onNumbers(func(ctx ctx, b numbers) error { return errOf(b.Watch(ctx, key)) }),
 		"Bucket.WatchAll":      onNumbers(func(ctx ctx, b numbers) error { return errOf(b.WatchAll(ctx)) }),
