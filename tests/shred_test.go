@@ -62,6 +62,29 @@ func TestShredRemovesOnlyItsKeys(t *testing.T) {
 	})
 }
 
+func TestShredPurgesEachKeyOnceAndInOrder(t *testing.T) {
+	b := apitest.NewBucket(t, kv.New(), kv.Config{Bucket: "B", History: 2})
+	apitest.Put(t, b, "c", "a", "c", "b", "a")
+	w, err := b.Watch(t.Context(), ">", kv.UpdatesOnly(), kv.EveryRevision(1))
+	require.NoError(t, err)
+	defer w.Stop()
+	require.NoError(t, b.Shred(t.Context(), ">"))
+	var keys []string
+	for e, ok, err := w.Poll(); ok || err != nil; e, ok, err = w.Poll() {
+		require.NoError(t, err, "the markers do not count towards the limit")
+		keys = append(keys, e.Key)
+	}
+	assert.Equal(t, []string{"a", "b", "c"}, keys)
+}
+
+func TestAReplicaCannotShred(t *testing.T) {
+	replica, err := kv.New().NewReplica(t.Context(), kv.Config{Bucket: "B"}, []byte("{}"))
+	require.NoError(t, err)
+	require.NoError(t, replica.Publish())
+	assert.ErrorIs(t, replica.Bucket().Shred(t.Context(), "ann"), kv.ErrReplica)
+	assert.Zero(t, inside.KV.ShredSource(replica.Bucket()).Marks.Len())
+}
+
 // With History 1, only the absence of holes proves that a key is new.
 func TestShredLeavesNoHole(t *testing.T) {
 	b := apitest.NewBucket(t, kv.New(), kv.Config{Bucket: "B"})

@@ -125,6 +125,7 @@ func readModelBucket(ctx context.Context, b *kv.Bucket) (*modelBucket, error) {
 		return nil, err
 	}
 	read := &modelBucket{int(status.Config.History), status.Config.Description, status.Newest, map[string][]modelEntry{}}
+	unread := status.Values
 	for _, key := range modelKeys {
 		history, err := b.History(ctx, key)
 		if err != nil && !errors.Is(err, kv.ErrKeyNotFound) {
@@ -140,6 +141,10 @@ func readModelBucket(ctx context.Context, b *kv.Bucket) (*modelBucket, error) {
 			}
 			read.keys[key] = append(read.keys[key], entry)
 		}
+		unread -= len(history)
+	}
+	if unread != 0 {
+		return nil, fmt.Errorf("bucket %s has %d revisions of other keys", b.Name(), unread)
 	}
 	return read, nil
 }
