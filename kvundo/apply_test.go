@@ -5,6 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -13,12 +16,15 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/outer/undo"
 )
 
 // A busyTarget has a service that writes right before each attempt of a rollback.
 type busyTarget struct {
 	bucketTarget
-	before  func(changes []kv.Change) error
+	before func(changes []kv.Change) error
+
+	mu      sync.Mutex
 	commits []int // their sizes
 }
 
@@ -28,6 +34,8 @@ func (b *busyTarget) Revert(ctx context.Context, changes []kv.Change) error {
 	}
 	err := b.bucketTarget.Revert(ctx, changes)
 	if err == nil {
+		b.mu.Lock()
+		defer b.mu.Unlock()
 		b.commits = append(b.commits, len(changes))
 	}
 	return err
@@ -130,6 +138,107 @@ func TestMergeKeepsADeadlineBeyondTheTTLOfTheBucket(t *testing.T) {
 				assert.WithinDuration(t, deadline, e.Expires, 0)
 			})
 		}
+	}
+}
+
+func TestRollbackStopsAtTheFirstError(t *testing.T) {
+	errFull := errors.New("the server is full")
+	for _, c := range []struct {
+		keys int
+		err  error
+	}{{1, errFull}, {2, errFull}, {2, kv.ErrRevisionMismatch}} { // no key explains that mismatch
+		b, plan := spoiled(t, c.keys, Options{})
+		attempts := 0
+		b.before = func([]kv.Change) error {
+			attempts++
+			return c.err
+		}
+		verdicts, _, err := plan.applyTo(t.Context(), b)
+		assert.ErrorIs(t, err, c.err)
+		assert.Empty(t, verdicts)
+		assert.Equal(t, 1, attempts)
+	}
+}
+
+func TestRollbackOnATargetWithoutBatches(t *testing.T) {
+	const keys = 300
+	for _, failure := range []error{nil, errors.New("the server is full")} {
+		b, plan := spoiled(t, keys, Options{})
+		var attempts atomic.Int64
+		b.before = func(changes []kv.Change) error {
+			if len(changes) > 1 {
+				return errors.ErrUnsupported
+			}
+			attempts.Add(1)
+			return failure
+		}
+		verdicts, _, err := plan.applyTo(t.Context(), b)
+		require.ErrorIs(t, err, failure)
+		if failure == nil {
+			assert.Equal(t, plan.Keys, verdicts)
+			assert.Len(t, b.commits, keys)
+		} else {
+			assert.Empty(t, verdicts)
+			assert.Less(t, int(attempts.Load()), keys)
+		}
+	}
+}
+
+// A replica can lack the write that its server reports.
+func TestKeyWhoseNewWriteIsNotVisibleIsLeftAlone(t *testing.T) {
+	b, plan := spoiled(t, 1, Options{Merge: true})
+	attempts := 0
+	b.before = func([]kv.Change) error {
+		attempts++
+		return kv.ErrRevisionMismatch
+	}
+	verdicts, _, err := plan.applyTo(t.Context(), b)
+	require.NoError(t, err)
+	assert.Equal(t, []Verdict{{Key: "k0", LeftAlone: WrittenLater}}, verdicts)
+	assert.Equal(t, 1, attempts)
+}
+
+func TestPlanWithoutChangesCommitsNothing(t *testing.T) {
+	b, plan := spoiled(t, 1, Options{Pattern: "other"})
+	b.before = func([]kv.Change) error { return nil }
+	_, _, err := plan.applyTo(t.Context(), b)
+	require.NoError(t, err)
+	assert.Empty(t, b.commits)
+}
+
+// The scripts are those of proof_test.go. After the word "server", the plan is for a server.
+func TestWritesBetweenThePlanAndApply(t *testing.T) {
+	for _, c := range []struct {
+		history                 uint8
+		script, meanwhile, want string
+	}{
+		{5, "p9n1 at [p0n1] other merge", "erase", "later"},
+		{5, "p9n1 at [p0n1] merge", "<p0n2>", "p9n2"},
+		{5, "p9n1 at [p0n1] field", "<p0n2>", "<p9n2>"},
+		{5, "p9n1 at [p0n1] merge", "erase1 p0n2", "p9n2"},
+		{5, "p9n1 at [p0n1] merge", "erase - p1n2", `conflicts [""]`},
+		{2, "p9n1 at [p0n1] merge", "p0n2 p0n3", "p9n3 shallow"},
+		{2, "p9n1 at [p0n1] field", "p0n2 p0n3", "p9n3"},
+		{2, "p9n1 at [p0n1/1h] field", "p0n2 p0n3", "p9n3"},
+
+		// On a server, a value with a TTL removes the history of its key.
+		{5, "p9n1 at [p0n1] field", "erase p0n2/1h", "later"},
+		{5, "server p9n1 at [p0n1] field", "erase p0n2/1h", "p9n2 with TTL"},
+		{5, "server p9n1 at [p0n1] field", "erase p0n2", "later"},
+	} {
+		t.Run(c.script+", then "+c.meanwhile, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				script, onServer := strings.CutPrefix(c.script, "server ")
+				m, s := stage(t, c.history, script)
+				plan, _, err := internals{}.NewPlan(t.Context(), m.b, *s, undo.Options{OnServer: onServer})
+				require.NoError(t, err)
+				m.performAll(s, c.meanwhile)
+				verdicts, err := plan.Apply(t.Context())
+				require.NoError(t, err)
+				checkForm(t, verdicts)
+				assert.Equal(t, c.want, m.describeApplied(verdictOf(verdicts, "a"), false))
+			})
+		})
 	}
 }
 

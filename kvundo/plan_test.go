@@ -118,6 +118,12 @@ func TestOptionsThatAreProbablyAMistakeAreRejected(t *testing.T) {
 			assert.ErrorIs(t, err, c.want, name)
 		}
 
+		var noContext context.Context
+		_, err := kvundo.NewPlan(noContext, s.Bucket, kvundo.Options{Since: since})
+		assert.ErrorIs(t, err, kv.ErrInvalidOption)
+		_, err = kvundo.NewPlan(t.Context(), nil, kvundo.Options{Since: since})
+		assert.ErrorIs(t, err, kv.ErrInvalidOption)
+
 		plan, err := kvundo.NewPlan(t.Context(), s.Bucket, kvundo.Options{Since: tooEarly, By: job, From: s.repository})
 		require.NoError(t, err, "with a writer, each key has an earlier state of its own")
 		assert.Len(t, plan.Keys, 2)
@@ -231,10 +237,12 @@ func TestEditOfAWriteThatHasExpiredSinceIsNamed(t *testing.T) {
 func TestErrorOfAMistypedHeaderHasTheOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := spoiledShop(t, "B")
+		s.put("c", 0, kv.Headers(map[string][]string{"Tag": {"x", "x", "y"}}))
+		others := map[kvundo.Writer]int{job[0]: 3, {Name: "Tag", Value: "x"}: 1, {Name: "Tag", Value: "y"}: 1}
 		typo := kvundo.Writer{Name: "Job", Value: "14"}
 		for _, from := range []string{"", s.repository} { // a write that both have counts once
 			_, err := kvundo.NewPlan(t.Context(), s.Bucket, kvundo.Options{Since: kvundo.Revision(2), By: []kvundo.Writer{typo}, From: from})
-			assert.Equal(t, &kvundo.NoWriterError{Writer: typo, Others: map[kvundo.Writer]int{job[0]: 3}}, err)
+			assert.Equal(t, &kvundo.NoWriterError{Writer: typo, Others: others}, err)
 			assert.EqualError(t, err, `kv: plan rollback: no write in the range has the header "Job: 14"`)
 		}
 	})
@@ -273,6 +281,9 @@ func TestUnknownStateStopsARollbackUnlessItIsPartial(t *testing.T) {
 			assert.ErrorIs(t, err, kv.ErrHistoryTrimmed)
 			assert.Equal(t, `{"price":0}`, s.value("a"))
 
+			_, err = undo(kvundo.Options{Pattern: "b"})
+			assert.ErrorIs(t, err, kv.ErrHistoryTrimmed)
+
 			verdicts, err := undo(kvundo.Options{Partial: true})
 			require.NoError(t, err)
 			assert.Equal(t, kvundo.Verdict{Key: "b", LeftAlone: kvundo.UnknownState}, verdicts[1])
@@ -309,10 +320,11 @@ func TestArgumentsArePrivate(t *testing.T) {
 		s := spoiledShop(t, "B")
 		buffer := []byte("Job41")
 		text := unsafe.String(&buffer[0], len(buffer))
-		by := []kvundo.Writer{{Name: text[:3], Value: text[3:]}}
+		by := []kvundo.Writer{{Name: text[:3], Value: text[3:]}, {}}[:1]
 		plan, err := kvundo.NewPlan(t.Context(), s.Bucket, kvundo.Options{Since: kvundo.Revision(2), By: by, Merge: true, Pattern: "a"})
 		require.NoError(t, err)
 		copy(buffer, "xxxxx")
+		assert.Zero(t, by[:2][1], "the spare capacity")
 		by[0] = kvundo.Writer{}
 		s.put("a", 1, ofJob) // Apply must still recognize the job
 		verdicts, err := plan.Apply(t.Context())

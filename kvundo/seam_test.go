@@ -1,0 +1,110 @@
+package kvundo
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv"
+	repo "github.com/revkv/kv/internal/outer/repository"
+	"github.com/revkv/kv/internal/outer/undo"
+)
+
+// These tests use the scripts of proof_test.go with the options that only the command sets.
+
+func TestPlanForAServer(t *testing.T) {
+	server := undo.Options{OnServer: true}
+	for _, c := range []struct {
+		script string
+		extras undo.Options
+		want   string
+	}{
+		{"[1/1h] at [1/1h]", undo.Options{}, "[1] with TTL"},
+		{"[1/1h] at [1/1h]", server, ""}, // it keeps no deadline more exactly
+		{"[1/1h] at [1/2h]", server, "[1] with TTL"},
+		{"at other", undo.Options{Reached: 2}, "unnamed"},
+		{"at other", undo.Options{Reached: 3}, "unnamed"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			m, s := stage(t, 5, c.script)
+			plan, _, err := internals{}.NewPlan(t.Context(), m.b, *s, c.extras)
+			require.NoError(t, err)
+			assert.Equal(t, c.want, m.describe(plan.Keys, plan.Gone), c.script)
+		})
+	}
+}
+
+func TestSavedValueReturnsToAServerWithoutItsInstructions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, s := stage(t, 1, "replica")
+		headers := map[string][]string{"Author": {"ann"}, "Nats-Expected-Last-Subject-Sequence": {"0"}}
+		m.replicate("a", scriptedWrite{value: "1", headers: headers})
+		m.performAll(s, "save at [2] save")
+		plan, _, err := internals{}.NewPlan(t.Context(), m.b, *s, undo.Options{OnServer: true})
+		require.NoError(t, err)
+		assert.Equal(t, map[string][]string{"Author": {"ann"}}, plan.Keys[0].Change.Before.Headers)
+	})
+}
+
+func TestPointThatCannotConfirmAValueFailsThePlan(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, s := stage(t, 1, "replica 1 save")
+		errBehind := errors.New("the server does not respond")
+		catchUp := func(context.Context) (map[string]error, error) { return map[string]error{"B": errBehind}, nil }
+		sameStream := func(string) bool { return true }
+		w, err := repo.OpenWriter(m.db, m.repository, repo.Options{Keep: time.Hour, CatchUp: catchUp, SameStream: sameStream})
+		require.NoError(t, err)
+		_, err = w.Save(t.Context())
+		require.ErrorIs(t, err, repo.ErrPartial)
+		require.NoError(t, w.Close())
+		m.performAll(s, "at [2] save")
+
+		_, err = NewPlan(t.Context(), m.b, *s)
+		assert.ErrorIs(t, err, repo.ErrPartial)
+		assert.ErrorContains(t, err, "read a point of "+m.repository)
+
+		readPoint := func(time.Time, func(*kv.Bucket) error) error { return errBehind }
+		_, _, err = internals{}.NewPlan(t.Context(), m.b, *s, undo.Options{ReadPoint: readPoint})
+		assert.ErrorIs(t, err, errBehind)
+	})
+}
+
+// The given earlier state is p9n1, which precedes each script.
+func TestFieldsFromGivenStates(t *testing.T) {
+	for script, want := range map[string]string{
+		"at p0n2 p0n3 p0n4 all field":              "p9n4",
+		"p8n1 p8n2 p8n3 at p0n4 all field":         "p9n4",
+		"at p0n2 end p0n3 all field":               "p9n3",
+		"p8n1 at [p0n2] field":                     "[p8n2] conflict",
+		"save recreate at p0n2 hole end all field": "p9n2",
+		"save recreate at [p0n2] hole end field":   "another past",
+	} {
+		t.Run(script, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				m, s := stage(t, 3, "p9n1")
+				before, err := m.b.Get(t.Context(), "a")
+				require.NoError(t, err)
+				m.performAll(s, script)
+				now, err := m.b.Get(t.Context(), "a")
+				require.NoError(t, err)
+				var compared []byte
+				plan, _, err := internals{}.NewPlan(t.Context(), m.b, *s, undo.Options{
+					Changes:  &[]kv.Change{{Before: before, Now: now}},
+					OnObject: func(now, _ []byte) { compared = now },
+				})
+				if want == "another past" {
+					require.ErrorIs(t, err, ErrOtherHistory)
+					return
+				}
+				require.NoError(t, err)
+				assert.Equal(t, now.Value, compared)
+				assert.Equal(t, want, m.describe(plan.Keys, false))
+			})
+		})
+	}
+}
