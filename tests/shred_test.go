@@ -385,6 +385,52 @@ func TestRewritingAfterAPurgeLoadsNoOtherKey(t *testing.T) {
 	})
 }
 
+// The superseded revisions that a shred spares stay dead, and compaction removes them later.
+func TestShredSparesGarbageOnlyForAWhile(t *testing.T) {
+	for name, later := range map[string]func(t *testing.T, b *kv.Bucket){
+		"Compact": func(t *testing.T, b *kv.Bucket) { require.NoError(t, b.Compact(t.Context())) },
+		"writes": func(t *testing.T, b *kv.Bucket) {
+			for range 1000 {
+				apitest.Put(t, b, "filler")
+			}
+		},
+		"shreds": func(t *testing.T, b *kv.Bucket) {
+			for range 30 {
+				apitest.Put(t, b, "annika", "filler")
+				require.NoError(t, b.Shred(t.Context(), "annika"))
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				ctx, disk := t.Context(), crashfs.New()
+				db, err := kv.Open("db", kv.FileSystem(disk), kv.SegmentSize(4096))
+				require.NoError(t, err)
+				defer db.Close()
+				b := apitest.NewBucket(t, db, kv.Config{Bucket: "B"})
+				revision, err := b.PutString(ctx, "erased", strings.Repeat("garbage", 200))
+				require.NoError(t, err)
+				_, err = b.Erase(ctx, "erased", revision)
+				require.NoError(t, err)
+				apitest.Put(t, b, "annika", "bob")
+				require.NoError(t, b.Shred(ctx, "annika"))
+				requireGone(t, db, disk, "annika")
+
+				restarted, err := kv.OpenReadOnly("db", kv.FileSystem(disk.Strict()))
+				require.NoError(t, err)
+				defer restarted.Close()
+				saved, err := restarted.Bucket(ctx, "B")
+				require.NoError(t, err)
+				assert.Equal(t, apitest.Dump(t, b), apitest.Dump(t, saved))
+
+				later(t, b)
+				synctest.Wait()
+				requireGone(t, db, disk, "garbage")
+			})
+		})
+	}
+}
+
 // Real files are mapped, and have key tables.
 func TestShredDuringAListingLeavesNoFile(t *testing.T) {
 	if runtime.GOOS == "windows" {
@@ -444,5 +490,41 @@ func TestShredUnderContinuousWrites(t *testing.T) {
 		left, err := apitest.Listed(b.Entries(ctx, ">"))
 		require.NoError(t, err)
 		assert.Len(t, left, int(status.Newest-mark.Revision))
+	})
+}
+
+// Each shred spares the dead records of other keys, but not those that another shred must remove.
+func TestConcurrentShredsLeaveNoKey(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, disk := t.Context(), crashfs.New()
+		db, err := kv.Open("db", kv.FileSystem(disk), kv.SegmentSize(8192), kv.SyncNever())
+		require.NoError(t, err)
+		defer db.Close()
+		b := apitest.NewBucket(t, db, kv.Config{Bucket: "B"})
+		var all sync.WaitGroup
+		for worker := range 4 {
+			all.Go(func() {
+				for round := range 20 {
+					key := fmt.Sprintf("secret-%d-%02d", worker, round)
+					for _, written := range []string{key, "busy", key, "busy"} {
+						_, err := b.Put(ctx, written, make([]byte, 50))
+						assert.NoError(t, err)
+					}
+					assert.NoError(t, b.Shred(ctx, key))
+					image := disk.Everything()
+					for _, f := range image.Files() {
+						data, _ := image.ReadFile(f.Name) // a directory has none
+						assert.False(t, bytes.Contains(data, []byte(key)), "%s contains %s", f.Name, key)
+					}
+				}
+			})
+		}
+		all.Wait()
+		restarted, err := kv.OpenReadOnly("db", kv.FileSystem(disk.Everything()))
+		require.NoError(t, err)
+		defer restarted.Close()
+		saved, err := restarted.Bucket(ctx, "B")
+		require.NoError(t, err)
+		assert.Equal(t, apitest.Dump(t, b), apitest.Dump(t, saved))
 	})
 }

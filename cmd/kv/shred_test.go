@@ -24,7 +24,8 @@ func TestShredBesideAService(t *testing.T) {
 		}
 		return nil, nil
 	})
-	backup, err := kvbackup.Start(s.DB, filepath.Join(t.TempDir(), "backups"), kvbackup.Options{Keep: time.Hour})
+	repo := filepath.Join(t.TempDir(), "backups")
+	backup, err := kvbackup.Start(s.DB, repo, kvbackup.Options{Keep: time.Hour})
 	require.NoError(t, err)
 	defer backup.Close()
 	for _, key := range []string{"annika", "held.deleted", "purged"} {
@@ -39,7 +40,10 @@ func TestShredBesideAService(t *testing.T) {
 	}
 	r := clitest.Succeeded(t, clitest.RunIn(t, s.Dir, "", "shred", "B", "annika", "--force"))
 	assert.Contains(t, r.Err, "has saved a point")
+	_, err = s.Bucket.PutString(t.Context(), "purged", "secret of purged, again")
+	require.NoError(t, err)
 	clitest.Done(t, s.Dir, "", "purge", "B", "purged", "--force")
+	assert.Contains(t, clitest.Done(t, repo, "", "history", "B", "purged"), "again", "a purge stays recoverable")
 	files := clitest.ReadText(t, clitest.ArchiveOf(t, s.Dir))
 	assert.False(t, strings.Contains(files, "annika") || strings.Contains(files, "secret of purged"))
 	assert.True(t, strings.Contains(files, "secret of held.deleted"))

@@ -90,7 +90,7 @@ func TestPassEndsBesideEndlessLateTrims(t *testing.T) {
 			return false
 		}
 
-		require.NoError(t, c.runPass(t.Context(), appendLate))
+		require.NoError(t, c.runPass(t.Context(), &compactionPass{selects: appendLate}))
 
 		c.set.mu.Lock()
 		defer c.set.mu.Unlock()

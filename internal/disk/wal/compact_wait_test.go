@@ -35,7 +35,7 @@ func awaitRecovery(l *Log) error {
 func runPassBriefly(l *Log, selects func(*segment) bool) error {
 	ctx, cancel := context.WithTimeout(context.Background(), stepTime*3/2)
 	defer cancel()
-	return l.compaction.runPass(ctx, selects)
+	return l.compaction.runPass(ctx, &compactionPass{selects: selects})
 }
 
 func TestCallersWaitOnlyForTheStepsThatTheyNeed(t *testing.T) {
