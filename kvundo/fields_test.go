@@ -66,3 +66,14 @@ func TestFieldOfAKeyThatIsTrimmedDuringThePlanIsRestoredOrNamed(t *testing.T) {
 		})
 	}
 }
+
+func TestUnknownStateOfAKeyWithoutAnObjectStopsNoRollback(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, s := stage(t, 2, "p9n1 other at hole other other [p0n1] field")
+		plan, err := NewPlan(t.Context(), m.b, *s)
+		require.NoError(t, err)
+		verdicts, err := plan.Apply(t.Context())
+		require.NoError(t, err)
+		assert.Equal(t, NoObject, verdictOf(verdicts, "y").LeftAlone)
+	})
+}

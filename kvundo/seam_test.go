@@ -80,7 +80,7 @@ func TestFieldsFromGivenStates(t *testing.T) {
 		"at p0n2 p0n3 p0n4 all field":              "p9n4",
 		"p8n1 p8n2 p8n3 at p0n4 all field":         "p9n4",
 		"at p0n2 end p0n3 all field":               "p9n3",
-		"p8n1 at [p0n2] field":                     "[p8n2] conflict",
+		"p8n1 other at [p0n2] field":               "[p8n2] conflict",
 		"save recreate at p0n2 hole end all field": "p9n2",
 		"save recreate at [p0n2] hole end field":   "another past",
 	} {

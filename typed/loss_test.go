@@ -47,6 +47,12 @@ type grade uint8
 func (grade) MarshalText() ([]byte, error) { return []byte("*"), nil }
 func (*grade) UnmarshalText([]byte) error  { return nil }
 
+// A decade is written without its last digit.
+type decade int
+
+func (d decade) MarshalText() ([]byte, error)     { return json.Marshal(int(d) / 10 * 10) }
+func (d *decade) UnmarshalText(text []byte) error { return json.Unmarshal(text, (*int)(d)) }
+
 // A ring is stored as its name in lower case, which hides its cycle. Its unmarshaler sets the origin.
 type ring struct {
 	Name   string
@@ -91,7 +97,7 @@ func TestJSONRejectsAMarshalerThatLosesAPart(t *testing.T) {
 		"an element of a set":         writtenAs(map[string]struct{}{"a": {}}, `{}`),
 		"an element under a time":     encodeError(map[time.Time]redacted{time.Now(): "abc"}),
 		"a key":                       encodeError(map[grade]int{1: 7}),
-		"one of two keys":             encodeError(map[grade]int{0: 7, 1: 7}),
+		"one of two keys":             encodeError(map[decade]int{1991: 7, 1992: 7}),
 		"a number":                    encodeError(grade(1)),
 		"numbers that resemble bytes": encodeError([]grade{1}),
 		"other JSON in bytes":         writtenAs([]byte(`[2]`), `"WzFd"`),
