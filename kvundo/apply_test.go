@@ -70,8 +70,12 @@ func keysLeft(verdicts []Verdict, reason Reason) (keys []string) {
 }
 
 func TestRollbackContinuesInBatchesOnlyBesideASteadyWriter(t *testing.T) {
-	const keys = 2*batchSize + 10
-	for writes, commits := range map[int][]int{0: {keys}, 2: {keys - 2}, 4: {batchSize - 1, batchSize, 7}} {
+	const many = 2*batchSize + 10
+	for writes, commits := range map[int][]int{0: {many}, 2: {many - 2}, 3: {batchSize}, 4: {batchSize - 1, batchSize, 7}} {
+		keys := writes
+		for _, size := range commits {
+			keys += size
+		}
 		b, plan := spoiled(t, keys, Options{})
 		var written []string
 		b.before = func(changes []kv.Change) (err error) {
@@ -201,9 +205,25 @@ func TestKeyWhoseNewWriteIsNotVisibleIsLeftAlone(t *testing.T) {
 func TestPlanWithoutChangesCommitsNothing(t *testing.T) {
 	b, plan := spoiled(t, 1, Options{Pattern: "other"})
 	b.before = func([]kv.Change) error { return nil }
-	_, _, err := plan.applyTo(t.Context(), b)
+	verdicts, _, err := plan.applyTo(t.Context(), b)
 	require.NoError(t, err)
+	assert.Equal(t, []Verdict{}, verdicts, "its JSON is a list")
 	assert.Empty(t, b.commits)
+}
+
+type targetWithoutHistory struct{ bucketTarget }
+
+func (targetWithoutHistory) History(context.Context, string) ([]kv.Entry, error) {
+	return nil, kv.ErrClosed
+}
+
+func TestMergeThatCannotReadTheNewWritesFails(t *testing.T) {
+	b, plan := spoiled(t, 1, Options{Merge: true})
+	_, err := b.PutString(t.Context(), "k0", `{"price":0,"note":1}`)
+	require.NoError(t, err)
+	verdicts, _, err := plan.applyTo(t.Context(), targetWithoutHistory{b.bucketTarget})
+	assert.ErrorIs(t, err, kv.ErrClosed)
+	assert.Empty(t, verdicts)
 }
 
 // The scripts are those of proof_test.go. After the word "server", the plan is for a server.

@@ -77,3 +77,14 @@ func TestUnknownStateOfAKeyWithoutAnObjectStopsNoRollback(t *testing.T) {
 		assert.Equal(t, NoObject, verdictOf(verdicts, "y").LeftAlone)
 	})
 }
+
+func TestKeyThatHasExpiredWithoutAMarkerIsNamed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m, s := stage(t, 5, "replica")
+		m.writeWord("b", "p1n1")
+		m.performAll(s, "p9n1 at [p0n1] p0n2/2s save field")
+		plan, err := NewPlan(t.Context(), m.b, *s)
+		require.NoError(t, err)
+		assert.Equal(t, []Verdict{{Key: "a", LeftAlone: NoObject}}, plan.Keys)
+	})
+}

@@ -29,11 +29,13 @@ func TestPlanForAServer(t *testing.T) {
 		{"[1/1h] at [1/2h]", server, "[1] with TTL"},
 		{"at other", undo.Options{Reached: 2}, "unnamed"},
 		{"at other", undo.Options{Reached: 3}, "unnamed"},
+		{"p9n1 at [p9n2] field", server, ""},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			m, s := stage(t, 5, c.script)
 			plan, _, err := internals{}.NewPlan(t.Context(), m.b, *s, c.extras)
 			require.NoError(t, err)
+			checkForm(t, plan.Keys)
 			assert.Equal(t, c.want, m.describe(plan.Keys, plan.Gone), c.script)
 		})
 	}
@@ -54,8 +56,8 @@ func TestSavedValueReturnsToAServerWithoutItsInstructions(t *testing.T) {
 func TestPointThatCannotConfirmAValueFailsThePlan(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, s := stage(t, 1, "replica 1 save")
-		errBehind := errors.New("the server does not respond")
-		catchUp := func(context.Context) (map[string]error, error) { return map[string]error{"B": errBehind}, nil }
+		behind := map[string]error{"B": errors.New("the server does not respond")}
+		catchUp := func(context.Context) (map[string]error, error) { return behind, nil }
 		sameStream := func(string) bool { return true }
 		w, err := repo.OpenWriter(m.db, m.repository, repo.Options{Keep: time.Hour, CatchUp: catchUp, SameStream: sameStream})
 		require.NoError(t, err)
@@ -68,9 +70,12 @@ func TestPointThatCannotConfirmAValueFailsThePlan(t *testing.T) {
 		assert.ErrorIs(t, err, repo.ErrPartial)
 		assert.ErrorContains(t, err, "read a point of "+m.repository)
 
-		readPoint := func(time.Time, func(*kv.Bucket) error) error { return errBehind }
+		// A key that cannot be read must not be taken for one without a value.
+		closed, _ := stage(t, 1, "")
+		require.NoError(t, closed.db.Close())
+		readPoint := func(_ time.Time, read func(*kv.Bucket) error) error { return read(closed.b) }
 		_, _, err = internals{}.NewPlan(t.Context(), m.b, *s, undo.Options{ReadPoint: readPoint})
-		assert.ErrorIs(t, err, errBehind)
+		assert.ErrorIs(t, err, kv.ErrClosed)
 	})
 }
 
