@@ -83,7 +83,7 @@ func TestMarkerTTLNeedsItsUnit(t *testing.T) {
 		require.Equal(t, field, details.Field)
 	}
 	require.ErrorIs(t, errOf(db.Bucket(ctx, "b")), kv.ErrBucketNotFound)
-	short := kv.Config{Bucket: "b", LimitMarkerTTL: time.Millisecond, DeleteMarkerTTL: time.Millisecond}
+	short := kv.Config{Bucket: "b", LimitMarkerTTL: time.Millisecond, DeleteMarkerTTL: time.Nanosecond}
 	require.NoError(t, errOf(db.CreateBucket(ctx, short)))
 }
 
