@@ -49,6 +49,20 @@ func TestShredBesideAService(t *testing.T) {
 	assert.True(t, strings.Contains(files, "secret of held.deleted"))
 }
 
+func TestRefillBesideAServiceRespectsTheShredsOfADeletedBucket(t *testing.T) {
+	s, _ := startChecking(t, func(context.Context, natskv.Peer, kv.Entry) (map[string][]string, error) { return nil, nil })
+	clitest.Done(t, s.Dir, "", "add", "tenant")
+	clitest.Done(t, s.Dir, "", "put", "tenant", "annika", "secret")
+	clitest.Done(t, s.Dir, "", "put", "tenant", "bob", "good")
+	archive := clitest.ArchiveOf(t, s.Dir)
+	clitest.Succeeded(t, clitest.RunIn(t, s.Dir, "", "shred", "tenant", "annika", "--force"))
+	require.NoError(t, s.DB.DeleteBucket(t.Context(), "tenant"))
+	for range 2 {
+		clitest.Succeeded(t, clitest.RunIn(t, s.Dir, "", "refill", archive, "tenant", "--force"))
+		assert.Equal(t, "bob\n", clitest.Done(t, s.Dir, "", "ls", "tenant"))
+	}
+}
+
 func TestTheMarkerOfAnExpiryIsNoPurge(t *testing.T) {
 	dir, b := clitest.OpenB(t, kv.Config{Bucket: "B", LimitMarkerTTL: time.Hour})
 	_, err := b.PutString(t.Context(), "a", "permanent")
