@@ -51,8 +51,22 @@ func CheckMarker(name string, text []byte) error {
 	return err
 }
 
-// IsCurrentMarker reports whether a lock file has the version that this release writes.
-func IsCurrentMarker(text []byte) bool {
+// MarkerVersion returns the format version in a lock file. If that is unreadable, it returns Version.
+func MarkerVersion(text []byte) int {
 	version, _, _, err := cutVersion(MarkerName, text)
-	return err == nil && version == Version
+	if err != nil {
+		return Version
+	}
+	return version
+}
+
+// WithVersion returns the contents of a lock file with another format version.
+func WithVersion(text []byte, version int) []byte {
+	return fmt.Appendf(nil, "%s%d\n%s", firstLine, version, AfterVersion(text))
+}
+
+// AfterVersion returns the contents of a lock file without the line that has the format version.
+func AfterVersion(text []byte) []byte {
+	_, rest, _ := bytes.Cut(text, []byte("\n"))
+	return rest
 }

@@ -190,7 +190,7 @@ func TestScanRepeatsAfterConcurrentCompaction(t *testing.T) {
 	_, got := f.scan(f.disk, Options{Progress: func(_, _ int64) {
 		reads++
 		if reads == 2 { // the first one was that of the manifest
-			require.NoError(t, bucketdir.WriteManifest(f.disk, bucketDir, &compacted, nil))
+			require.NoError(t, bucketdir.WriteManifest(f.disk, bucketDir, &compacted, format.Version, nil))
 		}
 	}})
 	require.Equal(t, findings{intact: []uint64{2}}, got)

@@ -76,7 +76,7 @@ func createLog(t *testing.T, env *Env) *Log { return createLogIn(t, env, testDir
 func createLogIn(t *testing.T, env *Env, dir string) *Log {
 	m := &format.Manifest{Bucket: "b"}
 	require.NoError(t, env.FS.MakeDir(dir))
-	require.NoError(t, bucketdir.WriteManifest(env.FS, dir, m, nil))
+	require.NoError(t, bucketdir.WriteManifest(env.FS, dir, m, format.Version, nil))
 	require.NoError(t, vfs.SyncDir(env.FS, testRoot))
 	l := New(env, dir, m)
 	t.Cleanup(func() { _ = l.Close() })
