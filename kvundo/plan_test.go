@@ -421,3 +421,12 @@ func TestRollbackBesideABusyServiceLosesNoEdit(t *testing.T) {
 		})
 	}
 }
+
+func TestPlanRejectsRevisionZero(t *testing.T) {
+	b, err := kv.New().CreateBucket(t.Context(), kv.Config{Bucket: "b", History: 5})
+	require.NoError(t, err)
+	_, err = b.PutString(t.Context(), "k", "v")
+	require.NoError(t, err)
+	_, err = kvundo.NewPlan(t.Context(), b, kvundo.Options{Since: kvundo.Revision(0)})
+	require.ErrorIs(t, err, kv.ErrInvalidOption)
+}

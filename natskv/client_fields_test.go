@@ -46,7 +46,8 @@ func TestHandleOfABucket(t *testing.T) {
 
 	h := natsgo.HandleOf(b)
 	require.NotNil(t, h)
-	want := natsgo.Handle{JetStream: js, Stream: "KV_B", ReadPrefix: "$KV.B.", WritePrefix: "$JS.hub.API.$KV.B."}
+	want := natsgo.Handle{JetStream: js, Stream: "KV_B", Opened: h.Opened, ReadPrefix: "$KV.B.", WritePrefix: "$JS.hub.API.$KV.B."}
 	require.Equal(t, want, *h)
+	require.Equal(t, "KV_B", h.Opened.CachedInfo().Config.Name)
 	require.Nil(t, natsgo.HandleOf(&struct{ jetstream.KeyValue }{b}))
 }

@@ -295,6 +295,15 @@ func TestNoRouteExtendsALife(t *testing.T) {
 					if ttl > 0 {
 						assert.NotContains(t, lifeOf(t, b, "stale"), `"p":9`)
 					}
+					if ttl > 0 { // whatever the route has stored, the next edit starts the TTL again
+						byProgram(func(ctx context.Context, b *kv.Bucket, key lifeKey) {
+							if key.name == "aged" {
+								_, err = b.Edit(ctx, key.name, func(old kv.Entry) ([]byte, error) { return old.Value, nil })
+								require.NoError(t, err)
+								assert.Equal(t, fmt.Sprintf("%s %v []", value, ttl.Hours()), lifeOf(t, b, key.name))
+							}
+						})(&r)
+					}
 					if route.name == "kv load --edited" { // its values are those of the expired lines
 						assert.Equal(t, "absent", lifeOf(t, b, "ended"))
 						assert.Equal(t, ttl > 0, lifeOf(t, b, "stale") == "absent")

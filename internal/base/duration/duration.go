@@ -18,3 +18,11 @@ func CheckUnit(d time.Duration) (reason string) {
 	return fmt.Sprintf("is %v: a number needs a unit, as in %d * time.Second; below %v, only whole milliseconds are valid",
 		d, int64(d), suspectBelow)
 }
+
+// IsUsualSeconds is a narrower test than CheckUnit, for a duration that may come from time.Until. It
+// reports whether d is a usual number of seconds: up to an hour, or whole hours. Those values cover 31 µs
+// in total. 1 ns is not among them, because it means "at once".
+func IsUsualSeconds(d time.Duration) bool {
+	const hour = 3600
+	return d > 1 && (d < hour || d%hour == 0) && CheckUnit(d) != ""
+}

@@ -9,11 +9,14 @@ import (
 
 	"github.com/revkv/kv/internal/base/header"
 	"github.com/revkv/kv/internal/base/jsonquote"
+	"github.com/revkv/kv/internal/engine"
 	"github.com/revkv/kv/store"
 )
 
 // This file writes and reads the common line without reflection: a revision whose key and headers
 // are UTF-8 (BenchmarkWriter, BenchmarkReader).
+
+const inheritedField = `,"inherited":true`
 
 // appendCommon appends what a json.Encoder writes for the line of a revision. It is not ok for an
 // uncommon line, of which it may have appended a part.
@@ -27,6 +30,9 @@ func appendCommon(to []byte, r *store.Record) (_ []byte, ok bool) {
 	to = appendTime(append(to, `,"created":`...), r.Created)
 	if r.Deadline != 0 {
 		to = appendTime(append(to, `,"deadline":`...), r.Deadline)
+	}
+	if r.Operation&engine.Inherited != 0 {
+		to = append(to, inheritedField...)
 	}
 	value := r.Value
 	if r.Operation&store.HasHeaders != 0 {
@@ -84,6 +90,9 @@ func parseCommon(text []byte) (l line, ok bool) {
 	l.Operation = f.text(`,"operation":`)
 	l.Created = f.moment(`,"created":`)
 	l.Deadline = f.moment(`,"deadline":`)
+	if f.skip(inheritedField) {
+		l.Inherited = new(true)
+	}
 	l.Headers = f.headers(`,"headers":`)
 	l.Value = f.text(`,"value":`)
 	l.Base64 = f.text(`,"base64":`)

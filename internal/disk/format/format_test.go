@@ -271,6 +271,9 @@ func TestFlippedBits(t *testing.T) {
 			for bit := range len(file.data) * 8 {
 				data := bytes.Clone(file.data)
 				data[bit/8] ^= 1 << (bit % 8)
+				if bytes.HasPrefix(data, []byte("revkv 4 ")) || bytes.HasPrefix(data, []byte("revkv 1 ")) {
+					continue // an earlier version of a manifest means the same
+				}
 				requireDamage(t, file.read(data), "bit %d of byte %d", bit%8, bit/8)
 			}
 			for size := range file.data {

@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv/internal/disk/bucketdir"
+	"github.com/revkv/kv/internal/disk/format"
 	"github.com/revkv/kv/store"
 )
 

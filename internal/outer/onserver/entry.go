@@ -54,8 +54,8 @@ func RemoveInstructions(headers map[string][]string, isDatabase bool) {
 }
 
 // OwnDeadline returns when an entry of a bucket expires by a TTL of its own, or the zero time. The
-// entry does not show a deadline that follows the end of the bucket's TTL. A write of the value starts
-// that TTL again, so it needs DeadlineIn or DeadlineBefore instead.
+// entry shows neither a deadline that follows the end of the bucket's TTL, nor whether its deadline is
+// inherited. A write of the value starts that TTL again, so it needs DeadlineIn or DeadlineBefore instead.
 func OwnDeadline(e kv.Entry, cfg kv.Config) time.Time {
 	if cfg.TTL > 0 && !e.Expires.Before(e.Created.Add(cfg.TTL)) {
 		return time.Time{}
@@ -65,15 +65,18 @@ func OwnDeadline(e kv.Entry, cfg kv.Config) time.Time {
 
 // DeadlineIn returns the own deadline of an entry that was read from b, or the zero time.
 func DeadlineIn(b *kv.Bucket, e kv.Entry) time.Time {
-	deadline := OwnDeadline(e, b.Config())
-	if !deadline.IsZero() || e.Expires.IsZero() {
-		return deadline
+	if e.Expires.IsZero() {
+		return time.Time{}
 	}
 	local := inside.KV.EngineOf(b).Engine
-	if v, _, _ := local.Revision(e.Key, e.Revision); v != nil && v.Deadline != 0 {
-		return time.Unix(0, local.Deadline(v)).UTC()
+	v, _, _ := local.Revision(e.Key, e.Revision)
+	switch {
+	case v == nil: // it was trimmed since
+		return OwnDeadline(e, b.Config())
+	case local.Deadline(v) == 0:
+		return time.Time{}
 	}
-	return time.Time{}
+	return time.Unix(0, local.Deadline(v)).UTC()
 }
 
 // DeadlineBefore returns the own deadline of the earlier value of a change, or the zero time.

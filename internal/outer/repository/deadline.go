@@ -3,6 +3,7 @@ package repository
 import (
 	"time"
 
+	"github.com/revkv/kv/internal/engine"
 	"github.com/revkv/kv/store"
 )
 
@@ -21,4 +22,13 @@ func Deadline(r *store.Record, ttl time.Duration) (deadline time.Time) {
 func IsExpiredValue(r *store.Record, ttl time.Duration) bool {
 	deadline := Deadline(r, ttl)
 	return r.Operation.Kind() == store.Put && !deadline.IsZero() && time.Until(deadline) <= 0
+}
+
+// OwnDeadline returns the deadline that a write of a record's value keeps in a bucket with a TTL or
+// 0, or the zero time.
+func OwnDeadline(r *store.Record, ttl time.Duration) time.Time {
+	if engine.OwnDeadline(r.Deadline, r.Operation, ttl) == 0 {
+		return time.Time{}
+	}
+	return time.Unix(0, r.Deadline)
 }

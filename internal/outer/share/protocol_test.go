@@ -46,8 +46,8 @@ func newBucket(t *testing.T) (*kv.DB, *kv.Bucket) {
 // A holder of an earlier release would ignore a new field. See the package comment.
 func TestFieldsOfTheProtocol(t *testing.T) {
 	require.Equal(t, 11, reflect.TypeFor[kv.Config]().NumField())
-	require.Equal(t, 12, reflect.TypeFor[seam.Op]().NumField()) // Restores concerns shreds, which such a holder lacks
-	require.Equal(t, 13, reflect.TypeFor[kv.Op]().NumField())   // no option of a client sets keepOwn
+	require.Equal(t, 13, reflect.TypeFor[seam.Op]().NumField()) // such a holder lacks the shreds of Restores, and the flag of Inherits
+	require.Equal(t, 14, reflect.TypeFor[kv.Op]().NumField())   // no option of a client sets keepOwn
 }
 
 // The file has the stream of a client of version 1, and must never be recorded again.

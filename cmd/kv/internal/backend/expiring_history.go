@@ -122,3 +122,16 @@ func WouldExpirePermanentValue(ctx context.Context, b Bucket, key string) bool {
 	e, err := b.GetOrMarker(ctx, key) // the write reports its own errors
 	return err == nil && e.Operation == kv.Put && e.Expires.IsZero()
 }
+
+// KnownDeadline returns the own deadline of a key's value. It returns the zero time if there is none,
+// or if reading it would cost a request.
+func KnownDeadline(ctx context.Context, b Bucket, key string) time.Time {
+	if _, isRemote := b.(*Remote); isRemote {
+		return time.Time{}
+	}
+	e, err := b.GetOrMarker(ctx, key) // the write reports its own errors
+	if err != nil || e.Operation != kv.Put {
+		return time.Time{}
+	}
+	return b.OwnDeadline(e)
+}

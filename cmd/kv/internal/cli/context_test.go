@@ -143,7 +143,7 @@ func TestInboxPrefix(t *testing.T) {
 func TestFlagsOfNATS(t *testing.T) {
 	const day = 24 * time.Hour
 	for text, want := range map[string]time.Duration{
-		"1y": 365 * day, "1Y1M": 395 * day, "2W1D": 15 * day, "1.5y": 547*day + 12*time.Hour, "1m": time.Minute,
+		"1y": 365 * day, "1Y30d": 395 * day, "2W1D": 15 * day, "1.5y": 547*day + 12*time.Hour, "1m": time.Minute,
 		"1ms": time.Millisecond,
 	} {
 		got, err := cli.ParseDuration(text)

@@ -170,6 +170,7 @@ func (a *applier) decode(d *delivery) (record, error) {
 	d.batch = batchPlaceOf(d.msg.Header)
 	var deadline int64
 	var hasDeadline bool
+	deadlineFlags := onserver.Header(d.msg.Header).DeadlineFlags()
 	if a.replicator.readsProtocol() {
 		deadline, hasDeadline = a.takeProtocolHeaders(d)
 	} else {
@@ -181,6 +182,7 @@ func (a *applier) decode(d *delivery) (record, error) {
 		return r, err
 	case hasDeadline:
 		r.Deadline = deadline
+		r.Operation |= deadlineFlags
 	case r.neverExpires && a.replicator.isOwned(): // a new local bucket would stop the watchers of the bucket
 		r.Deadline = engine.Exempt
 	case r.neverExpires && a.source.TTL == nil:

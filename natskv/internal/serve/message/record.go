@@ -66,6 +66,7 @@ func RecordOf(prefix string, m *archive.Message, headers broker.Headers) (r stor
 func ExactRecordOf(prefix string, m *archive.Message, headers broker.Headers, ofOpenCluster bool) (r store.Record, never bool, err error) {
 	h := onserver.Header(headers)
 	deadline, isExact := h.ExactDeadline(m.Time)
+	deadlineFlags := h.DeadlineFlags()
 	h.RemoveOwn()
 	if ofOpenCluster {
 		h.RemoveCommit()
@@ -73,6 +74,7 @@ func ExactRecordOf(prefix string, m *archive.Message, headers broker.Headers, of
 	r, never, err = RecordOf(prefix, m, headers)
 	if isExact {
 		r.Deadline = deadline
+		r.Operation |= deadlineFlags
 	}
 	return r, never, err
 }

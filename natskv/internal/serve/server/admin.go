@@ -67,7 +67,7 @@ func (m *Admin) activate(ctx context.Context, b *kv.Bucket, read, wanted kv.Conf
 	}
 	defer m.updating.Release(1)
 	if reflect.DeepEqual(b.Config(), read) {
-		_, _ = m.db.UpdateBucket(ctx, wanted) // fails for a replica, or on a full disk
+		_, _ = m.db.UpdateBucket(ctx, inside.Replacement(wanted)) // fails for a replica, or on a full disk
 	}
 }
 
