@@ -3,6 +3,8 @@ package natstest
 import (
 	"context"
 	"fmt"
+	"net"
+	"os"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -59,7 +61,7 @@ func TestFrozenServerIsLeftOnceForAllBuckets(t *testing.T) {
 				for _, b := range buckets {
 					require.NoError(c, errOf(b.Put(c.ctx, "k", nil)))
 				}
-				time.Sleep(16 * time.Second)
+				time.Sleep(20 * time.Second)
 				for _, has := range views {
 					assert.True(c, has("k"))
 				}
@@ -139,4 +141,134 @@ func TestSlowUplinkIsNotLeft(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A stallingLink admits no connection and passes no traffic while it stalls.
+type stallingLink struct {
+	distantLink
+	until atomic.Int64
+}
+
+func (l *stallingLink) remaining() time.Duration { return time.Until(time.Unix(0, l.until.Load())) }
+
+func (l *stallingLink) InProcessConn() (net.Conn, error) {
+	if l.remaining() > 0 {
+		return nil, os.ErrDeadlineExceeded
+	}
+	return l.distantLink.InProcessConn()
+}
+
+func TestStalledNetworkIsNotLeft(t *testing.T) {
+	for name, follow := range followers {
+		t.Run(name, func(t *testing.T) {
+			onCluster(t, func(c *clusterTest) {
+				writer := c.bucket(kv.Config{})
+				link := &stallingLink{distantLink: distantLink{server: c.server}}
+				hold := func(data []byte) []byte {
+					time.Sleep(link.remaining())
+					return data
+				}
+				link.EditRequests, link.EditResponses = hold, hold
+				isolateTimers(c.T)
+				nc, err := nats.Connect("", nats.InProcessServer(link))
+				require.NoError(c, err)
+				c.Cleanup(nc.Close)
+				has := follow(c, jetStream(c.T, nc), "b")
+				own, err := nc.SubscribeSync("own")
+				require.NoError(c, err)
+				require.NoError(c, nc.Flush())
+
+				link.until.Store(time.Now().Add(160 * time.Second).UnixNano())
+				require.NoError(c, c.plain.Conn().Publish("own", nil))
+				require.NoError(c, errOf(writer.Put(c.ctx, "k", nil)))
+				assert.NoError(c, errOf(own.NextMsg(3*time.Minute)))
+				time.Sleep(time.Minute)
+				assert.True(c, has("k"))
+				assert.Zero(c, nc.Stats().Reconnects)
+			})
+		})
+	}
+}
+
+// Large messages go both ways, so the connection is silent, and its requests are late too.
+func TestLinkThatIsSlowBothWaysIsNotLeft(t *testing.T) {
+	onCluster(t, func(c *clusterTest) {
+		writer := c.bucket(kv.Config{})
+		var isSlow atomic.Bool
+		link := &distantLink{server: c.server}
+		link.EditRequests, link.EditResponses = throttle(&isSlow), throttle(&isSlow)
+		js := link.connectNear(c.T)
+		followers["replica"](c, js, "b")
+		isSlow.Store(true)
+		require.NoError(c, errOf(writer.Put(c.ctx, "k", make([]byte, 900_000))))
+		require.NoError(c, js.Conn().Publish("own", make([]byte, 900_000)))
+		time.Sleep(2 * time.Minute)
+		isSlow.Store(false)
+		assert.Zero(c, js.Conn().Stats().Reconnects)
+	})
+}
+
+func TestSlowLinkDownloadsEachValueOnce(t *testing.T) {
+	const rate, size, values = 50_000, 900_000, 3
+	for name, follow := range followers {
+		for _, isOpen := range []bool{false, true} {
+			t.Run(fmt.Sprint(name, "/open=", isOpen), func(t *testing.T) {
+				onCluster(t, func(c *clusterTest) {
+					writer := c.bucket(kv.Config{})
+					var received atomic.Int64
+					link := &distantLink{server: c.server}
+					link.EditResponses = func(data []byte) []byte {
+						if received.Add(int64(len(data))) > 1000 { // a handshake must not wait in a bubble
+							time.Sleep(time.Duration(len(data)) * time.Second / rate)
+						}
+						return data
+					}
+					js := link.connectNear(c.T)
+					var has func(string) bool
+					if isOpen {
+						has = follow(c, js, "b")
+					}
+					for i := range values {
+						require.NoError(c, errOf(writer.Put(c.ctx, fmt.Sprint(i), make([]byte, size))))
+					}
+					began := time.Now()
+					if !isOpen {
+						has = follow(c, js, "b")
+					}
+					const limit = 2 * values * size / rate * time.Second
+					for !has(fmt.Sprint(values-1)) && time.Since(began) < limit {
+						time.Sleep(time.Second)
+					}
+					assert.Less(c, time.Since(began), limit)
+					time.Sleep(time.Minute)
+					assert.Less(c, received.Load(), int64(values*size+size/2))
+				})
+			})
+		}
+	}
+}
+
+func TestUnansweredWriteOfAReplicaHasAnUnknownOutcome(t *testing.T) {
+	onCluster(t, func(c *clusterTest) {
+		c.bucket(kv.Config{})
+		link := &distantLink{server: c.server}
+		r, err := natskv.OpenReplica(c.ctx, kv.New(), link.connectNear(c.T, nats.NoReconnect()), "b")
+		require.NoError(c, err)
+		defer r.Close()
+		revision, err := r.Put(c.ctx, "k", nil)
+		require.NoError(c, err)
+		link.Mute()
+		for name, write := range map[string]func(context.Context) error{
+			"put":    func(ctx context.Context) error { return errOf(r.Put(ctx, "k", nil)) },
+			"create": func(ctx context.Context) error { return errOf(r.Create(ctx, "new", nil)) },
+			"update": func(ctx context.Context) error { return errOf(r.Update(ctx, "k", nil, revision)) },
+			"delete": func(ctx context.Context) error { return r.Delete(ctx, "k") },
+			"purge":  func(ctx context.Context) error { return r.Purge(ctx, "k") },
+		} {
+			ctx, cancel := context.WithTimeout(c.ctx, time.Second)
+			assert.ErrorIs(c, write(ctx), kv.ErrOutcomeUnknown, name)
+			assert.NotErrorIs(c, write(ctx), kv.ErrOutcomeUnknown, "%s with a context that is done", name)
+			cancel()
+		}
+	})
 }

@@ -15,6 +15,9 @@ import (
 type Unencoded struct {
 	io.Reader
 	next func() (store.Record, error)
+
+	// HasExpiredMarkers is [Writer.NoteExpiredMarkers] for a converter that learns of them from the records.
+	HasExpiredMarkers bool
 }
 
 // NewUnencoded returns an export with the line that writeHeader writes. next returns the records,

@@ -45,10 +45,10 @@ func (t Traits) HasSafeRollups() bool {
 }
 
 // WithDoubts returns the metadata of a stream that is restored with d. Doubts make CreateKeyValue
-// find another configuration, so that the program of a plain bucket would not start. Such a bucket
-// therefore records them only for expired markers, which NATS clients cannot have caused.
+// find another configuration, so that the program of a plain bucket would not start. Its messages
+// tell of expired markers instead: see [ExpiredMarkers].
 func (t Traits) WithDoubts(d Doubts) map[string]string {
-	if d.Markers == 0 && !IsDatabase(t.AllowsBatches, t.AllowsTTLs, t.Metadata) {
+	if !IsDatabase(t.AllowsBatches, t.AllowsTTLs, t.Metadata) {
 		return t.Metadata
 	}
 	return d.In(t.Metadata)

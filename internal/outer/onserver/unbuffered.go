@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/revkv/kv"
@@ -18,7 +19,10 @@ const reconnectPoll = 10 * time.Millisecond
 var errInterrupted = errors.New("the connection was interrupted before the write could be repeated")
 
 // A Connection is that of a NATS client.
-type Connection interface{ IsReconnecting() bool }
+type Connection interface {
+	IsReconnecting() bool
+	IsClosed() bool
+}
 
 // AwaitConnection waits while a client reconnects. The timeout applies if ctx has no deadline.
 func AwaitConnection(ctx context.Context, conn Connection, timeout time.Duration) error {
@@ -38,21 +42,26 @@ func AwaitConnection(ctx context.Context, conn Connection, timeout time.Duration
 }
 
 // Unbuffered calls write when the client is connected, with a context that keeps its requests out of
-// the client's buffer. If the connection breaks under a request that then times out, the error also
-// matches kv.ErrOutcomeUnknown. The timeout applies if ctx has no deadline.
-func Unbuffered(ctx context.Context, conn Connection, timeout time.Duration, write func(context.Context) error) error {
+// the client's buffer. The timeout applies if ctx has no deadline.
+//
+// If a request was sent and has got no response, the error also matches kv.ErrOutcomeUnknown. A server
+// that has only stalled can still apply that write, even after a later one through another server.
+// unanswered are the errors with which the client stops waiting before ctx is done.
+func Unbuffered(ctx context.Context, conn Connection, timeout time.Duration, write func(context.Context) error, unanswered ...error) error {
 	ctx, cancel := withDefaultTimeout(ctx, timeout) // or the client would derive a context of its own
 	defer cancel()
 	if err := AwaitConnection(ctx, conn, timeout); err != nil {
 		return err
 	}
+	canSend := ctx.Err() == nil && !conn.IsClosed()
 	connected, interrupt := context.WithCancelCause(ctx)
 	defer interrupt(nil)
 	err := write(&connectedContext{connected, interrupt, conn})
+	isErr := func(target error) bool { return errors.Is(err, target) }
 	switch {
 	case errors.Is(err, context.Canceled) && context.Cause(connected) == errInterrupted:
 		return fmt.Errorf("%w: %w", kv.ErrNotWritten, errInterrupted)
-	case err != nil && errors.Is(err, ctx.Err()) && conn.IsReconnecting():
+	case err != nil && canSend && (errors.Is(err, ctx.Err()) || slices.ContainsFunc(unanswered, isErr)):
 		return fmt.Errorf("%w: %w", kv.ErrOutcomeUnknown, err)
 	}
 	return err

@@ -1,6 +1,7 @@
 package natsgo
 
 import (
+	"net/url"
 	"reflect"
 
 	"github.com/nats-io/nats.go"
@@ -46,4 +47,33 @@ func fieldOf(v reflect.Value, name string) reflect.Value {
 	}
 	field, _ := v.FieldByIndexErr(f.Index) // the zero Value if an embedded pointer is nil
 	return field
+}
+
+// ConnectLike opens another connection with the options and the dialer of nc, to one of the servers that
+// nc knows. It tries the present one last. The connection calls none of the program's handlers, and does
+// not reconnect.
+func ConnectLike(nc *nats.Conn) (*nats.Conn, error) {
+	o := nc.Opts
+	if present, err := url.Parse(nc.ConnectedUrl()); err == nil && o.InProcessServer == nil {
+		o.Url = ""
+		o.Servers = nil
+		for _, server := range nc.Servers() {
+			if u, err := url.Parse(server); err == nil && u.Host != present.Host {
+				u.User = present.User // the list omits credentials
+				o.Servers = append(o.Servers, u.String())
+			}
+		}
+		o.Servers = append(o.Servers, present.String())
+	}
+	o.NoRandomize = true
+	o.AllowReconnect = false
+	o.RetryOnFailedConnect = false
+	o.ConnectedCB = nil
+	o.ClosedCB = nil
+	o.DisconnectedErrCB = func(*nats.Conn, error) {} // it takes precedence over DisconnectedCB
+	o.DiscoveredServersCB = nil
+	o.LameDuckModeHandler = nil
+	o.ReconnectErrCB = nil
+	o.AsyncErrorCB = func(*nats.Conn, *nats.Subscription, error) {} // the default prints
+	return o.Connect()
 }

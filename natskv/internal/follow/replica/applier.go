@@ -43,6 +43,7 @@ type applier struct {
 	pendingBytes int
 	vouched      []uint64               // the pending revisions that replace no unseen one: see vouch.go
 	annotations  map[uint64]string      // of pending revisions: see past.go
+	markersUpTo  uint64                 // the last pending message with onserver.ExpiredMarkers, or 0
 	stream       jetstream.StreamConfig // as of the last commit
 	ahead        time.Duration          // how far the server's clock is ahead, at most
 	served       bool                   // the local bucket has readers
@@ -228,7 +229,9 @@ func (a *applier) apply(part *kv.ReplicaPart, verified uint64) (removed int, err
 	}
 	if n > 0 || part.Newest > 0 || a.local.Revisions(part) != a.local.Revisions(nil) {
 		a.vouch(upTo)
-		a.annotate(part.Records)
+		if err := a.annotate(part.Records); err != nil {
+			return 0, err
+		}
 		if err := a.local.Apply(part); err != nil {
 			return 0, fmt.Errorf("write to the local bucket: %w", err)
 		}

@@ -43,6 +43,7 @@ func (s *session) startFeed(ctx context.Context) error {
 	}
 	f := &feed{consumer: c, stop: make(chan struct{}), done: make(chan struct{})}
 	s.feed = f
+	s.link.hasFeed.Store(true)
 	go func() {
 		defer close(f.done)
 		if err := f.run(s.applier); err != nil {
@@ -61,6 +62,7 @@ func (s *session) stopFeed() {
 	<-s.feed.done
 	s.discard(s.feed.consumer)
 	s.feed = nil
+	s.link.hasFeed.Store(false)
 }
 
 // run passes messages to the applier until the feed is stopped. Messages that arrive together are

@@ -20,6 +20,9 @@ const (
 	minRequestTimeout = 5 * time.Second
 	maxRequestTimeout = 160 * time.Second
 
+	// maxTransitTime is how long the largest message may block the connection: 1 MB at 10 kB/s.
+	maxTransitTime = 100 * time.Second
+
 	// maxRequestTime ends a request even if a backlog of messages is still arriving.
 	maxRequestTime = 10 * time.Minute
 
@@ -46,6 +49,7 @@ type link struct {
 	arrivedAt atomic.Int64 // when the last message arrived, in Unix nanoseconds
 	createdAt atomic.Int64 // the timestamp of the last message, by the server's clock
 	ahead     atomic.Int64 // that clock is ahead by at most this time.Duration
+	hasFeed   atomic.Bool  // a consumer may be sending values
 }
 
 func newLink(nc *nats.Conn, bucket string, timeout time.Duration) *link {
@@ -126,7 +130,7 @@ func (l *link) watchdog(ctx context.Context, op string, known error, timeout tim
 		if denied := l.denial(op); denied != nil && denied != known {
 			return denied
 		}
-		if timeout > 0 && l.isOverdue(began, timeout) {
+		if timeout > 0 && l.isOverdue(began, timeout) && !l.wasBlocked(ctx) {
 			return errNoResponse
 		}
 	}
@@ -141,6 +145,22 @@ func (l *link) isOverdue(began time.Time, timeout time.Duration) bool {
 		silence = min(silence, time.Since(time.Unix(0, l.arrivedAt.Load())))
 	}
 	return silence > timeout
+}
+
+// wasBlocked is for a wait that is about to time out. A large message on a slow link delays everything
+// behind it, and nothing shows its progress. Giving up would end the session, and the next one would
+// download the message again. So wasBlocked waits for the response to a ping, which follows all that the
+// server has sent, and reports whether a message has arrived in the meantime.
+func (l *link) wasBlocked(ctx context.Context) bool {
+	if !l.hasFeed.Load() {
+		return false
+	}
+	began := time.Now()
+	ctx, cancel := context.WithTimeout(ctx, maxTransitTime)
+	defer cancel()
+	before := l.nc.Stats().InMsgs
+	_ = l.nc.FlushWithContext(ctx) // without a response, the link may still have delivered a message
+	return time.Since(began) >= watchdogInterval && l.nc.Stats().InMsgs != before
 }
 
 // hasMessageSince reports whether the last message was certainly written after a local time.

@@ -55,7 +55,7 @@ func (o *Origin) AwaitConnection(ctx context.Context) error {
 
 // Unbuffered keeps a write out of the client's buffer: see [onserver.Unbuffered].
 func (o *Origin) Unbuffered(ctx context.Context, write func(context.Context) error) error {
-	return onserver.Unbuffered(ctx, o.js.Conn(), o.js.Options().DefaultTimeout, write)
+	return onserver.Unbuffered(ctx, o.js.Conn(), o.js.Options().DefaultTimeout, write, nats.ErrDisconnected, nats.ErrConnectionClosed)
 }
 
 // Check returns an error if the bucket does not exist or cannot be replicated.

@@ -124,7 +124,8 @@ func (s *session) readListing(ctx context.Context, c *consumer, l listing) error
 		select {
 		case d = <-c.inbox:
 		case <-watchdog.C:
-			if s.link.isOverdue(advanced, s.link.requestTimeout()) || time.Since(advanced) > maxRequestTime {
+			isOverdue := s.link.isOverdue(advanced, s.link.requestTimeout()) && !s.link.wasBlocked(ctx)
+			if isOverdue || time.Since(advanced) > maxRequestTime {
 				return s.link.explain(opFlowControl, errNoResponse)
 			}
 			continue
