@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -134,4 +135,24 @@ func TestEditMovesUnknownFieldsWithTheirObject(t *testing.T) {
 		require.NoError(t, err, name)
 		require.Equal(t, c.want, got, name)
 	}
+}
+
+func TestEditTakesNoChangeForAMove(t *testing.T) {
+	type job struct{ State string }
+	requireEdit(t, `{"a":{"State":"running","x":1},"b":{"State":"queued","x":2}}`,
+		func(jobs *map[string]job) { *jobs = map[string]job{"a": {"done"}, "b": {"running"}, "c": {"queued"}} },
+		`{"a":{"State":"done","x":1},"b":{"State":"running","x":2},"c":{"State":"queued"}}`)
+
+	type named struct {
+		ID   int
+		Name string
+	}
+	type team struct{ Members, Labels []named }
+	requireEdit(t, `{"Members":[{"ID":1,"Name":"ann","mail":"a@b"}],"Labels":[]}`,
+		func(v *team) { *v = team{[]named{}, []named{{1, "urgent"}}} },
+		`{"Members":[],"Labels":[{"ID":1,"Name":"urgent"}]}`)
+
+	requireEdit(t, `["2026-01-01T00:00:00.000Z","2026-01-02T00:00:00.000Z"]`,
+		func(at *[]time.Time) { *at = append((*at)[1:], time.Date(2026, 1, 3, 0, 0, 0, 0, time.UTC)) },
+		`["2026-01-02T00:00:00.000Z","2026-01-03T00:00:00Z"]`)
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding"
 	"encoding/json"
+	"net/url"
 	"reflect"
 	"slices"
 	"strings"
@@ -47,8 +48,19 @@ func isTrusted(v reflect.Value, method reflect.Type) bool {
 	if !ok || len(text) == 0 || string(text) == "0" {
 		return ok && v.IsZero()
 	}
-	mask := maskIn(text)
-	return mask == "" || slices.ContainsFunc(textsIn(v), func(own string) bool { return strings.Contains(own, mask) })
+	return !hasMask(text) || isSpelledOut(v, string(text))
+}
+
+// isSpelledOut reports whether a text that resembles a mask only repeats the value, as a URL with the
+// path /secret or /files/* does: it has all texts of the value, and no mask more often than they do.
+func isSpelledOut(v reflect.Value, text string) bool {
+	text = strings.ToLower(text)
+	unescaped, _ := url.PathUnescape(text) // "" if the text is no URL
+	own := textsIn(v)
+	all := strings.Join(own, "\x00")
+	isMissing := func(part string) bool { return !strings.Contains(text, part) && !strings.Contains(unescaped, part) }
+	isAdded := func(mask string) bool { return strings.Count(text, mask) > strings.Count(all, mask) }
+	return !slices.ContainsFunc(own, isMissing) && !slices.ContainsFunc(masks, isAdded)
 }
 
 // mayPromoteMarshaler reports whether a struct embeds a type with a marshaler beside other fields. The
@@ -120,18 +132,13 @@ var inMasks = func() (table [256]bool) {
 	return table
 }()
 
-// maskIn returns the first of masks that a text contains, or "".
-func maskIn(text []byte) string {
+// hasMask reports whether a text contains one of masks.
+func hasMask(text []byte) bool {
 	if !slices.ContainsFunc(text, func(c byte) bool { return inMasks[c] }) && !bytes.Contains(text, []byte("...")) {
-		return ""
+		return false
 	}
 	lower := strings.ToLower(string(text))
-	for _, mask := range masks {
-		if strings.Contains(lower, mask) {
-			return mask
-		}
-	}
-	return ""
+	return slices.ContainsFunc(masks, func(mask string) bool { return strings.Contains(lower, mask) })
 }
 
 // textsIn returns the strings and the bytes in a value, trimmed and in lower case.

@@ -96,3 +96,30 @@ func TestEditCostsNoRequestWithoutKeyTTLs(t *testing.T) {
 	require.NoError(t, err)
 	require.EqualValues(t, 2, js.Conn().Stats().OutMsgs-before)
 }
+
+func TestEditThroughOurServerTellsOwnDeadlinesFromInheritedOnes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, db := t.Context(), kv.New()
+		local, err := db.CreateBucket(ctx, kv.Config{Bucket: "b", TTL: 10 * time.Hour})
+		require.NoError(t, err)
+		start := time.Now()
+		_, err = local.Apply(ctx, kv.PutOp("cart", []byte("0")), kv.PutOp("token", []byte("0"), kv.KeyTTL(5*time.Hour)))
+		require.NoError(t, err)
+		time.Sleep(time.Hour)
+		_, err = local.PutString(ctx, "cart", "1", kv.KeepTTL())
+		require.NoError(t, err)
+
+		js, err := jetstream.New(natskvtest.Connect(t, db))
+		require.NoError(t, err)
+		served, err := js.KeyValue(ctx, "b")
+		require.NoError(t, err)
+		for key, hours := range map[string]time.Duration{"cart": 11, "token": 5} {
+			_, err = typed.New[int](served).Edit(ctx, key, count)
+			require.NoError(t, err)
+			e, err := local.Get(ctx, key)
+			require.NoError(t, err)
+			require.Equal(t, hours*time.Hour, e.Expires.Sub(start), key)
+			require.Nil(t, e.Headers)
+		}
+	})
+}

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"time"
 )
 
 // A loss is a field of a stored value that its type cannot write again.
@@ -30,7 +31,7 @@ func lossOf(name string, stored, known []byte) (lost *loss) {
 		}
 	}
 	switch {
-	case bytes.Equal(stored, known), isEmpty(stored):
+	case bytes.Equal(stored, known), stored == nil, isEmpty(stored):
 	case known == nil:
 		return &loss{name, true}
 	case isObject(stored):
@@ -55,8 +56,12 @@ func isEmpty(value []byte) bool {
 	return slices.Contains([]string{`null`, `false`, `0`, `""`, `[]`, `{}`}, string(value))
 }
 
-// isRespelled reports whether two strings or numbers differ only as 1.0 and 1 do.
+// isRespelled reports whether two strings, numbers or times differ only as 1.0 and 1 do.
 func isRespelled(stored, known []byte) bool {
+	var then, again time.Time
+	if then.UnmarshalJSON(stored) == nil && again.UnmarshalJSON(known) == nil {
+		return then.Equal(again)
+	}
 	const exactDigits = 15 // of a float64
 	var a, b any
 	if json.Unmarshal(stored, &a) != nil || json.Unmarshal(known, &b) != nil {

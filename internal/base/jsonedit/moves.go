@@ -2,19 +2,21 @@ package jsonedit
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
+	"maps"
 	"slices"
 )
 
 // A program can move an object to another array or key, such as a task from "open" to "done". The first
 // pass of a merger notes the objects that have left their places, and the second recognizes them: by
-// their ID, or because they are unchanged. An object that only resembles one of them fails the edit.
+// their ID, or because they are unchanged. An object that only resembles one of them fails the edit. One
+// that stays in its place has not moved, however it changes, unless it gets another ID.
 
 // A departure is a stored object that is no longer in its place.
 type departure struct {
 	stored, known []byte
 	lost          *loss // nil if the type changes only names and spellings
-	isReplaced    bool  // an object is in its place, which may be the same one with another name
 }
 
 // moves has the departures of an edit.
@@ -49,7 +51,7 @@ func (s *moves) leave(stored, known []byte, siblings []json.RawMessage) {
 	}
 	switch {
 	case isObject(stored) && isObject(known):
-		s.add(&departure{stored: stored, known: known})
+		s.add(stored, known)
 		before, after := objectOf(stored), objectOf(known)
 		for _, name := range before.names {
 			ownName, _ := after.find(name)
@@ -63,30 +65,35 @@ func (s *moves) leave(stored, known []byte, siblings []json.RawMessage) {
 	}
 }
 
-func (s *moves) add(d *departure) {
+func (s *moves) add(stored, known []byte) {
 	if s.byValue == nil {
 		s.byValue = map[string][]*departure{}
 		s.byLabel = map[string][]*departure{}
 	}
-	d.lost = lossOf("", d.stored, d.known)
-	s.byValue[string(d.known)] = append(s.byValue[string(d.known)], d)
-	if label, _ := labelOf(objectOf(d.known)); label != "" {
+	d := &departure{stored, known, lossOf("", stored, known)}
+	s.byValue[string(known)] = append(s.byValue[string(known)], d)
+	if label := objectOf(known).label(); label != "" {
 		s.byLabel[label] = append(s.byLabel[label], d)
 	}
 }
 
-// labelOf returns the field that identifies an object best, with its value: the ID, or else the first
-// string. It returns "" if there is none.
-func labelOf(o *object) (label string, byID bool) {
-	i := slices.IndexFunc(o.names, isID)
-	byID = i >= 0
-	if !byID {
-		i = slices.IndexFunc(o.names, func(name string) bool { return o.values[name][0] == '"' })
-	}
+// label returns the field that identifies an object best, with its value: the ID, or else the title.
+func (o *object) label() string { return cmp.Or(o.id(), o.title()) }
+
+// id returns the ID of an object with the name of its field, or "".
+func (o *object) id() string { return o.field(isID) }
+
+// title is id for the first string.
+func (o *object) title() string {
+	return o.field(func(name string) bool { return o.values[name][0] == '"' })
+}
+
+func (o *object) field(matches func(name string) bool) string {
+	i := slices.IndexFunc(o.names, matches)
 	if i < 0 || isEmpty(o.values[o.names[i]]) {
-		return "", false
+		return ""
 	}
-	return o.names[i] + ":" + string(o.values[o.names[i]]), byID
+	return o.names[i] + ":" + string(o.values[o.names[i]])
 }
 
 // origin returns the stored and the known form of an edited object, given those that were in its place
@@ -94,24 +101,24 @@ func labelOf(o *object) (label string, byID bool) {
 func (m *merger) origin(stored, known, edited []byte) (_, _ []byte) {
 	s := &m.moves
 	after := objectOf(edited)
-	label, byID := labelOf(after)
-	oldLabel, _ := labelOf(objectOf(known))
+	isReplaced := known != nil && objectOf(known).id() != after.id()
 	if !s.isSearching {
-		if label != oldLabel && oldLabel != "" && !bytes.Equal(stored, known) {
-			s.add(&departure{stored: stored, known: known, isReplaced: true})
+		if isReplaced && !bytes.Equal(stored, known) {
+			s.add(stored, known)
 		}
 		return stored, known
 	}
-	if known != nil && label == oldLabel && label != "" || bytes.Equal(known, edited) {
+	candidates := s.byValue[string(edited)]
+	isCertain := len(candidates) == 1
+	isNew := known == nil || isReplaced
+	if len(candidates) == 0 && isNew && (after.id() != "" || !s.newcomers[string(edited)]) {
+		candidates = s.byLabel[after.label()]
+		isCertain = len(candidates) == 1 && after.id() != ""
+	}
+	if len(candidates) == 0 || bytes.Equal(known, edited) {
 		return stored, known
 	}
-	candidates := s.byValue[string(edited)]
-	isCertain := len(candidates) == 1 && (byID || known == nil || !candidates[0].isReplaced)
-	if len(candidates) == 0 && (byID || !s.newcomers[string(edited)]) {
-		candidates = s.byLabel[label]
-		isCertain = len(candidates) == 1 && byID
-	}
-	if len(candidates) == 0 || !haveSameType(objectOf(candidates[0].known), after) {
+	if objectOf(candidates[0].known).title() != after.title() { // numbers are IDs only within their list
 		return stored, known
 	}
 	if isCertain {
@@ -125,10 +132,26 @@ func (m *merger) origin(stored, known, edited []byte) (_, _ []byte) {
 	return stored, known
 }
 
-// haveSameType reports whether one object has all fields of the other. omitempty explains the rest.
-func haveSameType(a, b *object) bool {
-	if len(a.names) > len(b.names) {
-		a, b = b, a
+// rejectSwap fails the edit if objects without IDs have only changed places within an object. They may
+// as well have exchanged their states.
+func (m *merger) rejectSwap(stored, known, edited *object) {
+	surplus := map[string]int{}
+	var changed []string
+	for _, name := range known.names {
+		before, after := known.values[name], edited.values[name]
+		if isObject(before) && isObject(after) && !bytes.Equal(before, after) {
+			surplus[string(before)]++
+			surplus[string(after)]--
+			changed = append(changed, name)
+		}
 	}
-	return !slices.ContainsFunc(a.names, func(name string) bool { return b.values[name] == nil })
+	maps.DeleteFunc(surplus, func(_ string, n int) bool { return n == 0 })
+	for i := 0; i < len(changed) && len(surplus) == 0; i++ {
+		name := changed[i]
+		storedName, _ := stored.find(name)
+		lost := lossOf(name, stored.values[storedName], known.values[name])
+		if lost != nil && objectOf(known.values[name]).id() == "" {
+			m.err = lost.error("an object", "swapped that object")
+		}
+	}
 }

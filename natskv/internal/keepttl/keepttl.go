@@ -58,10 +58,15 @@ func Update(ctx context.Context, b jetstream.KeyValue, key string, value []byte,
 			return 0, err
 		}
 	}
+	isWrapped := !natsgo.IsOfClient(b)
+	if h != nil && !isWrapped && h.JetStream.Conn().ConnectedServerName() == onserver.OwnServerName {
+		// Its program can give deadlines to the keys of any bucket, and it keeps them exactly.
+		header := nats.Header{onserver.DeadlineHeader: {onserver.KeepDeadline}}
+		return publish(ctx, h, &nats.Msg{Subject: h.WritePrefix + key, Header: header, Data: value}, revision)
+	}
 	if h == nil || !h.Opened.CachedInfo().Config.AllowMsgTTL {
 		return b.Update(ctx, key, value, revision)
 	}
-	isWrapped := !natsgo.IsOfClient(b)
 	deadline, err := readDeadline(ctx, h, key, revision, isWrapped)
 	switch {
 	case err != nil:
@@ -71,7 +76,7 @@ func Update(ctx context.Context, b jetstream.KeyValue, key string, value []byte,
 	case isWrapped:
 		return 0, errWrapped("a key with a TTL")
 	}
-	return publish(ctx, h, &nats.Msg{Subject: h.WritePrefix + key, Data: value}, revision, deadline)
+	return publishUntil(ctx, h, &nats.Msg{Subject: h.WritePrefix + key, Data: value}, revision, deadline)
 }
 
 func errWrapped(what string) error {
@@ -106,9 +111,9 @@ func readDeadline(ctx context.Context, h *natsgo.Handle, key string, revision ui
 	return onserver.Header(m.Header).OwnDeadline(m.Time, h.Opened.CachedInfo().Config.MaxAge), nil
 }
 
-// publish writes a value that expires at a deadline, if its key is at a revision. The earlier values
+// publishUntil writes a value that expires at a deadline, if its key is at a revision. The earlier values
 // expire no later, so it needs no rollup.
-func publish(ctx context.Context, h *natsgo.Handle, m *nats.Msg, revision uint64, deadline time.Time) (uint64, error) {
+func publishUntil(ctx context.Context, h *natsgo.Handle, m *nats.Msg, revision uint64, deadline time.Time) (uint64, error) {
 	stream, err := h.JetStream.Stream(ctx, h.Stream) // only the server's clock says how much time remains
 	if err != nil {
 		return 0, err
@@ -122,6 +127,10 @@ func publish(ctx context.Context, h *natsgo.Handle, m *nats.Msg, revision uint64
 		return 0, err
 	}
 	m.Header = nats.Header(header)
+	return publish(ctx, h, m, revision)
+}
+
+func publish(ctx context.Context, h *natsgo.Handle, m *nats.Msg, revision uint64) (uint64, error) {
 	ack, err := h.JetStream.PublishMsg(ctx, m, jetstream.WithExpectLastSequencePerSubject(revision))
 	if err != nil {
 		return 0, err

@@ -183,13 +183,13 @@ func (a *applier) decode(d *delivery) (record, error) {
 		return r, err
 	case hasDeadline:
 		r.Deadline = deadline
-		r.Operation |= deadlineFlags
 	case r.neverExpires && a.replicator.isOwned(): // a new local bucket would stop the watchers of the bucket
 		r.Deadline = engine.Exempt
 	case r.neverExpires && a.source.TTL == nil:
 		reason := fmt.Sprintf("revision %d is exempt from the bucket's TTL", r.Revision)
 		return r, &resyncError{reason: reason, sameHistory: a.streaming || !a.served, exempt: true}
 	}
+	r.Operation |= deadlineFlags
 	if r.unstorable || keepsHistory {
 		a.suspect = true
 		a.unmatched = max(a.unmatched, r.Revision)

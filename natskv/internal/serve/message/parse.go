@@ -120,6 +120,10 @@ func (m *Message) parseConditions(headers broker.Headers) {
 }
 
 func (m *Message) parseExpiry(headers broker.Headers) {
+	if m.Conditional && m.Operation == kv.Put && headers.Get(onserver.DeadlineHeader) == onserver.KeepDeadline {
+		delete(headers, onserver.DeadlineHeader)
+		m.KeepsTTL = true
+	}
 	value := take(headers, TTLHeader)
 	ttl := onserver.ParseTTL(value)
 	switch {
