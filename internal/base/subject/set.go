@@ -78,3 +78,27 @@ func (s Set) Within(from, until string) Set {
 	s.Patterns = bounded
 	return s
 }
+
+// MatchAny returns a function that reports whether a key matches one of some patterns without bounds.
+func MatchAny(patterns []Pattern) func(key string) bool {
+	if len(patterns) == 1 {
+		return patterns[0].Match
+	}
+	keys := map[string]bool{}
+	var wildcards []Pattern
+	for _, p := range patterns {
+		if p.Exact {
+			keys[p.String()] = true
+		} else {
+			wildcards = append(wildcards, p)
+		}
+	}
+	return func(key string) bool {
+		for i := range wildcards {
+			if wildcards[i].Match(key) {
+				return true
+			}
+		}
+		return keys[key]
+	}
+}

@@ -21,6 +21,11 @@ func (e *Entry) IsBlank() bool {
 	return e.Operation == store.Purge && strings.Trim(e.Key, blankByte) == ""
 }
 
+// BlankRecord returns the shortest blank record, for a segment that is written anew.
+func BlankRecord(revision uint64, created int64) store.Record {
+	return store.Record{Revision: revision, Operation: store.Purge, Key: blankByte, Created: created}
+}
+
 // A Range is a part of a buffer.
 type Range struct{ From, To int64 }
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/engine/shred"
 	"github.com/revkv/kv/internal/outer/inside"
 	"github.com/revkv/kv/internal/seam"
 )
@@ -94,9 +95,15 @@ func (c Client) CompactKeys(ctx context.Context, bucket Identity, pattern, prefi
 }
 
 // Shred returns the number of backups that have saved the shred.
-func (c Client) Shred(ctx context.Context, bucket Identity, pattern string) (backups int, _ error) {
-	r, err := c.call(ctx, request{Method: methodShred, Bucket: bucket.Name, Identity: &bucket, Pattern: pattern}, nil)
+func (c Client) Shred(ctx context.Context, bucket Identity, patterns []string) (backups int, _ error) {
+	r, err := c.call(ctx, request{Method: methodShred, Bucket: bucket.Name, Identity: &bucket, Patterns: patterns}, nil)
 	return r.Backups, err
+}
+
+// InheritShreds gives a bucket the marks of an earlier history.
+func (c Client) InheritShreds(ctx context.Context, bucket Identity, marks shred.Marks) error {
+	_, err := c.call(ctx, request{Method: methodInherit, Bucket: bucket.Name, Identity: &bucket, Marks: marks}, nil)
+	return err
 }
 
 func (c Client) CreateBucket(ctx context.Context, cfg kv.Config) error {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/engine/shred"
 )
 
 // The subjects of the messages of a call.
@@ -22,7 +23,8 @@ const (
 	methodApply        = "Apply"
 	methodPurgeDeletes = "PurgeDeletes"
 	methodCompact      = "Compact"
-	methodShred        = "Shred"
+	methodShred        = "ShredPatterns"
+	methodInherit      = "InheritShreds"
 	methodCreateBucket = "CreateBucket"
 	methodUpdateBucket = "UpdateBucket"
 	methodDeleteBucket = "DeleteBucket"
@@ -35,10 +37,12 @@ type request struct {
 	Method string
 	Bucket string
 
-	Identity  *Identity     // Apply, PurgeDeletes, Compact, Shred: of the bucket that the client has read, or nil
+	Identity  *Identity     // Apply, PurgeDeletes, Compact, Shred, InheritShreds: of the bucket that the client has read, or nil
 	Ops       int           // Apply: the number of operations
 	MarkerAge time.Duration // PurgeDeletes
-	Pattern   string        // Shred; Compact: unless it is "", only these keys matter, but earlier releases compact all
+	Patterns  []string      // Shred
+	Marks     shred.Marks   // InheritShreds
+	Pattern   string        // Compact: unless it is "", only these keys matter, but earlier releases compact all
 	Prefix    string        // Compact: narrows Pattern
 	Config    kv.Config     // CreateBucket, UpdateBucket
 	Base      kv.Config     // UpdateBucket: what the client has edited to get Config

@@ -1,0 +1,51 @@
+package backend
+
+import (
+	"context"
+	"errors"
+	"strings"
+
+	"github.com/revkv/kv/internal/engine/shred"
+	"github.com/revkv/kv/internal/outer/onserver"
+)
+
+// ErrNoMarks means that a server is a nats-server, or a server of an earlier release.
+var ErrNoMarks = errors.New("the server cannot keep the marks of shreds")
+
+// askForMarks makes a request that only a server of natskv knows.
+func (s *Server) askForMarks(bucket string, request func(*onserver.Stream) error) error {
+	if s.conn.ConnectedServerName() != onserver.OwnServerName {
+		return ErrNoMarks
+	}
+	err := request(s.onServer(bucket, ""))
+	if err != nil && strings.Contains(err.Error(), "is not supported") {
+		return ErrNoMarks
+	}
+	return s.explain(err)
+}
+
+// Shreds implements [Backend].
+func (s *Server) Shreds(ctx context.Context, name string) (held shred.Held, err error) {
+	err = s.askForMarks(name, func(stream *onserver.Stream) (err error) {
+		held, err = stream.Shreds(ctx)
+		return err
+	})
+	if err == ErrNoMarks {
+		return shred.Held{}, nil
+	}
+	return held, err
+}
+
+// Shreds implements [Bucket].
+func (b *Remote) Shreds(ctx context.Context) (shred.Marks, error) {
+	if b.StreamConfig().Metadata[onserver.ShredsKey] == "" { // it had none when it was opened
+		return nil, nil
+	}
+	held, err := b.server.Shreds(ctx, b.Name())
+	return held.Marks, err
+}
+
+// InheritShreds implements [Bucket].
+func (b *Remote) InheritShreds(ctx context.Context, marks shred.Marks) error {
+	return b.server.askForMarks(b.Name(), func(stream *onserver.Stream) error { return stream.InheritShreds(ctx, marks) })
+}

@@ -1,0 +1,23 @@
+package cli
+
+import (
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/backend"
+	"github.com/revkv/kv/internal/outer/inside"
+)
+
+// PassShreds gives a bucket the marks of the one whose data it has received, or says that it cannot
+// keep them.
+func (env *Env) PassShreds(from *kv.Bucket, to backend.Bucket) error {
+	marks := inside.KV.ShredSource(from).Marks
+	if len(marks) == 0 {
+		return nil
+	}
+	err := to.InheritShreds(env.Ctx, marks)
+	if err != backend.ErrNoMarks {
+		return err
+	}
+	env.UI.Remarkf("Note: keys were shredded in bucket %s, and this server cannot keep the marks of that. "+
+		"There, a rollback, a refill or an import can bring those keys back from an archive or an export that precedes the shred.", to.Name())
+	return nil
+}
