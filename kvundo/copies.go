@@ -2,7 +2,9 @@ package kvundo
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"crypto/sha256"
 	"time"
 
 	"github.com/revkv/kv"
@@ -18,26 +20,58 @@ import (
 // value, to which nobody has added anything. So the key is treated as if it were still at revision 2,
 // and returns to revision 1. A copy with another deadline has added something, and needs a merge.
 
-// hasReturned reports whether the last step of a replay has restored a selected step with its deadline,
-// and whether a merge, if one is wanted, would have nothing more to undo.
-func (v *survey) hasReturned(r *replay) bool {
-	c := r.returnedTo
-	if c == nil || c.ownDeadline.Sub(r.last.ownDeadline).Abs() > v.deadlineTolerance() {
-		return false
+// rememberSelected records the progress after a selected step, but not its value.
+func (r *replay) rememberSelected() {
+	if !r.last.isPut {
+		return
 	}
-	return !v.selection.Merge || c.before.revision == 0 || bytes.Equal(c.clean, c.before.value)
+	if r.afterSelected == nil {
+		r.afterSelected = map[[sha256.Size]byte]progress{}
+	}
+	p := r.progress
+	p.last.value = nil
+	r.afterSelected[sha256.Sum256(r.last.value)] = p
 }
 
-func (v *survey) deadlineTolerance() time.Duration {
-	if v.selection.extras.OnServer {
-		return onserver.DeadlineTolerance
+// takeBack returns to the progress after the step that s has copied, if that is known. It reports
+// whether s has done nothing else, such as changing the deadline.
+func (r *replay) takeBack(s step) bool {
+	if !s.isCopy || !s.isPut {
+		return false
 	}
-	return 0
+	p, found := r.afterSelected[sha256.Sum256(s.value)]
+	for _, other := range r.afterOthers {
+		if !found && other.last.isPut && bytes.Equal(other.last.value, s.value) {
+			p, found = other, true
+		}
+	}
+	if !found {
+		return false
+	}
+	r.progress = p
+	r.last.value = s.value
+	r.last.deadline = s.deadline // the TTL of the bucket has started again
+	if p.last.ownDeadline.Sub(s.ownDeadline).Abs() > onserver.DeadlineTolerance {
+		return false
+	}
+	if p.last.isSelected {
+		r.returnedTo = &p
+	} else {
+		r.afterOthers = [2]progress{r.afterOthers[1], r.progress}
+	}
+	return true
+}
+
+// hasReturned reports whether the last step of a replay has restored a selected step, and whether a
+// merge, if one is wanted, would have nothing more to undo than a plain rollback.
+func (v *survey) hasReturned(r *replay) bool {
+	p := r.returnedTo
+	return p != nil && (!v.selection.Merge || p.others.revision == 0 && !p.hasUndone || bytes.Equal(p.clean, p.others.value))
 }
 
 // undoCopy gives a key that has returned to a selected step the state before the run of that step.
 func (v *survey) undoCopy(ctx context.Context, verdict *Verdict, run *longRun) error {
-	t, before := v.trails[verdict.Key], run.replay.returnedTo.before
+	t, before := v.trails[verdict.Key], run.replay.returnedTo.others
 	now := t.values.last
 	var c kv.Change
 	switch {
@@ -45,6 +79,8 @@ func (v *survey) undoCopy(ctx context.Context, verdict *Verdict, run *longRun) e
 		return nil
 	case before.revision > 0:
 		c = kv.Change{Before: before.entry(now), Now: now, Deadline: before.ownDeadline.UTC()}
+	case run.replay.returnedTo.hasUndone: // the key has expired in between
+		return nil
 	case run.isSaved:
 		c, _ = t.saved.change(now) // provedRun has ruled out an expiry
 	default:
@@ -54,7 +90,11 @@ func (v *survey) undoCopy(ctx context.Context, verdict *Verdict, run *longRun) e
 		}
 		c = *f.change
 	}
-	*verdict = Verdict{Key: verdict.Key, Change: &c, Written: run.replay.lastSelected, Shallow: t.isUnsure}
+	written := cmp.Or(verdict.Written, run.replay.lastSelected)
+	*verdict = Verdict{Key: verdict.Key, Change: &c, Written: written, Shallow: t.isUnsure}
+	if v.selection.Merge {
+		run.replay.addDoubts(verdict)
+	}
 	verdict.Mixed = before.isPut && !v.selection.Merge // it was written on top of an earlier selected write
 	return nil
 }

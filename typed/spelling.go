@@ -118,6 +118,15 @@ func spell(v reflect.Value, method reflect.Type) (text []byte, ok bool) {
 	return []byte(unquoted), err == nil
 }
 
+// writesNothing reports whether the marshaler of a value writes an empty string or null.
+func writesNothing(v reflect.Value) bool {
+	if !v.CanInterface() {
+		return false
+	}
+	text, ok := spell(v, marshalerOf(reflect.PointerTo(v.Type())))
+	return ok && len(text) == 0
+}
+
 // masks are the texts that usually hide a secret, in lower case.
 var masks = []string{
 	"*", "...", "…", "•", "●", "█", "###", "xxx",

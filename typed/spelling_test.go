@@ -90,8 +90,8 @@ func TestJSONTrustsNoMask(t *testing.T) {
 	for _, mask := range []string{"", "***", "*23", "abc...", "ab…23", "[REDACTED]", "<hidden>", "xxxx-0123", "••••"} {
 		assert.ErrorContains(t, encodeError([]shown{showing("a", "a"), showing("abc-0123", mask)}), "typed_test.shown", mask)
 	}
-	for secret, mask := range map[string]string{"hunter*2": "********", "*": "***", "secret_4eC": "<secret>", "pw@logs-*": "xxxxx@logs-*"} {
-		assert.ErrorContains(t, encodeError(showing(secret, mask)), "typed_test.shown", "a secret that contains a mask")
+	for secret, mask := range map[string]string{"hunter*2": "********", "*a": "***", "secret_4eC": "<secret>", "pw@logs-*": "xxxxx@logs-*"} {
+		assert.ErrorContains(t, encodeError(showing(secret, mask)), "typed_test.shown", secret)
 	}
 	type wrapped struct{ shown }
 	type named struct {

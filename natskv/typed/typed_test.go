@@ -185,6 +185,6 @@ func TestEditKeepsUnknownFields(t *testing.T) {
 		require.NoError(t, err)
 		e, err := b.Get(t.Context(), "ann")
 		require.NoError(t, err)
-		require.Equal(t, `{"Name":"Ann","Visits":1,"Email":"ann@example.com"}`, string(e.KeyValueEntry.Value()))
+		require.Equal(t, `{"Name":"Ann","Email":"ann@example.com","Visits":1}`, string(e.KeyValueEntry.Value()))
 	})
 }

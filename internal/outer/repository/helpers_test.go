@@ -117,6 +117,7 @@ func (f *fixture) restartWriter() {
 	if o.fsys == nil {
 		o.fsys = f.target
 	}
+	o.Renew = true // tests remove their repositories on purpose
 	var err error
 	f.w, err = OpenWriter(source, repoDir, o)
 	require.NoError(f, err)
