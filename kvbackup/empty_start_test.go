@@ -106,3 +106,13 @@ func openWith(t *testing.T, open func(string, ...kv.OpenOption) (*kv.DB, error),
 	t.Cleanup(func() { assert.NoError(t, db.Close()) })
 	return db
 }
+
+func TestStartRejectsANewDatabaseWithOnlyDefaults(t *testing.T) {
+	repo := savedShop(t)
+	db := openWith(t, kv.Open, t.TempDir())
+	_, err := createBucket(t, db, "settings").PutString(t.Context(), "currency", "EUR")
+	require.NoError(t, err)
+	err = startAndClose(t, db, repo)
+	assert.ErrorIs(t, err, kvbackup.ErrReplaced)
+	assert.ErrorContains(t, err, "run: kv refill ")
+}

@@ -3,6 +3,7 @@ package kvbackup_test
 import (
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -85,4 +86,25 @@ func replaceDatabaseAndFail(t *testing.T) {
 	time.Sleep(time.Second)
 	startFailing(t, repo, opts)
 	time.Sleep(135 * time.Second)
+}
+
+func TestABackupWaitsForADiskThatIsNotMounted(t *testing.T) {
+	db, shop := openShop(t)
+	disk := filepath.Join(t.TempDir(), "disk")
+	repo := filepath.Join(disk, "repo")
+	require.NoError(t, os.Mkdir(disk, 0o700))
+	require.NoError(t, startAndClose(t, db, repo))
+	require.NoError(t, os.Rename(disk, disk+".away"))
+	require.NoError(t, os.Mkdir(disk, 0o700))
+
+	backup, err := kvbackup.Start(db, repo, quiet)
+	require.NoError(t, err, "the service starts")
+	setPrice(t, shop, "4")
+	_, err = backup.Save(t.Context())
+	require.ErrorContains(t, err, "--force")
+	require.NoError(t, os.Remove(disk), "nothing is under the mount point")
+
+	require.NoError(t, os.Rename(disk+".away", disk))
+	require.NoError(t, backup.Close())
+	assert.Equal(t, "4", priceAt(t, repo, time.Time{}))
 }

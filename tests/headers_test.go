@@ -309,3 +309,29 @@ func TestRejectedWriteLeavesNoFlags(t *testing.T) {
 		require.Equal(t, before.String(), after.String())
 	})
 }
+
+func TestACopyMarksItsHeadersIfTheyFit(t *testing.T) {
+	const value, job = "bad", "Job: 41\r\n\r\n"
+	for limit, want := range map[int][]string{-1: {"Job"}, len(value + job): nil} {
+		ctx := t.Context()
+		b, err := kv.New().CreateBucket(ctx, kv.Config{Bucket: "B", History: 9, MaxValueSize: int32(limit)})
+		require.NoError(t, err)
+		require.NoError(t, errOf(b.PutString(ctx, "k", value, kv.Headers(headers{"Job": {"41"}}))))
+		for name, restore := range map[string]func(typo uint64) error{
+			"undo":     func(typo uint64) error { return errOf(b.Undo(ctx, "k", typo)) },
+			"revert":   func(uint64) error { return errOf(b.Revert(ctx, "k", 1)) },
+			"rollback": func(uint64) error { return errOf(b.RevertAll(ctx, ">", 1)) },
+		} {
+			typo, err := b.PutString(ctx, "k", "typo")
+			require.NoError(t, err)
+			require.NoError(t, restore(typo), name)
+			e, err := b.Get(ctx, "k")
+			require.NoError(t, err)
+			require.Equal(t, headers{"Job": {"41"}}, e.Headers, name)
+			require.Equal(t, want, e.Copied(), name)
+		}
+		first, err := b.GetRevision(ctx, "k", 1)
+		require.NoError(t, err)
+		require.Empty(t, first.Copied())
+	}
+}

@@ -101,3 +101,18 @@ func TestPingOfLiveReaderFindsLostDirectory(t *testing.T) {
 		})
 	}
 }
+
+func TestPingOfABucketFailsOnceItIsDeleted(t *testing.T) {
+	ctx, db := t.Context(), kv.New()
+	b, err := db.CreateBucket(ctx, kv.Config{Bucket: "B"})
+	require.NoError(t, err)
+	require.NoError(t, b.Ping(ctx))
+	require.NoError(t, db.DeleteBucket(ctx, "B"))
+	require.ErrorIs(t, b.Ping(ctx), kv.ErrBucketDeleted)
+	recreated, err := db.CreateBucket(ctx, kv.Config{Bucket: "B"})
+	require.NoError(t, err)
+	require.ErrorIs(t, b.Ping(ctx), kv.ErrBucketDeleted)
+	require.NoError(t, recreated.Ping(ctx))
+	require.NoError(t, db.Close())
+	require.ErrorIs(t, recreated.Ping(ctx), kv.ErrClosed)
+}

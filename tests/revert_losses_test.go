@@ -49,7 +49,7 @@ func TestRollbackAfterALowerLimit(t *testing.T) {
 	db, b := openCache(t, disk, cacheOf(3))
 	then := fillCache(t, b, "a", "b", "c")
 	require.NoError(t, errOf(db.UpdateBucket(ctx, cacheOf(2))))
-	require.NoError(t, errOf(db.UpdateBucket(ctx, kv.Config{Bucket: "B", History: 5})))
+	require.NoError(t, errOf(db.UpdateBucket(ctx, kv.Config{Bucket: "B", History: 5, MaxBytes: -1})))
 	for _, b := range []*kv.Bucket{b, bucketB(t, openOn(t, disk.Everything()))} {
 		later := fillCache(t, b, "a")
 		fillCache(t, b, "d")

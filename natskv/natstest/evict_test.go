@@ -308,7 +308,7 @@ func TestRestoredPlainBucketAcceptsItsProgram(t *testing.T) {
 	for i := range 9 {
 		require.NoError(t, errOf(b.Put(ctx, fmt.Sprint("k", i), make([]byte, 300))))
 	}
-	require.NoError(t, errOf(db.UpdateBucket(ctx, kv.Config{Bucket: "b", History: 5})))
+	require.NoError(t, errOf(db.UpdateBucket(ctx, kv.Config{Bucket: "b", History: 5, MaxBytes: -1})))
 	require.NoError(t, natskv.WriteBackup(ctx, b, dir))
 
 	for _, js := range []jetstream.JetStream{connectTo(t, start(t, t.TempDir())), overConnection(t)} {
@@ -320,4 +320,27 @@ func TestRestoredPlainBucketAcceptsItsProgram(t *testing.T) {
 	var export strings.Builder
 	require.NoError(t, imported.Export(ctx, &export))
 	assert.Contains(t, export.String(), `"evicted":`)
+}
+
+// The messages of the backup say that a marker has expired, because the metadata of a plain bucket must not.
+func TestRestoredPlainBucketRemembersExpiredMarkers(t *testing.T) {
+	inServerBubble(t, func(t *testing.T) {
+		ctx, db, dir := t.Context(), kv.New(), filepath.Join(t.TempDir(), "backup")
+		defer db.Close()
+		b, err := db.CreateBucket(ctx, kv.Config{Bucket: "B", History: 5})
+		require.NoError(t, err)
+		revisions, err := b.Apply(ctx, kv.PutOp("k", []byte("revoked")), kv.DeleteOp("k", kv.KeyTTL(time.Second)), kv.PutOp("k", []byte("new")))
+		require.NoError(t, err)
+		time.Sleep(time.Minute)
+		require.NoError(t, natskv.WriteBackup(ctx, b, dir))
+
+		js := overConnection(t)
+		require.NoError(t, restore(js.Conn(), dir))
+		require.NoError(t, errOf(js.CreateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: "B", History: 5})))
+		imported, err := natskv.ImportBackup(ctx, db, "imported", dir)
+		require.NoError(t, err)
+		for _, restored := range []*kv.Bucket{imported, bucketIn(t, clusterOn(t, js))} {
+			assert.ErrorIs(t, errOf(restored.Undo(ctx, "k", revisions[2])), kv.ErrHistoryTrimmed)
+		}
+	})
 }

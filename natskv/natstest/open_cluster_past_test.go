@@ -109,7 +109,7 @@ func pastMovedIn(t *testing.T) (*kv.DB, pastmodel.Handover) {
 		// A server counts more bytes for the same revisions. Without a limit, the configuration no
 		// longer shows that the bucket has evicted.
 		config := b.Config()
-		config.MaxBytes = 0
+		config.MaxBytes, config.Evict = -1, false
 		_, err := source.UpdateBucket(t.Context(), config)
 		require.NoError(t, err)
 		open := pastCluster(t)

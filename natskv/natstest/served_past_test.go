@@ -243,7 +243,7 @@ var evicting = kv.Config{Bucket: "B", History: 5, MaxBytes: 3900, Evict: true}
 func stopEvicting(t *testing.T, db *kv.DB) {
 	cfg := evicting
 	cfg.Evict = false
-	cfg.MaxBytes = 0
+	cfg.MaxBytes = -1
 	_, err := db.UpdateBucket(t.Context(), cfg)
 	require.NoError(t, err)
 }

@@ -8,6 +8,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"io/fs"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
@@ -341,11 +342,22 @@ func BenchmarkTimeline(b *testing.B) {
 	}
 }
 
-// BenchmarkShreds measures a bucket of 200,000 keys, without marks and with those of a year of erasures.
+func bytesIn(b *testing.B, dir string) (size int64) {
+	require.NoError(b, filepath.Walk(dir, func(_ string, info fs.FileInfo, err error) error {
+		if err == nil && !info.IsDir() {
+			size += info.Size()
+		}
+		return err
+	}))
+	return size
+}
+
+// BenchmarkShreds measures a bucket without marks, and with those of a year of erasures. Each shred
+// includes its point.
 func BenchmarkShreds(b *testing.B) {
-	const keys = 200_000
-	for _, count := range []int{0, 10_000} {
-		b.Run(fmt.Sprint(count), func(b *testing.B) {
+	for _, size := range []struct{ keys, marks int }{{200_000, 0}, {200_000, 10_000}, {2_000_000, 0}} {
+		keys, count := size.keys, size.marks
+		b.Run(fmt.Sprintf("keys=%d/marks=%d", keys, count), func(b *testing.B) {
 			ctx, repo := b.Context(), filepath.Join(b.TempDir(), "repo")
 			db, err := kv.Open(b.TempDir(), kv.SyncNever())
 			require.NoError(b, err)
@@ -391,9 +403,13 @@ func BenchmarkShreds(b *testing.B) {
 				require.NoError(b, err)
 				require.NoError(b, errors.Join(kv.Restore(ctx, p, b.TempDir()), p.Close()))
 			})
-			measure("cpu-ms/shred", time.Millisecond, 20, func(i int) {
-				require.NoError(b, bucket.Shred(ctx, fmt.Sprint("customer.", i*9973, ".>")))
+			before := bytesIn(b, repo)
+			measure("cpu-ms/shred", time.Millisecond, 100, func(i int) {
+				require.NoError(b, bucket.Shred(ctx, fmt.Sprint("customer.", i*(keys/100-7), ".>")))
+				save()
 			})
+			b.ReportMetric(float64(before)/1e6, "MB-before")
+			b.ReportMetric(float64(bytesIn(b, repo)-before)/1e6, "MB-added")
 		})
 	}
 }
