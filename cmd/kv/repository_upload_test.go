@@ -80,7 +80,8 @@ func TestDocumentedUpload(t *testing.T) {
 	// The backup disk is replaced, and the first upload ends in the middle of the second point.
 	const limit, large = "100K", 200 << 10
 	require.NoError(t, os.RemoveAll(points))
-	save("new1", "24h")
+	clitest.Done(t, dir, "", "put", "shop", "tea", "new1")
+	clitest.Done(t, dir, "", "backup", points, "--keep", "24h", "--force")
 	clitest.Done(t, dir, strings.Repeat("x", large), "put", "shop", "large")
 	save("new2", "24h")
 	interrupted := u.command(u.upload + " --max-transfer " + limit + " --transfers 1 --check-first --order-by name --retries 1")

@@ -327,16 +327,16 @@ func TestRestoredPlainBucketRemembersExpiredMarkers(t *testing.T) {
 	inServerBubble(t, func(t *testing.T) {
 		ctx, db, dir := t.Context(), kv.New(), filepath.Join(t.TempDir(), "backup")
 		defer db.Close()
-		b, err := db.CreateBucket(ctx, kv.Config{Bucket: "B", History: 5})
+		b, err := db.CreateBucket(ctx, kv.Config{Bucket: "B", History: 5, MaxValueSize: 200})
 		require.NoError(t, err)
-		revisions, err := b.Apply(ctx, kv.PutOp("k", []byte("revoked")), kv.DeleteOp("k", kv.KeyTTL(time.Second)), kv.PutOp("k", []byte("new")))
+		revisions, err := b.Apply(ctx, kv.PutOp("k", []byte("revoked")), kv.DeleteOp("k", kv.KeyTTL(time.Second)), kv.PutOp("k", make([]byte, 199)))
 		require.NoError(t, err)
 		time.Sleep(time.Minute)
 		require.NoError(t, natskv.WriteBackup(ctx, b, dir))
 
 		js := overConnection(t)
 		require.NoError(t, restore(js.Conn(), dir))
-		require.NoError(t, errOf(js.CreateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: "B", History: 5})))
+		require.NoError(t, errOf(js.CreateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: "B", History: 5, MaxValueSize: 200})))
 		imported, err := natskv.ImportBackup(ctx, db, "imported", dir)
 		require.NoError(t, err)
 		for _, restored := range []*kv.Bucket{imported, bucketIn(t, clusterOn(t, js))} {

@@ -61,7 +61,7 @@ func TestFrozenServerIsLeftOnceForAllBuckets(t *testing.T) {
 				for _, b := range buckets {
 					require.NoError(c, errOf(b.Put(c.ctx, "k", nil)))
 				}
-				time.Sleep(20 * time.Second)
+				time.Sleep(25 * time.Second)
 				for _, has := range views {
 					assert.True(c, has("k"))
 				}

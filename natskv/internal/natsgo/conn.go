@@ -1,6 +1,9 @@
 package natsgo
 
 import (
+	"cmp"
+	"crypto/tls"
+	"net"
 	"net/url"
 	"reflect"
 
@@ -65,6 +68,9 @@ func ConnectLike(nc *nats.Conn) (*nats.Conn, error) {
 		}
 		o.Servers = append(o.Servers, present.String())
 	}
+	if state, err := nc.TLSConnectionState(); err == nil && state.ServerName != "" {
+		o.TLSConfig = withServerName(o.TLSConfig, state.ServerName, o.Servers)
+	}
 	o.NoRandomize = true
 	o.AllowReconnect = false
 	o.RetryOnFailedConnect = false
@@ -76,4 +82,18 @@ func ConnectLike(nc *nats.Conn) (*nats.Conn, error) {
 	o.ReconnectErrCB = nil
 	o.AsyncErrorCB = func(*nats.Conn, *nats.Subscription, error) {} // the default prints
 	return o.Connect()
+}
+
+// withServerName returns the configuration for the first of some servers. A cluster announces its servers
+// by their addresses, and the client expects of these the certificate of the server that it has named.
+func withServerName(config *tls.Config, name string, servers []string) *tls.Config {
+	if len(servers) == 0 || config != nil && config.ServerName != "" {
+		return config
+	}
+	if first, err := url.Parse(servers[0]); err != nil || net.ParseIP(first.Hostname()) == nil {
+		return config
+	}
+	config = cmp.Or(config.Clone(), &tls.Config{MinVersion: tls.VersionTLS12})
+	config.ServerName = name
+	return config
 }

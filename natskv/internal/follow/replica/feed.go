@@ -32,8 +32,10 @@ func (f *feed) isLost() bool { return f != nil && f.silences.Load() >= lostAfter
 // startFeed starts a feed after the last revision that the applier has received.
 func (s *session) startFeed(ctx context.Context) error {
 	received := s.applier.position().received
+	s.link.hasFeed.Store(true) // the first value can overtake the response
 	c, err := s.openPush(ctx, s.pushConfig(received+1, s.timing.heartbeat))
 	if err != nil {
+		s.link.hasFeed.Store(false)
 		return err
 	}
 	if c.pending > 0 {
@@ -43,7 +45,6 @@ func (s *session) startFeed(ctx context.Context) error {
 	}
 	f := &feed{consumer: c, stop: make(chan struct{}), done: make(chan struct{})}
 	s.feed = f
-	s.link.hasFeed.Store(true)
 	go func() {
 		defer close(f.done)
 		if err := f.run(s.applier); err != nil {

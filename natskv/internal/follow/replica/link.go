@@ -150,7 +150,7 @@ func (l *link) isOverdue(began time.Time, timeout time.Duration) bool {
 // wasBlocked is for a wait that is about to time out. A large message on a slow link delays everything
 // behind it, and nothing shows its progress. Giving up would end the session, and the next one would
 // download the message again. So wasBlocked waits for the response to a ping, which follows all that the
-// server has sent, and reports whether a message has arrived in the meantime.
+// server has sent, and reports whether that was held up by a large message.
 func (l *link) wasBlocked(ctx context.Context) bool {
 	if !l.hasFeed.Load() {
 		return false
@@ -158,9 +158,10 @@ func (l *link) wasBlocked(ctx context.Context) bool {
 	began := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, maxTransitTime)
 	defer cancel()
-	before := l.nc.Stats().InMsgs
-	_ = l.nc.FlushWithContext(ctx) // without a response, the link may still have delivered a message
-	return time.Since(began) >= watchdogInterval && l.nc.Stats().InMsgs != before
+	before := l.nc.Stats().InBytes
+	_ = l.nc.FlushWithContext(ctx)                       // without a response, the link may still have delivered a message
+	const largeMessage, slowPing = 64 << 10, time.Second // a distant server with other traffic is no reason to wait
+	return time.Since(began) >= slowPing && l.nc.Stats().InBytes-before >= largeMessage
 }
 
 // hasMessageSince reports whether the last message was certainly written after a local time.
