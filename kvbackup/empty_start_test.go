@@ -85,6 +85,16 @@ func TestStartAcceptsADatabaseThatHasLostNothing(t *testing.T) {
 			require.NoError(t, db.DeleteBucket(t.Context(), "shop"))
 			return db, repo
 		},
+		"its bucket was replaced on purpose": func(t *testing.T) (*kv.DB, string) {
+			db, shop := openShop(t)
+			setPrice(t, shop, "3")
+			repo := t.TempDir()
+			require.NoError(t, startAndClose(t, db, repo))
+			time.Sleep(time.Second)
+			setPrice(t, createBucket(t, db, "shop_v2"), "3")
+			require.NoError(t, db.DeleteBucket(t.Context(), "shop"))
+			return db, repo
+		},
 		"of another process": func(t *testing.T) (*kv.DB, string) {
 			dir := t.TempDir()
 			openWith(t, kv.Open, dir)

@@ -3,13 +3,18 @@ package cli
 import (
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
+	"github.com/revkv/kv/internal/engine/shred"
 	"github.com/revkv/kv/internal/outer/inside"
 )
 
 // PassShreds gives a bucket the marks of the one whose data it has received, or says that it cannot
 // keep them.
 func (env *Env) PassShreds(from *kv.Bucket, to backend.Bucket) error {
-	marks := inside.KV.ShredSource(from).Marks
+	return env.PassMarks(inside.KV.ShredSource(from).Marks, to)
+}
+
+// PassMarks is PassShreds for the marks in an export.
+func (env *Env) PassMarks(marks shred.Marks, to backend.Bucket) error {
 	if len(marks) == 0 {
 		return nil
 	}

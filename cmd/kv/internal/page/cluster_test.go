@@ -78,6 +78,7 @@ func TestBrowserOnACluster(t *testing.T) {
 	assert.WithinDuration(t, deadline, s.newestK().Expires, time.Minute)
 
 	put("\x00\xff", kv.KeyTTL(time.Hour))
+	w.shows("00 ff")
 	w.uploads("new")
 	w.shows("this cannot be undone")
 	w.press("Replace")

@@ -19,6 +19,8 @@ type listing struct {
 	// TimeSelects is the revision that Time selects. It differs from the listed revision if that
 	// shares its time with a later one, as the revisions of one commit do.
 	TimeSelects uint64 `json:"time_selects,omitempty"`
+
+	Removals removals `json:"removals"`
 }
 
 // A level holds the first rows of one folder.
@@ -45,6 +47,9 @@ const afterAllKeys = "\xff"
 // those of an earlier revision.
 func (s *Server) keys(r *request) (_ any, err error) {
 	result := listing{Levels: map[string]level{}, Complete: true}
+	if result.Removals, err = r.removals(); err != nil {
+		return nil, err
+	}
 	if r.at > 0 {
 		// An empty listing still reports trimmed history.
 		for _, err := range r.bucket.EntriesAt(r.Context(), ">", r.at, kv.After(afterAllKeys), kv.AnyKey()) {

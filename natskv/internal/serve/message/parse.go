@@ -71,6 +71,7 @@ func (m *Message) Parse(headers broker.Headers) {
 	m.parseOperation(headers)
 	m.parseConditions(headers)
 	m.parseExpiry(headers)
+	onserver.Header(headers).UnpackCopied()
 
 	take(headers, "Nats-Request-Info") // describes the connection, not the message
 	if take(headers, broker.TraceHeader) != "" {

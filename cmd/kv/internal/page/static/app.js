@@ -2,8 +2,9 @@
 
 import { service } from './api.js'
 import { fillTextAreas, focus, morph } from './dom.js'
+import { followRemovals } from './drafts.js'
 import { page } from './frame.js'
-import { bucket, defaultRows, isDirty, link, listener, load, readRoute, rollbackOf, set, state } from './state.js'
+import { defaultRows, isDirty, link, listener, load, readRoute, rollbackOf, set, state } from './state.js'
 
 listener.changed = render
 
@@ -34,7 +35,7 @@ function followRoute() {
     Object.assign(state, { value: null, view: '', full: false, compared: null, comparison: null })
   }
   if (next.bucket !== route.bucket || next.key !== route.key || next.pane !== route.pane) {
-    Object.assign(state, { settings: null, formProblem: '' })
+    Object.assign(state, { settings: null, formProblem: '', began: null })
   }
   if (rollbackOf(next) !== rollbackOf(route)) state.preview = null
   if (next.key !== route.key) {
@@ -63,7 +64,7 @@ async function refresh() {
   }
   refreshing = true
   const began = Date.now()
-  await load(true)
+  await Promise.all([load(true), followRemovals()])
   setTimeout(() => {
     refreshing = false
     if (!changedAgain) return
@@ -79,17 +80,23 @@ let watchdog
 /** The data of the newest event, until it is shown. */
 let unshown = ''
 
+/** watchedBuckets returns the state of the selected bucket and of those with drafts, as text. */
+function watchedBuckets() {
+  const names = [state.route, ...state.drafts.values()].map(({ bucket }) => bucket)
+  return JSON.stringify(state.server?.buckets.filter(({ name }) => names.includes(name)))
+}
+
 /** showServer shows the newest event. Busy buckets can cause events faster than the page redraws. */
 function showServer() {
   if (!unshown) return
   const server = JSON.parse(unshown)
   unshown = ''
-  const before = JSON.stringify(bucket())
+  const before = watchedBuckets()
   const wasDisconnected = state.disconnected
   service.isRunning = server.service === 'running'
   set({ server, disconnected: false })
   selectDefault()
-  if (wasDisconnected || before !== JSON.stringify(bucket())) void refresh()
+  if (wasDisconnected || before !== watchedBuckets()) void refresh()
 }
 
 /**
@@ -144,6 +151,7 @@ setInterval(() => {
 }, 5000)
 
 // "/" focuses the search. The arrow keys move in a list, and expand and collapse folders.
+// Enter on a key moves to its details.
 document.addEventListener('keydown', event => {
   const target = /** @type {HTMLElement} */ (event.target)
   const typing = target.matches('input, textarea')
@@ -154,6 +162,10 @@ document.addEventListener('keydown', event => {
     const list = target.closest('section, nav')
     const rows = /** @type {HTMLElement[]} */ ([...list?.querySelectorAll('.row, .buckets a') ?? []])
     rows[rows.indexOf(target) + (event.key === 'ArrowDown' ? 1 : -1)]?.focus()
+  } else if (event.key === 'Enter' && !event.shiftKey && target.matches('.tree a.row')) {
+    location.hash = target.getAttribute('href') ?? ''
+    followRoute()
+    focus('.detail')
   } else if (event.key === 'ArrowRight' && target.matches('.folder[aria-expanded=false]')) target.click()
   else if (event.key === 'ArrowLeft' && target.matches('.folder[aria-expanded=true]')) target.click()
   else return

@@ -1,7 +1,6 @@
 // The headers of a revision, and the choice of those that a new value keeps.
 
 import { h } from './dom.js'
-import { isCopied } from './parts.js'
 import { set, state } from './state.js'
 import { headerText, isProtocolHeader, visible } from './text.js'
 
@@ -24,6 +23,12 @@ export const userHeaders = headers => Object.fromEntries(
  * @param {string} name
  */
 const isInherited = name => /^content-(type|language|encoding)$/i.test(name)
+
+/** isCopied reports whether a write copies a header from an earlier revision. @param {string} name */
+export const isCopied = name => !isProtocolHeader(name) && !state.server?.headers?.includes(name)
+
+/** typeHeader returns the line of the header with the type of a file, or ''. @param {File} file */
+export const typeHeader = ({ type }) => type && `Content-Type: ${type}`
 
 /** offerHeaders returns the headers that a new value can keep. @param {Headers} headers @returns {Offered} */
 export const offerHeaders = headers => new Map(Object.entries(headers ?? {})
