@@ -111,7 +111,11 @@ func TestBrowserLosesNothingThatTheUserHasMade(t *testing.T) {
 		w.runs("proceed()")
 		w.shows("Saved k.")
 		assert.Equal(t, "one", string(s.newestK().Value))
-		w.until(`text => document.querySelector('textarea').value === text`, "one two")
+		w.do(chromedp.KeyEvent(" three"))
+		w.until(`text => document.querySelector('textarea').value === text`, "one two three")
+		w.press("Save")
+		w.forgets("New value")
+		w.shows("Undo in b")
 
 		w.holdsNextWrite()
 		w.press("Undo in b")

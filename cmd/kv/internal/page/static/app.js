@@ -147,7 +147,8 @@ addEventListener('beforeunload', event => {
 setInterval(() => {
   if (document.hidden) return
   set({}) // updates relative times
-  if (state.newer) void refresh()
+  const hasExpired = state.revisions?.some(({ expires }) => expires && Date.parse(expires) < Date.now()) // an idle directory sends no event
+  if (state.newer || hasExpired) void refresh()
 }, 5000)
 
 // "/" focuses the search. The arrow keys move in a list, and expand and collapse folders.

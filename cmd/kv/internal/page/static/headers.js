@@ -22,7 +22,7 @@ export const userHeaders = headers => Object.fromEntries(
  * backend.IsInherited.
  * @param {string} name
  */
-const isInherited = name => /^content-(type|language|encoding)$/i.test(name)
+export const isInherited = name => /^content-(type|language|encoding)$/i.test(name)
 
 /** isCopied reports whether a write copies a header from an earlier revision. @param {string} name */
 export const isCopied = name => !isProtocolHeader(name) && !state.server?.headers?.includes(name)
