@@ -119,7 +119,7 @@ func followedLog(t *testing.T, disk *testDisk) (*Log, *Tail) {
 	env.Progress = progress.NewWriter(disk, testRoot)
 	l := createLog(t, env)
 	require.NoError(t, commit(l, recordsOf(1)))
-	tail, err := OpenTail(newReaderEnv(disk), testRoot, testDir, new(progress.Notifier))
+	tail, err := OpenTail(newReaderEnv(disk), testRoot, testDir, nil, new(progress.Notifier))
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = tail.Close() })
 	changes, err := tail.Next()

@@ -28,7 +28,7 @@ func runWithTail(t *testing.T, test func(*testing.T, *Tail, *Log, *testDisk)) {
 		env := newReaderEnv(disk)
 		env.OnDemand = true
 		env.SegmentSize = 0 // so that it finds keys in any log
-		tail, err := OpenTail(env, testRoot, testDir, new(progress.Notifier))
+		tail, err := OpenTail(env, testRoot, testDir, nil, new(progress.Notifier))
 		require.NoError(t, err)
 		defer tail.Close()
 		require.Equal(t, []uint64{1, 2}, nextRevisions(t, tail))

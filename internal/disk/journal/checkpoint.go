@@ -1,0 +1,246 @@
+package journal
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/revkv/kv/internal/base/atonce"
+	"github.com/revkv/kv/internal/disk/fsutil"
+	"github.com/revkv/kv/store/filestore/vfs"
+)
+
+const (
+	// A journal is removed at this size or age, and after an interval without commits. The size
+	// bounds the work of a reader that opens the directory. On a small disk it is that of a segment.
+	maxSize      = 16 << 20
+	maxAge       = 10 * time.Second
+	idleInterval = time.Second / 2
+
+	// retryPause follows a failure. Each bucket syncs its own segment during it.
+	retryPause = 10 * time.Second
+)
+
+// start creates the file.
+func (w *Writer) start() {
+	w.maintenanceMu.Lock()
+	defer w.maintenanceMu.Unlock()
+	if w.closed || w.mayExist {
+		return
+	}
+	w.mayExist = true
+	f, err := createFile(w.FS, w.Root, w.Metrics, nil)
+	if err != nil {
+		w.Logger.Warn("cannot create the journal, so each bucket syncs its own file", "dir", w.Root, "error", err)
+		w.failed = true
+		w.checkpoint()
+		return
+	}
+	w.file = f
+	w.startedAt = time.Now()
+	w.used.Store(true)
+	w.accepts.Store(true)
+	w.schedule(idleInterval)
+}
+
+// schedule replaces the next check. w.maintenanceMu is held.
+func (w *Writer) schedule(delay time.Duration) {
+	w.unschedule()
+	w.timer = time.AfterFunc(delay, w.check)
+}
+
+func (w *Writer) unschedule() {
+	if w.timer != nil {
+		w.timer.Stop()
+		w.timer = nil
+	}
+}
+
+// check runs a checkpoint if one is due.
+func (w *Writer) check() {
+	w.maintenanceMu.Lock()
+	defer w.maintenanceMu.Unlock()
+	switch {
+	case w.closed:
+	case w.accepts.Load() && w.used.Swap(false) && time.Since(w.startedAt) < maxAge:
+		w.schedule(idleInterval)
+	default:
+		w.checkpoint()
+	}
+}
+
+// Evict durably removes the frames of the bucket in a directory from the journal. It fails only if
+// they remain, whatever happens to other buckets. If ctx is done first, it continues in the
+// background.
+func (w *Writer) Evict(ctx context.Context, dir string) error {
+	bucket := filepath.Base(dir)
+	if !w.has(bucket) {
+		return nil
+	}
+	return w.maintenanceMu.Detach(ctx, func() error {
+		if w.closed || !w.has(bucket) {
+			return nil
+		}
+		if err := w.checkpoint()[bucket]; err != nil {
+			return fmt.Errorf("remove the copies from the journal: %w", err)
+		}
+		return nil
+	})
+}
+
+func (w *Writer) has(bucket string) bool {
+	if w == nil {
+		return false
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.logs[bucket] != nil
+}
+
+// FreeSpace runs a checkpoint for an append that has found the disk full, and reports whether that
+// has removed a file. It does not repeat a failed checkpoint before its time.
+func (w *Writer) FreeSpace() bool {
+	if w == nil {
+		return false
+	}
+	w.mu.Lock()
+	hadFrames := len(w.logs) > 0
+	w.mu.Unlock()
+	w.maintenanceMu.Lock()
+	defer w.maintenanceMu.Unlock()
+	if w.file != nil {
+		w.stop()
+		w.failed = true
+		w.checkpoint()
+	}
+	return hadFrames && !w.mayExist
+}
+
+// Close removes the file after all logs are closed, and reports whether the directory is without a
+// journal. Otherwise a log could not be made durable, and the next writer needs the file.
+func (w *Writer) Close() (removed bool) {
+	if w == nil {
+		return true
+	}
+	w.maintenanceMu.Lock()
+	defer w.maintenanceMu.Unlock()
+	if w.mayExist {
+		w.checkpoint()
+	}
+	w.closed = true
+	w.unschedule()
+	return !w.mayExist
+}
+
+// checkpoint removes the frames of all logs that can do without them. It returns why the frames of
+// the others remain, by bucket. w.maintenanceMu is held.
+func (w *Writer) checkpoint() (remaining map[string]error) {
+	w.stop()
+	w.unschedule()
+	if w.file != nil {
+		w.file.close()
+		w.file = nil
+	}
+	w.mu.Lock()
+	logs := maps.Clone(w.logs)
+	w.mu.Unlock()
+
+	remaining = settle(logs)
+	for bucket, err := range remaining {
+		w.Logger.Warn("a bucket still needs the journal, will retry", "dir", filepath.Join(w.Root, bucket), "error", err)
+	}
+	var err error
+	switch {
+	case !w.mayExist:
+	case len(remaining) == 0:
+		err = w.remove()
+	case len(remaining) < len(logs):
+		err = w.Reserve.Use(func() error { return w.keepOnly(remaining) })
+	}
+	if err != nil {
+		w.Logger.Warn("cannot remove the journal, will retry", "dir", w.Root, "error", err)
+		for bucket := range logs {
+			remaining[bucket] = errors.Join(remaining[bucket], err)
+		}
+	}
+	if w.mayExist || w.failed {
+		w.failed = false
+		w.schedule(retryPause)
+	} else {
+		w.canStart.Store(true)
+	}
+	return remaining
+}
+
+// stop waits for the commit in progress, and rejects later frames.
+func (w *Writer) stop() {
+	w.queue.Lock()
+	defer w.queue.Unlock()
+	w.accepts.Store(false)
+}
+
+// settle settles logs concurrently, and returns their errors.
+func settle(logs map[string]Log) map[string]error {
+	buckets := slices.Collect(maps.Keys(logs))
+	errs := make([]error, len(buckets))
+	atonce.Do(len(buckets), func(i int) { errs[i] = logs[buckets[i]].Settle() })
+	failures := map[string]error{}
+	for i, err := range errs {
+		if err != nil {
+			failures[buckets[i]] = err
+		}
+	}
+	return failures
+}
+
+// remove durably removes the file.
+func (w *Writer) remove() error {
+	err := errors.Join(fsutil.RemoveIfExists(w.FS, pathIn(w.Root)), RemoveUnfinished(w.FS, w.Root))
+	if err == nil {
+		err = fsutil.ForceSyncDir(w.FS, w.Root)
+	}
+	if err != nil {
+		return err
+	}
+	w.mayExist = false
+	w.overlay.release()
+	w.overlay = nil
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.logs = map[string]Log{}
+	w.shares = sharesOf(nil, 0)
+	return nil
+}
+
+// RemoveUnfinished removes a journal whose creation a crash has interrupted.
+func RemoveUnfinished(fsys vfs.FS, root string) error {
+	return fsutil.RemoveIfExists(fsys, pathIn(root)+newSuffix)
+}
+
+// keepOnly replaces the file by one with only the frames of some buckets. So a bucket that cannot be
+// synced does not keep the shredded values of another one on the disk.
+func (w *Writer) keepOnly(buckets map[string]error) error {
+	c, err := readFile(w.FS, w.Root)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if c.corruption != nil { // a copy would hide it
+		return c.corruption
+	}
+	frames := slices.DeleteFunc(c.frames, func(f Frame) bool { return buckets[f.bucket()] == nil })
+	f, err := createFile(w.FS, w.Root, w.Metrics, frames)
+	if err != nil {
+		return err
+	}
+	f.close()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	maps.DeleteFunc(w.logs, func(bucket string, _ Log) bool { return buckets[bucket] == nil })
+	w.shares = sharesOf(frames, f.size)
+	return nil
+}

@@ -1,0 +1,288 @@
+package journal
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/revkv/kv/internal/base/metrics"
+	"github.com/revkv/kv/internal/disk/format"
+	"github.com/revkv/kv/internal/disk/fsutil"
+	"github.com/revkv/kv/internal/disk/progress"
+	"github.com/revkv/kv/store"
+	"github.com/revkv/kv/store/filestore/vfs"
+)
+
+// newSuffix is the suffix of a journal until its header is durable. Files with fsutil.TempSuffix
+// would lose their optional interfaces to a wrapper.
+const newSuffix = ".new"
+
+// allocationStep is the most by which the file is extended in advance. A sync is much faster if the
+// length of the file has not changed.
+const allocationStep = 1 << 19
+
+// A Frame is a frame of a segment, with its place.
+type Frame struct {
+	Segment string // see SegmentKey
+	Salt    uint32 // of the segment, whose name can be reused
+	Offset  int64
+	Bytes   []byte
+}
+
+func (f *Frame) end() int64 { return f.Offset + int64(len(f.Bytes)) }
+
+// bucket returns the name of the directory of the segment.
+func (f *Frame) bucket() string {
+	dir, _, _ := strings.Cut(f.Segment, "/")
+	return dir
+}
+
+// SegmentKey returns the name under which the journal knows the segment at a path.
+func SegmentKey(path string) string {
+	return filepath.Base(filepath.Dir(path)) + "/" + filepath.Base(path)
+}
+
+// isSegmentKey reports whether a key names a segment, and so no file outside of the database.
+func isSegmentKey(key string) bool {
+	dir, name, _ := strings.Cut(key, "/")
+	_, isBucket := format.DirNumber(dir)
+	return isBucket && format.IsSegment(name)
+}
+
+func pathIn(root string) string { return filepath.Join(root, format.JournalName) }
+
+// A file is a journal that is open for appends. It has the format of an active segment, with a
+// record for each Frame. No byte of it is written twice, except for preallocated zeros.
+type file struct {
+	vfs.File
+	byName  vfs.File // the same file, opened after its rename, to check that it stays in place
+	metrics *metrics.Disk
+
+	salt    uint32
+	records uint64
+	end     int64 // of the durable frames
+	size    int64
+	group   format.FrameWriter // the records for the next write
+}
+
+// createFile durably creates the journal of a directory with frames, or replaces it atomically.
+func createFile(fsys vfs.FS, root string, m *metrics.Disk, frames []Frame) (*file, error) {
+	path := pathIn(root)
+	created, err := fsutil.CreateNew(fsys, path+newSuffix)
+	if err != nil {
+		return nil, err
+	}
+	f := &file{File: created, metrics: m, salt: progress.NewSalt()}
+	err = f.fill(frames)
+	if err == nil {
+		err = fsys.Rename(path+newSuffix, path)
+	}
+	if err == nil {
+		err = vfs.SyncDir(fsys, root)
+	}
+	if err == nil {
+		f.byName, err = fsys.Open(path)
+	}
+	if err != nil {
+		fsutil.CloseQuietly(created)
+		_ = fsys.Remove(path + newSuffix) // the next checkpoint retries
+		return nil, err
+	}
+	return f, nil
+}
+
+// fill writes and syncs the header and the first frames of a new file.
+func (f *file) fill(frames []Frame) error {
+	header := format.Header{Salt: f.salt}
+	contents := header.Encode()
+	for i := range frames {
+		f.group.Reset()
+		f.add(&frames[i])
+		contents = append(contents, f.group.Finish(f.salt, int64(len(contents)), 0)...)
+	}
+	if len(frames) > 0 { // corruption of the last frame would pass for a torn tail
+		f.group.Reset()
+		contents = append(contents, f.group.Finish(f.salt, int64(len(contents)), 0)...)
+	}
+	f.group.Reset()
+	if _, err := f.write(contents); err != nil {
+		return err
+	}
+	f.end = int64(len(contents))
+	f.size = f.end
+	return f.sync()
+}
+
+// add adds a frame to the next commit.
+func (f *file) add(frame *Frame) {
+	f.records++
+	f.group.Record(&store.Record{
+		Revision: f.records, Operation: store.Put, Key: frame.Segment, Value: frame.Bytes,
+		Created: frame.Offset, Deadline: int64(frame.Salt),
+	})
+}
+
+// commit makes the added frames durable. After an error the file takes no more frames, and inDoubt
+// reports whether they could reappear after a crash.
+func (f *file) commit() (inDoubt bool, err error) {
+	defer f.group.Reset()
+	group := f.group.Finish(f.salt, f.end, 0)
+	end := f.end + int64(len(group))
+	if err := f.preallocate(end); err != nil {
+		return false, err
+	}
+	n, err := f.write(group)
+	if err == nil {
+		err = f.sync()
+	}
+	if err == nil {
+		err = f.checkInPlace()
+	}
+	if err == nil {
+		f.end = end
+		return false, nil
+	}
+	isComplete := len(bytes.TrimLeft(group[n:], "\x00")) == 0 // the rest of the file has zeros
+	return f.rollBack() != nil && isComplete, err
+}
+
+// preallocate extends the file beyond an offset, unless it is long enough. A small file doubles.
+func (f *file) preallocate(end int64) (err error) {
+	if end <= f.size {
+		return nil
+	}
+	size := end + min(end, allocationStep)
+	if allocator, ok := f.File.(vfs.Allocator); ok {
+		err = allocator.Allocate(f.size, size)
+	} else {
+		_, err = f.WriteAt(make([]byte, size-f.size), f.size)
+	}
+	if err == nil {
+		f.size = size
+	}
+	return err
+}
+
+func (f *file) write(p []byte) (int, error) {
+	n, err := f.WriteAt(p, f.end)
+	f.metrics.BytesWritten.Add(uint64(n))
+	return n, err
+}
+
+func (f *file) sync() error { return f.metrics.Fsync(f.File.Sync) }
+
+// checkInPlace returns an error if the file was removed or replaced. A failed check proves nothing.
+func (f *file) checkInPlace() error {
+	if p, ok := f.byName.(vfs.Parker); ok {
+		if err := p.Check(); errors.Is(err, vfs.ErrMoved) {
+			return err
+		}
+	}
+	return nil
+}
+
+// rollBack durably removes the bytes of a failed commit.
+func (f *file) rollBack() error {
+	if err := f.Truncate(f.end); err != nil {
+		return err
+	}
+	f.size = f.end
+	return f.sync()
+}
+
+func (f *file) close() {
+	fsutil.CloseQuietly(f.File)
+	fsutil.CloseQuietly(f.byName)
+}
+
+// contents is the result of readFile.
+type contents struct {
+	frames     []Frame // all that are intact, in the order of their appends
+	size       int64   // of the file
+	torn       *TornTail
+	corruption error // the first, or nil
+}
+
+// A TornTail is an incomplete group at the end of the journal.
+type TornTail struct {
+	File   string
+	Offset int64 // the end of the complete groups
+	Bytes  int64 // the length of the rest of the file
+}
+
+// readFile reads the journal of a directory. Its error is never corruption.
+func readFile(fsys vfs.FS, root string) (*contents, error) {
+	c := new(contents)
+	err := fsutil.WithFile(fsys.Open, pathIn(root), func(f vfs.File) (err error) {
+		if c.size, err = f.Size(); err != nil {
+			return err
+		}
+		r := &format.Reader{Name: pathIn(root), File: f, Size: c.size}
+		header, start, err := format.ReadHeader(r)
+		if err != nil {
+			return err
+		}
+		return c.scan(&format.Scanner{Reader: r, Salt: header.Salt, At: start})
+	})
+	if fsutil.IsCorrupt(err) {
+		c.noteCorruption(err)
+		return c, nil
+	}
+	return c, err
+}
+
+// scan reads all groups, and continues after corruption. A concurrent writer can complete a group
+// after scan has read it, so only what scan finds twice at the same offset counts as corruption.
+func (c *contents) scan(groups *format.Scanner) error {
+	corruptAt := int64(-1)
+	for {
+		start := groups.At
+		group, err := groups.NextActive()
+		switch {
+		case err == nil:
+			err = c.add(groups.Reader, group.Entries)
+		case err == io.EOF:
+			return nil
+		case err == format.ErrTorn:
+			c.torn = &TornTail{File: groups.Name, Offset: start, Bytes: groups.Size - start}
+			return nil
+		case !errors.Is(err, store.ErrCorrupt):
+		case start != corruptAt:
+			corruptAt = start
+			groups.Reset(groups.Size)
+			continue
+		default:
+			c.noteCorruption(err)
+			err = groups.Skip()
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// add adds the frames in the records of a group.
+func (c *contents) add(r *format.Reader, records []format.Entry) error {
+	for i := range records {
+		e := &records[i]
+		size := int64(e.ValueSize)
+		if !isSegmentKey(e.Key) || e.CompressedSize > 0 || e.Created <= 0 || e.Created > format.MaxEnd-size {
+			return r.Corrupt(e.Offset, "expected a frame of a segment, found another record")
+		}
+		value, err := r.Bytes(e.Offset+e.Size()-size, size) // the reader still has it
+		if err != nil {
+			return err
+		}
+		c.frames = append(c.frames, Frame{strings.Clone(e.Key), uint32(e.Deadline), e.Created, slices.Clone(value)})
+	}
+	return nil
+}
+
+func (c *contents) noteCorruption(err error) {
+	if c.corruption == nil {
+		c.corruption = err
+	}
+}
