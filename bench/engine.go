@@ -95,6 +95,8 @@ type options struct {
 	writers int // how many goroutines write concurrently
 	depth   int // revisions per key; 0 is 1
 
+	disk *simulatedDisk // for revkv and pebble with syncSimulated; can be nil
+
 	compress bool // for engines whose compression is off by default
 }
 

@@ -21,19 +21,21 @@ type kvBuckets struct {
 	buckets map[string]*kvEngine
 }
 
-func openKVBuckets(o options) (engine, error) {
+func openKVBuckets(o options) (engine, error) { return openSomeKVBuckets(o, bucketCount) }
+
+// openSomeKVBuckets spreads the keys over n buckets, at most bucketCount.
+func openSomeKVBuckets(o options, n int) (engine, error) {
 	db, err := openDB(o)
 	if err != nil {
 		return nil, err
 	}
 	e := &kvBuckets{db, map[string]*kvEngine{}}
 	for i := range bucketCount {
-		name := bucketFor(prefixOf(i))
-		b, err := db.CreateBucket(context.Background(), kv.Config{Bucket: name})
+		b, err := db.CreateBucket(context.Background(), kv.Config{Bucket: bucketFor(prefixOf(i % n))})
 		if err != nil {
 			return nil, errors.Join(err, db.Close())
 		}
-		e.buckets[name] = &kvEngine{db, b}
+		e.buckets[bucketFor(prefixOf(i))] = &kvEngine{db, b}
 	}
 	return e, nil
 }

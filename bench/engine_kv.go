@@ -52,7 +52,7 @@ func openDB(o options, extra ...kv.OpenOption) (*kv.DB, error) {
 	case syncNever:
 		extra = append(extra, kv.SyncNever())
 	case syncSimulated:
-		extra = append(extra, kv.FileSystem(simulatedFS{}))
+		extra = append(extra, kv.FileSystem(simulatedFS{disk: o.disk}))
 	}
 	return kv.Open(o.dir, extra...)
 }
