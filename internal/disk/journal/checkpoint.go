@@ -179,9 +179,10 @@ func (w *Writer) checkpoint() (remaining map[string]error) {
 
 // stop waits for the commit in progress, and rejects later frames.
 func (w *Writer) stop() {
-	w.queue.Lock()
-	defer w.queue.Unlock()
+	w.commitMu.Lock()
+	defer w.commitMu.Unlock()
 	w.accepts.Store(false)
+	w.wasCrowded.Store(false) // or a single bucket would start the next file
 }
 
 // settle settles logs concurrently, and returns their errors.

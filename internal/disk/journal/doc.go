@@ -9,7 +9,8 @@
 // [Overlay] makes such a segment read as if it had lost nothing, so readers and tools change no
 // file, and the writer copies the segment as after any crash.
 //
-//	writer.go       [Writer]: when appends use the journal, and their group commit
+//	writer.go       [Writer]: when appends use the journal
+//	commit.go       their group commit; gather.go decides how long its leader waits
 //	checkpoint.go   when and how the Writer removes the file
 //	file.go         creating and reading the file, and appending to it
 //	overlay.go      [Overlay]

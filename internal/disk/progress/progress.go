@@ -1,8 +1,8 @@
 // Package progress tells readers in other processes how far the writer has committed each log.
 //
 // The writer stores one Position per bucket in a shared file. Readers map the file, so polling it
-// takes nanoseconds. The writer uses a system call, which wakes readers that wait for a change. The
-// file is never synced, and recovery does not use it.
+// takes nanoseconds. The writer uses a system call, which wakes readers that wait for a change;
+// quiet.go lets many buckets share that call. The file is never synced, and recovery does not use it.
 package progress
 
 import (
@@ -92,6 +92,8 @@ type Writer struct {
 	mu       sync.RWMutex // guards the fields below
 	file     vfs.File     // nil if it is not open
 	canRetry bool
+
+	quiet quietWriter
 }
 
 // NewWriter opens the progress file of a directory, and creates it if necessary.
@@ -161,6 +163,7 @@ func (w *Writer) AdvanceGenerations() {
 
 // Close closes the file.
 func (w *Writer) Close() {
+	w.quiet.close()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.file != nil {
