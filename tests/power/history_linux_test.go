@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -22,7 +23,10 @@ const (
 
 // buckets are the buckets of all workloads. Each has a model of its own, in which it is the default
 // bucket, so that their operations can run concurrently.
-var buckets = []string{"a", "b", "c"}
+var buckets = strings.Fields("a b c d e f g h i j k l m n o p")
+
+// fewBuckets is the number of buckets that a workload uses unless it is crowded.
+const fewBuckets = 3
 
 // contents maps each bucket of a place to its summary. A bucket that does not exist has none.
 type contents = map[string]string

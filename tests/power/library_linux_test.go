@@ -101,6 +101,10 @@ func (s session) save(place, method string) error {
 // writeAll runs the writers. It kills the process when the first has finished, and the others are busy.
 func (s session) writeAll(kill, backups bool, rng *rand.Rand) error {
 	results := make(chan error)
+	buckets := buckets
+	if !s.crowded {
+		buckets = buckets[:fewBuckets]
+	}
 	for _, bucket := range buckets {
 		w := s.newWriter(bucket, rng.Uint64())
 		w.backups = backups && bucket == buckets[0]
@@ -154,6 +158,8 @@ func (w *writer) run() error {
 func (w *writer) step() error {
 	_, exists := w.generator.Newest(kvtest.DefaultBucket)
 	switch percent := w.rng.IntN(100); {
+	case exists && w.crowded && w.rng.IntN(10) > 0: // most other steps write nothing, or end the journal
+		return w.do(kvtest.Op{Do: "put", Key: pick(w.rng, "a", "b", "c"), Value: strings.Repeat("x", w.rng.IntN(w.generator.Values))})
 	case !exists || percent < 80:
 		return w.do(w.generator.Next())
 	case percent < 88:

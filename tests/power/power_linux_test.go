@@ -42,17 +42,19 @@ type workload struct {
 	name    string
 	policy  string // of the library; empty for the command kv
 	durable bool   // each write is expected to be durable when it returns
+	crowded bool   // so many buckets are written at once that they share the journal
 }
 
 // The control expects too much of its policy. If it loses nothing, the test is blind.
 var (
-	control   = workload{"control", "never", true}
+	control   = workload{"control", "never", true, false}
 	workloads = []workload{
 		control,
-		{"always", "always", true},
-		{"every", "every", false},
-		{"never", "never", false},
-		{"commands", "", true},
+		{"always", "always", true, false},
+		{"crowd", "always", true, true},
+		{"every", "every", false, false},
+		{"never", "never", false, false},
+		{"commands", "", true, false},
 	}
 )
 
@@ -120,6 +122,7 @@ type run struct {
 	rng    *rand.Rand
 
 	cuts, losses int // only the control counts losses
+	journals     int // the cuts that have left a journal
 }
 
 // A moment is a disk, with the history that has led to it.
@@ -138,6 +141,10 @@ func (r *run) liveAll(empty image) {
 		now = pick(r.rng, intact...)
 	}
 	r.t.Logf("%d power cuts", r.cuts)
+	if r.crowded {
+		r.t.Logf("%d of them left a journal", r.journals)
+		require.NotZero(r.t, r.journals, "no cut has left a journal, so the test is blind")
+	}
 	if r.workload == control {
 		r.t.Logf("%d of them lost writes", r.losses)
 		require.NotZero(r.t, r.losses, "the control has lost nothing, so the test is blind")
@@ -203,6 +210,9 @@ func (r *run) examine(after moment) error {
 	return r.mounted(after.image, func(m *mount) error {
 		p := startProcess(r.t, m)
 		defer p.stop()
+		if m.command("test", "-e", filepath.Join(m.root, database, "JOURNAL")).Run() == nil {
+			r.journals++
+		}
 		weak := r.policy == "every" || r.policy == "never"
 		var places map[string]contents
 		if err := p.Call("server.Examine", weak, &places); err != nil {

@@ -201,7 +201,7 @@ func settle(logs map[string]Log) map[string]error {
 
 // remove durably removes the file.
 func (w *Writer) remove() error {
-	err := errors.Join(fsutil.RemoveIfExists(w.FS, pathIn(w.Root)), RemoveUnfinished(w.FS, w.Root))
+	err := errors.Join(fsutil.RemoveIfExists(w.FS, pathIn(w.Root)), fsutil.RemoveIfExists(w.FS, pathIn(w.Root)+newSuffix))
 	if err == nil {
 		err = fsutil.ForceSyncDir(w.FS, w.Root)
 	}
@@ -218,9 +218,16 @@ func (w *Writer) remove() error {
 	return nil
 }
 
-// RemoveUnfinished removes a journal whose creation a crash has interrupted.
+// RemoveUnfinished durably removes a journal whose creation a crash has interrupted.
 func RemoveUnfinished(fsys vfs.FS, root string) error {
-	return fsutil.RemoveIfExists(fsys, pathIn(root)+newSuffix)
+	err := fsys.Remove(pathIn(root) + newSuffix)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return vfs.SyncDir(fsys, root)
 }
 
 // keepOnly replaces the file by one with only the frames of some buckets. So a bucket that cannot be

@@ -77,7 +77,10 @@ func (l *Log) Settle() error {
 	case l.Closed():
 		return l.unsettled
 	case l.usedJournal.Load():
-		return l.Sync()
+		if err := l.Sync(); err != nil {
+			return err
+		}
+		return l.fatalError() // a stopped log does not copy a poisoned segment, and Sync returns nil
 	}
 	return l.checkRecovered()
 }

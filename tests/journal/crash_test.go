@@ -1,0 +1,300 @@
+package journal
+
+import (
+	"bytes"
+	"errors"
+	"math/rand/v2"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/testkit/testsize"
+	"github.com/revkv/kv/kvbackup"
+	"github.com/revkv/kv/store"
+	"github.com/revkv/kv/store/filestore"
+	"github.com/revkv/kv/store/filestore/vfs/crashfs"
+)
+
+// crashes runs work, and returns the crashes before a sample of its changes. Calls that create or
+// remove the journal are rare, so it takes a greater share of them.
+func (s *service) crashes(oneIn int, work func()) (crashes []crash) {
+	var mu sync.Mutex
+	rng := rand.New(rand.NewPCG(1, 2))
+	s.before(func(c crashfs.Call) {
+		mu.Lock()
+		defer mu.Unlock()
+		isRare := isOfJournal(c) && c.Kind != crashfs.WriteAt && c.Kind != crashfs.Sync
+		if c.Kind.Changes() && (rng.IntN(oneIn) == 0 || isRare && rng.IntN(3) == 0) {
+			crashes = append(crashes, s.kill())
+		}
+	})
+	work()
+	s.before(nil)
+	return crashes
+}
+
+// busyCrashes returns crashes during appends, rotations, compactions, checkpoints and Close.
+func busyCrashes(t *testing.T) []crash {
+	s := start(t, kv.SegmentSize(64<<10))
+	return s.crashes(testsize.Pick(120, 15), func() {
+		require.NoError(t, s.write(60, 25))
+		require.NoError(t, s.db.Close())
+	})
+}
+
+func (c crash) withoutJournal() crash {
+	c = c.strict()
+	_ = c.disk.Remove(journal) // it may have none
+	return c
+}
+
+func TestEveryReaderSeesTheSameAfterAPowerCut(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		needed := 0
+		for n, killed := range busyCrashes(t) {
+			c := killed.mix(n)
+			if n%2 == 0 {
+				c = killed.strict()
+			}
+			if _, err := c.withoutJournal().read(kv.OpenReadOnly, dir); err != nil {
+				needed++
+			}
+			want := c.mustRead(t, kv.OpenReadOnly)
+			require.Equal(t, want, c.mustRead(t, kv.OpenReadOnly, kv.Live()))
+			require.Equal(t, want, c.mustRead(t, kv.OpenReadOnly, kv.LoadOnDemand()))
+			tools := filestore.ToolOptions{FS: c.disk}
+			report, err := filestore.Verify(t.Context(), dir, tools)
+			require.NoError(t, err)
+			require.NoError(t, report.Err())
+			_, err = filestore.Repair(t.Context(), dir, "repaired", tools)
+			require.NoError(t, err)
+			c.restoreArchive(t, "restored")
+			c.restoreArchive(t, "restored live", kv.Live())
+			for _, copied := range []string{"repaired", "restored", "restored live"} {
+				found, err := c.read(kv.OpenReadOnly, copied)
+				require.NoError(t, err, copied)
+				require.Equal(t, want, found, copied)
+			}
+			require.Equal(t, want, c.mustRead(t, kv.Open))
+		}
+		require.Positive(t, needed, "no power cut has needed the journal, so the test is blind")
+	})
+}
+
+// restoreArchive copies the database of a crash through an archive.
+func (c crash) restoreArchive(t *testing.T, to string, opts ...kv.OpenOption) {
+	db, err := kv.OpenReadOnly(dir, append(opts, kv.FileSystem(c.disk))...)
+	require.NoError(t, err)
+	defer db.Close()
+	var archive bytes.Buffer
+	require.NoError(t, db.Backup(t.Context(), &archive))
+	require.NoError(t, filestore.Restore(t.Context(), &archive, to, filestore.ToolOptions{FS: c.disk}))
+}
+
+// powerCut returns a disk whose segments need the journal.
+func powerCut(t *testing.T) (c crash) {
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t)
+		s.fillJournal()
+		c = s.kill().strict()
+	})
+	_, err := c.withoutJournal().read(kv.OpenReadOnly, dir)
+	require.ErrorIs(t, err, errLost)
+	return c
+}
+
+// The files are real ones here, which are mapped.
+func TestPointOfAnotherProcessAfterAPowerCut(t *testing.T) {
+	t.Parallel()
+	c := powerCut(t)
+	root := save(t, c.disk)
+	db, err := kv.OpenReadOnly(filepath.Join(root, dir), kv.Live())
+	require.NoError(t, err)
+	defer db.Close()
+	repo := filepath.Join(root, "repo")
+	backup, err := kvbackup.Start(db, repo, kvbackup.Options{Keep: time.Hour})
+	require.NoError(t, err)
+	_, err = backup.Save(t.Context())
+	require.NoError(t, errors.Join(err, backup.Close()))
+	point, _, err := kvbackup.Open(t.Context(), repo, time.Time{})
+	require.NoError(t, err)
+	defer point.Close()
+	_, err = c.check(point)
+	require.NoError(t, err)
+
+	// The reader follows the recovery.
+	_, err = c.check(db)
+	require.NoError(t, err)
+	writer, err := kv.Open(filepath.Join(root, dir))
+	require.NoError(t, err)
+	defer writer.Close()
+	require.NoFileExists(t, filepath.Join(root, journal))
+	for _, each := range []*kv.DB{writer, db} {
+		_, err = c.check(each)
+		require.NoError(t, err)
+	}
+}
+
+// The first crash is a power cut or a kill, and the second a power cut during the recovery.
+func TestSecondCrashDuringRecovery(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		rng := rand.New(rand.NewPCG(3, 4))
+		for n, c := range busyCrashes(t) {
+			if n%3 > 0 {
+				c = c.mix(n)
+			}
+			undisturbed := crash{c.disk.Everything(), c.writes}
+			db, err := kv.Open(dir, kv.FileSystem(undisturbed.disk))
+			require.NoError(t, err)
+			require.False(t, hasJournal(undisturbed.disk), "Open recovers, even if no bucket is used")
+			calls := undisturbed.disk.Calls()
+			undisturbed.strict().mustRead(t, kv.OpenReadOnly)
+			require.NoError(t, db.Close())
+
+			c.disk.StopAt(c.disk.Calls() + 1 + rng.IntN(calls))
+			_, _ = c.read(kv.Open, dir) // the power fails
+			c = c.mix(n)
+			require.Equal(t, c.mustRead(t, kv.OpenReadOnly), c.mustRead(t, kv.Open))
+			require.False(t, hasJournal(c.disk.Strict()))
+		}
+	})
+}
+
+func TestWritesAreInvisibleUntilTheJournalIsSynced(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t)
+		s.fillJournal()
+		live, err := kv.OpenReadOnly(dir, kv.FileSystem(s.disk), kv.Live())
+		require.NoError(t, err)
+		defer live.Close()
+		release := make(chan struct{})
+		s.before(func(c crashfs.Call) {
+			if c.Kind == crashfs.Sync && isOfJournal(c) {
+				<-release
+			}
+		})
+		var writing sync.WaitGroup
+		writing.Go(func() { require.NoError(t, s.write(1, 0)) })
+		time.Sleep(10 * fsync)
+		c, waiting := s.kill(), 0
+		for _, writes := range c.writes {
+			if last := &writes[len(writes)-1]; *last == unknown {
+				*last = rejected // so check fails if it is visible
+				waiting++
+			}
+		}
+		_, ownErr := c.check(s.db)
+		_, liveErr := c.check(live)
+		close(release)
+		writing.Wait()
+		require.Positive(t, waiting)
+		require.NoError(t, errors.Join(ownErr, liveErr))
+	})
+}
+
+func TestCorruptJournalIsReported(t *testing.T) {
+	t.Parallel()
+	intact := powerCut(t)
+	data, err := intact.disk.ReadFile(journal)
+	require.NoError(t, err)
+	end := len(bytes.TrimRight(data, "\x00"))
+	for at := 0; at < end; at += 1 + at/3 {
+		c := intact.strict()
+		flipped := bytes.Clone(data)
+		flipped[at] ^= 0x40
+		require.NoError(t, c.disk.WriteFile(journal, flipped))
+		report, err := filestore.Verify(t.Context(), dir, filestore.ToolOptions{FS: c.disk})
+		require.NoError(t, err)
+		if len(report.Damage) == 0 { // as in a segment, that cannot be told from a torn write
+			require.Greater(t, at, end-buckets*400, "only the last group can pass for a torn tail")
+			require.Contains(t, report.TornTails[0].File, "JOURNAL")
+			continue
+		}
+		require.Contains(t, report.Damage[0].File, "JOURNAL", "byte %d", at)
+		_, readErr := c.read(kv.OpenReadOnly, dir)
+		_, liveErr := c.read(kv.OpenReadOnly, dir, kv.Live())
+		_, writeErr := c.read(kv.Open, dir)
+		for _, err := range []error{readErr, liveErr, writeErr} {
+			require.True(t, errors.Is(err, kv.ErrCorrupt) || errors.Is(err, store.ErrFormatVersion), "byte %d: %v", at, err)
+			require.ErrorContains(t, err, "JOURNAL")
+		}
+		require.True(t, hasJournal(c.disk))
+	}
+}
+
+func TestRepairContinuesAfterCorruptionInTheJournal(t *testing.T) {
+	c := powerCut(t)
+	data, err := c.disk.ReadFile(journal)
+	require.NoError(t, err)
+	n := len(c.writes[3]) - recent
+	data[bytes.Index(data, valueOf(3, n))] ^= 1
+	require.NoError(t, c.disk.WriteFile(journal, data))
+	report, err := filestore.Repair(t.Context(), dir, "repaired", filestore.ToolOptions{FS: c.disk})
+	require.NoError(t, err)
+	require.Contains(t, report.Damage[0].File, "JOURNAL")
+	lost := map[string][]filestore.Revisions{}
+	for _, d := range report.Damage {
+		lost[d.Bucket] = append(lost[d.Bucket], d.Lost...)
+	}
+	require.Equal(t, []filestore.Revisions{{First: uint64(2*n + 1), Last: uint64(2*n + 2)}}, lost["3"])
+	for _, writes := range c.writes {
+		clear(writes[:len(writes)-1]) // one of these has shared the corrupt group
+	}
+	_, err = c.read(kv.OpenReadOnly, "repaired")
+	require.NoError(t, err)
+}
+
+// The heads of the frames must say that the earlier ones were durable, although the segment was not
+// synced. Otherwise a flipped bit would pass for a torn tail, and take all later writes with it.
+func TestCorruptionAfterACheckpointIsNoTornTail(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t)
+		s.fillJournal()
+		time.Sleep(2 * time.Second)
+		c := s.kill().strict()
+		value := valueOf(3, len(c.writes[3])-recent)
+		names := filesWith(c.disk, string(value))
+		require.Len(t, names, 1)
+		data, err := c.disk.ReadFile(names[0])
+		require.NoError(t, err)
+		data[bytes.Index(data, value)] ^= 1
+		require.NoError(t, c.disk.WriteFile(names[0], data))
+		_, err = c.read(kv.OpenReadOnly, dir)
+		require.ErrorIs(t, err, kv.ErrCorrupt)
+	})
+}
+
+// Earlier releases would ignore the journal, so their version must be gone before it appears.
+func TestJournalNeedsTheCurrentVersion(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t)
+		for _, b := range s.buckets {
+			_, err := b.Put(t.Context(), "k", nil, kv.KeyTTL(time.Hour))
+			require.NoError(t, err)
+		}
+		require.NoError(t, s.db.Close())
+		marker := filepath.Join(dir, "REVKV")
+		text, err := s.disk.ReadFile(marker)
+		require.NoError(t, err)
+		require.NoError(t, s.disk.WriteFile(marker, append([]byte("revkv 4"), text[len("revkv 4"):]...)))
+		s.open()
+		s.before(func(c crashfs.Call) {
+			if c.Kind == crashfs.Create && isOfJournal(c) {
+				text, _ := s.disk.Strict().ReadFile(marker)
+				if strings.HasPrefix(string(text), "revkv 4") {
+					t.Error("a directory of version 4 has a journal")
+				}
+			}
+		})
+		time.Sleep(2 * time.Hour) // all buckets append tombstones at once
+		s.fillJournal()
+	})
+}
