@@ -220,7 +220,8 @@ func TestRepairThatFails(t *testing.T) {
 		disk := x.disk.Everything()
 		var failed atomic.Bool // some files are written concurrently
 		disk.Before(func(c crashfs.Call) {
-			if c.N >= n && c.Kind.Changes() && failed.CompareAndSwap(false, true) {
+			isLocking := c.Kind == crashfs.Lock || c.Kind == crashfs.Unlock // the copy can be complete by then
+			if c.N >= n && c.Kind.Changes() && !isLocking && failed.CompareAndSwap(false, true) {
 				disk.Fail(c.N, syscall.EIO)
 			}
 		})

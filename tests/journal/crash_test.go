@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -250,6 +251,21 @@ func TestRepairContinuesAfterCorruptionInTheJournal(t *testing.T) {
 	}
 	_, err = c.read(kv.OpenReadOnly, "repaired")
 	require.NoError(t, err)
+}
+
+func TestUnreadableJournalIsReported(t *testing.T) {
+	c := powerCut(t)
+	c.disk.Before(func(call crashfs.Call) {
+		if call.Kind == crashfs.ReadAt && isOfJournal(call) {
+			c.disk.Fail(call.N, syscall.EIO)
+		}
+	})
+	_, err := c.read(kv.Open, dir)
+	require.ErrorIs(t, err, syscall.EIO)
+	report, err := filestore.Repair(t.Context(), dir, "repaired", filestore.ToolOptions{FS: c.disk})
+	require.NoError(t, err)
+	require.ErrorIs(t, report.Damage[0].Err, syscall.EIO)
+	require.Contains(t, report.Damage[0].File, "JOURNAL")
 }
 
 // The heads of the frames must say that the earlier ones were durable, although the segment was not
