@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/outer/inside"
 	"github.com/revkv/kv/kvbackup"
 	"github.com/revkv/kv/kvtest"
 )
@@ -105,7 +106,7 @@ func (s *server) Do(op kvtest.Op, answer *string) error {
 	}
 	cfg := op.Config()
 	cfg.Compression = op.History%2 == 1
-	_, err := s.db.CreateOrUpdateBucket(ctx, cfg)
+	_, err := s.db.CreateOrUpdateBucket(ctx, inside.Replacement(cfg))
 	*answer = kvtest.DoneAnswer(err)
 	return nil
 }
