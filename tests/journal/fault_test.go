@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -256,11 +255,6 @@ func TestFullDiskCanBeFreed(t *testing.T) {
 			})
 		}
 	}
-}
-
-// isSegmentSync reports whether a call syncs any segment.
-func isSegmentSync(c crashfs.Call) bool {
-	return c.Kind == crashfs.Sync && strings.HasSuffix(c.Name, ".seg")
 }
 
 // A full disk fails the fsync of an append and that of its rollback, which stops the bucket.

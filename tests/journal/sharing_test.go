@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -20,7 +21,7 @@ func TestBusyBucketsShareFsyncs(t *testing.T) {
 		s.fillJournal()
 		var fsyncs atomic.Uint64
 		s.before(func(c crashfs.Call) {
-			if isSegmentSync(c) || c.Kind == crashfs.Sync && isOfJournal(c) {
+			if c.Kind == crashfs.Sync && (strings.HasSuffix(c.Name, ".seg") || isOfJournal(c)) {
 				fsyncs.Add(1)
 			}
 		})

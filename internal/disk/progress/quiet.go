@@ -53,6 +53,9 @@ func (q *quietWriter) open(fsys vfs.FS, path string) {
 		fsutil.CloseQuietly(f)
 		return
 	}
+	if p, ok := f.(vfs.Parker); ok {
+		_ = p.Park() // only saves a descriptor
+	}
 	q.mapped = f
 }
 

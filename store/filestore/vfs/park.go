@@ -35,7 +35,8 @@ type Parker interface {
 	// needs a descriptor reopens the file by its name, or returns ErrMoved or ErrUnopened. Without
 	// a mapping, Park does nothing, unless the process has reached its limit of mappings.
 	Park() error
-	// Hold reopens the file if it is parked, and keeps its descriptor open until Release.
+	// Hold reopens the file if it is parked, and keeps its descriptor open until Release. Until
+	// then, the files of OS write with system calls, which is faster if a sync follows.
 	Hold() error
 	// Release undoes one successful Hold.
 	Release()
