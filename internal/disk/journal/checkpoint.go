@@ -220,11 +220,11 @@ func (w *Writer) remove() error {
 
 // RemoveUnfinished durably removes a journal whose creation a crash has interrupted.
 func RemoveUnfinished(fsys vfs.FS, root string) error {
-	err := fsys.Remove(pathIn(root) + newSuffix)
-	if errors.Is(err, fs.ErrNotExist) {
+	path := pathIn(root) + newSuffix
+	if _, err := fsutil.FileSize(fsys, path); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	if err != nil {
+	if err := fsys.Remove(path); err != nil {
 		return err
 	}
 	return vfs.SyncDir(fsys, root)
