@@ -136,6 +136,9 @@ var engines = map[string]func(options) (engine, error){
 	"buntdb":         openBuntDB,
 	"badger":         openBadger,
 	"go-memdb":       openMemDB,
+
+	"kv-encrypted":     openEncryptedKV,
+	"badger-encrypted": openEncryptedBadger,
 }
 
 // bucketName is the only bucket of engines that have buckets.

@@ -13,12 +13,19 @@ import (
 // Without SyncWrites, writes are in a mapped file, so a killed process loses nothing.
 type badgerEngine struct{ db *badger.DB }
 
-func openBadger(o options) (engine, error) {
+func openBadger(o options) (engine, error) { return openBadgerWith(o, nil) }
+
+func openEncryptedBadger(o options) (engine, error) { return openBadgerWith(o, encryptionKey) }
+
+func openBadgerWith(o options, key []byte) (engine, error) {
 	opts := badger.DefaultOptions(o.dir).
 		WithInMemory(o.inMemory()).
 		WithSyncWrites(o.sync == syncAlways && !o.inMemory()).
 		WithValueLogFileSize(64 << 20). // badger maps twice as much; 32-bit systems have little address space
 		WithLogger(nil)
+	if key != nil && !o.inMemory() { // badger then needs a cache for its decrypted indexes
+		opts = opts.WithEncryptionKey(key).WithIndexCacheSize(100 << 20)
+	}
 	db, err := badger.Open(opts)
 	if err != nil {
 		return nil, err

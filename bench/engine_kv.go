@@ -24,6 +24,10 @@ func openLazyKV(o options) (engine, error) { return openKVWith(o, kv.CompactAt(l
 
 func openOnDemandKV(o options) (engine, error) { return openKVWith(o, kv.LoadOnDemand()) }
 
+var encryptionKey = []byte("32 bytes of a key for benchmarks")
+
+func openEncryptedKV(o options) (engine, error) { return openKVWith(o, kv.Encrypt(encryptionKey)) }
+
 const syncInterval = 100 * time.Millisecond
 
 // openPeriodicKV opens revkv with SyncEvery, whatever policy the options have.

@@ -23,9 +23,12 @@ var program = dispatch.Program{
 		{Title: "Files:", Subjects: []cli.Subject{loading.Subject, backups.Subject}},
 		{Title: "Programs and browsers:", Subjects: []cli.Subject{serving.Subject}},
 	},
-	Topics:   map[string]string{"limits": limitsHelp, "servers": serversHelp},
+	Topics:   map[string]string{"encryption": encryptionHelp, "limits": limitsHelp, "servers": serversHelp},
 	Synonyms: synonyms,
 }
+
+//go:embed help/encryption.txt
+var encryptionHelp string
 
 //go:embed help/limits.txt
 var limitsHelp string
@@ -50,8 +53,8 @@ The exit status is 0 after success, 2 if the command line is invalid, 3 if a key
 or bucket does not exist, 4 if it exists or has another revision, and 1 after
 any other error.
 
-"kv help" also has the topics copies, edits, formats, limits, locking, servers
-and times.`
+"kv help" also has the topics copies, edits, encryption, formats, limits,
+locking, servers and times.`
 
 var synonyms = map[string][]string{
 	"add":     {"mkdir", "init"},

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+
+	"github.com/revkv/kv/store"
 )
 
 // The names in this file call the lock file of a database directory its marker.
@@ -47,7 +49,10 @@ func MarkerProcess(text []byte) (process int) {
 
 // CheckMarker checks the first line of a lock file. name is its path, for errors.
 func CheckMarker(name string, text []byte) error {
-	_, _, _, err := cutVersion(name, text)
+	_, rest, _, err := cutVersion(name, text)
+	if err == nil && rest != "" { // such as a corrupt EncryptedLine
+		return &store.CorruptError{File: name, Reason: fmt.Sprintf("expected nothing after the version, found %.40q", rest)}
+	}
 	return err
 }
 

@@ -3,6 +3,7 @@ package wal
 import (
 	"math"
 
+	"github.com/revkv/kv/internal/disk/crypt"
 	"github.com/revkv/kv/store/filestore/vfs"
 )
 
@@ -18,6 +19,9 @@ var zeros [allocationStep]byte
 
 // needsPreallocation reports whether frames that end at an offset outgrow the preallocated space.
 func (s *segment) needsPreallocation(end int64) bool {
+	if s.encrypted { // fewer zeros would read as a torn tail
+		end += crypt.MinBlank
+	}
 	return s.preallocates && end > s.allocated
 }
 

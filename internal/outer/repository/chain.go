@@ -11,6 +11,7 @@ import (
 	"slices"
 
 	"github.com/revkv/kv/internal/base/atonce"
+	"github.com/revkv/kv/internal/disk/crypt"
 	"github.com/revkv/kv/internal/disk/format"
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore/vfs"
@@ -144,6 +145,8 @@ func (c chain) trailerText(t tail) ([]byte, error) {
 	switch {
 	case crc32.Checksum(summed, castagnoli) != sum, fileVersion == 0:
 		return nil, badTrailerSum(t.path, start)
+	case fileVersion == crypt.PointVersion:
+		return nil, format.NeedsKey(t.path)
 	case fileVersion > version:
 		return nil, &store.VersionError{File: t.path, Version: uint64(fileVersion), Newest: version}
 	}

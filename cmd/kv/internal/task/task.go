@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/revkv/kv/cmd/kv/internal/ui"
+	"github.com/revkv/kv/internal/disk/crypt"
 )
 
 // A Task is the context, the streams and the resources of one run.
@@ -29,8 +30,8 @@ func (t *Task) End(err error) error {
 func (t *Task) AtEnd(cleanup func() error) { t.cleanups = append(t.cleanups, cleanup) }
 
 // TemporaryFile creates a file that is removed when the command exits. Except on Windows it has no
-// name, so that not even SIGKILL leaves its contents behind.
-func (t *Task) TemporaryFile() (*os.File, error) {
+// name, so that not even SIGKILL leaves its contents behind. It is encrypted if the command has a key.
+func (t *Task) TemporaryFile() (*crypt.Spool, error) {
 	file, err := os.CreateTemp("", "kv-*")
 	if err != nil {
 		return nil, err
@@ -39,5 +40,5 @@ func (t *Task) TemporaryFile() (*os.File, error) {
 		t.AtEnd(func() error { return os.Remove(file.Name()) })
 	}
 	t.AtEnd(file.Close)
-	return file, nil
+	return crypt.NewSpool(file, crypt.From(t.Ctx)), nil
 }

@@ -18,6 +18,8 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/internal/base/sysfile"
+	"github.com/revkv/kv/internal/disk"
+	"github.com/revkv/kv/internal/disk/crypt"
 	"github.com/revkv/kv/internal/disk/format"
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore"
@@ -30,6 +32,7 @@ const rootName = "revkv-cache"
 type Dir struct {
 	FS   vfs.FS
 	Path string
+	Keys crypt.Keys // or nil
 }
 
 func (d *Dir) copies() string { return filepath.Join(d.Path, rootName, "copies") }
@@ -61,14 +64,14 @@ func (d *Dir) Open(log *slog.Logger, use func(store.Backend) error) error {
 
 func (d *Dir) open(log *slog.Logger, use func(store.Backend) error) error {
 	// A power cut leaves an earlier state of each copy, from which it catches up.
-	backend, err := filestore.Open(d.copies(), filestore.Options{FS: d.FS, Sync: filestore.SyncNever(), Log: log})
+	backend, err := disk.Open(d.copies(), disk.Options{FS: d.FS, Sync: disk.SyncPolicy(filestore.SyncNever()), Log: log, Keys: d.Keys})
 	if err != nil {
 		return err
 	}
 	if err := d.emptyTemp(); err != nil {
 		return errors.Join(err, backend.Close())
 	}
-	return use(backend)
+	return use((*filestore.Backend)(backend))
 }
 
 func (d *Dir) emptyTemp() error {
@@ -78,8 +81,10 @@ func (d *Dir) emptyTemp() error {
 	return d.FS.MakeDir(d.Temp())
 }
 
+// isUnreadable is false for a wrong key, which is a mistake that the user must learn of.
 func isUnreadable(err error) bool {
-	return errors.Is(err, kv.ErrCorrupt) || errors.Is(err, kv.ErrNoDatabase) || errors.Is(err, kv.ErrFormatVersion)
+	_, isPlain := errors.AsType[*crypt.PlainDirError](err)
+	return isPlain || errors.Is(err, kv.ErrCorrupt) || errors.Is(err, kv.ErrNoDatabase) || errors.Is(err, kv.ErrFormatVersion)
 }
 
 // checkIsCache returns an error unless the directory is a cache, empty or missing.

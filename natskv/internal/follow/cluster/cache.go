@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"sync"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -26,7 +27,7 @@ func (r *remote) openDatabase(ctx context.Context) error {
 		return nil
 	}
 	err := r.Cache.Open(r.Log, func(backend store.Backend) (err error) {
-		r.db, err = inside.KV.OpenCluster(r, backend)
+		r.db, err = inside.KV.OpenCluster(r, backend, r.Cache.Keys)
 		return err
 	})
 	if errors.Is(err, kv.ErrInvalidOption) {
@@ -64,13 +65,15 @@ func (r *remote) discardStored(name string) {
 	}
 }
 
-// tempDir returns the directory for temporary files, or "" for the system's. It prefers the
-// directory of the cache, because the system's can be in memory.
-func (r *remote) tempDir() string {
-	if r.Cache == nil {
-		return ""
+// spoolsFor returns the place for the temporary files of a move. It prefers the directory of the
+// cache, because the system's can be in memory. They are encrypted if the source or the cache is.
+func (r *remote) spoolsFor(source *kv.Bucket) spools {
+	s := spools{keys: inside.KV.KeysOf(inside.KV.DatabaseOf(source))}
+	if r.Cache != nil {
+		s.dir = r.Cache.Temp()
+		s.keys = slices.Concat(s.keys, r.Cache.Keys)
 	}
-	return r.Cache.Temp()
+	return s
 }
 
 // openStaging returns an empty database, which is on disk if there is a cache.
@@ -80,7 +83,7 @@ func (r *remote) openStaging() (db *kv.DB, discard func(), err error) {
 		return db, func() { _ = db.Close() }, nil
 	}
 	dir := filepath.Join(r.Cache.Temp(), rand.Text())
-	db, err = kv.Open(dir, kv.SyncNever(), kv.FileSystem(r.Cache.FS))
+	db, err = kv.Open(dir, kv.SyncNever(), kv.FileSystem(r.Cache.FS), inside.KV.Encrypt(r.Cache.Keys))
 	discard = func() {
 		_ = db.Close()             // its contents are no longer needed
 		_ = r.Cache.RemoveAll(dir) // the next Open retries

@@ -109,7 +109,7 @@ func (r *remote) moveIn(ctx context.Context, source *kv.Bucket, export func(io.W
 		maxPayload: r.nc.MaxPayload(), isOwnServer: r.nc.ConnectedServerId() == server.ID,
 		upgrades: r.Upgrade, restores: source.IsReplica(),
 	}
-	b, err := newBackup(ctx, r.tempDir(), export, to, p)
+	b, err := newBackup(ctx, r.spoolsFor(source), export, to, p)
 	if err != nil {
 		return err
 	}

@@ -7,7 +7,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"slices"
 	"strings"
@@ -16,6 +15,8 @@ import (
 	"github.com/nats-io/nats.go/jetstream"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/disk/crypt"
+	"github.com/revkv/kv/internal/outer/inside"
 	"github.com/revkv/kv/internal/outer/onserver"
 	"github.com/revkv/kv/internal/seam"
 	"github.com/revkv/kv/natskv/internal/files/backup"
@@ -241,14 +242,13 @@ func (a *api) restoreStream(ctx context.Context, r *request) (any, error) {
 		Subjects: streamcfg.SubjectsOf(&wanted.Config).Stored(),
 		Doubts:   onserver.DoubtsOf(wanted.Config.Metadata),
 		Name:     "the backup",
-		File:     file,
 
 		IgnoresTTLs: !onserver.TraitsOf(wanted.Config).ExpiresKeys(),
 	}
 	t := a.beginTransfer(restoreChunks, r.stream, 0)
 	go func() {
 		defer t.cancel()
-		to, info, err := a.receiveStream(t, file, source)
+		to, info, err := a.receiveStream(t, crypt.NewSpool(file, inside.KV.KeysOf(a.db)), source)
 		_ = file.Close()
 		_ = os.Remove(file.Name())
 		if err != nil {
@@ -263,11 +263,12 @@ func restoreFailed(err error) error {
 	return jserr.New(500, jserr.CodeRestoreFailed, "restore failed: "+err.Error())
 }
 
-// receiveStream spools the chunks of a backup to the file of source, and then creates the bucket.
+// receiveStream spools the chunks of a backup to a file, and then creates the bucket.
 // It returns the subject for the final response, or "" if the client has timed out.
-func (a *api) receiveStream(t *transfer, file io.Writer, source *backup.Source) (to string, info *streamcfg.WireInfo, err error) {
+func (a *api) receiveStream(t *transfer, file *crypt.Spool, source *backup.Source) (to string, info *streamcfg.WireInfo, err error) {
 	for m := t.next(); m != nil; m = t.next() {
 		if len(m.Body) == 0 {
+			source.File = file.Reader()
 			b, err := backup.ImportStream(t.ctx, a.db, "", source, seam.ImportOptions{})
 			if err != nil {
 				return m.Reply, nil, err

@@ -14,6 +14,7 @@ import (
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/cli"
 	"github.com/revkv/kv/cmd/kv/internal/failure"
+	"github.com/revkv/kv/internal/disk/crypt"
 )
 
 // loadRows loads a table into a new bucket with the given flags. It returns the keys in the order of
@@ -65,7 +66,7 @@ func TestStashReturnsValuesFromMemoryAndItsFile(t *testing.T) {
 		env := cli.NewEnv(t.Context(), nil, nil)
 		s := newStash(env)
 		if !hasFile {
-			s.newFile = func() (*os.File, error) { return nil, os.ErrNotExist }
+			s.newFile = func() (*crypt.Spool, error) { return nil, os.ErrNotExist }
 		}
 		valueOf := func(i int) []byte { return bytes.Repeat([]byte{byte(i)}, maxStashMemory/3+i) }
 		for i := range 6 {

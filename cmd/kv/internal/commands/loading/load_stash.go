@@ -2,9 +2,9 @@ package loading
 
 import (
 	"bytes"
-	"os"
 
 	"github.com/revkv/kv/cmd/kv/internal/cli"
+	"github.com/revkv/kv/internal/disk/crypt"
 )
 
 // maxStashMemory is how many bytes of values a stash holds in memory.
@@ -13,12 +13,11 @@ const maxStashMemory = 1 << 20
 // A stash holds a value for each of some keys: the first ones in memory, and the others in a
 // temporary file, as far as that can be written.
 type stash struct {
-	newFile  func() (*os.File, error)
+	newFile  func() (*crypt.Spool, error)
 	values   map[string]stashed
 	inMemory int
-	file     *os.File // nil until it is needed
-	fileSize int64
-	spillErr error // why the file takes no more values
+	file     *crypt.Spool // nil until it is needed
+	spillErr error        // why the file takes no more values
 }
 
 type stashed struct {
@@ -52,11 +51,11 @@ func (s *stash) spill(key string, value []byte) error {
 		}
 		s.file = file
 	}
-	if _, err := s.file.WriteAt(value, s.fileSize); err != nil {
+	offset := s.file.Size()
+	if _, err := s.file.Write(value); err != nil {
 		return err
 	}
-	s.values[key] = stashed{offset: s.fileSize, size: len(value)}
-	s.fileSize += int64(len(value))
+	s.values[key] = stashed{offset: offset, size: len(value)}
 	return nil
 }
 

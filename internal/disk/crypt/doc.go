@@ -1,0 +1,19 @@
+// Package crypt encrypts directories, repositories, archives and temporary files, below the code
+// that knows their formats. docs/internals/encryption.md describes the design.
+//
+// The user's key only wraps a random data key. Each file has a key of its own, which HKDF derives
+// from the data key and a random salt. Only the process that has created a file writes to it, so a
+// crash, a restore or a copy cannot repeat a keystream.
+//
+//	key.go          keys, their derivation and wrapping
+//	errors.go       the errors of a missing or wrong key
+//	ring.go         the key files of a directory or a repository
+//	header.go       the header that gives a file its key
+//	dir.go          the file system of a directory
+//	file.go         a file of a directory, whose bytes can be written once
+//	keystream.go    AES-CTR at any offset
+//	chunks.go       AES-GCM in chunks, for backups
+//	repository.go   the file system of a repository
+//	archive.go      archives
+//	spool.go        temporary files
+package crypt
