@@ -189,7 +189,11 @@ func (f *chunkFile) ReadAt(p []byte, off int64) (n int, err error) {
 	defer f.mu.Unlock()
 	for n < len(p) {
 		at := off + int64(n)
-		if err := f.load(min(at/chunkLen, f.lastNumber())); err != nil {
+		number := min(at/chunkLen, f.lastNumber())
+		if f.isOpen && f.isLast { // the size of a spooled pipe is only an upper bound
+			number = min(number, f.number)
+		}
+		if err := f.load(number); err != nil {
 			return n, err
 		}
 		switch at -= f.number * chunkLen; {

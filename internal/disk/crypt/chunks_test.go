@@ -1,0 +1,128 @@
+package crypt
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv/internal/disk/fsutil"
+	"github.com/revkv/kv/store"
+	"github.com/revkv/kv/store/filestore/vfs"
+)
+
+// A medium encrypts a backup, and has the ways to read it.
+type medium struct {
+	start   int // of the chunks
+	write   func(plain []byte) []byte
+	readers map[string]func(stored []byte) ([]byte, error)
+}
+
+func archives(t *testing.T) medium {
+	keys := Keys{randomKey()}
+	inPlace := func(stored []byte, size int64) ([]byte, error) {
+		r, err := OpenArchive(io.NewSectionReader(bytes.NewReader(stored), 0, size), keys)
+		if err != nil {
+			return nil, err
+		}
+		return io.ReadAll(r)
+	}
+	return medium{
+		start: wrappedLen,
+		write: func(plain []byte) []byte {
+			var stored bytes.Buffer
+			require.NoError(t, WriteArchive(&stored, keys, func(w io.Writer) error {
+				_, err := w.Write(plain)
+				return err
+			}))
+			return stored.Bytes()
+		},
+		readers: map[string]func([]byte) ([]byte, error){
+			"spooled": func(stored []byte) ([]byte, error) { return inPlace(stored, math.MaxInt64) },
+			"stream": func(stored []byte) ([]byte, error) {
+				r, err := ReadArchive(bytes.NewReader(stored), keys)
+				if err != nil {
+					return nil, err
+				}
+				return io.ReadAll(r)
+			},
+		},
+	}
+}
+
+func points(t *testing.T) medium {
+	root := t.TempDir()
+	fsys, err := Repository(vfs.OS{}, root, Keys{randomKey()}, false)
+	require.NoError(t, err)
+	require.NoError(t, Own(fsys, true))
+	name := filepath.Join(root, "point")
+	return medium{
+		start: int(headerLen),
+		write: func(plain []byte) []byte {
+			f := create(t, fsys, name)
+			half := len(plain) / 2
+			require.NoError(t, writeAt(f, string(plain[:half]), 0))
+			require.NoError(t, f.Sync()) // as a long point does
+			require.NoError(t, writeAt(f, string(plain[half:]), int64(half)))
+			require.NoError(t, f.Sync())
+			return must(os.ReadFile(name))
+		},
+		readers: map[string]func([]byte) ([]byte, error){
+			"point": func(stored []byte) ([]byte, error) {
+				require.NoError(t, os.WriteFile(name, stored, 0o600))
+				return fsutil.ReadFile(fsys, name, math.MaxInt64)
+			},
+		},
+	}
+}
+
+func TestBackupsOfAnyLengthAreRead(t *testing.T) {
+	for _, m := range []medium{archives(t), points(t)} {
+		for _, n := range []int{0, 1, chunkLen - 1, chunkLen, chunkLen + 1, 2 * chunkLen, 3*chunkLen + 5} {
+			plain := randomBytes(n)
+			stored := m.write(plain)
+			for name, read := range m.readers {
+				got, err := read(stored)
+				require.NoError(t, err, "%s, %d bytes", name, n)
+				require.True(t, bytes.Equal(plain, got), "%s, %d bytes", name, n)
+			}
+		}
+	}
+}
+
+func TestChangedBackupsAreCorrupt(t *testing.T) {
+	for _, m := range []medium{archives(t), points(t)} {
+		changed := map[string][]byte{}
+		small := m.write([]byte("a small backup"))
+		for i := range small {
+			flipped := slices.Clone(small)
+			flipped[i] ^= 1 << (i % 8)
+			changed[fmt.Sprint("a flipped bit in byte ", i)] = flipped
+			changed[fmt.Sprint("cut to ", i)] = small[:i]
+		}
+		plain := make([]byte, 3*chunkLen)
+		large, other := m.write(plain), m.write(plain)
+		chunk := func(stored []byte, n int) []byte { return stored[m.start+n*sealedLen:][:sealedLen] }
+		head, tail := large[:m.start], large[m.start+3*sealedLen:]
+		changed["swapped chunks"] = slices.Concat(head, chunk(large, 1), chunk(large, 0), chunk(large, 2), tail)
+		changed["a missing chunk"] = slices.Concat(head, chunk(large, 0), chunk(large, 2), tail)
+		changed["a missing last chunk"] = slices.Concat(head, chunk(large, 0), chunk(large, 1), tail)
+		changed["a chunk of another file"] = slices.Concat(head, chunk(large, 0), chunk(other, 1), chunk(large, 2), tail)
+		early := slices.Clone(changed["a missing last chunk"])
+		chunk(early, 1)[0] |= lastFlag >> 24
+		changed["an early end"] = early
+
+		for how, stored := range changed {
+			for name, read := range m.readers {
+				_, err := read(stored)
+				require.ErrorIs(t, err, store.ErrCorrupt, "%s: %s", name, how)
+			}
+		}
+	}
+}
