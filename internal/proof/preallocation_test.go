@@ -75,7 +75,7 @@ type allocationTest struct {
 
 func newAllocationTest(t *testing.T) *allocationTest {
 	disk := &allocatingDisk{FS: crashfs.New()}
-	db, err := kv.Open("db", kv.FileSystem(disk), kv.SyncNever())
+	db, err := kv.Open("db", withKey(kv.FileSystem(disk), kv.SyncNever())...)
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = db.Close() }) // if the test fails
 	bucket, err := db.CreateBucket(t.Context(), kv.Config{Bucket: "b"})
@@ -94,7 +94,7 @@ func (a *allocationTest) put(size int) error {
 
 // requireValues checks that an image of the disk has all acknowledged values.
 func (a *allocationTest) requireValues(image *crashfs.FS) {
-	db, err := kv.Open("db", kv.FileSystem(image))
+	db, err := kv.Open("db", withKey(kv.FileSystem(image))...)
 	require.NoError(a, err)
 	defer func() { require.NoError(a, db.Close()) }()
 	bucket, err := db.Bucket(a.Context(), "b")

@@ -65,7 +65,7 @@ func withSlowSync(t *testing.T, tick time.Duration) *kv.DB {
 			time.Sleep(tick)
 		}
 	})
-	return openEngine(t, func() (*kv.DB, error) { return kv.Open("db", kv.FileSystem(disk)) }).DB()
+	return openEngine(t, func() (*kv.DB, error) { return kv.Open("db", withKey(kv.FileSystem(disk))...) }).DB()
 }
 
 // A progressRun is one run of TestProgress.

@@ -76,9 +76,9 @@ func (p resourcePlace) open() (*kv.DB, error) {
 	case p.dir == "":
 		return kv.New(), nil
 	case p.disk != nil:
-		return kv.Open(p.dir, kv.SegmentSize(resourceSegmentSize), kv.FileSystem(p.disk))
+		return kv.Open(p.dir, withKey(kv.SegmentSize(resourceSegmentSize), kv.FileSystem(p.disk))...)
 	}
-	return kv.Open(p.dir, kv.SegmentSize(resourceSegmentSize), kv.FileSystem(unsyncedOS{}), kv.SyncNever())
+	return kv.Open(p.dir, withKey(kv.SegmentSize(resourceSegmentSize), kv.FileSystem(unsyncedOS{}), kv.SyncNever())...)
 }
 
 // An unsyncedOS is the real file system without fsync. Even with SyncNever, a run rotates and

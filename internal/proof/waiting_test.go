@@ -21,7 +21,7 @@ func TestWaitingWrites(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			disk := crashfs.New()
 			// The default segments are large, so no compaction waits for the disk too.
-			place := openEngine(t, func() (*kv.DB, error) { return kv.Open("db", kv.FileSystem(disk)) })
+			place := openEngine(t, func() (*kv.DB, error) { return kv.Open("db", withKey(kv.FileSystem(disk))...) })
 			g := &Generator{Model: NewModel(time.Now()), Choose: Random(*seed + i)}
 			g.Evict = evictsAt(*seed + i)
 			for range 30 {

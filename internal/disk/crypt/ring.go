@@ -171,14 +171,19 @@ func (r *ring) own(isNew bool) error {
 			return err
 		}
 	}
-	if isNew { // the process that has written the files may have been killed
+	// An earlier writer may have been killed before it has synced its files, or their removal.
+	if isNew {
 		return fsutil.ForceSyncDir(r.FS, r.root)
+	}
+	if err := vfs.SyncDir(r.FS, r.root); !fsutil.IsFull(err) { // as in store
+		return err
 	}
 	return nil
 }
 
 // store gives a data key its two files for the user's first key, and then removes its other files,
 // even corrupt ones. So a power cut leaves files for the first key, or for the previous one.
+// The caller syncs the directory.
 func (r *ring) store(id string, data Key, files []keyFile) error {
 	stem := id + "-" + r.keys[0].id()
 	wanted := []string{stem + keySuffix, stem + copySuffix}
@@ -202,10 +207,10 @@ func (r *ring) store(id string, data Key, files []keyFile) error {
 			return err
 		}
 	}
-	if len(missing) == 0 && obsolete == nil {
+	if obsolete == nil {
 		return nil
 	}
-	if err := fsutil.ForceSyncDir(r.FS, r.root); err != nil || obsolete == nil {
+	if err := fsutil.ForceSyncDir(r.FS, r.root); err != nil {
 		return err
 	}
 	for _, name := range obsolete {
@@ -213,7 +218,7 @@ func (r *ring) store(id string, data Key, files []keyFile) error {
 			return err
 		}
 	}
-	return vfs.SyncDir(r.FS, r.root)
+	return nil
 }
 
 // damage implements [CheckKeyFiles].
