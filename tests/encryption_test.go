@@ -464,3 +464,44 @@ func TestStoredEncryptedFilesOpen(test *testing.T) {
 		require.Equal(t, 2, t.count(name, withFirst), name)
 	}
 }
+
+func TestFullDiskCanBeFreedWithAKey(t *testing.T) {
+	for _, isCopyOnWrite := range []bool{false, true} {
+		for _, policy := range []kv.OpenOption{kv.SyncAlways(), kv.SyncNever()} {
+			for _, keys := range []int{20, 150, 350, 700} {
+				synctest.Test(t, func(t *testing.T) {
+					disk := crashfs.New()
+					db, err := kv.Open("db", kv.FileSystem(disk), policy, withFirst)
+					require.NoError(t, err)
+					defer db.Close()
+					b, err := db.CreateBucket(t.Context(), kv.Config{Bucket: "app"})
+					require.NoError(t, err)
+					put := func(i int) error { return errorOf(b.Put(t.Context(), fmt.Sprint(i), make([]byte, 100))) }
+					for i := range keys {
+						require.NoError(t, put(i))
+					}
+					synctest.Wait()
+					var used int64
+					for _, f := range disk.Files() {
+						used += f.Size
+					}
+					disk.SetCapacity(used)
+					if isCopyOnWrite {
+						disk.SetCopyOnWrite(1, 0)
+					}
+					for i, rejected := keys, 0; rejected < 20; i++ {
+						if err := put(i); err != nil {
+							require.ErrorIs(t, err, kv.ErrNotWritten)
+							rejected++
+						}
+					}
+					for i := range keys {
+						require.NoError(t, errorOf(b.Delete(t.Context(), fmt.Sprint(i))), "%d keys, copy on write: %v", keys, isCopyOnWrite)
+					}
+					disk.SetCapacity(-1)
+					require.NoError(t, put(0))
+				})
+			}
+		}
+	}
+}

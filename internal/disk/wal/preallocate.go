@@ -4,6 +4,7 @@ import (
 	"math"
 
 	"github.com/revkv/kv/internal/disk/crypt"
+	"github.com/revkv/kv/internal/disk/fsutil"
 	"github.com/revkv/kv/store/filestore/vfs"
 )
 
@@ -25,22 +26,43 @@ func (s *segment) needsPreallocation(end int64) bool {
 	return s.preallocates && end > s.allocated
 }
 
-// preallocate extends the file, whose length is end. A small file doubles.
+// preallocate extends the file, whose frames reach up to end. A small file doubles.
 func (s *segment) preallocate(end int64) {
-	n := min(end, allocationStep)
-	var err error
+	from, to := end, end+min(end, allocationStep)
+	if s.encrypted { // a few zeros can be left
+		from = max(from, s.fileSize.Load())
+	}
+	if s.extend(from, to) == nil {
+		s.allocated = to
+	}
+}
+
+// claimSpace makes an encrypted file long enough for a frame before that is written. A full disk
+// then usually fails this call, and not the write, after which the segment would have to be copied.
+func (s *segment) claimSpace(end int64) error {
+	if !s.encrypted || !s.preallocates || end <= s.fileSize.Load() {
+		return nil
+	}
+	if err := s.extend(s.fileSize.Load(), end); fsutil.IsFull(err) {
+		return err
+	}
+	return nil // the write can still succeed
+}
+
+// extend adds zeros to the file, whose length is from. After an error, preallocation stops.
+func (s *segment) extend(from, to int64) (err error) {
 	if f, ok := s.file.(vfs.Allocator); ok {
-		err = f.Allocate(end, end+n)
+		err = f.Allocate(from, to)
 	} else {
-		_, err = s.file.WriteAt(zeros[:n], end)
+		_, err = s.file.WriteAt(zeros[:to-from], from)
 	}
 	if err == nil {
-		s.setFileSize(end + n)
-		s.allocated = end + n
-		return
+		s.setFileSize(to)
+		return nil
 	}
 	if size, err := s.file.Size(); err == nil {
 		s.setFileSize(size)
 	}
 	s.allocated = allocationStopped
+	return err
 }
