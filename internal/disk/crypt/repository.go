@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/revkv/kv/internal/disk/format"
+	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore/vfs"
 )
 
@@ -27,7 +28,8 @@ func Repository(fsys vfs.FS, root string, keys Keys, hasPoints bool) (vfs.FS, er
 		return nil, err
 	}
 	if len(files) == 0 && hasPoints {
-		return nil, fmt.Errorf("%w, or it has lost its files *.key", plainBackupError(root))
+		return nil, fmt.Errorf("%w: %s is not encrypted, or has lost its files *.key; with a key, backups need a new repository",
+			store.ErrEncryptionKey, root)
 	}
 	return r, nil
 }

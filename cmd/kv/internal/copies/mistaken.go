@@ -2,6 +2,7 @@ package copies
 
 import (
 	"archive/tar"
+	"bufio"
 	"compress/gzip"
 	"fmt"
 	"io"
@@ -59,7 +60,11 @@ func isOwnArchive(name string) bool {
 	if unzipped, err := gzip.NewReader(file); err == nil {
 		start = unzipped
 	}
-	first, err := tar.NewReader(start).Next()
+	buffered := bufio.NewReader(start)
+	if line, _ := buffered.Peek(len(format.EncryptedLine)); string(line) == format.EncryptedLine {
+		return true
+	}
+	first, err := tar.NewReader(buffered).Next()
 	return err == nil && slices.Contains([]string{format.ManifestName, format.MarkerName}, path.Base(first.Name))
 }
 
