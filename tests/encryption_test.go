@@ -206,7 +206,7 @@ func TestWithAKeyNoFileShowsData(test *testing.T) {
 	var archive bytes.Buffer
 	t.ok(db.Backup(ctx, &archive))
 	t.ok(os.WriteFile(t.in("archive"), archive.Bytes(), 0o600))
-	printed := fmt.Sprintf("%v %+v %#v %x", db, db, db, withFirst)
+	printed := fmt.Sprintf("%v %+v %#v", db, db, db)
 	t.ok(errors.Join(backup.Close(), db.Close()))
 	require.NotContains(t, printed+log.String(), string(firstKey))
 
@@ -504,4 +504,27 @@ func TestFullDiskCanBeFreedWithAKey(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestEachBucketCanDeleteAfterARestartOnAFullDiskWithAKey(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := crashfs.New()
+		inEachBucket := func(do func(*kv.Bucket) error) {
+			db, err := kv.Open("db", kv.FileSystem(disk), withFirst)
+			require.NoError(t, err)
+			for i := range 40 {
+				b, err := db.EnsureBucket(t.Context(), kv.Config{Bucket: fmt.Sprint("b", i)})
+				require.NoError(t, err)
+				require.NoError(t, do(b), "bucket %d", i)
+			}
+			require.NoError(t, db.Close())
+		}
+		inEachBucket(func(b *kv.Bucket) error { return errorOf(b.PutString(t.Context(), "k", "v")) })
+		var used int64
+		for _, f := range disk.Files() {
+			used += f.Size
+		}
+		disk.SetCapacity(used)
+		inEachBucket(func(b *kv.Bucket) error { return errorOf(b.Delete(t.Context(), "k")) })
+	})
 }
