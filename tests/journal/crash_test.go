@@ -153,7 +153,7 @@ func TestSecondCrashDuringRecovery(t *testing.T) {
 				c = c.mix(n)
 			}
 			undisturbed := crash{c.disk.Everything(), c.writes}
-			db, err := kv.Open(dir, kv.FileSystem(undisturbed.disk))
+			db, err := kv.Open(dir, on(undisturbed.disk)...)
 			require.NoError(t, err)
 			require.False(t, hasJournal(undisturbed.disk), "Open recovers, even if no bucket is used")
 			calls := undisturbed.disk.Calls()

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -56,9 +57,18 @@ func start(t *testing.T, opts ...kv.OpenOption) *service {
 	return s
 }
 
+// on adds a disk to some options, and a key if REVKV_ENCRYPTED is set. Only the tests that read no file
+// themselves work with a key: see .ci/run.
+func on(disk *crashfs.FS, opts ...kv.OpenOption) []kv.OpenOption {
+	if os.Getenv("REVKV_ENCRYPTED") != "" {
+		opts = append(opts, kv.Encrypt([]byte("thirty-two bytes, only for tests")))
+	}
+	return append(opts, kv.FileSystem(disk))
+}
+
 // open opens the disk, whose fsyncs then take time, so that those of the writers overlap.
 func (s *service) open(opts ...kv.OpenOption) {
-	db, err := kv.Open(dir, append(opts, kv.FileSystem(s.disk))...)
+	db, err := kv.Open(dir, on(s.disk, opts...)...)
 	require.NoError(s.t, err)
 	s.db = db
 	s.t.Cleanup(func() { _ = db.Close() }) // some tests break the disk
@@ -206,7 +216,7 @@ var errLost = errors.New("an acknowledged write is lost")
 
 // read opens a directory of the disk, and returns the result of check.
 func (c crash) read(open opener, dir string, opts ...kv.OpenOption) (string, error) {
-	db, err := open(dir, append(opts, kv.FileSystem(c.disk))...)
+	db, err := open(dir, on(c.disk, opts...)...)
 	if err != nil {
 		return "", err
 	}

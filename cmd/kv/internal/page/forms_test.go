@@ -283,7 +283,7 @@ func TestForms(t *testing.T) {
 		u.site.change(func(db *kv.DB) { bucket(t, db, "shop", 5, "color", "blue") })
 		u.shows("History")
 		u.do(chromedp.KeyEvent("h"))
-		u.click("Save")
+		u.click("Create the key again")
 		u.hasFocus(".conflict")
 		u.click("Write mine over theirs")
 		u.shows("Saved color.")
