@@ -57,10 +57,12 @@ func start(t *testing.T, opts ...kv.OpenOption) *service {
 	return s
 }
 
+var encrypts = os.Getenv("REVKV_ENCRYPTED") != ""
+
 // on adds a disk to some options, and a key if REVKV_ENCRYPTED is set. Only the tests that read no file
 // themselves work with a key: see .ci/run.
 func on(disk *crashfs.FS, opts ...kv.OpenOption) []kv.OpenOption {
-	if os.Getenv("REVKV_ENCRYPTED") != "" {
+	if encrypts {
 		opts = append(opts, kv.Encrypt([]byte("thirty-two bytes, only for tests")))
 	}
 	return append(opts, kv.FileSystem(disk))
@@ -153,6 +155,11 @@ const recent = 10
 func (s *service) fillJournal() {
 	for range 50 {
 		require.NoError(s.t, s.write(2*recent, 0))
+		if encrypts { // no file shows a value, so one bucket that needs the journal must do
+			if _, err := s.kill().withoutJournal().read(kv.OpenReadOnly, dir); errors.Is(err, errLost) {
+				return
+			}
+		}
 		durable, journaled := s.disk.Strict(), 0
 		for i, writes := range s.writes {
 			names := filesWith(durable, string(valueOf(i, len(writes)-recent)))
