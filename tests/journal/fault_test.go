@@ -1,8 +1,10 @@
 package journal
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"path/filepath"
 	"sync/atomic"
 	"syscall"
@@ -270,5 +272,28 @@ func TestStoppedBucketKeepsItsFrames(t *testing.T) {
 		require.ErrorIs(t, err, kv.ErrReadOnly)
 		time.Sleep(time.Minute)
 		s.checkCrashes()
+	})
+}
+
+// A writerFunc is the output of a logger.
+type writerFunc func([]byte)
+
+func (f writerFunc) Write(line []byte) (int, error) {
+	f(line)
+	return len(line), nil
+}
+
+func TestLoggerCanWriteToABucket(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		var s *service
+		output := writerFunc(func(line []byte) { _, _ = s.buckets[0].Put(context.Background(), "log", line) })
+		s = start(t, kv.Logger(slog.New(slog.NewTextHandler(output, &slog.HandlerOptions{Level: slog.LevelWarn}))))
+		s.fillJournal()
+		s.failNth(1, syscall.EIO, func(c crashfs.Call) bool { return isOfJournal(c) && c.Kind == crashfs.Sync })
+		require.NoError(t, s.write(20, 0))
+		e, err := s.buckets[0].Get(t.Context(), "log")
+		require.NoError(t, err)
+		require.Contains(t, string(e.Value), "journal")
 	})
 }

@@ -36,7 +36,7 @@ func (w *Writer) start() {
 	w.mayExist = true
 	f, err := createFile(w.FS, w.Root, w.Metrics, nil)
 	if err != nil {
-		w.Logger.Warn("cannot create the journal, so each bucket syncs its own file", "dir", w.Root, "error", err)
+		w.warn("cannot create the journal, so each bucket syncs its own file", "dir", w.Root, "error", err)
 		w.failed = true
 		w.checkpoint()
 		return
@@ -111,7 +111,12 @@ func (w *Writer) FreeSpace() bool {
 	w.mu.Lock()
 	hadFrames := len(w.logs) > 0
 	w.mu.Unlock()
-	w.maintenanceMu.Lock()
+	// The wait is limited, because the append can be that of a logger which a running checkpoint has called.
+	ctx, cancel := context.WithTimeout(context.Background(), retryPause)
+	defer cancel()
+	if w.maintenanceMu.LockContext(ctx) != nil {
+		return false
+	}
 	defer w.maintenanceMu.Unlock()
 	if w.file != nil {
 		w.stop()
@@ -127,6 +132,7 @@ func (w *Writer) Close() (removed bool) {
 	if w == nil {
 		return true
 	}
+	defer w.warnings.Wait()
 	w.maintenanceMu.Lock()
 	defer w.maintenanceMu.Unlock()
 	if w.mayExist {
@@ -152,7 +158,7 @@ func (w *Writer) checkpoint() (remaining map[string]error) {
 
 	remaining = settle(logs)
 	for bucket, err := range remaining {
-		w.Logger.Warn("a bucket still needs the journal, will retry", "dir", filepath.Join(w.Root, bucket), "error", err)
+		w.warn("a bucket still needs the journal, will retry", "dir", filepath.Join(w.Root, bucket), "error", err)
 	}
 	var err error
 	switch {
@@ -163,7 +169,7 @@ func (w *Writer) checkpoint() (remaining map[string]error) {
 		err = w.Reserve.Use(func() error { return w.keepOnly(remaining) })
 	}
 	if err != nil {
-		w.Logger.Warn("cannot remove the journal, will retry", "dir", w.Root, "error", err)
+		w.warn("cannot remove the journal, will retry", "dir", w.Root, "error", err)
 		for bucket := range logs {
 			remaining[bucket] = errors.Join(remaining[bucket], err)
 		}

@@ -110,7 +110,7 @@ func (w *Writer) commit(g *group) {
 
 	if err != nil {
 		w.failed = true
-		w.Logger.Warn("cannot write the journal, so each bucket syncs its own file", "dir", w.Root, "error", err)
+		w.warn("cannot write the journal, so each bucket syncs its own file", "dir", w.Root, "error", err)
 	}
 	if err != nil || w.file.end >= min(maxSize, w.Reserve.MaxSegment()) {
 		w.accepts.Store(false)

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/revkv/kv/internal/base/metrics"
+	"github.com/revkv/kv/internal/disk/crypt"
 	"github.com/revkv/kv/internal/disk/format"
 	"github.com/revkv/kv/internal/disk/fsutil"
 	"github.com/revkv/kv/internal/disk/progress"
@@ -145,13 +146,14 @@ func (f *file) commit() (inDoubt bool, err error) {
 		f.end = end
 		return false, nil
 	}
-	isComplete := len(bytes.TrimLeft(group[n:], "\x00")) == 0 // the rest of the file has zeros
+	// The rest of the file has zeros, and so can a few bytes of ciphertext.
+	isComplete := len(bytes.TrimLeft(group[n:], "\x00")) == 0 || crypt.IsWriteOnce(f.File) && len(group)-n < crypt.MinBlank
 	return f.rollBack() != nil && isComplete, err
 }
 
 // preallocate extends the file beyond an offset, unless it is long enough. A small file doubles.
 func (f *file) preallocate(end int64) (err error) {
-	if end <= f.size {
+	if end+crypt.MinBlank <= f.size { // in an encrypted file, fewer zeros would read as a torn tail
 		return nil
 	}
 	size := end + min(end, allocationStep)

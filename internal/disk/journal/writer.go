@@ -50,6 +50,8 @@ type Writer struct {
 	accepts    atomic.Bool  // the file takes frames; cleared only with commitMu
 	canStart   atomic.Bool  // there is no file, and an append may ask for one
 
+	warnings sync.WaitGroup // see warn
+
 	// file is nil unless it is open. Commits use it while accepts is set, and maintenance otherwise.
 	file *file
 
@@ -159,4 +161,9 @@ func (w *Writer) Leave() {
 	if w != nil {
 		w.appends.Add(-1)
 	}
+}
+
+// warn logs in the background. The caller holds a lock, and the handler of the logger may write to a bucket.
+func (w *Writer) warn(message string, args ...any) {
+	w.warnings.Go(func() { w.Logger.Warn(message, args...) })
 }

@@ -1,10 +1,13 @@
 package copies
 
 import (
+	"errors"
+	"github.com/revkv/kv"
 	"github.com/revkv/kv/internal/disk"
 	"github.com/revkv/kv/internal/disk/crypt"
 	"github.com/revkv/kv/store/filestore"
 	"github.com/revkv/kv/store/filestore/vfs"
+	"io"
 )
 
 // FS returns the file system that reads a directory with the keys of the command.
@@ -20,4 +23,15 @@ func (r *Reader) FS(dir string) (vfs.FS, error) {
 func (r *Reader) openTemporary(dir string) (*filestore.Backend, error) {
 	files, err := disk.Open(dir, disk.Options{Sync: disk.SyncPolicy(filestore.SyncNever()), Keys: crypt.From(r.task.Ctx)})
 	return (*filestore.Backend)(files), err
+}
+
+// Decrypt returns the plaintext of the archive in a file. Its errors name that file, and advise no repair.
+func (r *Reader) Decrypt(name string, archive *io.SectionReader) (*io.SectionReader, error) {
+	plain, err := crypt.OpenArchive(archive, crypt.From(r.task.Ctx))
+	if errors.Is(err, kv.ErrCorrupt) {
+		source := Backup{name: name, Title: name}
+		source.Archive = archive
+		return nil, source.Explain(err)
+	}
+	return plain, err
 }
