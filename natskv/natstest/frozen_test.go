@@ -72,6 +72,24 @@ func TestFrozenServerIsLeftOnceForAllBuckets(t *testing.T) {
 	}
 }
 
+// A link that has carried the program's writes so far has no backlog of them.
+func TestFrozenServerIsLeftBesideABusyPublisher(t *testing.T) {
+	onCluster(t, func(c *clusterTest) {
+		c.bucket(kv.Config{})
+		link := &distantLink{server: c.server}
+		js := link.connectNear(c.T)
+		followers["replica"](c, js, "b")
+		for second := range 35 {
+			if second == 10 {
+				link.Mute()
+			}
+			require.NoError(c, js.Conn().Publish("own", make([]byte, 100_000)))
+			time.Sleep(time.Second)
+		}
+		assert.EqualValues(c, 1, js.Conn().Stats().Reconnects)
+	})
+}
+
 func TestFrozenServerIsNotLeftWithNoReconnect(t *testing.T) {
 	onCluster(t, func(c *clusterTest) {
 		link := &distantLink{server: c.server}
@@ -201,7 +219,9 @@ func TestLinkThatIsSlowBothWaysIsNotLeft(t *testing.T) {
 		followers["replica"](c, js, "b")
 		isSlow.Store(true)
 		require.NoError(c, errOf(writer.Put(c.ctx, "k", make([]byte, 900_000))))
-		require.NoError(c, js.Conn().Publish("own", make([]byte, 900_000)))
+		for range 30 {
+			require.NoError(c, js.Conn().Publish("own", make([]byte, 30_000)))
+		}
 		time.Sleep(2 * time.Minute)
 		isSlow.Store(false)
 		assert.Zero(c, js.Conn().Stats().Reconnects)
