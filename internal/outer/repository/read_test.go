@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/disk/crypt"
 	"github.com/revkv/kv/internal/testkit/testsize"
 	"github.com/revkv/kv/store/filestore"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
@@ -121,7 +122,7 @@ func TestTheReportShowsTheCoveredTime(t *testing.T) {
 func TestANewerFormatIsNeitherReadNorContinued(t *testing.T) {
 	inProcess(t, func(f *fixture) {
 		f.saveThree()
-		require.NoError(f, f.target.WriteFile(filesOf(f.target, pointSuffix)[2], appendFooter(encoder("unknown"), version+1)))
+		require.NoError(f, f.target.WriteFile(filesOf(f.target, pointSuffix)[2], appendFooter(encoder("unknown"), crypt.PointVersion+1)))
 		_, err := open(f.Context(), f.target, repoDir, newest, nil)
 		assert.ErrorIs(f, err, kv.ErrFormatVersion)
 		_, err = verify(f.Context(), f.target, repoDir, nil)

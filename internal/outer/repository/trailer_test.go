@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv/internal/disk/crypt"
 	"github.com/revkv/kv/internal/disk/format"
 	"github.com/revkv/kv/internal/testkit/testsize"
 	"github.com/revkv/kv/store"
@@ -100,7 +101,7 @@ func TestADecoderStopsAtItsFirstError(t *testing.T) {
 func TestAFooterAloneTellsALaterVersion(t *testing.T) {
 	s := newSketch(t)
 	s.full(1)
-	require.NoError(t, s.disk.WriteFile(s.paths[0], appendFooter(nil, version+1)))
+	require.NoError(t, s.disk.WriteFile(s.paths[0], appendFooter(nil, crypt.PointVersion+1)))
 	_, err := open(t.Context(), s.disk, repoDir, newest, nil)
 	require.ErrorIs(t, err, store.ErrFormatVersion)
 }

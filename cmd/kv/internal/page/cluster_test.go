@@ -92,7 +92,7 @@ func TestBrowserOnACluster(t *testing.T) {
 		put("recreated")
 	}
 	w.shows("recreated")
-	w.press("Save")
+	w.savesAnyway()
 	w.shows("Somebody else has changed this key")
 	w.press("Keep theirs")
 	w.press("Delete")
