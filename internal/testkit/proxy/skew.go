@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"bufio"
+	"bytes"
 	"net"
 	"regexp"
 	"strconv"
@@ -11,7 +12,7 @@ import (
 // The two spellings of a time in the protocol of NATS, up to the second and in Unix nanoseconds.
 var (
 	secondsPattern     = regexp.MustCompile(`\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d`)
-	nanosecondsPattern = regexp.MustCompile(`\b[1-4]\d{18}\b`)
+	nanosecondsPattern = regexp.MustCompile(`\b(bucket)?[1-4]\d{18}\b`) // an inherited deadline has that prefix
 )
 
 const secondsLayout = "2006-01-02T15:04:05"
@@ -61,7 +62,8 @@ func shiftTimes(data []byte, by time.Duration) []byte {
 		return t.Add(by).AppendFormat(nil, secondsLayout)
 	})
 	return nanosecondsPattern.ReplaceAllFunc(data, func(text []byte) []byte {
-		t, _ := strconv.ParseInt(string(text), 10, 64) // the pattern admits only valid numbers
-		return strconv.AppendInt(nil, t+int64(by), 10)
+		prefix := bytes.TrimRight(text, "0123456789")
+		t, _ := strconv.ParseInt(string(text[len(prefix):]), 10, 64) // the pattern admits only valid numbers
+		return strconv.AppendInt(bytes.Clone(prefix), t+int64(by), 10)
 	})
 }
