@@ -181,26 +181,35 @@ func (r *revisionIndex) at(revision uint64) *Version { return r.next(revision-1,
 
 // next returns the first linked version with after < revision <= last, or nil.
 func (r *revisionIndex) next(after, last uint64) *Version {
+	v, found, revision := r.search(after, last)
+	if found.isPacked() {
+		return found.copyUpTo(new(Version), revision)
+	}
+	return v
+}
+
+// search is next with the results of [hashTable.at], and the revision.
+func (r *revisionIndex) search(after, last uint64) (*Version, place, uint64) {
 	blocks, revision := r.all(), after+1
 	for i := searchBlocks(blocks, revision/blockSize); i < len(blocks); i++ {
 		b := &blocks[i]
 		revision = max(revision, b.number*blockSize)
 		for ; revision/blockSize == b.number; revision++ {
 			if revision > last {
-				return nil
+				return nil, place{}, 0
 			}
 			offset := revision % blockSize
 			if offset%ReadAhead == 0 {
 				r.prefetchSlots(b.hashes[offset : offset+ReadAhead])
 			}
 			if hash := b.hashes[offset].Load(); hash != 0 {
-				if v := r.table.at(hash, revision); v != nil {
-					return v
+				if v, found := r.table.at(hash, revision); v != nil || found.isPacked() {
+					return v, found, revision
 				}
 			}
 		}
 	}
-	return nil
+	return nil, place{}, 0
 }
 
 // between yields the linked versions with after < revision <= last.
@@ -227,11 +236,18 @@ func (r *revisionIndex) nextBatch(buffer []*Version, after, last uint64) (batch 
 	hashes := b.hashes[first%blockSize : upTo%blockSize+1]
 	r.prefetchSlots(hashes)
 	batch = buffer[:0]
+	var copies copyBatch
 	for i := range hashes {
-		if hash := hashes[i].Load(); hash != 0 {
-			if v := r.table.at(hash, first+uint64(i)); v != nil {
-				batch = append(batch, v)
-			}
+		hash, revision := hashes[i].Load(), first+uint64(i)
+		if hash == 0 {
+			continue
+		}
+		v, found := r.table.at(hash, revision)
+		if found.isPacked() {
+			v = found.copyUpTo(copies.next(len(hashes)-i), revision)
+		}
+		if v != nil {
+			batch = append(batch, v)
 		}
 	}
 	return batch, upTo

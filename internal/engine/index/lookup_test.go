@@ -54,7 +54,8 @@ func TestHistoryIsOneMomentAndLocksOnlyAfterManyRetries(t *testing.T) {
 func TestHistoryOfDepthOneNeverHasTwoVersions(t *testing.T) {
 	c := changeAfter(1, "a")
 	plan(c, store.Put, "a")
-	c.index.AddFirst(HashOf("a"), c.Last("a")) // the first half of Apply
+	c.index.link(HashOf("a"), c.Last("a")) // the first half of Apply
+	c.index.published.Store(2)
 	require.Equal(t, []uint64{2}, logOf(c.index, "a"))
 }
 

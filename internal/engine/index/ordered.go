@@ -32,14 +32,17 @@ func (t Trees) has(kind treeKind) bool { return t&(1<<kind) != 0 }
 
 // treeOf returns which tree holds a key, given its newest version or nil.
 func treeOf(newest *Version) treeKind {
-	switch {
-	case newest == nil:
+	if newest == nil {
 		return noTree
-	case newest.Op == store.Put:
-		return valueTree
-	default:
-		return markerTree
 	}
+	return treeOfOp(newest.Op)
+}
+
+func treeOfOp(op store.Operation) treeKind {
+	if op == store.Put {
+		return valueTree
+	}
+	return markerTree
 }
 
 // orderedKeys maintains one B-tree of revision logs, and the clones that snapshots read.

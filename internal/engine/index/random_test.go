@@ -14,9 +14,13 @@ import (
 
 // TestRandomChanges applies random changes while snapshots are opened and closed, also between the
 // planning and Apply. It compares the index and each snapshot with a list, and checks all links.
+// Every other run packs all logs, so that the list has outdated copies.
 func TestRandomChanges(t *testing.T) {
 	for seed := range testsize.Pick[uint64](40, 1000) {
-		m := &model{Rand: rand.New(rand.NewPCG(seed, 0)), index: newIndex(1 + int(seed%4))}
+		m := &model{Rand: rand.New(rand.NewPCG(seed, 0)), index: newIndex(1 + int(seed/2%4))}
+		if seed%2 == 1 {
+			m.index.packing.policy = &atOncePolicy
+		}
 		c := m.index.NewChange() // is reused, as in the engine
 		for range 100 {
 			before := slices.Clone(m.kept)
@@ -32,6 +36,7 @@ func TestRandomChanges(t *testing.T) {
 			for _, key := range modelKeys {
 				require.Equal(t, revisionsOf(m.historyOf(key)), logOf(m.index, key), "seed %d", seed)
 			}
+			m.checkHeldVersions(t)
 		}
 	}
 }
@@ -43,6 +48,7 @@ type model struct {
 	*rand.Rand
 	index     *Index
 	kept      []*Version // in revision order
+	held      []*Version // that were kept at some time
 	snapshots []modelSnapshot
 }
 
@@ -88,6 +94,25 @@ func (m *model) planChange(t *testing.T, c *Change) {
 	default:
 		for range 1 + m.IntN(3) {
 			m.planWrite(t, c)
+		}
+	}
+}
+
+// checkHeldVersions checks what versions say that a reader has found at any earlier time.
+func (m *model) checkHeldVersions(t *testing.T) {
+	if len(m.kept) > 0 {
+		v := m.kept[m.IntN(len(m.kept))]
+		m.held = append(m.held, v, m.index.At(v.Revision))
+	}
+	for _, v := range m.held[max(len(m.held)-20, 0):] {
+		isKept := slices.ContainsFunc(m.kept, v.Is)
+		require.Equal(t, isKept, v.IsKept(), "revision %d", v.Revision)
+		if history := m.historyOf(v.Key); isKept {
+			require.True(t, history[0].Is(v.Head()))
+			if history[0].Is(v) {
+				require.Equal(t, revisionsOf(history), revisionsOf(slices.Collect(v.KeptVersions())))
+				require.Len(t, history, v.Kept())
+			}
 		}
 	}
 }
@@ -176,7 +201,7 @@ func (m *model) openOrCloseSnapshot(t *testing.T, published []*Version) {
 
 	hasValue := map[string]bool{}
 	for _, v := range s.want {
-		require.Same(t, v, s.At(v.Head(), v.Revision))
+		require.True(t, v.Is(s.At(v.Head(), v.Revision)))
 		hasValue[v.Key] = true
 		if v.Op != store.Put {
 			delete(hasValue, v.Key)

@@ -163,7 +163,7 @@ func (ws *Registry) Announce(c *index.Change, incomplete bool) {
 	for i := range c.Added {
 		a := &c.Added[i]
 		ws.notify(a)
-		if c.Removes && !a.IsKept() && c.Last(a.Key) == a.Version && ws.index.Visible(a.Key) == nil {
+		if c.Removes && !a.IsKept() && c.Last(a.Key).Is(a.Version) && ws.index.Visible(a.Key) == nil {
 			ws.retract(a.Version)
 		}
 	}
