@@ -11,19 +11,41 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/clitest"
 )
 
+var (
+	directoryFlags = []string{"--dir directory", "--key-file file", "--wait time", "-h, --help"}
+	serverFlags    = []string{"--server address", "--timeout time", "--tlsca file"}
+)
+
 func TestHelpListsServerFlagsLast(t *testing.T) {
-	for _, args := range [][]string{{"help"}, {"help", "get"}, {"put", "--help"}} {
-		common, server, found := strings.Cut(clitest.Done(t, t.TempDir(), "", args...), "\nServer Flags:\n")
-		require.True(t, found, args)
-		for _, flag := range []string{"--dir directory", "--wait time", "-h, --help"} {
-			assert.Contains(t, common, flag)
-			assert.NotContains(t, server, flag)
+	common, server, found := strings.Cut(clitest.Done(t, t.TempDir(), "", "help"), "\nServer Flags:\n")
+	require.True(t, found)
+	for _, flag := range directoryFlags {
+		assert.Contains(t, common, flag)
+		assert.NotContains(t, server, flag)
+	}
+	for _, flag := range serverFlags {
+		assert.Contains(t, server, flag)
+		assert.NotContains(t, common, flag)
+	}
+}
+
+func TestHelpOfACommandOnlyRefersToServerFlags(t *testing.T) {
+	for _, args := range [][]string{{"help", "get"}, {"put", "--help"}} {
+		help := clitest.Done(t, t.TempDir(), "", args...)
+		assert.Contains(t, help, `"kv help" lists --server and`)
+		for _, flag := range directoryFlags {
+			assert.Contains(t, help, flag)
 		}
-		for _, flag := range []string{"--server address", "--timeout time", "--tlsca file"} {
-			assert.Contains(t, server, flag)
-			assert.NotContains(t, common, flag)
+		for _, flag := range serverFlags {
+			assert.NotContains(t, help, flag)
 		}
 	}
+}
+
+func TestHelpOfServeOmitsTheFlagsOfClients(t *testing.T) {
+	help := clitest.Done(t, t.TempDir(), "", "help", "serve")
+	assert.Contains(t, help, "--dir directory")
+	assert.NotContains(t, help, "flags for a server")
 }
 
 // An interactive zsh, the shell of macOS, takes a comment for arguments, and rejects a wildcard that

@@ -34,18 +34,22 @@ func addHelpTopics(root *cobra.Command, topics map[string]string) {
 }
 
 // directoryFlags are the global flags for a directory. All others are for a server.
-var directoryFlags = []string{"dir", "wait"}
+var directoryFlags = []string{"dir", "key-file", "wait"}
 
 func init() {
 	cobra.AddTemplateFunc("serverFlags", serverFlags)
 	cobra.AddTemplateFunc("withoutServerFlags", withoutServerFlags)
 }
 
-// groupServerFlags gives the flags for a server the last section of every usage, so that they do
-// not bury --dir.
+// groupServerFlags keeps the flags for a server from burying --dir. The usage of the root lists them
+// in its last section, and that of a command only refers to them.
 func groupServerFlags(root *cobra.Command) {
-	const afterFlags = "{{if .HasHelpSubCommands}}"
-	section := fmt.Sprintf("\n\nServer Flags:\n{{(serverFlags .).FlagUsagesWrapped %d | trimTrailingWhitespaces}}", HelpWidth)
+	const (
+		afterFlags = "{{if .HasHelpSubCommands}}"
+		reference  = `"kv help" lists --server and the other flags for a server.`
+	)
+	list := fmt.Sprintf("Server Flags:\n{{(serverFlags .).FlagUsagesWrapped %d | trimTrailingWhitespaces}}", HelpWidth)
+	section := "{{if (serverFlags .).HasAvailableFlags}}\n\n{{if .HasParent}}" + reference + "{{else}}" + list + "{{end}}{{end}}"
 	root.SetUsageTemplate(strings.NewReplacer(
 		"{{.LocalFlags.", "{{(withoutServerFlags . .LocalFlags).",
 		"{{.InheritedFlags.", "{{(withoutServerFlags . .InheritedFlags).",
