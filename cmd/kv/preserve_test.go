@@ -397,7 +397,11 @@ func TestMovePreservesOrReportsStream(t *testing.T) {
 			said := r.Err + server.KV("import", bucket, "--from-dir", dir.Dir).Err
 			require.Equal(t, "red", server.KV("get", bucket, "color", "--raw").Out)
 			for _, changed := range changedSettings(want, server.Settings(bucket)) {
-				assert.Contains(t, said, "the setting "+changed+" from")
+				note := "the setting " + changed + " from"
+				if changed == "allow_atomic" || changed == "allow_msg_ttl" {
+					note = "to allow transactions and TTLs"
+				}
+				assert.Contains(t, said, note)
 				forOpenCluster := []string{"allow_atomic", "allow_msg_ttl", "allow_direct", "max_msg_size", "metadata"}
 				assert.True(t, row.serverOnly || slices.Contains(forOpenCluster, changed), changed)
 			}
