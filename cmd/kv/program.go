@@ -41,9 +41,10 @@ const about = `Kv works on Key-Value buckets in a directory. The commands are th
 github.com/revkv/kv.
 
 The directory is --dir, or the environment variable KV_DIR, or
-$XDG_DATA_HOME/kv, or ~/.local/share/kv (%LocalAppData%\kv on Windows). Commands
-that only read work while another process has the directory open. They also
-take a backup, or the files of a stopped NATS server: see "kv help copies".
+$XDG_DATA_HOME/kv, or ~/.local/share/kv (%LocalAppData%\kv on Windows). An empty
+KV_DIR is an error. Commands that only read work while another process has the
+directory open. They also take a backup, or the files of a stopped NATS server:
+see "kv help copies".
 
 With --server, KV_SERVER or --context, the commands use a server instead: a
 NATS server, "kv serve", or a program that serves its own buckets. The flags for
@@ -51,10 +52,12 @@ credentials, TLS and domains are those of "nats".
 
 The exit status is 0 after success, 2 if the command line is invalid, 3 if a key
 or bucket does not exist, 4 if it exists or has another revision, and 1 after
-any other error.
+any other error. SIGINT, SIGTERM and SIGHUP cancel a command, but SIGHUP does
+not under nohup. Except with --raw, output shows binary values in base64, and
+escapes control characters.
 
 "kv help" also has the topics copies, edits, encryption, formats, limits,
-locking, servers and times.`
+locking, moves, recovery, rollbacks, servers and times.`
 
 var synonyms = map[string][]string{
 	"add":     {"mkdir", "init"},

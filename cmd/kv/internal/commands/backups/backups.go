@@ -18,8 +18,11 @@ import (
 // Subject is what this package adds to the program.
 var Subject = cli.Subject{
 	Commands: []cli.Definition{backup, restore, refill, verify, repair},
-	Topics:   map[string]string{"copies": copiesHelp},
+	Topics:   map[string]string{"copies": copiesHelp, "recovery": recoveryHelp},
 }
 
 //go:embed help/copies.txt
 var copiesHelp string
+
+//go:embed help/recovery.txt
+var recoveryHelp string

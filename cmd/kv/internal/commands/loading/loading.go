@@ -35,7 +35,7 @@ import (
 // Subject is what this package adds to the program.
 var Subject = cli.Subject{
 	Commands: []cli.Definition{loadFile, export, importBucket},
-	Topics:   map[string]string{"edits": editsHelp, "formats": formatsHelp},
+	Topics:   map[string]string{"edits": editsHelp, "formats": formatsHelp, "moves": movesHelp},
 }
 
 //go:embed help/edits.txt
@@ -43,3 +43,6 @@ var editsHelp string
 
 //go:embed help/formats.txt
 var formatsHelp string
+
+//go:embed help/moves.txt
+var movesHelp string
