@@ -11,6 +11,8 @@ import (
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 
+// fill makes the disk full, so that the next value is rejected with ErrNotWritten. Deletes succeed,
+// and can free space. disk.SetCapacity(-1) lifts the limit.
 func fill(t *testing.T, disk *crashfs.FS, allBuckets ...*kv.Bucket) {
 	for _, b := range allBuckets {
 		require.NoError(t, b.Compact(t.Context())) // or garbage would make room

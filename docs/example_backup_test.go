@@ -10,6 +10,8 @@ import (
 	"github.com/revkv/kv"
 )
 
+// rollBack returns the matching keys to their state at a revision, and skips those whose history is
+// too short, as "kv revert --partial" does.
 func rollBack(ctx context.Context, b *kv.Bucket, pattern string, revision uint64) error {
 	if revision == 0 {
 		return errors.New("the bucket was empty then, so every key would be deleted")

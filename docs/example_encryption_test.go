@@ -13,6 +13,7 @@ import (
 	"github.com/revkv/kv"
 )
 
+// readKeys returns the keys of a key file, for kv.Encrypt.
 func readKeys(name string) (keys [][]byte, err error) {
 	text, err := os.ReadFile(name)
 	if err != nil {

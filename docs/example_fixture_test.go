@@ -14,6 +14,8 @@ import (
 //go:embed testdata/shop.jsonl
 var shopExport string
 
+// newShop gives a test its own copy of a fixture, with the settings and the history. An export
+// keeps its deadlines, so write keys that expire in the test itself.
 func newShop(t *testing.T) *kv.Bucket {
 	db := kv.New()
 	t.Cleanup(func() { require.NoError(t, db.Close()) })

@@ -12,6 +12,10 @@ import (
 	"github.com/revkv/kv/kvbackup"
 )
 
+// rollBackTo returns the matching keys to their state in a repository, atomically and with any
+// History. It deletes the keys that were created since. Pass a time before the mistake, for example
+// the one that Backup.Save returned before a migration. On a cluster, apply the changes in batches
+// of 1,000.
 func rollBackTo(ctx context.Context, b *kv.Bucket, pattern, repo string, at time.Time) error {
 	backup, _, err := kvbackup.Open(ctx, repo, at)
 	if backup != nil { // also with kvbackup.ErrPartial

@@ -13,15 +13,24 @@ import (
 	"github.com/revkv/kv"
 )
 
+// A sessions has what the storage interfaces of web frameworks and caches need. It need not copy
+// its arguments, even if the framework reuses their memory, as Fiber does. To bound a cache, set
+// Evict.
 type sessions struct{ b *kv.Bucket }
 
+// openSessions sets DeleteMarkerTTL, or each deleted session would leave a marker for good.
 func openSessions(ctx context.Context, db *kv.DB) (sessions, error) {
 	b, err := db.EnsureBucket(ctx, kv.Config{Bucket: "sessions", DeleteMarkerTTL: time.Minute})
 	return sessions{b}, err
 }
 
+// keyOf encodes any string as a key. Hexadecimal keeps the order and the prefixes of binary keys,
+// and the letter in front makes the empty key valid. For text, textkey.Encode gives keys that an
+// operator can read.
 func keyOf(id string) string { return "k" + hex.EncodeToString([]byte(id)) }
 
+// find takes ErrInvalidKey for "not found". A client can send an ID that is too long for a key, and
+// no such key exists.
 func (s sessions) find(ctx context.Context, id string) (value []byte, found bool, err error) {
 	e, err := s.b.Get(ctx, keyOf(id))
 	if errors.Is(err, kv.ErrKeyNotFound) || errors.Is(err, kv.ErrInvalidKey) {
@@ -30,6 +39,8 @@ func (s sessions) find(ctx context.Context, id string) (value []byte, found bool
 	return e.Value, err == nil, err
 }
 
+// save translates "forever" and a past deadline, because KeyTTL accepts only a positive duration. A
+// write without KeyTTL also removes an earlier deadline of the key.
 func (s sessions) save(ctx context.Context, id string, value []byte, expires time.Time) (err error) {
 	switch ttl := time.Until(expires); {
 	case expires.IsZero(): // forever

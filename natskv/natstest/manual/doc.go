@@ -1,3 +1,3 @@
-// Package manual tests the recipes of the manual in every place, and the differences that it states
-// for a cluster. It contains only tests.
+// Package manual has the code of the manual's recipes, and tests it in every place. It also tests
+// the differences that the manual states for a cluster. It contains only test files.
 package manual

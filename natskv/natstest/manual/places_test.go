@@ -18,6 +18,7 @@ import (
 	"github.com/revkv/kv/natskv/natskvtest"
 )
 
+// inThreePlaces runs a test in memory, in a directory, and on the fake of a cluster.
 func inThreePlaces(t *testing.T, test func(*testing.T, *kv.DB)) {
 	for name, open := range map[string]func(*testing.T) (*kv.DB, error){
 		"memory":    func(t *testing.T) (*kv.DB, error) { return kv.New(), nil },

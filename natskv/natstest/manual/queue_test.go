@@ -28,6 +28,9 @@ var errIdle = errors.New("no job is waiting")
 
 // take leases the oldest job that has no lease. If the worker crashes, the lease expires after a
 // minute, and another worker takes the job. A job that does not decode moves to invalid.KEY.
+//
+// Monitor the keys below invalid, and rename a job back once it is repaired. A worker that gets a
+// job with too many Tries should report it and call done, or the job is taken again and again.
 func (q queue) take(ctx context.Context) (taken typed.Entry[job], err error) {
 	var setAside bool
 	revision, err := q.Transact(ctx, func(tx *typed.Tx[job]) error {

@@ -27,6 +27,10 @@ func createCounters(t *testing.T, db *kv.DB) *kv.Bucket {
 	return b
 }
 
+// admit counts a request. Each admitted request is a write, so if the counters need not survive a
+// restart or be shared, keep them in memory. On a cluster, Edit alone would confirm each rejection
+// at the server, one round trip after the other. Get needs none, unless the database has
+// FreshReads.
 func admit(ctx context.Context, b *kv.Bucket, user string, perMinute int) error {
 	key := textkey.Join("requests", user)
 	cached, _ := b.Get(ctx, key) // after an error, Edit decides

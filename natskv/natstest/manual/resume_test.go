@@ -17,6 +17,8 @@ type follower struct {
 	position string // empty at first; store it together with the values
 }
 
+// run follows a bucket from the position of f. It assumes that keys do not expire, or that the
+// bucket has limit markers.
 func (f *follower) run(ctx context.Context, b *kv.Bucket) error {
 	w, err := b.Watch(ctx, ">", kv.Resume(f.position))
 	if errors.Is(err, kv.ErrPositionLost) { // changes were missed: resync

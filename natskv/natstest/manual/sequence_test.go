@@ -14,6 +14,9 @@ import (
 )
 
 // nextNumber returns the next number of a sequence. No other transaction gets it, also after a crash.
+//
+// Call it in the transaction that uses the number, so that the sequence has no gaps. If the counter
+// is deleted or rolled back, numbers repeat.
 func nextNumber(tx *kv.Tx, sequence string) (n int, err error) {
 	err = tx.Edit(sequence, func(last kv.Entry) ([]byte, error) {
 		n, _ = strconv.Atoi(string(last.Value)) // 0 if there is none yet

@@ -15,6 +15,8 @@ import (
 
 var errLoggedOut = errors.New("not logged in")
 
+// logIn starts a session that expires ten minutes after its last use, because each use writes it
+// again.
 func logIn(ctx context.Context, b *kv.Bucket, token, user string) error {
 	_, err := b.PutString(ctx, token, user, kv.KeyTTL(10*time.Minute))
 	return err
