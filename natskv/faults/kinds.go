@@ -178,6 +178,9 @@ func Delay(d time.Duration) Fault {
 // write go first:
 //
 //	faults.Nth(1, "Update", faults.Before(func() { rival.PutString(ctx, "a", "2") }))
+//
+// If the call and the rival are both Edits of one key of a *kv.Bucket, give the rival another
+// database, or it fails with kv.ErrDeadlock.
 func Before(f func()) Fault {
 	return func(ctx context.Context, c *Call, do func(context.Context) error) error {
 		if f != nil {
