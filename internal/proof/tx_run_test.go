@@ -34,6 +34,7 @@ type txHistory struct {
 	seed         uint64
 	ttl          time.Duration // of the bucket
 	limitMarkers bool          // the bucket writes them
+	lacksFlags   bool          // its log cannot record that a deadline is inherited
 	hot          bool          // many goroutines contend for the keys, and functions do not sleep
 	start        txState       // the state of the bucket before the first transaction
 
