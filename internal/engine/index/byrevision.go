@@ -224,7 +224,7 @@ func (r *revisionIndex) between(after, last uint64) iter.Seq[*Version] {
 // nextBatch is next for several versions. It fills a prefix of buffer with the linked versions with
 // after < revision <= upTo, where upTo is greater than after and at most last. The batch can be
 // empty before last is reached.
-func (r *revisionIndex) nextBatch(buffer []*Version, after, last uint64) (batch []*Version, upTo uint64) {
+func (r *revisionIndex) nextBatch(buffer []*Version, after, last uint64, selected *Selection) (batch []*Version, upTo uint64) {
 	blocks := r.all()
 	i := searchBlocks(blocks, (after+1)/blockSize)
 	if i == len(blocks) || blocks[i].number*blockSize > last {
@@ -235,6 +235,9 @@ func (r *revisionIndex) nextBatch(buffer []*Version, after, last uint64) (batch 
 	upTo = min(last, first+uint64(len(buffer))-1, (b.number+1)*blockSize-1)
 	hashes := b.hashes[first%blockSize : upTo%blockSize+1]
 	r.prefetchSlots(hashes)
+	if selected.isPacked {
+		r.prefetchLogs(hashes)
+	}
 	batch = buffer[:0]
 	var copies copyBatch
 	for i := range hashes {
@@ -244,7 +247,7 @@ func (r *revisionIndex) nextBatch(buffer []*Version, after, last uint64) (batch 
 		}
 		v, found := r.table.at(hash, revision)
 		if found.isPacked() {
-			v = found.copyUpTo(copies.next(len(hashes)-i), revision)
+			v = copies.copySelected(found, revision, selected, len(hashes)-i)
 		}
 		if v != nil {
 			batch = append(batch, v)
@@ -258,6 +261,15 @@ func (r *revisionIndex) prefetchSlots(hashes []atomic.Uint32) {
 	for i := range hashes {
 		if hash := hashes[i].Load(); hash != 0 {
 			r.table.prefetch(hash)
+		}
+	}
+}
+
+// prefetchLogs follows prefetchSlots. Unlike versions, records do not lie in revision order.
+func (r *revisionIndex) prefetchLogs(hashes []atomic.Uint32) {
+	for i := range hashes {
+		if hash := hashes[i].Load(); hash != 0 {
+			r.table.prefetchLog(hash)
 		}
 	}
 }

@@ -194,7 +194,7 @@ func (m *model) openOrCloseSnapshot(t *testing.T, published []*Version) {
 
 	var got, batch []*Version
 	for upTo := uint64(0); upTo < s.revision; {
-		batch, upTo = s.NextBatch(make([]*Version, ReadAhead), upTo)
+		batch, upTo = s.NextBatch(make([]*Version, ReadAhead), upTo, Selection{})
 		got = append(got, batch...)
 	}
 	require.Equal(t, revisionsOf(s.want), revisionsOf(got))

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"unsafe"
 
+	"github.com/revkv/kv/internal/base/prefetch"
 	"github.com/revkv/kv/store"
 )
 
@@ -34,6 +35,9 @@ func (r record) size() int      { return recordHead + r.keyLength() + r.versions
 func (r record) key() string { return unsafe.String(&r[recordHead], r.keyLength()) }
 
 func (r record) entry(i int) *entry { return (*entry)(r[recordHead+r.keyLength()+i*entrySize:]) }
+
+// prefetch loads the first bytes of the record into the CPU cache.
+func (r record) prefetch(bytes int) { prefetch.Slice(r[:min(len(r), bytes)]) }
 
 // upTo returns the position of the newest version up to a revision, and whether there is one.
 func (r record) upTo(revision uint64) (i int, ok bool) {
