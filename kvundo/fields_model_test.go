@@ -45,13 +45,16 @@ func (m *incident) checkField(s *Options, v Verdict, key string) bool {
 
 func TestRollbacksOfFieldsAreAsInAModel(t *testing.T) {
 	repaired := map[string]int{}
-	inIncidents(t, testsize.Pick(120, 3000), func(m *incident) {
+	inIncidents(t, testsize.Scale(20, 120, 3000), func(m *incident) {
 		m.isRange = m.random.IntN(2) == 0
 		s := m.happen()
 		s.Fields = []string{"a"}
 		kind := fmt.Sprintf("range %v, end %v, repository %v", m.isRange, m.hasEnd, m.usesRepository)
 		repaired[kind] += m.undo(s, m.checkField)
 	})
+	if testsize.IsQuick() { // so few incidents lack some kinds
+		return
+	}
 	assert.Len(t, repaired, 8)
 	for kind, n := range repaired {
 		assert.NotZero(t, n, kind)

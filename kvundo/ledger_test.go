@@ -58,7 +58,7 @@ func (m *incident) checkLedger(s *Options, v Verdict, key string) {
 
 func TestRollbackNamesEachKeyThatDiffersFromTheLedger(t *testing.T) {
 	repaired := map[string]int{}
-	inIncidents(t, testsize.Pick(150, 3000), func(m *incident) {
+	inIncidents(t, testsize.Scale(25, 150, 3000), func(m *incident) {
 		oneIn := func(n int) bool { return m.random.IntN(n) == 0 }
 		if m.evicts {
 			return
@@ -93,5 +93,7 @@ func TestRollbackNamesEachKeyThatDiffersFromTheLedger(t *testing.T) {
 			repaired[fmt.Sprint(s.Merge && s.Fields == nil, s.Fields, m.hasTTLs)]++
 		}
 	})
-	assert.Len(t, repaired, 6)
+	if !testsize.IsQuick() { // so few incidents lack some kinds
+		assert.Len(t, repaired, 6)
+	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/testkit/testsize"
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore"
 )
@@ -76,7 +77,7 @@ func TestRevisionAtAfterTheClockWasSetBack(t *testing.T) {
 		"ahead from the start":            {[]int{5, 7, 9, 11, 13, 15, 10, 20}, 30, map[int]int{6: 1, 12: inDoubt, 16: 7}},
 		"set back before the creation":    {[]int{5, -30, -20, 10}, 30, map[int]int{-25: inDoubt, 15: 4}},
 	} {
-		for place, open := range openers {
+		for place, open := range testsize.Some(openers, "writer", "live on demand") {
 			t.Run(name+"/"+place, func(t *testing.T) {
 				dir := writeAtMinutes(t, c.written...)
 				synctest.Test(t, func(t *testing.T) {

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/testkit/testsize"
 )
 
 const batchBytes = 10_000_000
@@ -81,6 +82,7 @@ func (c largeBatch) allocation(t testing.TB) float64 {
 }
 
 func TestLargeBatchAllocatesItsFrameOnce(t *testing.T) {
+	testsize.SkipIfQuick(t)
 	for _, c := range largeBatches {
 		t.Run(c.name, func(t *testing.T) { require.LessOrEqual(t, c.allocation(t), c.limit) })
 	}

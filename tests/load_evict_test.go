@@ -72,6 +72,7 @@ func TestLoadRestoresAKeptKeyAsItWas(t *testing.T) {
 
 // The histories of repeated keys keep evicting values that the load has to write again.
 func TestLoadOfRepeatedKeysNeedsSpaceByMaxBytes(t *testing.T) {
+	testsize.SkipIfQuick(t)
 	const keys, size, maxBytes, input = 200, 1000, 256 << 10, 20 << 20
 	options := map[string]kv.LoadOption{"all": nil, "changes": kv.OnlyChanges()}
 	for name, option := range testsize.Only(options, "changes") {

@@ -125,7 +125,7 @@ func TestHeapAfterPeak(t *testing.T) {
 			return c
 		},
 	}
-	for title, peak := range peaks {
+	for title, peak := range testsize.Some(peaks, "delivered removals", "unread watcher", "erased prefix") {
 		t.Run(title, func(t *testing.T) {
 			db := kv.New()
 			defer db.Close()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/internal/testkit/apitest"
+	"github.com/revkv/kv/internal/testkit/testsize"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 
@@ -122,6 +123,7 @@ func TestPowerCutRevivesNoValueWithoutItsEnd(t *testing.T) {
 }
 
 func TestEndsLeaveWithTheirValues(t *testing.T) {
+	testsize.SkipIfQuick(t)
 	synctest.Test(t, func(t *testing.T) {
 		db := kv.New()
 		defer db.Close()

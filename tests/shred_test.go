@@ -277,14 +277,14 @@ func TestShredSurvivesACrashAtEachCall(t *testing.T) {
 		require.NoError(t, restarted.Close())
 		require.NoError(t, db.Close())
 		require.Greater(t, len(images), 20)
-		for _, image := range images {
-			repeatShred(t, image)
+		for i := 0; i < len(images); i += testsize.Scale(5, 1, 1) {
+			repeatShred(t, images[i])
 		}
 	})
 }
 
 func TestShredReportsEachFailedCall(t *testing.T) {
-	for n, failures := 1, 0; ; n += testsize.Pick(3, 1) {
+	for n, failures := 1, 0; ; n += testsize.Scale(7, 3, 1) {
 		isBeyond := false
 		synctest.Test(t, func(t *testing.T) {
 			disk := crashfs.New()

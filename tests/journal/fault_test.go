@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/testkit/testsize"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 
@@ -41,7 +42,7 @@ func (s *service) checkCrashes() {
 func TestNoWriteFailsWithTheJournal(t *testing.T) {
 	t.Parallel()
 	for _, fault := range []error{syscall.EIO, syscall.ENOSPC} {
-		for n := 1; n <= 24; n++ {
+		for n := 1; n <= 24; n += testsize.Scale(5, 1, 1) {
 			t.Run(fmt.Sprint(fault, n), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					s := start(t)
@@ -61,8 +62,9 @@ func TestNoWriteFailsWithTheJournal(t *testing.T) {
 // Each change fails with some probability, so rollbacks and retries fail too.
 func TestFaultsLoseNoWriteAndReviveNone(t *testing.T) {
 	t.Parallel()
+	periods := []int{3, 5, 7, 11, 19, 41, 97}
 	for _, fault := range []error{syscall.EIO, syscall.ENOSPC} {
-		for _, period := range []int{3, 5, 7, 11, 19, 41, 97} {
+		for _, period := range testsize.Scale([]int{3, 19}, periods, periods) {
 			for _, kind := range []crashfs.Kind{crashfs.Sync, crashfs.WriteAt} {
 				t.Run(fmt.Sprint(fault, period, kind), func(t *testing.T) {
 					synctest.Test(t, func(t *testing.T) {

@@ -120,6 +120,7 @@ func (x *tool) requireBounds(t *testing.T, sizes map[string]int, excessSegments 
 
 // Whatever short runs write, and however they end, files and garbage stay bounded.
 func TestShortRunsStayBounded(t *testing.T) {
+	testsize.SkipIfQuick(t)
 	for seed := range testsize.Pick[uint64](1, 100) {
 		synctest.Test(t, func(t *testing.T) { testHistoryOfRuns(t, seed) })
 	}

@@ -31,14 +31,14 @@ import (
 )
 
 const (
-	quickLives  = 4
+	enoughLives = 4  // to have every event
 	tracedLines = 20 // that a failure prints
 	lifeBucket  = "B"
 )
 
 var (
 	firstSeed = flag.Uint64("seed", 0, "the seed of the first life of TestShortRunsLikeMemory")
-	lives     = flag.Uint64("lives", testsize.Pick[uint64](quickLives, 12), "how many lives TestShortRunsLikeMemory has")
+	lives     = flag.Uint64("lives", testsize.Scale[uint64](1, enoughLives, 12), "how many lives TestShortRunsLikeMemory has")
 )
 
 func TestShortRunsLikeMemory(t *testing.T) {
@@ -53,7 +53,7 @@ func TestShortRunsLikeMemory(t *testing.T) {
 		})
 	}
 	t.Log(seen)
-	if *lives < quickLives {
+	if *lives < enoughLives {
 		return
 	}
 	for _, event := range []string{

@@ -12,12 +12,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/testkit/testsize"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 
 // The notes of expired markers cost a short run little more than the bytes of the manifest, and are
 // there when a read of the past needs them.
 func TestExpiredMarkersInShortRuns(t *testing.T) {
+	testsize.SkipIfQuick(t)
 	const keys = 30_000
 	synctest.Test(t, func(t *testing.T) {
 		ctx, disk := t.Context(), crashfs.New()

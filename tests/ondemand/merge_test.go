@@ -276,7 +276,7 @@ func TestMergesKeepTombstones(t *testing.T) {
 var syncPolicies = map[string][]kv.OpenOption{"SyncAlways": nil, "SyncNever": {kv.SyncNever()}}
 
 func TestCrashDuringMerge(t *testing.T) {
-	for name, opts := range syncPolicies {
+	for name, opts := range testsize.Some(syncPolicies, "SyncAlways") {
 		t.Run(name, func(t *testing.T) {
 			x := newTool(t, 10, opts...)
 			x.beforeMerge(t)
@@ -336,7 +336,7 @@ func (x *tool) requireRecovery(t *testing.T, segmentsBefore int, when string) {
 }
 
 func TestFaultDuringMerge(t *testing.T) {
-	for name, opts := range syncPolicies {
+	for name, opts := range testsize.Some(syncPolicies, "SyncNever") {
 		t.Run(name, func(t *testing.T) {
 			start := newTool(t, 10, opts...)
 			start.beforeMerge(t)
@@ -392,7 +392,7 @@ func TestMergeOnAFullDisk(t *testing.T) {
 
 // The files follow the live data, however much each run frees.
 func TestShortWritesReclaimGarbage(t *testing.T) {
-	for _, valueSize := range []int{300, 2000, 7000} {
+	for _, valueSize := range []int{300, 2000, 7000}[:testsize.Scale(1, 3, 3)] {
 		x := newTool(t, valueSize)
 		for i := 1; i < toolKeys; i++ {
 			require.NoError(t, x.write(onDemandKey(i)))

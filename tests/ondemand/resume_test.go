@@ -61,7 +61,8 @@ func isLostWithoutOption(t *testing.T, dir string, f *follower) bool {
 // they were erased or their markers purged while they were not loaded. It uses the writer, a live
 // reader that stays open, and new live readers in turn.
 func TestResumeOnDemand(t *testing.T) {
-	const keys, prefixes, steps = 2000, 20, 150
+	const keys, prefixes = 2000, 20
+	steps := testsize.Scale(40, 150, 150)
 	ctx := t.Context()
 	open := func(with func(string, ...kv.OpenOption) (*kv.DB, error), dir string, opt kv.OpenOption) (*kv.DB, *kv.Bucket) {
 		db, err := with(dir, opt, kv.SegmentSize(4096), kv.LoadOnDemand())

@@ -12,6 +12,7 @@ import (
 
 // compiledFunctions returns how many functions of package btree the compiler generates for a package.
 func compiledFunctions(t *testing.T, dir string) (n int) {
+	testsize.SkipIfQuick(t)
 	testsize.SkipIfShort(t, "compiles the library, with the caches of the go command")
 	if _, err := exec.LookPath("go"); err != nil {
 		t.Skip("needs the go command")

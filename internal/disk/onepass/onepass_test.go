@@ -17,6 +17,7 @@ import (
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/internal/outer/inside"
 	"github.com/revkv/kv/internal/testkit/apitest"
+	"github.com/revkv/kv/internal/testkit/testsize"
 )
 
 var once = inside.KV.ReadOnce()
@@ -69,7 +70,7 @@ func export(t *testing.T, b *kv.Bucket) string {
 }
 
 func TestResultsAreTheSame(t *testing.T) {
-	for _, compressed := range []bool{false, true} {
+	for _, compressed := range []bool{false, true}[:testsize.Scale(1, 2, 2)] {
 		dir := t.TempDir()
 		db, err := kv.Open(dir, once, kv.SegmentSize(2<<20))
 		require.NoError(t, err)

@@ -54,8 +54,11 @@ var lifeEvents = []lifeEvent{
 //   - No point within Keep is gone, unless the event itself has destroyed it.
 func TestVerifiedPointsRestoreAndRecentOnesStay(t *testing.T) {
 	counts := map[string]int{}
-	for seed := range testsize.Pick[uint64](4, 100) {
+	for seed := range testsize.Scale[uint64](1, 4, 100) {
 		synctest.Test(t, func(t *testing.T) { runLife(t, seed, counts) })
+	}
+	if testsize.IsQuick() { // one life lacks some events
+		return
 	}
 	for _, event := range lifeEvents {
 		assert.Positive(t, counts[event.name], event.name)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/revkv/kv/internal/disk"
 	"github.com/revkv/kv/internal/disk/format"
+	"github.com/revkv/kv/internal/testkit/testsize"
 	"github.com/revkv/kv/store/filestore/vfs"
 )
 
@@ -18,6 +19,7 @@ type sabotage struct {
 }
 
 func TestRandomHistoriesCatchSabotages(t *testing.T) {
+	testsize.SkipIfQuick(t)
 	const maxSeeds = 200 // the first one usually suffices
 	for name, s := range map[string]sabotage{
 		"points are not synced":       {target: func(fsys vfs.FS) vfs.FS { return noFileSync{fsys} }},

@@ -130,6 +130,7 @@ func TestALongTrailerIsLoadedOnlyIfItsChecksumMatches(t *testing.T) {
 }
 
 func TestATrailerThatReadersWouldRejectIsNotWritten(t *testing.T) {
+	testsize.SkipIfQuick(t)
 	testsize.SkipIfShort(t, "it allocates 512 MiB")
 	huge := trailer{deleted: []string{strings.Repeat("x", maxTrailerLen)}}
 	_, err := huge.encode()
