@@ -5,8 +5,8 @@ import (
 	"errors"
 	"strings"
 
-	"github.com/revkv/kv/internal/engine/shred"
 	"github.com/revkv/kv/internal/outer/onserver"
+	"github.com/revkv/kv/internal/seam"
 )
 
 // ErrNoMarks means that a server is a nats-server, or a server of an earlier release.
@@ -25,19 +25,19 @@ func (s *Server) askForMarks(bucket string, request func(*onserver.Stream) error
 }
 
 // Shreds implements [Backend].
-func (s *Server) Shreds(ctx context.Context, name string) (held shred.Held, err error) {
+func (s *Server) Shreds(ctx context.Context, name string) (held seam.HeldShreds, err error) {
 	err = s.askForMarks(name, func(stream *onserver.Stream) (err error) {
 		held, err = stream.Shreds(ctx)
 		return err
 	})
 	if err == ErrNoMarks {
-		return shred.Held{}, nil
+		return seam.HeldShreds{}, nil
 	}
 	return held, err
 }
 
 // Shreds implements [Bucket].
-func (b *Remote) Shreds(ctx context.Context) (shred.Marks, error) {
+func (b *Remote) Shreds(ctx context.Context) (seam.ShredMarks, error) {
 	if b.StreamConfig().Metadata[onserver.ShredsKey] == "" { // it had none when it was opened
 		return nil, nil
 	}
@@ -46,6 +46,6 @@ func (b *Remote) Shreds(ctx context.Context) (shred.Marks, error) {
 }
 
 // InheritShreds implements [Bucket].
-func (b *Remote) InheritShreds(ctx context.Context, marks shred.Marks) error {
+func (b *Remote) InheritShreds(ctx context.Context, marks seam.ShredMarks) error {
 	return b.server.askForMarks(b.Name(), func(stream *onserver.Stream) error { return stream.InheritShreds(ctx, marks) })
 }

@@ -3,8 +3,8 @@ package cli
 import (
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
-	"github.com/revkv/kv/internal/engine/shred"
 	"github.com/revkv/kv/internal/outer/inside"
+	"github.com/revkv/kv/internal/seam"
 )
 
 // PassShreds gives a bucket the marks of the one whose data it has received, or says that it cannot
@@ -14,7 +14,7 @@ func (env *Env) PassShreds(from *kv.Bucket, to backend.Bucket) error {
 }
 
 // PassMarks is PassShreds for the marks in an export.
-func (env *Env) PassMarks(marks shred.Marks, to backend.Bucket) error {
+func (env *Env) PassMarks(marks seam.ShredMarks, to backend.Bucket) error {
 	if len(marks) == 0 {
 		return nil
 	}
@@ -39,7 +39,7 @@ func (env *Env) PassMarks(marks shred.Marks, to backend.Bucket) error {
 }
 
 // noteLaterMarks says if a bucket has not inherited all marks, because it can have the values that they cover.
-func (env *Env) noteLaterMarks(marks shred.Marks, b backend.Bucket) error {
+func (env *Env) noteLaterMarks(marks seam.ShredMarks, b backend.Bucket) error {
 	status, err := b.Status(env.Ctx)
 	if err == nil && marks.Before(status.Created.UnixNano()).Len() < marks.Len() {
 		env.UI.Remarkf("Note: keys were shredded in the source after bucket %s was created here. Repeat those shreds in it.", b.Name())
