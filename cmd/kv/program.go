@@ -23,7 +23,9 @@ var program = dispatch.Program{
 		{Title: "Files:", Subjects: []cli.Subject{loading.Subject, backups.Subject}},
 		{Title: "Programs and browsers:", Subjects: []cli.Subject{serving.Subject}},
 	},
-	Topics:   map[string]string{"encryption": encryptionHelp, "limits": limitsHelp, "servers": serversHelp},
+	Topics: map[string]string{
+		"encryption": encryptionHelp, "limits": limitsHelp, "servers": serversHelp, "sharing": sharingHelp,
+	},
 	Synonyms: synonyms,
 }
 
@@ -35,6 +37,9 @@ var limitsHelp string
 
 //go:embed help/servers.txt
 var serversHelp string
+
+//go:embed help/sharing.txt
+var sharingHelp string
 
 const about = `Kv works on Key-Value buckets in a directory. The commands are those of
 "nats kv", without a server. Go programs open the directory with
@@ -57,7 +62,7 @@ not under nohup. Except with --raw, output shows binary values in base64, and
 escapes control characters.
 
 "kv help" also has the topics copies, edits, encryption, formats, limits,
-locking, moves, recovery, rollbacks, servers and times.`
+locking, moves, recovery, rollbacks, servers, sharing and times.`
 
 var synonyms = map[string][]string{
 	"add":     {"mkdir", "init"},
