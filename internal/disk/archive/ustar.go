@@ -80,24 +80,27 @@ func Header(name string, size int64) ([]byte, error) {
 	return b[:], nil
 }
 
-// writeFile adds a regular file to an archive.
-func writeFile(w io.Writer, name string, contents io.Reader, size int64) error {
+// writeFile adds a regular file to an archive. contents writes exactly size bytes.
+func writeFile(w io.Writer, name string, size int64, contents func(io.Writer) error) error {
 	header, err := Header(name, size)
 	if err != nil {
 		return err
 	}
-	zeros := make([]byte, padding(size))
-	member := io.MultiReader(bytes.NewReader(header), io.LimitReader(contents, size), bytes.NewReader(zeros))
-	n, err := io.Copy(w, member) // io.CopyN would drop an error of the last write
-	if err == nil && n < blockSize+size+padding(size) {
-		return io.ErrUnexpectedEOF
+	if err := writeAll(w, header); err != nil {
+		return err
 	}
-	return err
+	if err := contents(w); err != nil {
+		return err
+	}
+	return writeAll(w, make([]byte, padding(size)))
 }
 
 // writeTrailer ends an archive with two blocks of zeros.
-func writeTrailer(w io.Writer) error {
-	_, err := io.Copy(w, bytes.NewReader(make([]byte, 2*blockSize)))
+func writeTrailer(w io.Writer) error { return writeAll(w, make([]byte, 2*blockSize)) }
+
+// writeAll skips an empty write, and reports a short one.
+func writeAll(w io.Writer, data []byte) error {
+	_, err := bytes.NewReader(data).WriteTo(w)
 	return err
 }
 

@@ -19,9 +19,8 @@ func TestTar(t *testing.T) {
 	}
 	for name, text := range files {
 		var got, want bytes.Buffer
-		require.NoError(t, writeFile(&got, name, strings.NewReader(text), int64(len(text))))
+		require.NoError(t, writeBytes(&got, name, []byte(text)))
 		require.NoError(t, writeTrailer(&got))
-		require.ErrorIs(t, writeFile(io.Discard, name, strings.NewReader(text), int64(len(text)+1)), io.ErrUnexpectedEOF)
 		theirs := tar.NewWriter(&want)
 		require.NoError(t, theirs.WriteHeader(&tar.Header{
 			Typeflag: tar.TypeReg, Name: name, Size: int64(len(text)), Mode: 0o600, ModTime: time.Unix(0, 0), Format: tar.FormatUSTAR,

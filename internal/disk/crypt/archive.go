@@ -25,7 +25,11 @@ func WriteArchive(w io.Writer, keys Keys, write func(io.Writer) error) error {
 	if err := write(s); err != nil {
 		return err
 	}
-	_, err := w.Write(s.seal(lastFlag))
+	last, err := s.last()
+	if err != nil {
+		return err
+	}
+	_, err = w.Write(last)
 	return err
 }
 

@@ -26,36 +26,62 @@ func additionalData(number int64, prefix uint32) []byte {
 	return binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint64(nil, uint64(number)), prefix)
 }
 
+// chunksPerWrite bounds the buffer of a sealer. A write for each chunk takes the system almost twice
+// as long (BenchmarkKeyCost).
+const chunksPerWrite = 4
+
 // A sealer writes chunks. It holds back the latest one, which may be the last.
 type sealer struct {
 	aead          cipher.AEAD
 	w             io.Writer
 	number        int64 // of the chunk in plain
 	plain, sealed []byte
+	err           error // of a write; the chunks cannot be continued after it
 }
 
-// seal returns the chunk that is held back. The result is valid until the next call.
-func (s *sealer) seal(flag uint32) []byte {
-	prefix := uint32(len(s.plain)) | flag
-	s.sealed = binary.BigEndian.AppendUint32(s.sealed[:0], prefix)
-	s.sealed = s.aead.Seal(s.sealed, nil, s.plain, additionalData(s.number, prefix))
-	return s.sealed
+// seal appends the chunk with the current number to s.sealed.
+func (s *sealer) seal(plain []byte, flag uint32) {
+	prefix := uint32(len(plain)) | flag
+	s.sealed = binary.BigEndian.AppendUint32(s.sealed, prefix)
+	s.sealed = s.aead.Seal(s.sealed, nil, plain, additionalData(s.number, prefix))
+}
+
+// last returns the chunk that is held back as the last one. It is valid until the next call.
+func (s *sealer) last() ([]byte, error) {
+	s.sealed = s.sealed[:0]
+	s.seal(s.plain, lastFlag)
+	return s.sealed, s.err
 }
 
 func (s *sealer) Write(p []byte) (n int, err error) {
-	for n < len(p) {
-		if len(s.plain) == chunkLen {
-			if _, err := s.w.Write(s.seal(0)); err != nil {
-				return n, err
-			}
-			s.number++
-			s.plain = s.plain[:0]
+	for s.err == nil && len(s.plain)+len(p)-n > chunkLen {
+		taken := s.sealSome(p[n:])
+		if _, s.err = s.w.Write(s.sealed); s.err == nil {
+			n += taken
 		}
-		part := p[n:][:min(len(p)-n, chunkLen-len(s.plain))]
-		s.plain = append(s.plain, part...)
-		n += len(part)
 	}
-	return n, nil
+	if s.err != nil {
+		return n, s.err
+	}
+	s.plain = append(s.plain, p[n:]...)
+	return len(p), nil
+}
+
+// sealSome replaces s.sealed by the next chunks that more bytes follow, and returns how many bytes
+// of p they contain.
+func (s *sealer) sealSome(p []byte) (n int) {
+	s.sealed = s.sealed[:0]
+	for len(s.sealed) < chunksPerWrite*sealedLen && len(s.plain)+len(p)-n > chunkLen {
+		chunk := p[n:][:chunkLen-len(s.plain)]
+		n += len(chunk)
+		if len(s.plain) > 0 {
+			chunk = append(s.plain, chunk...)
+			s.plain = chunk[:0]
+		}
+		s.seal(chunk, 0)
+		s.number++
+	}
+	return n
 }
 
 // An opener reads one chunk at a time.

@@ -84,7 +84,7 @@ func points(t *testing.T) medium {
 
 func TestBackupsOfAnyLengthAreRead(t *testing.T) {
 	for _, m := range []medium{archives(t), points(t)} {
-		for _, n := range []int{0, 1, chunkLen - 1, chunkLen, chunkLen + 1, 2 * chunkLen, 3*chunkLen + 5} {
+		for _, n := range []int{0, 1, chunkLen - 1, chunkLen, chunkLen + 1, 2 * chunkLen, 3*chunkLen + 5, (2*chunksPerWrite+3)*chunkLen + 7} {
 			plain := randomBytes(n)
 			stored := m.write(plain)
 			for name, read := range m.readers {
@@ -125,4 +125,27 @@ func TestChangedBackupsAreCorrupt(t *testing.T) {
 			}
 		}
 	}
+}
+
+// A flakyWriter fails in one call.
+type flakyWriter struct{ calls, failing int }
+
+func (w *flakyWriter) Write(p []byte) (int, error) {
+	if w.calls++; w.calls == w.failing {
+		return 0, io.ErrClosedPipe
+	}
+	return len(p), nil
+}
+
+func TestArchiveGetsNoLastChunkAfterAFailedWrite(t *testing.T) {
+	out := &flakyWriter{failing: 2} // the first call writes the key
+	err := WriteArchive(out, Keys{randomKey()}, func(w io.Writer) error {
+		for range 2 {
+			_, err := w.Write(make([]byte, 2*chunkLen))
+			require.ErrorIs(t, err, io.ErrClosedPipe)
+		}
+		return nil
+	})
+	require.ErrorIs(t, err, io.ErrClosedPipe)
+	require.Equal(t, out.failing, out.calls)
 }

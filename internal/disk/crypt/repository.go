@@ -116,8 +116,11 @@ func (p *newPoint) WriteAt(data []byte, off int64) (int, error) {
 
 // Sync writes the latest chunk as the last one. Further writes replace it, with a new nonce.
 func (p *newPoint) Sync() error {
-	end := append(p.chunks.seal(lastFlag), footer...)
-	if _, err := p.File.WriteAt(end, headerLen+p.chunks.number*sealedLen); err != nil {
+	last, err := p.chunks.last()
+	if err != nil {
+		return err
+	}
+	if _, err := p.File.WriteAt(append(last, footer...), headerLen+p.chunks.number*sealedLen); err != nil {
 		return err
 	}
 	return p.File.Sync()

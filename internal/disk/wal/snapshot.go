@@ -66,26 +66,3 @@ func (f *SnapshotFile) Path() string { return f.seg.name }
 func (f *SnapshotFile) Contents() *io.SectionReader {
 	return io.NewSectionReader(f.seg.file, 0, f.size)
 }
-
-// Verify compares all checksums.
-func (f *SnapshotFile) Verify() error {
-	r := &format.Reader{Name: f.seg.name, File: f.seg.file, Size: f.end}
-	if _, _, err := format.ReadHeader(r); err != nil {
-		return err
-	}
-	frames := format.Scanner{Reader: r, Salt: f.seg.Salt, At: f.seg.start}
-	for frames.At < f.end {
-		_, err := frames.NextSealed()
-		if err == io.EOF {
-			return io.ErrUnexpectedEOF
-		}
-		if err != nil {
-			return err
-		}
-	}
-	if f.end == f.size { // not sealed, so there is no index
-		return nil
-	}
-	r.Reset(f.size)
-	return format.CheckIndex(r, f.seg.Salt, f.end)
-}
