@@ -357,6 +357,42 @@ func TestDamagedKeyFileIsReportedAndReplaced(test *testing.T) {
 	require.NotErrorIs(t, err, kv.ErrEncryptionKey)
 }
 
+func TestDataKeyServesOnlyItsKindOfFile(test *testing.T) {
+	t := newEncryptionTest(test)
+	t.fill(withFirst)
+	before := t.files()
+	dirKey, repoKey := t.glob("data/*.key")[0], t.glob("repo/*.key")[0]
+
+	db, _ := t.open("data", withFirst)
+	for call, err := range map[string]error{
+		"Open":           errorOf(kv.Open(t.in("repo"), withFirst)),
+		"OpenReadOnly":   errorOf(kv.OpenReadOnly(t.in("repo"), withFirst)),
+		"kvbackup.Start": errorOf(kvbackup.Start(db, t.in("data"), keptForADay)),
+	} {
+		require.Error(t, err, call)
+		require.NotErrorIs(t, err, kv.ErrEncryptionKey, call)
+		require.NotErrorIs(t, err, kv.ErrCorrupt, call)
+	}
+
+	const plantedName = "0000000000000000-0000000000000000.key" // the first key of a ring encrypts new files
+	t.ok(os.WriteFile(t.in("repo/"+plantedName), []byte(before[dirKey]), 0o600))
+	t.ok(os.WriteFile(t.in("data/"+plantedName), []byte(before[repoKey]), 0o600))
+	t.ok(db.Close())
+	db, b := t.open("data", withFirst)
+	t.ok(b.PutString(t.Context(), "new", "v"))
+	t.save(db)
+	for _, name := range []string{"data", "repo"} {
+		t.ok(os.Remove(t.in(name + "/" + plantedName)))
+		require.Len(t, t.glob(name+"/*.key"), 2)
+		require.Equal(t, filledKeys+1, t.count(name, withFirst))
+	}
+
+	t.change(t.in("archive"), func(data []byte) { copy(data, before[dirKey]) })
+	err := errorOf(kvbackup.Open(t.Context(), t.in("archive"), time.Time{}, withFirst))
+	require.ErrorIs(t, err, kv.ErrCorrupt)
+	require.ErrorContains(t, err, "expected the key of the archive")
+}
+
 func TestRunningBackupReplacesLostKeyFiles(test *testing.T) {
 	synctest.Test(test, func(test *testing.T) {
 		t := newEncryptionTest(test)

@@ -18,7 +18,7 @@ func WriteArchive(w io.Writer, keys Keys, write func(io.Writer) error) error {
 		return write(w)
 	}
 	data := randomKey()
-	if _, err := w.Write(keys.wrap(data)); err != nil {
+	if _, err := w.Write(keys.wrap(data, ofArchive)); err != nil {
 		return err
 	}
 	s := &sealer{aead: data.gcm(nil, forArchive), w: w}
@@ -44,7 +44,7 @@ func readArchiveKey(r io.Reader, keys Keys) (aead cipher.AEAD, read []byte, err 
 	case begins(format.DirName(1, "")), begins(format.MarkerName): // the first name in a tar file
 		return nil, nil, plainBackupError(archiveName)
 	}
-	data, err := keys.unwrap(archiveName, read)
+	data, err := keys.unwrap(archiveName, read, ofArchive)
 	if err != nil {
 		return nil, nil, err
 	}

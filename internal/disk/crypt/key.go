@@ -83,23 +83,43 @@ func (k Key) gcm(salt []byte, p purpose) cipher.AEAD {
 // encryption.
 type Keys []Key
 
+// An owner is the kind of thing that a data key encrypts. A wrapped key is bound to it, so that a
+// key that is copied from a directory or an archive never encrypts the points of a repository.
+type owner string
+
+const (
+	ofDirectory  owner = "directory"
+	ofRepository owner = "repository"
+	ofArchive    owner = "archive"
+)
+
+func (o owner) additionalData(line string) []byte { return []byte(line + string(o)) }
+
 // wrap returns a data key that is sealed with the first key, and a checksum. The checksum tells
 // corruption from a wrong key.
-func (keys Keys) wrap(data Key) []byte {
-	return appendChecksum(keys[0].gcm(nil, forWrap).Seal([]byte(magic), nil, data(), []byte(magic)))
+func (keys Keys) wrap(data Key, o owner) []byte {
+	return appendChecksum(keys[0].gcm(nil, forWrap).Seal([]byte(magic), nil, data(), o.additionalData(magic)))
 }
 
 // unwrap reverses wrap. name is for errors.
-func (keys Keys) unwrap(name string, wrapped []byte) (Key, error) {
+func (keys Keys) unwrap(name string, wrapped []byte, want owner) (Key, error) {
 	if len(wrapped) != wrappedLen || !hasChecksum(wrapped) {
 		return nil, &store.CorruptError{File: name, Reason: "expected a wrapped key, found other bytes"}
 	}
 	if keys == nil {
 		return nil, format.NeedsKey(name)
 	}
-	line, sealed := wrapped[:len(magic)], wrapped[len(magic):wrappedLen-checksumLen]
+	line, sealed := string(wrapped[:len(magic)]), wrapped[len(magic):wrappedLen-checksumLen]
 	for _, k := range keys {
-		if data, err := k.gcm(nil, forWrap).Open(nil, nil, sealed, line); err == nil {
+		aead := k.gcm(nil, forWrap)
+		for _, o := range []owner{ofDirectory, ofRepository, ofArchive} { // or the user's key would be blamed
+			data, err := aead.Open(nil, nil, sealed, o.additionalData(line))
+			if err != nil {
+				continue
+			}
+			if o != want {
+				return nil, &store.CorruptError{File: name, Reason: "expected the key of the " + string(want), Err: errOtherOwner}
+			}
 			return NewKey(data), nil
 		}
 	}

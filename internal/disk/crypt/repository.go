@@ -22,7 +22,7 @@ func Repository(fsys vfs.FS, root string, keys Keys, hasPoints bool) (vfs.FS, er
 		}
 		return fsys, err
 	}
-	r := repositoryFS{newRing(fsys, root, keys)}
+	r := repositoryFS{newRing(fsys, root, keys, ofRepository)}
 	files, err := r.load()
 	if err != nil {
 		return nil, err

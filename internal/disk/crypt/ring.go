@@ -46,16 +46,17 @@ func KeyFiles(fsys vfs.FS, root string) ([]string, error) {
 // several places were copied to one.
 type ring struct {
 	vfs.FS
-	root string
-	keys Keys
+	root  string
+	keys  Keys
+	owner owner
 
 	mu      sync.Mutex     // guards the fields below, and is not held during I/O
 	data    map[string]Key // by ID
 	current Key            // for new files; nil until there is a data key
 }
 
-func newRing(fsys vfs.FS, root string, keys Keys) *ring {
-	return &ring{FS: fsys, root: root, keys: keys, data: map[string]Key{}}
+func newRing(fsys vfs.FS, root string, keys Keys, o owner) *ring {
+	return &ring{FS: fsys, root: root, keys: keys, owner: o, data: map[string]Key{}}
 }
 
 // A keyFile is the result of reading a key file.
@@ -68,7 +69,8 @@ type keyFile struct {
 func (f keyFile) isOpen() bool    { return f.err == nil }
 func (f keyFile) isForeign() bool { return errors.Is(f.err, store.ErrEncryptionKey) }
 
-// read reads all key files, and adds their data keys to the ring.
+// read reads the key files, and adds their data keys to the ring. It omits those of other owners: a
+// repository that is mistaken for a directory is not corrupt, and has no other key.
 func (r *ring) read() ([]keyFile, error) {
 	const attempts = 3 // a writer that changes the key removes two files
 	var files []keyFile
@@ -79,7 +81,9 @@ func (r *ring) read() ([]keyFile, error) {
 		}
 		files = files[:0]
 		for _, name := range names {
-			files = append(files, r.readFile(name))
+			if f := r.readFile(name); !errors.Is(f.err, errOtherOwner) {
+				files = append(files, f)
+			}
 		}
 		if !slices.ContainsFunc(files, func(f keyFile) bool { return errors.Is(f.err, fs.ErrNotExist) }) {
 			break
@@ -94,7 +98,7 @@ func (r *ring) readFile(name string) keyFile {
 	if err != nil {
 		return keyFile{name: name, err: err}
 	}
-	data, err := r.keys.unwrap(path, wrapped)
+	data, err := r.keys.unwrap(path, wrapped, r.owner)
 	if err == nil {
 		r.add(data)
 	}
@@ -199,7 +203,7 @@ func (r *ring) store(id string, data Key, files []keyFile) error {
 	}
 	temp := filepath.Join(r.root, keySuffix+fsutil.TempSuffix)
 	for _, name := range missing {
-		err := fsutil.ReplaceFile(r.FS, filepath.Join(r.root, name), temp, r.keys.wrap(data), nil)
+		err := fsutil.ReplaceFile(r.FS, filepath.Join(r.root, name), temp, r.keys.wrap(data, r.owner), nil)
 		if fsutil.IsFull(err) && len(missing) == 1 && obsolete == nil { // a full disk must open, so that it can be freed
 			return nil
 		}
