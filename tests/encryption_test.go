@@ -282,6 +282,22 @@ func TestPlainDirectoryIsConvertedAndPlainBackupsAreRejected(test *testing.T) {
 	t.ok(db.Close())
 }
 
+func TestPlainArchiveWithAnyFirstBucketIsNotCorrupt(test *testing.T) {
+	for _, n := range []int{0, 89, 90, 200} {
+		t := newEncryptionTest(test)
+		db, err := kv.Open(t.in("data"), kv.SyncNever())
+		t.ok(err)
+		if n > 0 {
+			t.ok(db.CreateBucket(t.Context(), kv.Config{Bucket: strings.Repeat("b", n)}))
+		}
+		var archive bytes.Buffer
+		t.ok(errors.Join(db.Backup(t.Context(), &archive), db.Close()))
+		err = kv.Restore(t.Context(), &archive, t.in("new"), withFirst)
+		require.ErrorIs(t, err, kv.ErrEncryptionKey, "a name of %d bytes", n)
+		require.ErrorContains(t, err, "is not encrypted")
+	}
+}
+
 func TestChangeOfKeyRewritesNoData(test *testing.T) {
 	t := newEncryptionTest(test)
 	t.fill(withFirst)

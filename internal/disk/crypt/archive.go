@@ -41,7 +41,8 @@ func readArchiveKey(r io.Reader, keys Keys) (aead cipher.AEAD, read []byte, err 
 	switch {
 	case err != nil, keys == nil && !begins(magic):
 		return nil, read, err
-	case begins(format.DirName(1, "")), begins(format.MarkerName): // the first name in a tar file
+	// A tar file begins with its first name. A long name lacks its directory there.
+	case begins(format.DirName(1, "")), begins(format.ManifestName), begins(format.MarkerName):
 		return nil, nil, plainBackupError(archiveName)
 	}
 	data, err := keys.unwrap(archiveName, read, ofArchive)
