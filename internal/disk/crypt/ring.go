@@ -124,7 +124,12 @@ func (r *ring) load() ([]keyFile, error) {
 	case slices.ContainsFunc(files, keyFile.isForeign):
 		return nil, otherKeyError(r.root)
 	}
-	return nil, files[0].err
+	for _, f := range files {
+		if !fsutil.IsCorrupt(f.err) { // the file may be intact
+			return nil, f.err
+		}
+	}
+	return nil, lostKeyError(r.root)
 }
 
 // find returns the data key that the header of a file names.

@@ -35,3 +35,6 @@ func (r *Reader) Decrypt(name string, archive *io.SectionReader) (*io.SectionRea
 	}
 	return plain, err
 }
+
+// isKeyLost reports whether err is a corruption whose advice applies to every kind of directory.
+func isKeyLost(err error) bool { return errors.Is(err, crypt.ErrLostKey) }
