@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"bytes"
 	"log/slog"
 	"runtime"
 	"strings"
@@ -42,6 +43,31 @@ func TestAppendsDoNotPostponeThePeriodicSync(t *testing.T) {
 		pass(syncPeriod / 2)
 
 		requireHolds(t, disk.Strict(), 1, 2)
+	})
+}
+
+func TestLargeSegmentIsSyncedShortlyBeforeItsRotation(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const segmentSize, valueSize = 2 << 20, 100 << 10 // the 20th value passes 15/16 of that
+		disk := newTestDisk(t)
+		env := newTestEnv(disk, syncNever)
+		env.SegmentSize = segmentSize * segmentSizeRange
+		l := createLog(t, env)
+		var written []uint64
+		write := func() {
+			written = append(written, uint64(len(written)+1))
+			recs := recordsOf(uint64(len(written)))
+			recs[0].Value = append(recs[0].Value, bytes.Repeat([]byte("."), valueSize)...)
+			require.NoError(t, commit(l, recs))
+		}
+		for range 19 {
+			write()
+		}
+		requireHolds(t, disk.Strict())
+
+		write()
+		require.Empty(t, l.set.sealed)
+		requireHolds(t, disk.Strict(), written...)
 	})
 }
 

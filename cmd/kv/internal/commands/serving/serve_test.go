@@ -196,6 +196,16 @@ func TestServeRejectsUnenforcedFlags(t *testing.T) {
 	require.NoDirExists(t, dir.Dir)
 }
 
+func TestServeAcceptsAKeyFile(t *testing.T) {
+	dir, key := filepath.Join(t.TempDir(), "buckets"), filepath.Join(t.TempDir(), "key")
+	require.NoError(t, os.WriteFile(key, []byte("6b78de6033837e58028c6aaaf13e10fb64f2a7b6cb56d265028c6aaaf13e10fb"), 0o600))
+	server := clitest.StartCommand(t, "serve", "--dir", dir, "--key-file", key, "--listen", "127.0.0.1:0")
+	url := strings.TrimPrefix(server.Next(), "Listening on ")
+	server.Expect("Clients need the token")
+	clitest.RequireWorks(t, "--server", url)
+	require.Contains(t, clitest.RunIn(t, dir, "", "ls").Err, "is encrypted")
+}
+
 func TestServeMakesATokenByDefault(t *testing.T) {
 	server := clitest.StartCommand(t, "serve", "--dir", filepath.Join(t.TempDir(), "buckets"), "--listen", "127.0.0.1:0")
 	url := strings.TrimPrefix(server.Next(), "Listening on ")
