@@ -40,8 +40,6 @@ type Screen struct {
 
 	Width int // of the terminal that shows Out, in characters; 0 if there is none
 
-	KeyFile string // Remarkf adds it to the commands that it recommends
-
 	progress *progressbar.ProgressBar // the visible bar, or nil
 }
 
@@ -73,7 +71,7 @@ func (s *Screen) Printf(format string, args ...any) {
 // Remarkf writes a line to standard error.
 func (s *Screen) Remarkf(format string, args ...any) {
 	_ = s.Flush() // keeps the order on a terminal; the final Flush reports the error
-	_, _ = fmt.Fprintln(s.Err, Printable(s.withKeyFile(fmt.Sprintf(format, args...))))
+	_, _ = fmt.Fprintln(s.Err, Printable(fmt.Sprintf(format, args...)))
 }
 
 // Flush writes buffered data, and returns the first error of Out.
