@@ -18,7 +18,7 @@ func WriteArchive(w io.Writer, keys Keys, write func(io.Writer) error) error {
 		return write(w)
 	}
 	data := randomKey()
-	if _, err := w.Write(keys.wrap(data, ofArchive)); err != nil {
+	if err := writeAll(w, keys.wrap(data, ofArchive)); err != nil {
 		return err
 	}
 	s := &sealer{aead: data.gcm(nil, forArchive), w: w}
@@ -29,8 +29,7 @@ func WriteArchive(w io.Writer, keys Keys, write func(io.Writer) error) error {
 	if err != nil {
 		return err
 	}
-	_, err = w.Write(last)
-	return err
+	return writeAll(w, last)
 }
 
 // readArchiveKey returns the cipher of an archive. If the archive is not encrypted and there are no

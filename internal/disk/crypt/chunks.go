@@ -1,6 +1,7 @@
 package crypt
 
 import (
+	"bytes"
 	"crypto/cipher"
 	"encoding/binary"
 	"errors"
@@ -56,7 +57,7 @@ func (s *sealer) last() ([]byte, error) {
 func (s *sealer) Write(p []byte) (n int, err error) {
 	for s.err == nil && len(s.plain)+len(p)-n > chunkLen {
 		taken := s.sealSome(p[n:])
-		if _, s.err = s.w.Write(s.sealed); s.err == nil {
+		if s.err = writeAll(s.w, s.sealed); s.err == nil {
 			n += taken
 		}
 	}
@@ -65,6 +66,12 @@ func (s *sealer) Write(p []byte) (n int, err error) {
 	}
 	s.plain = append(s.plain, p[n:]...)
 	return len(p), nil
+}
+
+// writeAll also reports a short write for which w returns no error.
+func writeAll(w io.Writer, data []byte) error {
+	_, err := bytes.NewReader(data).WriteTo(w)
+	return err
 }
 
 // sealSome replaces s.sealed by the next chunks that more bytes follow, and returns how many bytes

@@ -149,3 +149,24 @@ func TestArchiveGetsNoLastChunkAfterAFailedWrite(t *testing.T) {
 	require.ErrorIs(t, err, io.ErrClosedPipe)
 	require.Equal(t, out.failing, out.calls)
 }
+
+// A shortWriter drops the last byte of one write, and returns no error.
+type shortWriter struct{ short, writes int }
+
+func (w *shortWriter) Write(p []byte) (int, error) {
+	w.writes++
+	if w.writes == w.short {
+		return len(p) - 1, nil
+	}
+	return len(p), nil
+}
+
+func TestShortWriteFailsAnArchive(t *testing.T) {
+	for _, short := range []int{1, 2, 3} { // the key, a whole chunk, and the last one
+		err := WriteArchive(&shortWriter{short: short}, Keys{randomKey()}, func(w io.Writer) error {
+			_, err := w.Write(make([]byte, chunkLen+1))
+			return err
+		})
+		require.ErrorIs(t, err, io.ErrShortWrite, "write %d", short)
+	}
+}

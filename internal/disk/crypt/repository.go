@@ -28,7 +28,8 @@ func Repository(fsys vfs.FS, root string, keys Keys, hasPoints bool) (vfs.FS, er
 		return nil, err
 	}
 	if len(files) == 0 && hasPoints {
-		return nil, fmt.Errorf("%w: %s is not encrypted, or has lost its files *.key; with a key, backups need a new repository",
+		return nil, fmt.Errorf("%w: %s has no files *.key; if they are lost, take them from a copy of this repository; "+
+			"if it is not encrypted, read it without a key, and save encrypted backups in a new repository",
 			store.ErrEncryptionKey, root)
 	}
 	return r, nil
