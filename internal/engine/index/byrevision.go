@@ -235,9 +235,6 @@ func (r *revisionIndex) nextBatch(buffer []*Version, after, last uint64, selecte
 	upTo = min(last, first+uint64(len(buffer))-1, (b.number+1)*blockSize-1)
 	hashes := b.hashes[first%blockSize : upTo%blockSize+1]
 	r.prefetchSlots(hashes)
-	if selected.isPacked {
-		r.prefetchLogs(hashes)
-	}
 	batch = buffer[:0]
 	var copies copyBatch
 	for i := range hashes {
@@ -256,17 +253,17 @@ func (r *revisionIndex) nextBatch(buffer []*Version, after, last uint64, selecte
 	return batch, upTo
 }
 
-// prefetchSlots loads the slots for hashes into the CPU cache (BenchmarkWatchStart).
+// prefetchSlots loads the slots for hashes into the CPU cache (BenchmarkWatchStart). It also loads the
+// records, which unlike versions do not lie in revision order.
 func (r *revisionIndex) prefetchSlots(hashes []atomic.Uint32) {
 	for i := range hashes {
 		if hash := hashes[i].Load(); hash != 0 {
 			r.table.prefetch(hash)
 		}
 	}
-}
-
-// prefetchLogs follows prefetchSlots. Unlike versions, records do not lie in revision order.
-func (r *revisionIndex) prefetchLogs(hashes []atomic.Uint32) {
+	if r.table.packed.Load() == nil {
+		return
+	}
 	for i := range hashes {
 		if hash := hashes[i].Load(); hash != 0 {
 			r.table.prefetchLog(hash)

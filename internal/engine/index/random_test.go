@@ -19,7 +19,7 @@ func TestRandomChanges(t *testing.T) {
 	for seed := range testsize.Pick[uint64](40, 1000) {
 		m := &model{Rand: rand.New(rand.NewPCG(seed, 0)), index: newIndex(1 + int(seed/2%4))}
 		if seed%2 == 1 {
-			m.index.packing.policy = &atOncePolicy
+			m.index.policy = &atOncePolicy
 		}
 		c := m.index.NewChange() // is reused, as in the engine
 		for range 100 {
@@ -102,7 +102,10 @@ func (m *model) planChange(t *testing.T, c *Change) {
 func (m *model) checkHeldVersions(t *testing.T) {
 	if len(m.kept) > 0 {
 		v := m.kept[m.IntN(len(m.kept))]
-		m.held = append(m.held, v, m.index.At(v.Revision))
+		s := snapshotOf(m.index)
+		batch, _ := s.NextBatch(make([]*Version, 1), v.Revision-1, Selection{})
+		m.index.Close(s)
+		m.held = append(m.held, v, m.index.At(v.Revision), batch[0])
 	}
 	for _, v := range m.held[max(len(m.held)-20, 0):] {
 		isKept := slices.ContainsFunc(m.kept, v.Is)

@@ -2,6 +2,7 @@ package index
 
 import (
 	"encoding/binary"
+	"sync/atomic"
 	"unsafe"
 
 	"github.com/revkv/kv/internal/base/prefetch"
@@ -114,4 +115,34 @@ func (a *arena) allocate(size int) (r record, offset uint32) {
 	start := a.end
 	a.end += size
 	return a.bytes[start:a.end], uint32(start)
+}
+
+// compact replaces a shard by one whose arena has no garbage, and room for at least so many more
+// bytes. The slots are copied too, because a reader must not pair a new offset with the old arena.
+// The spare room makes both copies take constant time for each record.
+func compact(at *atomic.Pointer[shard], logs *packedLogs, more int) *shard {
+	old := at.Load()
+	p := &shard{slots: newSlots(len(old.slots)), used: old.used, keys: old.keys}
+	copy(p.slots, old.slots)
+	if needed := old.live() + more; needed > 0 {
+		p.arena = newArena(logs, needed+max(needed/2, p.slotBytes()))
+	}
+	for i := range p.slots {
+		s := &p.slots[i]
+		if _, offset := s.read(); offset != 0 {
+			r := record(old.bytes[offset:])
+			moved, offset := p.allocate(r.size())
+			copy(moved, r)
+			s.offset = offset
+		}
+	}
+	at.Store(p)
+	return p
+}
+
+// shrinkArena compacts a shard, which can be nil, if its arena is much larger than its records.
+func shrinkArena(at *atomic.Pointer[shard]) {
+	if p := at.Load(); p != nil && len(p.bytes) > 2*(p.live()+p.slotBytes()) {
+		compact(at, p.logs, 0)
+	}
 }

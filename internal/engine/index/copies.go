@@ -1,0 +1,346 @@
+package index
+
+import (
+	"iter"
+	"math"
+	"strings"
+	"sync"
+	"unsafe"
+
+	"github.com/revkv/kv/internal/base/subject"
+)
+
+// This file reads the logs that packed.go has packed. It takes no lock.
+
+// A place is where a lookup has found a record. The zero place is none.
+type place struct {
+	shard  *shard
+	slot   *slot
+	offset uint32
+}
+
+func (found place) isPacked() bool { return found.offset != 0 }
+func (found place) record() record { return found.shard.bytes[found.offset:] }
+
+// Version.dropped of a copy has the flag copied. It is greater than the number of any snapshot: each
+// one that finds a copy sees it, because all versions of a record are kept.
+//
+// A copy from a batch also has the value of packedLogs.unpacks from before its lookup. While that stays
+// the same, its record is current, so IsKept and Head need no lookup (BenchmarkPacking).
+const (
+	copied      = 1 << 63
+	copyOfHead  = 1 << 62 // the version is the newest of its record
+	unpacksMask = copyOfHead - 1
+)
+
+func (v *Version) isCopy() bool { return v.dropped.Load() >= copied }
+
+// isCurrent reports whether the record of a copy is certainly unchanged.
+func (p *packedLogs) isCurrent(v *Version) bool {
+	dropped := v.dropped.Load()
+	return dropped >= copied && dropped&unpacksMask == p.unpacks.Load()
+}
+
+// setDropped sets the field of a version that is not shared yet. Store would wait for all cache misses
+// (BenchmarkScan).
+func (v *Version) setDropped(dropped uint64) { *(*uint64)(unsafe.Pointer(&v.dropped)) = dropped }
+
+// Is reports whether two versions, which can be nil, are the same or copies of the same. It takes
+// the place of ==, which TestVersionsAreNotComparedByAddress rejects.
+func (v *Version) Is(w *Version) bool {
+	return v == w || v != nil && w != nil && v.Revision == w.Revision && areCopies(v, w)
+}
+
+func areCopies(v, w *Version) bool {
+	return (v.isCopy() || w.isCopy()) && v.Created == w.Created && !v.IsPlanned() && !w.IsPlanned()
+}
+
+// copyTo makes a new version a copy of the one at a position of the record. The caller sets its key.
+// Its field kept counts it and the older versions.
+func (found place) copyTo(v *Version, i int) {
+	r := found.record()
+	r.entry(i).decode(v)
+	v.kept = uint8(r.versions() - i)
+	v.log = &found.shard.logs.log
+	v.setDropped(copied)
+}
+
+// copyUpTo makes a new version a copy of the newest one up to a revision, which the record has.
+func (found place) copyUpTo(v *Version, revision uint64) *Version {
+	i, _ := found.record().upTo(revision)
+	found.copyTo(v, i)
+	v.Key = strings.Clone(found.record().key())
+	return v
+}
+
+// or returns the newest version of a log, given the one that its slot has if it is not packed.
+func (found place) or(newest *Version) *Version {
+	if found.isPacked() {
+		return found.copyUpTo(new(Version), math.MaxUint64)
+	}
+	return newest
+}
+
+// packedLogs returns the logs to which a copy belongs.
+func (v *Version) packedLogs() *packedLogs { return packedLogsOf(v.log.newest.Load()) }
+
+// search looks up a key as it is now.
+func (p *packedLogs) search(key string) (newest *Version, found place) {
+	if p.replaced.Load() {
+		return nil, place{}
+	}
+	return p.table.search(HashOf(key), key)
+}
+
+// head returns the newest version of a key whose log was packed, or nil. That can be known, which
+// is nil or a version of the key.
+func (p *packedLogs) head(key string, known *Version) *Version {
+	if known != nil && known.dropped.Load()&copyOfHead != 0 && p.isCurrent(known) {
+		return known
+	}
+	newest, found := p.search(key)
+	switch {
+	case !found.isPacked():
+		return newest
+	case known != nil && known.Revision == found.record().entry(0).revision() && known.older.Load() == nil:
+		return known // it has no link that could be out of date
+	}
+	newest = new(Version)
+	found.copyTo(newest, 0)
+	newest.Key = key
+	return newest
+}
+
+// isKeptCopy is IsKept for a version whose field dropped is not 0.
+func (v *Version) isKeptCopy() bool {
+	if !v.isCopy() {
+		return false
+	}
+	logs := v.packedLogs()
+	if logs.isCurrent(v) {
+		return true
+	}
+	newest, found := logs.search(v.Key)
+	if found.isPacked() {
+		return found.record().has(v.Revision)
+	}
+	original := newest.at(v.Revision)
+	return original != nil && original.Revision == v.Revision && !original.isDropped()
+}
+
+// keptVersionsOfCopy is KeptVersions for a copy. Many callers stop after the first.
+func (v *Version) keptVersionsOfCopy(yield func(*Version) bool) {
+	if !yield(v) || v.kept == 1 && v.older.Load() == nil {
+		return
+	}
+	for x := v.logUpTo(v.Revision - 1); x != nil; x = x.older.Load() {
+		if !x.isDropped() && !yield(x) {
+			return
+		}
+	}
+}
+
+// olderOfCopy is Older for a copy without a link.
+func (v *Version) olderOfCopy() *Version {
+	if v.kept == 1 {
+		return nil
+	}
+	return v.logUpTo(v.Revision - 1)
+}
+
+// logUpTo returns the newest version up to a revision that the key of a copy has now, or nil. The
+// result is linked to all older ones.
+func (v *Version) logUpTo(revision uint64) *Version {
+	newest, found := v.packedLogs().search(v.Key)
+	if !found.isPacked() {
+		return newest.at(revision)
+	}
+	first, ok := found.record().upTo(revision)
+	if !ok {
+		return nil
+	}
+	copies := make([]Version, found.record().versions()-first)
+	for i := range copies {
+		found.copyTo(&copies[i], first+i)
+		copies[i].Key = v.Key
+		if i > 0 {
+			copies[i-1].older.Store(&copies[i])
+		}
+	}
+	return &copies[0]
+}
+
+// A copyBatch allocates the copies for a batch of reads at once (BenchmarkScan).
+type copyBatch struct {
+	versions []Version
+	keys     strings.Builder
+}
+
+// maxSharedKeys is how many bytes of keys share an allocation. A caller that keeps one keeps all.
+const maxSharedKeys = 512
+
+// next returns a new version, given how many are needed at most.
+func (b *copyBatch) next(needed int) *Version {
+	if len(b.versions) == 0 {
+		b.versions = make([]Version, min(needed, ReadAhead/4))
+	}
+	v := &b.versions[0]
+	b.versions = b.versions[1:]
+	return v
+}
+
+// clone returns a copy of a key, given how many are needed at most.
+func (b *copyBatch) clone(key string, needed int) string {
+	if b.keys.Len()+len(key) > b.keys.Cap() {
+		b.keys.Reset()
+		b.keys.Grow(max(min(needed*len(key), maxSharedKeys), len(key)))
+	}
+	b.keys.WriteString(key)
+	return b.keys.String()[b.keys.Len()-len(key):]
+}
+
+// BorrowAll is All for a caller that uses neither a version nor its key after the next one
+// (BenchmarkOpen).
+func (x *Index) BorrowAll(yield func(*Version) bool) {
+	buffer := new(Version)
+	for newest, found := range x.table.places {
+		if found.isPacked() {
+			newest = buffer
+			found.copyTo(newest, 0)
+			newest.Key = found.record().key()
+		}
+		if !yield(newest) {
+			return
+		}
+	}
+}
+
+// borrowedCopies is the memory of a scan whose caller keeps no version.
+type borrowedCopies struct {
+	versions [ReadAhead]Version
+	used     int
+}
+
+var copyPool = sync.Pool{New: func() any { return new(borrowedCopies) }}
+
+// take returns the memory for the next batch, which replaces the last. A nil c has none.
+func (c *borrowedCopies) take(n int) []Version {
+	if c == nil {
+		return nil
+	}
+	c.used = max(c.used, n)
+	return c.versions[:n]
+}
+
+func (c *borrowedCopies) release() {
+	clear(c.versions[:c.used])
+	c.used = 0
+	copyPool.Put(c)
+}
+
+// A Selection lets [Snapshot.NextBatch] skip versions that it would have to copy.
+type Selection struct {
+	Patterns *subject.Set // nil for all keys
+	Newest   bool         // only the newest version of each key in the snapshot is needed
+
+	revision uint64      // of the snapshot
+	logs     *packedLogs // of its index before the lookups, or nil
+	unpacks  uint64      // of logs then
+}
+
+// copySelected returns a copy of a packed revision, or nil if it is not selected.
+func (b *copyBatch) copySelected(found place, revision uint64, s *Selection, needed int) *Version {
+	r := found.record()
+	i, _ := r.upTo(revision)
+	isOutdated := i > 0 && r.entry(i-1).revision() <= s.revision
+	if s.Newest && isOutdated || s.Patterns != nil && !s.Patterns.Match(r.key()) {
+		return nil
+	}
+	v := b.next(needed)
+	found.copyTo(v, i)
+	v.Key = b.clone(r.key(), needed)
+	switch {
+	case found.shard.logs != s.logs: // packing has started meanwhile
+	case i == 0:
+		v.setDropped(copied | copyOfHead | s.unpacks)
+	default:
+		v.setDropped(copied | s.unpacks)
+	}
+	return v
+}
+
+// replaceStubs replaces each stub among the heads of items by the newest version of its key. It
+// takes one step for all items at a time, so that their cache misses overlap (BenchmarkScan). It
+// overwrites the copies of a buffer, unless that is nil.
+func (t *hashTable) replaceStubs(items []item, heads []*Version, buffer []Version) {
+	var hashes [ReadAhead]uint32
+	var places [ReadAhead]place
+	prefetchKeys(items)
+	for i, head := range heads {
+		if head.isStub() {
+			hashes[i] = HashOf(items[i].key)
+			t.prefetch(hashes[i])
+		}
+	}
+	for i, hash := range hashes[:len(heads)] {
+		if hash != 0 {
+			places[i] = t.prefetchLog(hash)
+		}
+	}
+	copies := copyBatch{versions: buffer}
+	for i, hash := range hashes[:len(heads)] {
+		if hash == 0 {
+			continue
+		}
+		key, found := items[i].key, places[i]
+		if !found.isPacked() || found.record().key() != key {
+			heads[i], found = t.search(hash, key)
+		}
+		if found.isPacked() {
+			heads[i] = copies.next(len(heads) - i)
+			found.copyTo(heads[i], 0)
+			heads[i].Key = key
+		}
+	}
+}
+
+// allPackedItems is allItems for an index that packs. The keys lie in arenas: see withOwnKeys.
+func (s *Snapshot) allPackedItems(items []item, kind treeKind, logs *packedLogs) []item {
+	for newest, found := range s.index.table.places {
+		if !found.isPacked() {
+			if treeOf(s.At(newest, s.revision)) == kind {
+				items = append(items, item{newest.Key, &logs.log})
+			}
+			continue
+		}
+		r := found.record()
+		if i, ok := r.upTo(s.revision); ok && treeOfOp(r.entry(i).op()) == kind {
+			items = append(items, item{r.key(), &logs.log})
+		}
+	}
+	return items
+}
+
+// withOwnKeys replaces the keys of sorted items by copies. A tree then keeps no arena alive, and its
+// keys lie in order in memory, where the collector marks them without cache misses.
+func withOwnKeys(sorted iter.Seq[[]item]) iter.Seq[[]item] {
+	return func(yield func([]item) bool) {
+		for chunk := range sorted {
+			for i := range chunk {
+				chunk[i].key = strings.Clone(chunk[i].key)
+			}
+			if !yield(chunk) {
+				return
+			}
+		}
+	}
+}
+
+// logForTree returns the log that the item of a version has. If the index packs, that is one for all
+// keys, or the tree would keep the former log of each alive.
+func (x *Index) logForTree(v *Version) *revisionLog {
+	if logs := x.table.packed.Load(); logs != nil {
+		return &logs.log
+	}
+	return v.log
+}
