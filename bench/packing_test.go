@@ -1,6 +1,8 @@
 package bench
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"runtime"
@@ -31,8 +33,8 @@ func BenchmarkCollection(b *testing.B) {
 		{name: "ttl", history: 1, revisions: 2, options: []kv.PutOption{kv.KeyTTL(time.Hour)}},
 		{name: "1-of-10", history: 10, revisions: 1},
 		{name: "3-of-10", history: 10, revisions: 3},
-		{name: "10-of-10", history: 10, revisions: 11},
-		{name: "11-of-64", history: 64, revisions: 11}, // too long to be packed
+		{name: "4-of-4", history: 4, revisions: 5},
+		{name: "10-of-10", history: 10, revisions: 11}, // too long to be packed
 	} {
 		b.Run("shape="+s.name, func(b *testing.B) {
 			each(b, []string{"kv", "map"}, func(b *testing.B, engine string) {
@@ -43,41 +45,66 @@ func BenchmarkCollection(b *testing.B) {
 					data = filledMap(keys)
 				}
 				runtime.GC() // frees the garbage of the writes
-				reportCPUTime(b, runtime.GC)
+				reportCPUTime(b, 1, runtime.GC)
 				runtime.KeepAlive(data)
 			})
 		})
 	}
 }
 
-// BenchmarkPacking reports the CPU time of a Put in a directory whose keys have full histories. Up to
-// a depth of 10, it unpacks the history of its key.
+// BenchmarkPacking reports the CPU time for each key of the calls that unpack or copy packed keys, in
+// a directory whose keys have full histories. Those of up to four revisions are packed.
 func BenchmarkPacking(b *testing.B) {
-	const puts = 1000 // in one step
+	const batchLen = 1000
 	keys, value := size(50_000), make([]byte, valueSize)
-	for _, depth := range []uint8{1, 3, 10, 11, 30} {
+	names, rng := recordKeys(keys), rand.New(rand.NewPCG(1, 2))
+	for _, depth := range []uint8{1, 4, 5, 10} {
 		b.Run(fmt.Sprintf("engine=kv/history=%d", depth), func(b *testing.B) {
 			bucket := shape{history: depth, revisions: int(depth)}.fill(b, keys)
-			names, rng := recordKeys(keys), rand.New(rand.NewPCG(1, 2))
-			began := cpuTime()
-			for b.Loop() {
-				for range puts {
-					if _, err := bucket.Put(b.Context(), names[rng.IntN(keys)], value); err != nil {
-						b.Fatal(err)
-					}
-				}
+			run := func(name string, n int, step func() error) {
+				b.Run("call="+name, func(b *testing.B) { reportCPUTime(b, n, func() { require.NoError(b, step()) }) })
 			}
-			b.ReportMetric(float64(cpuTime()-began)/float64(b.N*puts), "ns/op")
+			run("Watch", keys, func() error { return watchAll(b.Context(), bucket, keys) })
+			run("Put", batchLen, func() (err error) {
+				for i := 0; i < batchLen && err == nil; i++ {
+					_, err = bucket.Put(b.Context(), names[rng.IntN(keys)], value)
+				}
+				return err
+			})
+			run("Apply", batchLen, func() error {
+				ops := make([]kv.Op, batchLen)
+				for i := range ops {
+					ops[i] = kv.PutOp(names[rng.IntN(keys)], value)
+				}
+				_, err := bucket.Apply(b.Context(), ops...)
+				return err
+			})
 		})
 	}
 }
 
-func reportCPUTime(b *testing.B, step func()) {
+// watchAll reads the initial entries of a watcher.
+func watchAll(ctx context.Context, bucket *kv.Bucket, keys int) error {
+	w, err := bucket.Watch(ctx, ">")
+	if err != nil {
+		return err
+	}
+	defer w.Stop()
+	for _, err := range w.Events(ctx) {
+		if keys--; keys == 0 || err != nil {
+			return err
+		}
+	}
+	return errors.New("the watcher has stopped early")
+}
+
+// reportCPUTime repeats a step of n operations.
+func reportCPUTime(b *testing.B, n int, step func()) {
 	began := cpuTime()
 	for b.Loop() {
 		step()
 	}
-	b.ReportMetric(float64(cpuTime()-began)/float64(b.N), "ns/op")
+	b.ReportMetric(float64(cpuTime()-began)/float64(b.N*n), "ns/op")
 }
 
 // fill returns a bucket in a new directory, whose keys were written in a random order.
