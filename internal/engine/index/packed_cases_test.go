@@ -1,0 +1,209 @@
+package index
+
+import (
+	"math"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv/internal/base/subject"
+	"github.com/revkv/kv/store"
+)
+
+// adds loads a version, and reports whether the index has added it.
+func adds(x *Index, hash uint32, v *Version) bool {
+	added, _ := x.Load(hash, v)
+	return added
+}
+
+func TestBatchOfPackedVersionsHasTheSelectedOnes(t *testing.T) {
+	x := newPackingIndex(3, atOncePolicy)
+	write(x, store.Put, "a", "b", "a")
+	s := snapshotOf(x)
+	write(x, store.Put, "b")
+	require.Equal(t, []string{"a", "b"}, packedKeys(x))
+	read := func(selected Selection) map[uint64]string {
+		batch, _ := s.NextBatch(make([]*Version, ReadAhead), 0, selected)
+		keys := map[uint64]string{}
+		for _, v := range batch {
+			keys[v.Revision] = v.Key
+		}
+		return keys
+	}
+	require.Equal(t, map[uint64]string{1: "a", 2: "b", 3: "a"}, read(Selection{}))
+	require.Equal(t, map[uint64]string{2: "b", 3: "a"}, read(Selection{Newest: true}), "the snapshot precedes revision 4")
+	onlyA := &subject.Set{Patterns: []subject.Pattern{parse(t, "a")}}
+	require.Equal(t, map[uint64]string{1: "a", 3: "a"}, read(Selection{Patterns: onlyA}))
+}
+
+func TestKeyThatFitsNoRecordStaysUnpacked(t *testing.T) {
+	x := newPackingIndex(1, atOncePolicy)
+	longest := strings.Repeat("k", math.MaxUint16)
+	write(x, store.Put, longest, longest+"k")
+	require.Len(t, packedKeys(x), 1)
+	require.Equal(t, []uint64{1}, logOf(x, longest))
+	require.Equal(t, []uint64{2}, logOf(x, longest+"k"))
+}
+
+func TestLoadMovesAPackedKeyBetweenTrees(t *testing.T) {
+	x := newPackingIndex(2, atOncePolicy)
+	write(x, store.Put, "a", "b")
+	listed := func(trees Trees) []string {
+		s := snapshotOf(x)
+		defer x.Close(s)
+		return keysOf(s, trees)
+	}
+	require.Equal(t, []string{"a", "b"}, listed(ValueTree))
+	require.Empty(t, listed(MarkerTree))
+
+	require.True(t, adds(x, HashOf("a"), &Version{Key: "a", Op: store.Delete, Revision: 3}))
+	require.Equal(t, []string{"b"}, listed(ValueTree))
+	require.Equal(t, []string{"a"}, listed(MarkerTree))
+}
+
+func TestLoadMakesRoomOnlyIfItPacksAndFreesTheRest(t *testing.T) {
+	const many = 100_000
+	for _, from := range []int{many, many + 1} {
+		x := newPackingIndex(1, policy{from: from, batch: 1})
+		x.Expect(many, strings.Repeat("k", 60))
+		room := len(arenaBytes(x))
+		require.Equal(t, from == many, room > 0)
+		require.True(t, adds(x, HashOf("a"), &Version{Key: "a", Op: store.Put, Revision: 1}))
+		x.Loaded()
+		require.LessOrEqual(t, len(arenaBytes(x)), room/10)
+		require.Equal(t, []uint64{1}, logOf(x, "a"))
+	}
+}
+
+func TestCopyIsNoWriteOfAnotherTime(t *testing.T) {
+	x, other := newPackingIndex(1, atOncePolicy), newPackingIndex(1, atOncePolicy)
+	require.True(t, adds(x, HashOf("a"), &Version{Key: "a", Op: store.Put, Revision: 1, Created: 100}))
+	require.True(t, adds(other, HashOf("a"), &Version{Key: "a", Op: store.Put, Revision: 1, Created: 200}))
+	require.False(t, x.At(1).Is(other.At(1)))
+}
+
+func TestHeadOfAFormerVersionHasNoDroppedLink(t *testing.T) {
+	x := newPackingIndex(2, policy{from: 3, batch: 1})
+	write(x, store.Put, "a", "a")
+	former := x.Newest("a")
+	write(x, store.Put, "b")
+	c := x.NewChange()
+	c.Drop(x.At(1))
+	apply(&c)
+	require.Equal(t, []string{"a", "b"}, packedKeys(x))
+	require.Nil(t, former.Head().Older())
+}
+
+func TestCopyHasNoOlderVersionOnceThoseAreTrimmed(t *testing.T) {
+	x := newPackingIndex(2, atOncePolicy)
+	write(x, store.Put, "a", "a")
+	second := x.Newest("a")
+	write(x, store.Put, "a")
+	require.Nil(t, second.Older())
+}
+
+func TestStubIsReplacedWhetherOrNotItsLogIsPacked(t *testing.T) {
+	x := newPackingIndex(1, policy{after: 1, batch: 1})
+	write(x, store.Put, "a", "b")
+	require.Equal(t, []string{"a"}, packedKeys(x))
+	logs := x.table.packed.Load()
+	heads := []*Version{&logs.stub, &logs.stub, &logs.stub, x.Newest("b")}
+	x.table.replaceStubs([]item{{"a", &logs.log}, {"b", &logs.log}, {"removed", &logs.log}, {key: "b"}}, heads, nil)
+	require.Equal(t, []uint64{1, 2}, revisionsOf(heads[:2]))
+	require.Nil(t, heads[2])
+	require.Same(t, x.Newest("b"), heads[3], "it was no stub")
+}
+
+func TestLoadPacksOnlyWhatFitsARecord(t *testing.T) {
+	x := newPackingIndex(64, policy{after: 10, batch: 1})
+	for revision := range uint64(maxPacked + 1) {
+		added := adds(x, HashOf("a"), &Version{Key: "a", Op: store.Put, Revision: revision + 1})
+		require.Equal(t, revision < maxPacked, added)
+	}
+	held := &Version{Key: "b", Op: store.Put, Revision: 20, Size: 5}
+	held.Hold([]byte("value"))
+	require.True(t, adds(x, HashOf("b"), held))
+	require.Equal(t, "value", x.Newest("b").HeldValue())
+}
+
+func TestBorrowAllYieldsPackedAndUnpackedLogs(t *testing.T) {
+	x := newPackingIndex(2, policy{after: 1, batch: 1})
+	write(x, store.Put, "a", "b", "a", "c")
+	require.Equal(t, []string{"a", "b"}, packedKeys(x))
+	newest := map[string]uint64{}
+	for v := range x.BorrowAll {
+		newest[strings.Clone(v.Key)] = v.Revision
+	}
+	require.Equal(t, map[string]uint64{"a": 3, "b": 2, "c": 4}, newest)
+	for range x.BorrowAll {
+		break // a further call would panic
+	}
+}
+
+func TestCopyOfADroppedVersionIsNotKeptInAnUnpackedLog(t *testing.T) {
+	x := newPackingIndex(3, atOncePolicy)
+	write(x, store.Put, "a", "a", "a")
+	second := x.At(2)
+	x.policy = &policy{after: 10, batch: 1}
+	c := x.NewChange()
+	c.Drop(second)
+	apply(&c)
+	require.Empty(t, packedKeys(x))
+	require.False(t, second.IsKept())
+}
+
+func TestStubIsNotReplacedByAnotherKeyOfItsHash(t *testing.T) {
+	x := newPackingIndex(1, atOncePolicy)
+	require.True(t, adds(x, HashOf("removed"), &Version{Key: "other", Op: store.Put, Revision: 1}))
+	logs := x.table.packed.Load()
+	heads := []*Version{&logs.stub}
+	x.table.replaceStubs([]item{{"removed", &logs.log}}, heads, nil)
+	require.Nil(t, heads[0])
+}
+
+func TestItemsWithOwnKeysStopEarly(t *testing.T) {
+	for chunk := range withOwnKeys(slices.Chunk([]item{{key: "a"}, {key: "b"}}, 1)) {
+		require.Equal(t, "a", chunk[0].key)
+		break
+	}
+}
+
+func TestLogsStayUnpackedIfTheirArenaCannotGrow(t *testing.T) {
+	x := newPackingIndex(1, atOncePolicy)
+	write(x, store.Put, "a")
+	hash := HashOf("a")
+	x.table.shardOf(hash).Load().end += maxArena + 1000 // as if it had so many records
+	write(x, store.Put, "a")
+	loaded := &Version{Key: "b", Op: store.Put, Revision: 3}
+	require.True(t, adds(x, hash, loaded)) // to the same shard
+	require.False(t, loaded.IsPlanned())
+	require.Empty(t, packedKeys(x))
+	require.Equal(t, []uint64{2}, logOf(x, "a"))
+}
+
+func TestKeptVersionsOfACopyStopEarly(t *testing.T) {
+	x := newPackingIndex(3, atOncePolicy)
+	write(x, store.Put, "a", "a", "a")
+	for _, want := range [][]uint64{{3}, {3, 2}} {
+		var got []uint64
+		for v := range x.Newest("a").KeptVersions() {
+			if got = append(got, v.Revision); len(got) == len(want) {
+				break
+			}
+		}
+		require.Equal(t, want, got)
+	}
+}
+
+func TestLogAboveTheLimitIsNeverPacked(t *testing.T) {
+	x := newPackingIndex(64, atOncePolicy)
+	write(x, store.Put, slices.Repeat([]string{"a"}, maxPacked+1)...)
+	x.pack(HashOf("a"), x.Newest("a"))
+	require.Empty(t, packedKeys(x))
+}
+
+func TestScanThatBorrowsNothingGetsNoSharedMemory(t *testing.T) {
+	require.Nil(t, (*borrowedCopies)(nil).take(1))
+}
