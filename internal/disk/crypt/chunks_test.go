@@ -2,19 +2,23 @@ package crypt
 
 import (
 	"bytes"
+	"encoding/binary"
 	"fmt"
 	"io"
 	"math"
 	"os"
 	"path/filepath"
 	"slices"
+	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv/internal/disk/format"
 	"github.com/revkv/kv/internal/disk/fsutil"
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore/vfs"
+	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 
 // A medium encrypts a backup, and has the ways to read it.
@@ -168,5 +172,79 @@ func TestShortWriteFailsAnArchive(t *testing.T) {
 			return err
 		})
 		require.ErrorIs(t, err, io.ErrShortWrite, "write %d", short)
+	}
+}
+
+func TestOverlongChunkIsRejectedBeforeItIsRead(t *testing.T) {
+	r := bytes.NewReader(append(binary.BigEndian.AppendUint32(nil, chunkLen+1), "rest"...))
+	o := opener{aead: randomKey().gcm(nil, forArchive)}
+	require.ErrorIs(t, o.open(r, 0), store.ErrCorrupt)
+	require.Equal(t, len("rest"), r.Len())
+}
+
+func TestPointIsOnlyAppendedTo(t *testing.T) {
+	d := newKeyedDisk(t)
+	f := create(t, d.repository(t, d.key), filepath.Join(diskRoot, "point"))
+	require.NoError(t, writeAt(f, "first", 0))
+	require.ErrorIs(t, writeAt(f, "early", 4), errRewrite)
+	require.ErrorIs(t, writeAt(f, "late", 6), errRewrite)
+}
+
+func TestChangedLabelOfAPointDoesNotBlameTheKeyFiles(t *testing.T) {
+	m := points(t)
+	stored := m.write([]byte("a small backup"))
+	stored[labelAt+saltLen] ^= 1 // in the ID of the data key
+	_, err := m.readers["point"](stored)
+	require.ErrorContains(t, err, "the encrypted bytes were changed")
+}
+
+func TestPointWithBytesAfterItsLastChunkIsCorrupt(t *testing.T) {
+	m := points(t)
+	stored := m.write([]byte("a small backup"))
+	_, err := m.readers["point"](slices.Insert(stored, len(stored)-len(footer), 0))
+	require.ErrorContains(t, err, "cut off or extended")
+}
+
+func TestUnreadablePointIsNotCorrupt(t *testing.T) {
+	d := newKeyedDisk(t)
+	fsys, name := d.repository(t, d.key), filepath.Join(diskRoot, "point")
+	require.NoError(t, create(t, fsys, name).Sync())
+	for failing := 1; failing <= 2; failing++ { // the header, and the footer
+		reads := 0
+		d.Before(func(c crashfs.Call) {
+			if c.Kind != crashfs.ReadAt {
+				return
+			}
+			if reads++; reads == failing {
+				d.Fail(c.N, syscall.EIO)
+			}
+		})
+		_, err := fsys.Open(name)
+		require.ErrorIs(t, err, syscall.EIO)
+	}
+}
+
+func TestEncryptedBackupsAskForAKey(t *testing.T) {
+	_, err := ReadArchive(bytes.NewReader(archives(t).write(nil)), nil)
+	require.EqualError(t, err, format.NeedsKey(archiveName).Error())
+	_, err = Repository(newKeyedDisk(t).FS, diskRoot, nil, false)
+	require.EqualError(t, err, format.NeedsKey(diskRoot).Error())
+}
+
+func TestIntactChunkIsReadAgainAfterACorruptOne(t *testing.T) {
+	keys, plain := Keys{randomKey()}, randomBytes(2*chunkLen)
+	var stored bytes.Buffer
+	require.NoError(t, WriteArchive(&stored, keys, func(w io.Writer) error {
+		_, err := w.Write(plain)
+		return err
+	}))
+	stored.Bytes()[stored.Len()-1] ^= 1
+	r := must(OpenArchive(io.NewSectionReader(bytes.NewReader(stored.Bytes()), 0, int64(stored.Len())), keys))
+	got := make([]byte, 100)
+	for range 2 {
+		must(r.ReadAt(got, 0))
+		require.Equal(t, plain[:len(got)], got)
+		_, err := r.ReadAt(got, chunkLen)
+		require.ErrorIs(t, err, store.ErrCorrupt)
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore/vfs"
 )
 
@@ -153,6 +154,7 @@ func TestPreallocatedAndErasedBytesPublishNoKeystream(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, zeros, string(stored[HeaderLen(f):]))
 	require.Equal(t, zeros, readAt(t, f, 100, 0))
+	require.Equal(t, zeros[:MinBlank], readAt(t, f, MinBlank, 0))
 
 	require.NoError(t, writeAt(f, zeros[:50], 15), "zeros that are data")
 	stored, err = os.ReadFile(name)
@@ -179,4 +181,106 @@ func TestSpoolIsEncryptedOnlyWithKeys(t *testing.T) {
 		require.Equal(t, keys == nil, bytes.Contains(stored, []byte("a secret")))
 		require.NoError(t, file.Close())
 	}
+}
+
+func TestAllowRepeatAppliesToOneWriteOfANewFile(t *testing.T) {
+	fsys, root := newDir(t, Keys{randomKey()})
+	name := filepath.Join(root, "log")
+	f := create(t, fsys, name)
+	AllowRepeat(f)
+	require.NoError(t, writeAt(f, "first", 0))
+	require.NoError(t, writeAt(f, "first", 0))
+	require.NoError(t, writeAt(f, "second", 5))
+	require.ErrorIs(t, writeAt(f, "second", 5), errRewrite)
+
+	opened, err := fsys.Open(name)
+	require.NoError(t, err)
+	AllowRepeat(opened)
+	require.ErrorIs(t, writeAt(opened, "third", 11), errRewrite)
+	require.NoError(t, opened.Close())
+}
+
+func TestHeaderWithoutAnyLabelIsCorrupt(t *testing.T) {
+	fsys, root := newDir(t, Keys{randomKey()})
+	f := create(t, fsys, filepath.Join(root, "log"))
+	require.NoError(t, CheckHeader(f, "log"))
+	for _, at := range []int64{labelAt, spareLabelAt} {
+		require.NoError(t, writeAt(f.(*file).File, "not a label", at))
+		require.ErrorIs(t, CheckHeader(f, "log"), store.ErrCorrupt)
+	}
+}
+
+func TestHeaderThatIsCutOffIsNoReadError(t *testing.T) {
+	fsys, root := newDir(t, Keys{randomKey()})
+	f := create(t, fsys, filepath.Join(root, "log"))
+	for _, size := range []int64{headerLen - 1, labelAt - 1} {
+		require.NoError(t, f.(*file).File.Truncate(size))
+		err := CheckHeader(f, "log")
+		require.ErrorIs(t, err, store.ErrCorrupt)
+		require.NotErrorIs(t, err, io.EOF)
+	}
+}
+
+// A heldFile counts the calls of Hold that no Release has followed.
+type heldFile struct {
+	vfs.Parker
+	holds int
+}
+
+func (f *heldFile) Hold() error { f.holds++; return nil }
+func (f *heldFile) Release()    { f.holds-- }
+
+func TestHoldAndReleaseReachTheFileBelow(t *testing.T) {
+	below := new(heldFile)
+	f := &shifted{File: below}
+	require.NoError(t, f.Hold())
+	require.Equal(t, 1, below.holds)
+	f.Release()
+	require.Zero(t, below.holds)
+}
+
+func TestWriteAfterAFailedLongOneIsReadable(t *testing.T) {
+	fsys, root := newDir(t, Keys{randomKey()})
+	f := create(t, fsys, filepath.Join(root, "log"))
+	require.NoError(t, writeAt(f, "first", 0))
+	disk := &failingFile{File: f.(*file).File, fails: true}
+	f.(*file).File = disk
+	require.ErrorIs(t, writeAt(f, string(randomBytes(2*writeLen)), 5), syscall.ENOSPC)
+	disk.fails = false
+	require.NoError(t, writeAt(f, "later", 5+2*writeLen))
+	require.Equal(t, "later", readAt(t, f, 5, 5+2*writeLen))
+}
+
+func TestUnreadableLabelIsTheErrorOfEachRead(t *testing.T) {
+	d := newKeyedDisk(t)
+	fsys, name := dirFS{d.repository(t, d.key).(repositoryFS).ring}, filepath.Join(diskRoot, "log")
+	created := create(t, fsys, name)
+	require.NoError(t, writeAt(created, "text", 0))
+	require.NoError(t, writeAt(created.(*file).File, "not a label", labelAt))
+	d.Fail(d.Calls()+3, syscall.EIO) // the read of the spare label
+	f, err := fsys.Open(name)
+	require.NoError(t, err)
+	_, err = f.ReadAt(make([]byte, 4), 0)
+	require.ErrorIs(t, err, syscall.EIO)
+	require.NoError(t, f.Close())
+}
+
+func TestFailedReadOfAHeader(t *testing.T) {
+	d := newKeyedDisk(t)
+	f := create(t, dirFS{d.repository(t, d.key).(repositoryFS).ring}, filepath.Join(diskRoot, "log"))
+	for cause, isCorrupt := range map[error]bool{syscall.EIO: true, syscall.EMFILE: false} {
+		d.Fail(d.Calls()+1, cause) // the read of the magic
+		err := CheckHeader(f, "log")
+		require.ErrorIs(t, err, cause)
+		require.Equal(t, isCorrupt, errors.Is(err, store.ErrCorrupt))
+	}
+}
+
+func TestBackupWithoutAMarkerIsRejectedUnlessItIsEmpty(t *testing.T) {
+	root, keys := t.TempDir(), Keys{randomKey()}
+	_, err := Dir(vfs.OS{}, root, keys, ReadingBackup)
+	require.NoError(t, err)
+	require.NoError(t, os.Mkdir(filepath.Join(root, "1-orders"), 0o700))
+	_, err = Dir(vfs.OS{}, root, keys, ReadingBackup)
+	require.ErrorIs(t, err, store.ErrEncryptionKey)
 }

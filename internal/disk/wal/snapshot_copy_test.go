@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv/internal/disk/crypt"
+	"github.com/revkv/kv/internal/disk/format"
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore/vfs"
 )
@@ -116,5 +117,39 @@ func TestCopyOfAnEncryptedFileReportsAFailedWrite(t *testing.T) {
 		err := f.CopyTo(w)
 		require.ErrorIs(t, err, io.ErrClosedPipe)
 		require.ErrorContains(t, err, "back up "+f.Path())
+	})
+}
+
+func TestRelayReadsOutsideOfItsHeldBytes(t *testing.T) {
+	const text = "0123456789"
+	var out bytes.Buffer
+	r := &relay{file: bytes.NewReader([]byte(text)), frames: new(format.Scanner), w: &out}
+	read := func(off int64) string {
+		p := make([]byte, 2)
+		_, err := r.ReadAt(p, off)
+		require.NoError(t, err)
+		return string(p)
+	}
+	require.Equal(t, "01", read(0))
+	r.frames.At = 2
+	require.Equal(t, "01", read(0))
+	require.Equal(t, "78", read(7))
+	require.Equal(t, "01", out.String())
+
+	n, err := r.ReadAt(make([]byte, 2), 20)
+	require.Zero(t, n)
+	require.ErrorIs(t, err, io.EOF)
+}
+
+func TestRelayReportsAFileThatHasShrunk(t *testing.T) {
+	r := &relay{file: bytes.NewReader(make([]byte, 9)), frames: new(format.Scanner), w: io.Discard}
+	require.ErrorIs(t, r.finish(10), io.ErrUnexpectedEOF)
+}
+
+func TestFileThatHasShrunkToTheEndOfAFrameIsNotVerified(t *testing.T) {
+	withEncryptedFiles(t, func(t *testing.T, _ *readHookFS, f *SnapshotFile, _ []byte) {
+		frames := &format.Scanner{Reader: &format.Reader{File: f.seg.file, Size: f.end}, Salt: f.seg.Salt}
+		f.end++
+		require.ErrorIs(t, f.verify(frames), io.ErrUnexpectedEOF)
 	})
 }

@@ -1,0 +1,187 @@
+package crypt
+
+import (
+	"path/filepath"
+	"syscall"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv/store"
+	"github.com/revkv/kv/store/filestore/vfs"
+	"github.com/revkv/kv/store/filestore/vfs/crashfs"
+)
+
+const diskRoot = "backups"
+
+// A keyedDisk has a repository with nothing but its two key files.
+type keyedDisk struct {
+	*crashfs.FS
+	key   Key
+	paths []string // of the key files
+}
+
+func newKeyedDisk(t *testing.T) *keyedDisk {
+	d := &keyedDisk{FS: crashfs.New(), key: randomKey()}
+	require.NoError(t, d.MakeDir(diskRoot))
+	require.NoError(t, Own(d.repository(t, d.key), true))
+	for _, name := range must(KeyFiles(d.FS, diskRoot)) {
+		d.paths = append(d.paths, filepath.Join(diskRoot, name))
+	}
+	require.Len(t, d.paths, 2)
+	return d
+}
+
+func (d *keyedDisk) repository(t *testing.T, keys ...Key) vfs.FS {
+	fsys, err := Repository(d.FS, diskRoot, keys, false)
+	require.NoError(t, err)
+	return fsys
+}
+
+// failEach makes all calls of a kind fail.
+func (d *keyedDisk) failEach(kind crashfs.Kind, err error) {
+	d.Before(func(c crashfs.Call) {
+		if c.Kind == kind {
+			d.Fail(c.N, err)
+		}
+	})
+}
+
+func TestIsKeyFile(t *testing.T) {
+	for name, want := range map[string]bool{
+		"0123456789abcdef-0123456789abcdef.key":      true,
+		"0123456789abcdef-0123456789abcdef.copy.key": true,
+		"0123456789abcdef-0123456789abcdef.key.bak":  false,
+		"0123456789abcdef_0123456789abcdef.key":      false,
+		"0123456789abcdef-0123456x89abcdef.key":      false,
+		"server.key":                                 false,
+	} {
+		require.Equal(t, want, IsKeyFile(name), name)
+	}
+}
+
+func TestFullDiskExcusesOnlyTheCopyOfAKeyFile(t *testing.T) {
+	for name, c := range map[string]struct {
+		removed int // key files
+		changes bool
+		want    error
+	}{
+		"one file is missing":             {removed: 1},
+		"both are missing":                {removed: 2, want: syscall.ENOSPC},
+		"the previous key still has some": {removed: 1, changes: true, want: syscall.ENOSPC},
+	} {
+		d := newKeyedDisk(t)
+		fsys := d.repository(t, d.key)
+		if c.changes {
+			wrapped := must(d.ReadFile(d.paths[0]))
+			require.NoError(t, Own(d.repository(t, randomKey(), d.key), false))
+			require.NoError(t, d.WriteFile(d.paths[0], wrapped))
+			require.NoError(t, d.WriteFile(d.paths[1], wrapped))
+		}
+		for _, path := range d.paths[:c.removed] {
+			require.NoError(t, d.Remove(path))
+		}
+		d.failEach(crashfs.WriteAt, syscall.ENOSPC)
+		require.ErrorIs(t, Own(fsys, false), c.want, name)
+		require.Empty(t, d.Unclosed(), name)
+	}
+}
+
+func TestOnlyANewDirectoryNeedsItsSyncOnAFullDisk(t *testing.T) {
+	d := newKeyedDisk(t)
+	fsys := d.repository(t, d.key)
+	d.failEach(crashfs.SyncDir, syscall.ENOSPC)
+	require.NoError(t, Own(fsys, false))
+	require.ErrorIs(t, Own(fsys, true), syscall.ENOSPC)
+	d.failEach(crashfs.SyncDir, syscall.EIO)
+	require.ErrorIs(t, Own(fsys, false), syscall.EIO)
+}
+
+func TestFailedCreationLeavesNoFile(t *testing.T) {
+	d := newKeyedDisk(t)
+	fsys, before := d.repository(t, d.key), d.Files()
+	d.failEach(crashfs.WriteAt, syscall.EIO)
+	_, err := fsys.Create(filepath.Join(diskRoot, "point"))
+	require.ErrorIs(t, err, syscall.EIO)
+	require.Empty(t, d.Unclosed())
+	require.Equal(t, before, d.Files())
+}
+
+func TestKeyFilesAreReadAgainIfOneDisappears(t *testing.T) {
+	d := newKeyedDisk(t)
+	fsys := d.repository(t, d.key)
+	d.Before(func(c crashfs.Call) {
+		if c.Kind == crashfs.Open {
+			d.Before(nil)
+			d.Fail(c.N, syscall.ENOENT)
+		}
+	})
+	damage, err := CheckKeyFiles(fsys)
+	require.NoError(t, err)
+	require.Empty(t, damage)
+}
+
+func TestMissingDataKeyIsExplained(t *testing.T) {
+	d := newKeyedDisk(t)
+	id := dataID(filepath.Base(d.paths[0]))
+	find := func(id string, key Key) error {
+		_, err := newRing(d.FS, diskRoot, Keys{key}, ofRepository).find(id, "point")
+		return err
+	}
+	require.NoError(t, find(id, d.key))
+	require.ErrorContains(t, find(id, randomKey()), "point is encrypted with another key")
+	require.ErrorIs(t, find(randomKey().id(), randomKey()), store.ErrCorrupt)
+	d.failEach(crashfs.ReadAt, syscall.EIO)
+	require.ErrorIs(t, find(id, d.key), syscall.EIO)
+}
+
+func TestKeyFilesOfAnotherDataKeyStay(t *testing.T) {
+	d, other := newKeyedDisk(t), newKeyedDisk(t)
+	for _, path := range other.paths {
+		require.NoError(t, d.WriteFile(path, must(other.ReadFile(path))))
+	}
+	before := d.Files()
+	require.NoError(t, Own(d.repository(t, d.key), false))
+	require.Equal(t, before, d.Files())
+	damage, err := CheckKeyFiles(d.repository(t, d.key))
+	require.NoError(t, err)
+	require.Empty(t, damage)
+}
+
+func TestContextKeepsItsKeysIfThereAreNoOthers(t *testing.T) {
+	ctx := With(t.Context(), Keys{randomKey()})
+	require.Len(t, From(With(ctx, nil)), 1)
+}
+
+func TestNoDataKeyReplacesALostOne(t *testing.T) {
+	d := newKeyedDisk(t)
+	for _, path := range d.paths {
+		require.NoError(t, d.Remove(path))
+	}
+	fsys := d.repository(t, d.key)
+	require.ErrorIs(t, Own(fsys, false), ErrLostKey)
+	_, err := fsys.Create(filepath.Join(diskRoot, "point"))
+	require.ErrorIs(t, err, ErrLostKey)
+	require.Empty(t, d.Files())
+}
+
+func TestUnreadableKeyFilesAreNotLost(t *testing.T) {
+	d := newKeyedDisk(t)
+	d.failEach(crashfs.Open, syscall.EACCES)
+	_, err := Repository(d.FS, diskRoot, Keys{d.key}, true)
+	require.ErrorIs(t, err, syscall.EACCES)
+}
+
+func TestKeyIsACopyOfItsSecret(t *testing.T) {
+	secret := randomBytes(KeyLen)
+	key := NewKey(secret)
+	id := key.id()
+	clear(secret)
+	require.Equal(t, id, key.id())
+}
+
+func TestBelowReturnsTheDisk(t *testing.T) {
+	d := newKeyedDisk(t)
+	require.Same(t, d.FS, Below(d.repository(t, d.key)))
+	require.Same(t, d.FS, Below(d.FS))
+}
