@@ -3,6 +3,7 @@ package shred
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -43,7 +44,7 @@ func TestUnionKeepsTheLatestMarkOfEachPattern(t *testing.T) {
 func TestRevisionsMergeAndForgetTheOldest(t *testing.T) {
 	rs := Revisions(nil).With([]uint64{7, 3, 4}).With([]uint64{5, 4})
 	assert.Equal(t, Revisions{{3, 5}, {7, 7}}, rs)
-	assert.True(t, rs.Contain(4, 5))
+	assert.True(t, rs.Contain(4, 5) && rs.Contain(3, 5))
 	assert.False(t, rs.Contain(2, 3) || rs.Contain(5, 7) || rs.Contain(8, 8))
 	for i := range uint64(maxRanges - 1) {
 		rs = rs.With([]uint64{10 + 2*i})
@@ -85,4 +86,49 @@ func TestFilter(t *testing.T) {
 		assert.False(t, f.Covers("other", c.revision, c.created), name)
 	}
 	assert.Nil(t, NewFilter(State{}, Source{}))
+}
+
+func TestRevisionDecidesInTheTickOfAShred(t *testing.T) {
+	marks := Of("k", Mark{At: 100, Revision: 10})
+	for name, f := range map[string]*Filter{
+		"its own mark":        NewFilter(State{Created: 1, Own: marks, Saved: 200}),
+		"an earlier namesake": NewFilter(State{Created: 2, Point: 4, Saved: 200}, Source{Created: 1, Marks: marks, Point: 5}),
+	} {
+		assert.True(t, f.Covers("k", 10, 100), name)
+		assert.False(t, f.Covers("k", 11, 100), name)
+	}
+}
+
+func TestNamesakeInThePointOfAMarkIsALaterOne(t *testing.T) {
+	source := Source{Created: 1, Marks: Of("k", Mark{At: 100, Revision: 10}), Point: 5}
+	assert.False(t, NewFilter(State{Created: 2, Point: 5, Saved: 60}, source).Covers("k", 1, 50))
+}
+
+func TestMarksAreSplitByTimeAndIntoParts(t *testing.T) {
+	first := Of("a", Mark{At: 1, Revision: 7})
+	all := Union(first, Of("b", Mark{At: 2}), Of("c.>", Mark{At: 3}))
+	assert.Equal(t, first, all.Before(2))
+	assert.Equal(t, all, Union(slices.Collect(all.InParts(1))...))
+	for part := range all.InParts(1) {
+		assert.Equal(t, 1, part.Len())
+		break
+	}
+}
+
+func TestLaterShredOfAPatternCoversWhatWasWrittenSince(t *testing.T) {
+	state := State{Created: 1, Own: Of("k", Mark{At: 100, Revision: 10}), Saved: 200}
+	assert.True(t, NewFilter(state, Live(1, Of("k", Mark{At: 300, Revision: 20}))).Covers("k", 15, 150))
+}
+
+func TestLastRevisionOfAShredIsCoveredAfterAWrongClock(t *testing.T) {
+	f := NewFilter(State{Created: 1, Saved: 900}, Live(1, Of("k", Mark{At: 100, Revision: 10})))
+	assert.True(t, f.Covers("k", 10, 800))
+	assert.False(t, f.Covers("k", 11, 800))
+}
+
+func TestStoredShapesAndChecksum(t *testing.T) {
+	for pattern, shape := range map[string]string{"user.7": "", "user.7.>": "..>", "user.*.mail": ".*."} {
+		assert.Contains(t, Of(pattern, Mark{}), shape)
+	}
+	assert.NotEqual(t, Of("a", Mark{At: 1}).Sum(), Of("a", Mark{At: 2}).Sum())
 }
