@@ -24,7 +24,7 @@ import (
 
 const (
 	dir     = "db"
-	buckets = 10
+	buckets = 16
 	fsync   = time.Millisecond
 )
 

@@ -23,7 +23,7 @@ const (
 
 // buckets are the buckets of all workloads. Each has a model of its own, in which it is the default
 // bucket, so that their operations can run concurrently.
-var buckets = strings.Fields("a b c d e f g h i j k l m n o p")
+var buckets = strings.Fields("a b c d e f g h i j k l m n o p q r s t u v w x")
 
 // fewBuckets is the number of buckets that a workload uses unless it is crowded.
 const fewBuckets = 3

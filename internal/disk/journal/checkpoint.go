@@ -12,6 +12,7 @@ import (
 
 	"github.com/revkv/kv/internal/base/atonce"
 	"github.com/revkv/kv/internal/disk/fsutil"
+	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore/vfs"
 )
 
@@ -83,8 +84,11 @@ func (w *Writer) Evict(ctx context.Context, dir string) error {
 		return nil
 	}
 	return w.maintenanceMu.Detach(ctx, func() error {
-		if w.closed || !w.has(bucket) {
+		if !w.has(bucket) {
 			return nil
+		}
+		if w.closed { // and its checkpoint has failed
+			return store.ErrClosed
 		}
 		if err := w.checkpoint()[bucket]; err != nil {
 			return fmt.Errorf("remove the copies from the journal: %w", err)

@@ -17,7 +17,7 @@ import (
 const (
 	// minSharing is the number of buckets that must wait for the disk at once before they share a
 	// sync. Fewer syncs overlap well, and waiting for a shared one takes longer (BenchmarkSharing).
-	minSharing = 6
+	minSharing = 12
 	// maxFrame is the size of the largest frame that is worth writing twice.
 	maxFrame = 64 << 10
 )

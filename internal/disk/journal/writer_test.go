@@ -203,6 +203,9 @@ func TestCheckpointKeepsOnlyTheBucketsThatNeedTheJournal(t *testing.T) {
 		calls := w.disk.Calls()
 		require.ErrorIs(t, w.Evict(t.Context(), "2-b"), syscall.EIO)
 		require.Equal(t, calls, w.disk.Calls(), "the same frames are not copied again")
+
+		require.False(t, w.Close())
+		require.ErrorIs(t, w.Evict(t.Context(), "2-b"), store.ErrClosed)
 	})
 }
 
