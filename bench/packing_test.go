@@ -33,8 +33,8 @@ func BenchmarkCollection(b *testing.B) {
 		{name: "ttl", history: 1, revisions: 2, options: []kv.PutOption{kv.KeyTTL(time.Hour)}},
 		{name: "1-of-10", history: 10, revisions: 1},
 		{name: "3-of-10", history: 10, revisions: 3},
-		{name: "4-of-4", history: 4, revisions: 5},
-		{name: "10-of-10", history: 10, revisions: 11}, // too long to be packed
+		{name: "10-of-10", history: 10, revisions: 11},
+		{name: "11-of-64", history: 64, revisions: 11}, // too long to be packed
 	} {
 		b.Run("shape="+s.name, func(b *testing.B) {
 			each(b, []string{"kv", "map"}, func(b *testing.B, engine string) {
@@ -53,12 +53,13 @@ func BenchmarkCollection(b *testing.B) {
 }
 
 // BenchmarkPacking reports the CPU time for each key of the calls that unpack or copy packed keys, in
-// a directory whose keys have full histories. Those of up to four revisions are packed.
+// a directory whose keys have full histories. Those of up to ten revisions are packed. A run
+// of a few seconds is needed to include the collections that this saves.
 func BenchmarkPacking(b *testing.B) {
 	const batchLen = 1000
 	keys, value := size(50_000), make([]byte, valueSize)
 	names, rng := recordKeys(keys), rand.New(rand.NewPCG(1, 2))
-	for _, depth := range []uint8{1, 4, 5, 10} {
+	for _, depth := range []uint8{1, 3, 10, 11} {
 		b.Run(fmt.Sprintf("engine=kv/history=%d", depth), func(b *testing.B) {
 			bucket := shape{history: depth, revisions: int(depth)}.fill(b, keys)
 			run := func(name string, n int, step func() error) {
