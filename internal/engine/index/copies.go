@@ -25,8 +25,9 @@ func (found place) record() record { return found.shard.bytes[found.offset:] }
 // Version.dropped of a copy has the flag copied. It is greater than the number of any snapshot: each
 // one that finds a copy sees it, because all versions of a record are kept.
 //
-// A copy from a batch also has the value of packedLogs.unpacks from before its lookup. While that stays
-// the same, its record is current, so IsKept and Head need no lookup (BenchmarkPacking).
+// A copy from [Snapshot.NextBatch] also has the value of packedLogs.unpacks from before its lookup.
+// While that stays the same, its record is current, so IsKept and Head need no lookup
+// (BenchmarkPacking). Other copies have 0 there, which unpacks never is.
 const (
 	copied      = 1 << 63
 	copyOfHead  = 1 << 62 // the version is the newest of its record
