@@ -129,18 +129,26 @@ func (r *revisionIndex) noteEmpty() {
 
 // countAfter returns how many versions with a greater revision are kept. The lock is held.
 func (r *revisionIndex) countAfter(revision uint64) (n int) {
-	nextBlock := revision/blockSize + 1
-	last := nextBlock*blockSize - 1
-	for v := range r.between(revision, last) {
-		if v.IsKept() {
-			n++
-		}
-	}
 	blocks := r.all()
-	for _, b := range blocks[searchBlocks(blocks, nextBlock):] {
+	blocks = blocks[searchBlocks(blocks, revision/blockSize):]
+	if len(blocks) > 0 && blocks[0].number == revision/blockSize {
+		for later := revision + 1; later%blockSize != 0; later++ {
+			if r.isKept(&blocks[0], later) {
+				n++
+			}
+		}
+		blocks = blocks[1:]
+	}
+	for _, b := range blocks {
 		n += b.kept()
 	}
 	return n
+}
+
+// isKept reports whether a revision of a block has a kept version. It usually needs no lookup, which
+// would copy a packed version. The lock is held.
+func (r *revisionIndex) isKept(b *block, revision uint64) bool {
+	return b.hash(revision).Load() != 0 && (b.retained == 0 || r.at(revision).IsKept())
 }
 
 // lastMissing returns the greatest revision with after < revision <= last whose version is not kept,
@@ -154,7 +162,7 @@ func (r *revisionIndex) lastMissing(after, last uint64) uint64 {
 		b := &blocks[i]
 		lower := max(b.number*blockSize, after+1) - 1
 		for ; last > lower && b.kept() < blockSize; last-- {
-			if b.hash(last).Load() == 0 || b.retained > 0 && !r.at(last).IsKept() {
+			if !r.isKept(b, last) {
 				return last
 			}
 		}
