@@ -79,6 +79,7 @@ func TestFrozenServerIsLeftBesideABusyPublisher(t *testing.T) {
 		link := &distantLink{server: c.server}
 		js := link.connectNear(c.T)
 		followers["replica"](c, js, "b")
+		time.Sleep(300 * time.Millisecond) // events of the same instant as a sample have no order
 		for second := range 35 {
 			if second == 10 {
 				link.Mute()
