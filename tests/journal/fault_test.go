@@ -247,6 +247,11 @@ func TestFullDiskCanBeFreed(t *testing.T) {
 					for err == nil {
 						err = s.write(20, 0)
 					}
+					require.NotErrorIs(t, err, kv.ErrReadOnly)
+					synctest.Wait()
+					for err = nil; err == nil; { // the other writers may have begun a new journal after the failure
+						err = s.put(0)
+					}
 					require.ErrorIs(t, err, syscall.ENOSPC)
 					require.NotErrorIs(t, err, kv.ErrReadOnly)
 					require.False(t, hasJournal(s.disk), "a write has failed while the journal took space")
