@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"runtime"
 	"testing"
@@ -66,6 +67,12 @@ func BenchmarkPacking(b *testing.B) {
 				b.Run("call="+name, func(b *testing.B) { reportCPUTime(b, n, func() { require.NoError(b, step()) }) })
 			}
 			run("Watch", keys, func() error { return watchAll(b.Context(), bucket, keys) })
+			run("Export", keys*int(depth), func() error { return bucket.Export(b.Context(), io.Discard) })
+			run("EntriesAt", keys, func() (err error) {
+				for _, err = range bucket.EntriesAt(b.Context(), ">", uint64(keys*int(depth)-1)) {
+				}
+				return err
+			})
 			run("Put", batchLen, func() (err error) {
 				for i := 0; i < batchLen && err == nil; i++ {
 					_, err = bucket.Put(b.Context(), names[rng.IntN(keys)], value)

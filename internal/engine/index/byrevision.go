@@ -232,7 +232,7 @@ func (r *revisionIndex) between(after, last uint64) iter.Seq[*Version] {
 // nextBatch is next for several versions. It fills a prefix of buffer with the linked versions with
 // after < revision <= upTo, where upTo is greater than after and at most last. The batch can be
 // empty before last is reached.
-func (r *revisionIndex) nextBatch(buffer []*Version, after, last uint64, selected *Selection) (batch []*Version, upTo uint64) {
+func (r *revisionIndex) nextBatch(buffer []*Version, copies *Copies, after, last uint64, selected *Selection) (batch []*Version, upTo uint64) {
 	blocks := r.all()
 	i := searchBlocks(blocks, (after+1)/blockSize)
 	if i == len(blocks) || blocks[i].number*blockSize > last {
@@ -244,7 +244,6 @@ func (r *revisionIndex) nextBatch(buffer []*Version, after, last uint64, selecte
 	hashes := b.hashes[first%blockSize : upTo%blockSize+1]
 	r.prefetchSlots(hashes)
 	batch = buffer[:0]
-	var copies copyBatch
 	for i := range hashes {
 		hash, revision := hashes[i].Load(), first+uint64(i)
 		if hash == 0 {
@@ -252,7 +251,7 @@ func (r *revisionIndex) nextBatch(buffer []*Version, after, last uint64, selecte
 		}
 		v, found := r.table.at(hash, revision)
 		if found.isPacked() {
-			v = copies.copySelected(found, revision, selected, len(hashes)-i)
+			v = copies.selected(found, revision, selected, len(hashes)-i)
 		}
 		if v != nil {
 			batch = append(batch, v)

@@ -1,13 +1,11 @@
 package index
 
 import (
+	"cmp"
 	"iter"
 	"math"
 	"strings"
-	"sync"
 	"unsafe"
-
-	"github.com/revkv/kv/internal/base/subject"
 )
 
 // This file reads the logs that packed.go has packed. It takes no lock.
@@ -25,26 +23,25 @@ func (found place) record() record { return found.shard.bytes[found.offset:] }
 // Version.dropped of a copy has the flag copied. It is greater than the number of any snapshot: each
 // one that finds a copy sees it, because all versions of a record are kept.
 //
-// A copy from [Snapshot.NextBatch] also has the value of packedLogs.unpacks from before its lookup.
-// While that stays the same, its record is current, so IsKept and Head need no lookup
+// A copy from a listing also has the value of packedLogs.unpacks from before its lookup. While that
+// stays the same, its record is current, so IsKept, Head and HistoryFrom need no lookup
 // (BenchmarkPacking). Other copies have 0 there, which unpacks never is.
-const (
-	copied      = 1 << 63
-	copyOfHead  = 1 << 62 // the version is the newest of its record
-	unpacksMask = copyOfHead - 1
-)
+const copied = 1 << 63
 
 func (v *Version) isCopy() bool { return v.dropped.Load() >= copied }
 
 // isCurrent reports whether the record of a copy is certainly unchanged.
-func (p *packedLogs) isCurrent(v *Version) bool {
-	dropped := v.dropped.Load()
-	return dropped >= copied && dropped&unpacksMask == p.unpacks.Load()
-}
+func (p *packedLogs) isCurrent(v *Version) bool { return v.dropped.Load() == copied|p.unpacks.Load() }
+
+// headOfCurrent returns the newest version of the key of a current copy. It is linked to that copy.
+func (v *Version) headOfCurrent() *Version { return cmp.Or(v.ring, v) }
 
 // setDropped sets the field of a version that is not shared yet. Store would wait for all cache misses
 // (BenchmarkScan).
 func (v *Version) setDropped(dropped uint64) { *(*uint64)(unsafe.Pointer(&v.dropped)) = dropped }
+
+// setOlder is like setDropped.
+func (v *Version) setOlder(older *Version) { *(**Version)(unsafe.Pointer(&v.older)) = older }
 
 // Is reports whether two versions, which can be nil, are the same or copies of the same. It takes
 // the place of ==, which TestVersionsAreNotComparedByAddress rejects.
@@ -64,6 +61,34 @@ func (found place) copyTo(v *Version, i int) {
 	v.kept = uint8(r.versions() - i)
 	v.log = &found.shard.logs.log
 	v.setDropped(copied)
+}
+
+// copyLog makes new versions copies of consecutive ones from a position of the record on. Each is
+// linked to the next, and by its ring to the first.
+func (found place) copyLog(log []Version, first int, key string, dropped uint64) {
+	for i := range log {
+		v := &log[i]
+		found.copyTo(v, first+i)
+		v.Key = key
+		v.setDropped(dropped)
+		if i > 0 {
+			v.ring = &log[0]
+			log[i-1].setOlder(v)
+		}
+	}
+}
+
+// historyUpTo returns a copy of the newest version, linked to the older ones as far as the first that
+// is not newer than a revision.
+func (found place) historyUpTo(revision uint64) *Version {
+	r := found.record()
+	last, ok := r.upTo(revision)
+	if !ok {
+		last = r.versions() - 1
+	}
+	log := make([]Version, last+1)
+	found.copyLog(log, 0, strings.Clone(r.key()), copied)
+	return &log[0]
 }
 
 // copyUpTo makes a new version a copy of the newest one up to a revision, which the record has.
@@ -96,8 +121,8 @@ func (p *packedLogs) search(key string) (newest *Version, found place) {
 // head returns the newest version of a key whose log was packed, or nil. That can be known, which
 // is nil or a version of the key.
 func (p *packedLogs) head(key string, known *Version) *Version {
-	if known != nil && known.dropped.Load()&copyOfHead != 0 && p.isCurrent(known) {
-		return known
+	if known != nil && p.isCurrent(known) {
+		return known.headOfCurrent()
 	}
 	newest, found := p.search(key)
 	switch {
@@ -161,43 +186,8 @@ func (v *Version) logUpTo(revision uint64) *Version {
 		return nil
 	}
 	copies := make([]Version, found.record().versions()-first)
-	for i := range copies {
-		found.copyTo(&copies[i], first+i)
-		copies[i].Key = v.Key
-		if i > 0 {
-			copies[i-1].older.Store(&copies[i])
-		}
-	}
+	found.copyLog(copies, first, v.Key, copied)
 	return &copies[0]
-}
-
-// A copyBatch allocates the copies for a batch of reads at once (BenchmarkScan).
-type copyBatch struct {
-	versions []Version
-	keys     strings.Builder
-}
-
-// maxSharedKeys is how many bytes of keys share an allocation. A caller that keeps one keeps all.
-const maxSharedKeys = 512
-
-// next returns a new version, given how many are needed at most.
-func (b *copyBatch) next(needed int) *Version {
-	if len(b.versions) == 0 {
-		b.versions = make([]Version, min(needed, ReadAhead/4))
-	}
-	v := &b.versions[0]
-	b.versions = b.versions[1:]
-	return v
-}
-
-// clone returns a copy of a key, given how many are needed at most.
-func (b *copyBatch) clone(key string, needed int) string {
-	if b.keys.Len()+len(key) > b.keys.Cap() {
-		b.keys.Reset()
-		b.keys.Grow(max(min(needed*len(key), maxSharedKeys), len(key)))
-	}
-	b.keys.WriteString(key)
-	return b.keys.String()[b.keys.Len()-len(key):]
 }
 
 // BorrowAll is All for a caller that uses neither a version nor its key after the next one
@@ -212,95 +202,6 @@ func (x *Index) BorrowAll(yield func(*Version) bool) {
 		}
 		if !yield(newest) {
 			return
-		}
-	}
-}
-
-// borrowedCopies is the memory of a scan whose caller keeps no version.
-type borrowedCopies struct {
-	versions [ReadAhead]Version
-	used     int
-}
-
-var copyPool = sync.Pool{New: func() any { return new(borrowedCopies) }}
-
-// take returns the memory for the next batch, which replaces the last. A nil c has none.
-func (c *borrowedCopies) take(n int) []Version {
-	if c == nil {
-		return nil
-	}
-	c.used = max(c.used, n)
-	return c.versions[:n]
-}
-
-func (c *borrowedCopies) release() {
-	clear(c.versions[:c.used])
-	c.used = 0
-	copyPool.Put(c)
-}
-
-// A Selection lets [Snapshot.NextBatch] skip versions that it would have to copy.
-type Selection struct {
-	Patterns *subject.Set // nil for all keys
-	Newest   bool         // only the newest version of each key in the snapshot is needed
-
-	revision uint64      // of the snapshot
-	logs     *packedLogs // of its index before the lookups, or nil
-	unpacks  uint64      // of logs then
-}
-
-// copySelected returns a copy of a packed revision, or nil if it is not selected.
-func (b *copyBatch) copySelected(found place, revision uint64, s *Selection, needed int) *Version {
-	r := found.record()
-	i, _ := r.upTo(revision)
-	isOutdated := i > 0 && r.entry(i-1).revision() <= s.revision
-	if s.Newest && isOutdated || s.Patterns != nil && !s.Patterns.Match(r.key()) {
-		return nil
-	}
-	v := b.next(needed)
-	found.copyTo(v, i)
-	v.Key = b.clone(r.key(), needed)
-	switch {
-	case found.shard.logs != s.logs: // packing has started meanwhile
-	case i == 0:
-		v.setDropped(copied | copyOfHead | s.unpacks)
-	default:
-		v.setDropped(copied | s.unpacks)
-	}
-	return v
-}
-
-// replaceStubs replaces each stub among the heads of items by the newest version of its key. It
-// takes one step for all items at a time, so that their cache misses overlap (BenchmarkScan). It
-// overwrites the copies of a buffer, unless that is nil.
-func (t *hashTable) replaceStubs(items []item, heads []*Version, buffer []Version) {
-	var hashes [ReadAhead]uint32
-	var places [ReadAhead]place
-	prefetchKeys(items)
-	for i, head := range heads {
-		if head.isStub() {
-			hashes[i] = HashOf(items[i].key)
-			t.prefetch(hashes[i])
-		}
-	}
-	for i, hash := range hashes[:len(heads)] {
-		if hash != 0 {
-			places[i] = t.prefetchLog(hash)
-		}
-	}
-	copies := copyBatch{versions: buffer}
-	for i, hash := range hashes[:len(heads)] {
-		if hash == 0 {
-			continue
-		}
-		key, found := items[i].key, places[i]
-		if !found.isPacked() || found.record().key() != key {
-			heads[i], found = t.search(hash, key)
-		}
-		if found.isPacked() {
-			heads[i] = copies.next(len(heads) - i)
-			found.copyTo(heads[i], 0)
-			heads[i].Key = key
 		}
 	}
 }

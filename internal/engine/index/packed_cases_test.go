@@ -25,7 +25,7 @@ func TestBatchOfPackedVersionsHasTheSelectedOnes(t *testing.T) {
 	write(x, store.Put, "b")
 	require.Equal(t, []string{"a", "b"}, packedKeys(x))
 	read := func(selected Selection) map[uint64]string {
-		batch, _ := s.NextBatch(make([]*Version, ReadAhead), 0, selected)
+		batch, _ := s.NextBatch(make([]*Version, ReadAhead), nil, 0, selected)
 		keys := map[uint64]string{}
 		for _, v := range batch {
 			keys[v.Revision] = v.Key
@@ -110,7 +110,7 @@ func TestStubIsReplacedWhetherOrNotItsLogIsPacked(t *testing.T) {
 	require.Equal(t, []string{"a"}, packedKeys(x))
 	logs := x.table.packed.Load()
 	heads := []*Version{&logs.stub, &logs.stub, &logs.stub, x.Newest("b")}
-	x.table.replaceStubs([]item{{"a", &logs.log}, {"b", &logs.log}, {"removed", &logs.log}, {key: "b"}}, heads, nil)
+	x.table.replaceStubs([]item{{"a", &logs.log}, {"b", &logs.log}, {"removed", &logs.log}, {key: "b"}}, heads, false, nil)
 	require.Equal(t, []uint64{1, 2}, revisionsOf(heads[:2]))
 	require.Nil(t, heads[2])
 	require.Same(t, x.Newest("b"), heads[3], "it was no stub")
@@ -159,7 +159,7 @@ func TestStubIsNotReplacedByAnotherKeyOfItsHash(t *testing.T) {
 	require.True(t, adds(x, HashOf("removed"), &Version{Key: "other", Op: store.Put, Revision: 1}))
 	logs := x.table.packed.Load()
 	heads := []*Version{&logs.stub}
-	x.table.replaceStubs([]item{{"removed", &logs.log}}, heads, nil)
+	x.table.replaceStubs([]item{{"removed", &logs.log}}, heads, false, nil)
 	require.Nil(t, heads[0])
 }
 
@@ -204,6 +204,47 @@ func TestLogAboveTheLimitIsNeverPacked(t *testing.T) {
 	require.Empty(t, packedKeys(x))
 }
 
-func TestScanThatBorrowsNothingGetsNoSharedMemory(t *testing.T) {
-	require.Nil(t, (*borrowedCopies)(nil).take(1))
+func TestLoadGrowsRecordsInPlace(t *testing.T) {
+	x := newPackingIndex(maxPacked, atOncePolicy)
+	const hash = 1 // all records are neighbours
+	want := map[string][]uint64{}
+	for i, key := range strings.Split("a b a a b c a b b a a c a a a b a d", " ") {
+		revision := uint64(i + 1)
+		require.True(t, adds(x, hash, &Version{Key: key, Op: store.Put, Revision: revision}))
+		want[key] = slices.Insert(want[key], 0, revision)
+		for key, revisions := range want {
+			_, found := x.table.search(hash, key)
+			var got []uint64
+			for i := range found.record().versions() {
+				got = append(got, found.record().entry(i).revision())
+			}
+			require.Equal(t, revisions, got, key)
+		}
+		require.NoError(t, x.checkArenas())
+	}
+}
+
+func TestCopiesOfABatchAreReusedAndFollowLaterWrites(t *testing.T) {
+	x := newPackingIndex(3, atOncePolicy)
+	write(x, store.Put, "a", "b", "a", "a")
+	s, lent := snapshotOf(x), new(Copies)
+	first := func(after uint64) *Version {
+		batch, _ := s.NextBatch(make([]*Version, 1), lent, after, Selection{})
+		return batch[0]
+	}
+	historyFrom := func(v *Version) []uint64 {
+		return revisionsOf(x.HistoryFrom(nil, v, func() {}, func(*Version) bool { return false }))
+	}
+	v := first(0)
+	require.Equal(t, []uint64{4, 3, 1}, historyFrom(v))
+	require.EqualValues(t, 4, v.Head().Revision)
+	earlier, key := v.Head(), v.Key
+	require.Same(t, earlier, first(1))
+	require.Nil(t, earlier.Older(), "it is b now")
+	require.Equal(t, "a", key)
+
+	v = first(2)
+	write(x, store.Put, "a")
+	require.Equal(t, []uint64{5, 4, 3}, historyFrom(v))
+	require.EqualValues(t, 5, v.Head().Revision)
 }

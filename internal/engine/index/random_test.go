@@ -103,7 +103,7 @@ func (m *model) checkHeldVersions(t *testing.T) {
 	if len(m.kept) > 0 {
 		v := m.kept[m.IntN(len(m.kept))]
 		s := snapshotOf(m.index)
-		batch, _ := s.NextBatch(make([]*Version, 1), v.Revision-1, Selection{})
+		batch, _ := s.NextBatch(make([]*Version, 1), nil, v.Revision-1, Selection{})
 		m.index.Close(s)
 		m.held = append(m.held, v, m.index.At(v.Revision), batch[0])
 	}
@@ -197,7 +197,7 @@ func (m *model) openOrCloseSnapshot(t *testing.T, published []*Version) {
 
 	var got, batch []*Version
 	for upTo := uint64(0); upTo < s.revision; {
-		batch, upTo = s.NextBatch(make([]*Version, ReadAhead), upTo, Selection{})
+		batch, upTo = s.NextBatch(make([]*Version, ReadAhead), nil, upTo, Selection{})
 		got = append(got, batch...)
 	}
 	require.Equal(t, revisionsOf(s.want), revisionsOf(got))

@@ -37,6 +37,8 @@ func (r record) key() string { return unsafe.String(&r[recordHead], r.keyLength(
 
 func (r record) entry(i int) *entry { return (*entry)(r[recordHead+r.keyLength()+i*entrySize:]) }
 
+func (r record) entries() []byte { return r[recordHead+r.keyLength() : r.size()] }
+
 // prefetch loads the first bytes of the record into the CPU cache.
 func (r record) prefetch(bytes int) { prefetch.Slice(r[:min(len(r), bytes)]) }
 
@@ -85,15 +87,15 @@ func (e *entry) decode(v *Version) {
 	v.Op, v.Flags, v.Traits = e.op(), store.Operation(e[37]), Traits(e[38])
 }
 
-// An arena holds the records of one shard of the hash table. Each of its bytes is written once. A
-// full arena is copied without its garbage, and the collector frees the old one after its last
-// reader. So readers need no lock.
+// An arena holds the records of one shard of the hash table. After the load, each of its bytes is
+// written once. A full arena is copied without its garbage, and the collector frees the old one after
+// its last reader. So readers need no lock.
 type arena struct {
 	bytes []byte      // nil if the shard has no records
 	logs  *packedLogs // to which the records belong
 
 	end     int // the offset of the next record
-	garbage int // the bytes of the records to which no slot refers
+	garbage int // the bytes before end that belong to no record of a slot
 }
 
 const (
@@ -115,6 +117,19 @@ func (a *arena) allocate(size int) (r record, offset uint32) {
 	start := a.end
 	a.end += size
 	return a.bytes[start:a.end], uint32(start)
+}
+
+// growInPlace gives a record an unset newest entry if spare room follows it, and reports whether it
+// has. That room is zero, which the first byte of a record never is.
+func (a *arena) growInPlace(offset uint32) bool {
+	r := record(a.bytes[offset:a.end])
+	if r.size() == len(r) || r[r.size()] != 0 {
+		return false
+	}
+	r[0]++
+	copy(r.entries()[entrySize:], r.entries())
+	a.garbage -= entrySize
+	return true
 }
 
 // compact replaces a shard by one whose arena has no garbage, and room for at least so many more

@@ -60,7 +60,7 @@ type Reader interface {
 	// NewestOf returns the newest version of the key of v. It can be nil if the view is closed.
 	NewestOf(v *index.Version) *index.Version
 	// NextBatch returns the first versions of VersionsAfter, and up to which revision it has read.
-	NextBatch(buffer []*index.Version, after uint64, p *subject.Set, history bool) ([]*index.Version, uint64)
+	NextBatch(buffer []*index.Version, lent *index.Copies, after uint64, p *subject.Set, history bool) ([]*index.Version, uint64)
 	// VersionsAfter yields the matching versions after a revision, in revision order.
 	VersionsAfter(after uint64, p *subject.Set, history bool) iter.Seq[*index.Version]
 	// VersionsOf yields the matching versions in key order.

@@ -1,0 +1,138 @@
+package index
+
+import (
+	"strings"
+	"sync"
+
+	"github.com/revkv/kv/internal/base/subject"
+)
+
+// This file copies packed versions for listings, a batch at a time. It takes no lock.
+
+// Copies is the memory for the copies of a batch. A caller that needs a version only until its next
+// batch lends the same Copies to each, and so allocates nothing but keys (BenchmarkPacking).
+type Copies struct {
+	versions []Version
+	used     int
+	isLent   bool
+	keys     strings.Builder // never overwritten
+
+	logs    *packedLogs // of the index before the lookups of the batch, or nil
+	unpacks uint64      // of logs then
+}
+
+// scanCopies spares short scans the allocation (BenchmarkScan).
+var scanCopies = sync.Pool{New: func() any { return new(Copies) }}
+
+// forBatch returns the memory for a batch, before its lookups. That is c, whose earlier copies
+// become invalid, or the zero Copies own if c is nil.
+func (c *Copies) forBatch(t *hashTable, own *Copies) *Copies {
+	if c == nil {
+		c = own
+	} else {
+		c.discard()
+		c.isLent = true
+	}
+	if c.logs = t.packed.Load(); c.logs != nil {
+		c.unpacks = c.logs.unpacks.Load()
+	}
+	return c
+}
+
+func (c *Copies) discard() {
+	clear(c.versions[:c.used])
+	c.used, c.logs = 0, nil
+}
+
+// maxSharedCopies and maxSharedKeys (in bytes) limit what shares an allocation, because a caller that
+// keeps one copy or key keeps all.
+const (
+	maxSharedCopies = ReadAhead / 4
+	maxSharedKeys   = 512
+)
+
+// newest returns linked copies of the n newest versions of a record, given how many records are
+// left in the batch.
+func (c *Copies) newest(found place, n int, key string, left int) []Version {
+	if c.used+n > len(c.versions) {
+		size := max(n, min(left, maxSharedCopies))
+		if c.isLent {
+			size = max(n*left, 2*len(c.versions))
+		}
+		c.versions, c.used = make([]Version, size), 0
+	}
+	log := c.versions[c.used:][:n]
+	c.used += n
+	dropped := uint64(copied)
+	if found.shard.logs == c.logs { // or else packing has started meanwhile
+		dropped |= c.unpacks
+	}
+	found.copyLog(log, 0, key, dropped)
+	return log
+}
+
+// clone returns a copy of a key, given how many are left in the batch.
+func (c *Copies) clone(key string, left int) string {
+	if c.keys.Len()+len(key) > c.keys.Cap() {
+		c.keys.Reset()
+		c.keys.Grow(max(min(left*len(key), maxSharedKeys), len(key)))
+	}
+	c.keys.WriteString(key)
+	return c.keys.String()[c.keys.Len()-len(key):]
+}
+
+// A Selection lets [Snapshot.NextBatch] skip versions that it would have to copy.
+type Selection struct {
+	Patterns *subject.Set // nil for all keys
+	Newest   bool         // only the newest version of each key in the snapshot is needed
+
+	revision uint64 // of the snapshot
+}
+
+// selected returns a copy of a packed revision, or nil if it is not selected.
+func (c *Copies) selected(found place, revision uint64, s *Selection, left int) *Version {
+	r := found.record()
+	i, _ := r.upTo(revision)
+	isOutdated := i > 0 && r.entry(i-1).revision() <= s.revision
+	if s.Newest && isOutdated || s.Patterns != nil && !s.Patterns.Match(r.key()) {
+		return nil
+	}
+	return &c.newest(found, i+1, c.clone(r.key(), left), left)[i]
+}
+
+// replaceStubs replaces each stub among the heads of items by the newest version of its key, with the
+// older ones if the caller reads these. It takes one step for all items at a time, so that their cache
+// misses overlap (BenchmarkScan). Lent can be nil.
+func (t *hashTable) replaceStubs(items []item, heads []*Version, older bool, lent *Copies) {
+	var hashes [ReadAhead]uint32
+	var places [ReadAhead]place
+	copies := lent.forBatch(t, new(Copies))
+	prefetchKeys(items)
+	for i, head := range heads {
+		if head.isStub() {
+			hashes[i] = HashOf(items[i].key)
+			t.prefetch(hashes[i])
+		}
+	}
+	for i, hash := range hashes[:len(heads)] {
+		if hash != 0 {
+			places[i] = t.prefetchLog(hash)
+		}
+	}
+	for i, hash := range hashes[:len(heads)] {
+		if hash == 0 {
+			continue
+		}
+		key, found := items[i].key, places[i]
+		if !found.isPacked() || found.record().key() != key {
+			heads[i], found = t.search(hash, key)
+		}
+		if found.isPacked() {
+			n := 1
+			if older {
+				n = found.record().versions()
+			}
+			heads[i] = &copies.newest(found, n, key, len(heads)-i)[0]
+		}
+	}
+}
