@@ -568,6 +568,7 @@ func TestEachBucketCanDeleteAfterARestartOnAFullDiskWithAKey(t *testing.T) {
 				b, err := db.EnsureBucket(t.Context(), kv.Config{Bucket: fmt.Sprint("b", i)})
 				require.NoError(t, err)
 				require.NoError(t, do(b), "bucket %d", i)
+				synctest.Wait() // a compaction in progress borrows space too
 			}
 			require.NoError(t, db.Close())
 		}
@@ -577,6 +578,9 @@ func TestEachBucketCanDeleteAfterARestartOnAFullDiskWithAKey(t *testing.T) {
 			used += f.Size
 		}
 		disk.SetCapacity(used)
+		reserve, err := disk.ReadFile("db/.reserve")
+		require.NoError(t, err)
+		require.Greater(t, len(reserve), 40*4096, "each bucket needs a new segment, with its header")
 		inEachBucket(func(b *kv.Bucket) error { return errorOf(b.Delete(t.Context(), "k")) })
 	})
 }
