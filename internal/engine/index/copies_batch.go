@@ -51,9 +51,8 @@ const (
 	maxSharedKeys   = 512
 )
 
-// newest returns linked copies of the n newest versions of a record, given how many records are
-// left in the batch.
-func (c *Copies) newest(found place, n int, key string, left int) []Version {
+// take returns n new versions, given how many records are left in the batch.
+func (c *Copies) take(n, left int) []Version {
 	if c.used+n > len(c.versions) {
 		size := max(n, min(left, maxSharedCopies))
 		if c.isLent {
@@ -61,9 +60,13 @@ func (c *Copies) newest(found place, n int, key string, left int) []Version {
 		}
 		c.versions, c.used = make([]Version, size), 0
 	}
-	log := c.versions[c.used:][:n]
 	c.used += n
-	dropped := uint64(copied)
+	return c.versions[c.used-n : c.used]
+}
+
+// newest returns linked copies of the n newest versions of a record.
+func (c *Copies) newest(found place, n int, key string, left int) []Version {
+	log, dropped := c.take(n, left), uint64(copied)
 	if found.shard.logs == c.logs { // or else packing has started meanwhile
 		dropped |= c.unpacks
 	}
@@ -97,7 +100,13 @@ func (c *Copies) selected(found place, revision uint64, s *Selection, left int) 
 	if s.Newest && isOutdated || s.Patterns != nil && !s.Patterns.Match(r.key()) {
 		return nil
 	}
-	return &c.newest(found, i+1, c.clone(r.key(), left), left)[i]
+	key := c.clone(r.key(), left)
+	if i > 0 && !c.isLent { // a caller that keeps this version would keep the newer ones too
+		log := c.take(1, left)
+		found.copyLog(log, i, key, copied)
+		return &log[0]
+	}
+	return &c.newest(found, i+1, key, left)[i]
 }
 
 // replaceStubs replaces each stub among the heads of items by the newest version of its key, with the

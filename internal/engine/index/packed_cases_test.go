@@ -4,6 +4,7 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -244,7 +245,8 @@ func TestCopiesOfABatchAreReusedAndFollowLaterWrites(t *testing.T) {
 	require.Equal(t, "a", key)
 
 	v = first(2)
-	write(x, store.Put, "a")
-	require.Equal(t, []uint64{5, 4, 3}, historyFrom(v))
+	renew := sync.OnceFunc(func() { write(x, store.Put, "a") })
+	history := x.HistoryFrom(nil, v, renew, func(*Version) bool { return false })
+	require.Equal(t, []uint64{5, 4, 3}, revisionsOf(history), "the write precedes the reading of the clock")
 	require.EqualValues(t, 5, v.Head().Revision)
 }
