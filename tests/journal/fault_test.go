@@ -249,8 +249,9 @@ func TestFullDiskCanBeFreed(t *testing.T) {
 					}
 					require.NotErrorIs(t, err, kv.ErrReadOnly)
 					synctest.Wait()
-					for err = nil; err == nil; { // the other writers may have begun a new journal after the failure
-						err = s.put(0)
+					err = nil // the other writers may have begun a new journal after the failure
+					for i := 0; err == nil; i++ {
+						err = s.put(i % buckets)
 					}
 					require.ErrorIs(t, err, syscall.ENOSPC)
 					require.NotErrorIs(t, err, kv.ErrReadOnly)
@@ -266,6 +267,35 @@ func TestFullDiskCanBeFreed(t *testing.T) {
 			})
 		}
 	}
+}
+
+// Sealing a segment takes space for its index, and only the copy after it frees some.
+func TestFailingWritesDoNotDrainTheReserve(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t)
+		for _, b := range s.buckets {
+			for n := range 340 { // with garbage, and with more live bytes than the reserve has
+				_, err := b.Put(t.Context(), fmt.Sprint(n%240), make([]byte, 120))
+				require.NoError(t, err)
+			}
+		}
+		s.disk.SetCapacity(usedBytes(s.disk))
+		reserve := func() int {
+			data, err := s.disk.ReadFile(filepath.Join(dir, ".reserve"))
+			require.NoError(t, err)
+			return len(data)
+		}
+		before := reserve()
+		for _, b := range s.buckets {
+			var err error
+			for n := 0; err == nil; n++ {
+				_, err = b.Put(t.Context(), fmt.Sprint("new.", n), make([]byte, 120))
+			}
+			require.ErrorIs(t, err, syscall.ENOSPC)
+		}
+		synctest.Wait()
+		require.GreaterOrEqual(t, reserve(), before)
+	})
 }
 
 // A full disk fails the fsync of an append and that of its rollback, which stops the bucket.
