@@ -105,7 +105,7 @@ func TestFrozenServerIsNotLeftWithNoReconnect(t *testing.T) {
 // throttle returns an edit that delays traffic to 20 kB/s while isSlow is set.
 func throttle(isSlow *atomic.Bool) func([]byte) []byte {
 	return func(data []byte) []byte {
-		if isSlow.Load() {
+		if isSlow.Load() && len(data) > 1000 { // a handshake must not wait in a bubble
 			time.Sleep(time.Duration(len(data)) * time.Second / 20_000)
 		}
 		return data
@@ -211,22 +211,32 @@ func TestStalledNetworkIsNotLeft(t *testing.T) {
 
 // Large messages go both ways, so the connection is silent, and its requests are late too.
 func TestLinkThatIsSlowBothWaysIsNotLeft(t *testing.T) {
-	onCluster(t, func(c *clusterTest) {
-		writer := c.bucket(kv.Config{})
-		var isSlow atomic.Bool
-		link := &distantLink{server: c.server}
-		link.EditRequests, link.EditResponses = throttle(&isSlow), throttle(&isSlow)
-		js := link.connectNear(c.T)
-		followers["replica"](c, js, "b")
-		isSlow.Store(true)
-		require.NoError(c, errOf(writer.Put(c.ctx, "k", make([]byte, 900_000))))
-		for range 30 {
-			require.NoError(c, js.Conn().Publish("own", make([]byte, 30_000)))
-		}
-		time.Sleep(2 * time.Minute)
-		isSlow.Store(false)
-		assert.Zero(c, js.Conn().Stats().Reconnects)
-	})
+	for _, sentBefore := range []int{0, 900_000} {
+		t.Run(fmt.Sprint("sent while fast=", sentBefore), func(t *testing.T) {
+			onCluster(t, func(c *clusterTest) {
+				writer := c.bucket(kv.Config{})
+				var isSlow atomic.Bool
+				link := &distantLink{server: c.server}
+				link.EditRequests, link.EditResponses = throttle(&isSlow), throttle(&isSlow)
+				js := link.connectNear(c.T)
+				followers["replica"](c, js, "b")
+				for range 10 {
+					require.NoError(c, js.Conn().Publish("own", make([]byte, sentBefore)))
+					time.Sleep(time.Second)
+				}
+				time.Sleep(time.Minute)
+
+				isSlow.Store(true)
+				require.NoError(c, errOf(writer.Put(c.ctx, "k", make([]byte, 900_000))))
+				for range 25 {
+					require.NoError(c, js.Conn().Publish("own", make([]byte, 30_000)))
+				}
+				time.Sleep(2 * time.Minute)
+				isSlow.Store(false)
+				assert.Zero(c, js.Conn().Stats().Reconnects)
+			})
+		})
+	}
 }
 
 func TestSlowLinkDownloadsEachValueOnce(t *testing.T) {
