@@ -45,10 +45,10 @@ func TestJournalIsOnlyForManySyncedBuckets(t *testing.T) {
 		value   []byte
 		policy  kv.OpenOption
 	}{
-		"one bucket":   {1, nil, kv.SyncAlways()},
-		"four buckets": {4, nil, kv.SyncAlways()},
-		"large values": {buckets, large, kv.SyncAlways()},
-		"SyncEvery":    {buckets, nil, kv.SyncEvery(fsync)},
+		"one bucket":    {1, nil, kv.SyncAlways()},
+		"three buckets": {3, nil, kv.SyncAlways()},
+		"large values":  {buckets, large, kv.SyncAlways()},
+		"SyncEvery":     {buckets, nil, kv.SyncEvery(fsync)},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -69,6 +69,7 @@ func (w *Writer) lead(g *group) {
 	w.commitMu.Lock()
 	defer w.commitMu.Unlock()
 	defer close(g.committed) // also after a panic
+	w.AwaitResumed()
 	w.gatherer.gather(g)
 	w.mu.Lock()
 	w.next = nil
@@ -78,8 +79,9 @@ func (w *Writer) lead(g *group) {
 		w.commit(g)
 	}
 	appends := int(w.appends.Load())
-	w.wasCrowded.Store(appends >= minSharing)
-	w.gatherer.noteCommit(g, time.Since(began), appends)
+	w.wasCrowded.Store(appends >= minStaying)
+	w.gatherer.noteCommit(time.Since(began), appends)
+	w.last.Store(g)
 	g.requests = nil // they refer to the buffers of the logs
 }
 

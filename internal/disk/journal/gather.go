@@ -2,6 +2,7 @@ package journal
 
 import (
 	"runtime"
+	"sync/atomic"
 	"time"
 )
 
@@ -9,54 +10,69 @@ import (
 // once leaves them to the next group, so each waits for two fsyncs, and throughput halves. A timer
 // cannot delay the leader, because an idle runtime rounds it up to a millisecond.
 //
-// So the leader first blocks until these callers have resumed, which costs no processor time. The
-// writers of one bucket also gather in its own queue, so the leader then yields while frames arrive
+// So the leader first blocks until these callers have resumed, which costs no processor time. The leader
+// of each bucket's own queue does the same, or a writer that comes second to its bucket would miss the
+// group. These writers still have to reach the journal, so its leader then yields while frames arrive
 // (BenchmarkSharing).
 const (
 	// The leader stops if no frame has arrived for this share of an fsync, or in this many yields.
 	quietShare    = 16
-	maxIdleYields = 200
+	maxIdleYields = 1000
 
-	// A yield of this length has cost a time slice of a busy goroutine. Leaders then do not yield for
+	// A yield of this length has cost a time slice of a busy goroutine. A yielder then pauses for
 	// a multiple of that time.
 	slowYield   = 5 * time.Millisecond
 	pauseFactor = 20
 )
 
-// A gatherer delays the leader of a group until the frames that it expects have arrived.
-type gatherer struct {
-	last     *group        // nil before the first commit
-	took     time.Duration // the last commit
-	expected int           // the appends that were in progress at its end
-	yieldsAt time.Time     // the end of a pause
+// AwaitResumed waits until the callers of the last group have left Commit.
+func (w *Writer) AwaitResumed() {
+	if w == nil {
+		return
+	}
+	if last := w.last.Load(); last != nil {
+		last.resumed.Wait()
+	}
 }
 
-func (a *gatherer) noteCommit(g *group, took time.Duration, appends int) {
-	a.last, a.took, a.expected = g, took, appends
+// A gatherer delays the leader of a group until the frames that it expects have arrived.
+type gatherer struct {
+	took     time.Duration // the last commit
+	expected int           // the appends that were in progress at its end
+	yielder  yielder
+}
+
+func (a *gatherer) noteCommit(took time.Duration, appends int) {
+	a.took, a.expected = took, appends
 }
 
 func (a *gatherer) gather(g *group) {
-	if a.last == nil {
-		return
-	}
-	a.last.resumed.Wait()
-	now := time.Now()
-	if now.Before(a.yieldsAt) {
-		return
-	}
-	size, arrivedAt := g.size.Load(), now
-	for idle := 0; int(size) < a.expected && idle < maxIdleYields; idle++ {
-		before := now
-		runtime.Gosched()
-		now = time.Now()
-		if took := now.Sub(before); took > slowYield {
-			a.yieldsAt = now.Add(pauseFactor * min(took, 10*slowYield))
-			return
-		}
+	size, arrivedAt := g.size.Load(), time.Now()
+	for idle := 0; int(size) < a.expected && idle < maxIdleYields && a.yielder.yield(); idle++ {
 		if latest := g.size.Load(); latest > size {
-			size, arrivedAt, idle = latest, now, 0
-		} else if now.Sub(arrivedAt) > a.took/quietShare {
+			size, arrivedAt, idle = latest, time.Now(), 0
+		} else if time.Since(arrivedAt) > a.took/quietShare {
 			return
 		}
 	}
+}
+
+// A yielder lets other goroutines run, unless that has just proved expensive.
+type yielder struct {
+	pauseEnd atomic.Pointer[time.Time] // nil before the first pause
+}
+
+// yield reports whether it has yielded, and that was quick.
+func (y *yielder) yield() bool {
+	began := time.Now()
+	if end := y.pauseEnd.Load(); end != nil && began.Before(*end) {
+		return false
+	}
+	runtime.Gosched()
+	took := time.Since(began)
+	if took <= slowYield {
+		return true
+	}
+	y.pauseEnd.Store(new(time.Now().Add(pauseFactor * min(took, 10*slowYield))))
+	return false
 }

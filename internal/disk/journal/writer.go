@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"maps"
 	"path/filepath"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -16,8 +17,10 @@ import (
 
 const (
 	// minSharing is the number of buckets that must wait for the disk at once before they share a
-	// sync. Fewer syncs overlap well, and waiting for a shared one takes longer (BenchmarkSharing).
-	minSharing = 12
+	// sync. Fewer syncs overlap well, and waiting for a shared one takes longer. They continue to share
+	// while minStaying wait, because each change of the mode scatters the writers (BenchmarkSharing).
+	minSharing = 4
+	minStaying = 3
 	// maxFrame is the size of the largest frame that is worth writing twice.
 	maxFrame = 64 << 10
 )
@@ -45,10 +48,13 @@ type Writer struct {
 	Options
 
 	appends    atomic.Int32 // the number of synced appends in progress
-	wasCrowded atomic.Bool  // at least minSharing were, at the end of the last group
+	wasCrowded atomic.Bool  // at least minStaying were, at the end of the last group
 	used       atomic.Bool  // a group was committed since the last check
 	accepts    atomic.Bool  // the file takes frames; cleared only with commitMu
 	canStart   atomic.Bool  // there is no file, and an append may ask for one
+
+	last    atomic.Pointer[group] // the last one that was committed, or nil
+	yielder yielder               // of isCrowded; its yields can last for an fsync, so the gatherer has its own
 
 	warnings sync.WaitGroup // see warn
 
@@ -143,8 +149,8 @@ func (w *Writer) Enter(frameSize int) bool {
 	if w == nil {
 		return false
 	}
-	crowded := w.appends.Add(1) >= minSharing || w.wasCrowded.Load()
-	if !crowded || frameSize > maxFrame || w.Reserve.IsDepleted() {
+	w.appends.Add(1)
+	if frameSize > maxFrame || w.Reserve.IsDepleted() || !w.isCrowded() {
 		return false
 	}
 	if w.accepts.Load() {
@@ -154,6 +160,18 @@ func (w *Writer) Enter(frameSize int) bool {
 		go w.start() // it takes two fsyncs, and the append only one
 	}
 	return false
+}
+
+// isCrowded reports whether enough buckets wait for the disk.
+//
+// A goroutine keeps its processor during a short system call. While all processors are in an fsync, other
+// writers cannot even begin their appends. So an append that would take the last one lets them run first.
+func (w *Writer) isCrowded() bool {
+	appends := int(w.appends.Load())
+	if appends >= minSharing || w.wasCrowded.Load() {
+		return true
+	}
+	return appends >= runtime.GOMAXPROCS(0) && w.yielder.yield() && int(w.appends.Load()) >= minSharing
 }
 
 // Leave ends the append that Enter has begun.

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"log/slog"
 	"path/filepath"
+	"runtime"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -134,6 +136,43 @@ func TestCrowdIsRememberedUntilACheckpoint(t *testing.T) {
 		require.NoError(t, w.Evict(t.Context(), "1-a"))
 		w.offer(1)
 		require.False(t, Exists(w.disk, root), "a single bucket starts no file")
+	})
+}
+
+func TestSharingContinuesWithFewerBucketsThanItBegins(t *testing.T) {
+	for waiting, continues := range map[int]bool{minStaying: true, minStaying - 1: false} {
+		withWriter(t, func(t *testing.T, w *testWriter) {
+			w.open()
+			for range waiting {
+				require.False(t, w.Enter(1))
+			}
+			require.Equal(t, Durable, w.put("1-a", stubLog{}))
+			for range waiting {
+				w.Leave()
+			}
+			require.Equal(t, continues, w.offer(1))
+		})
+	}
+}
+
+// These appends never release the processor, like a short fsync, so they do not overlap by themselves.
+func TestWritersThatWaitForAProcessorAreACrowd(t *testing.T) {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	withWriter(t, func(t *testing.T, w *testWriter) {
+		w.open()
+		var sharing atomic.Int32
+		var writers sync.WaitGroup
+		for range 4 * minSharing {
+			writers.Go(func() {
+				defer w.Leave()
+				if w.Enter(1) {
+					sharing.Add(1)
+				}
+			})
+		}
+		writers.Wait()
+		require.Positive(t, sharing.Load())
+		require.False(t, w.offer(1), "a single writer")
 	})
 }
 

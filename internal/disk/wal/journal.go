@@ -20,6 +20,9 @@ func (e *Env) sharedJournal() *journal.Writer {
 	return e.Journal
 }
 
+// AwaitSharers implements filelog.SyncSharer.
+func (l *Log) AwaitSharers() { l.env.Journal.AwaitResumed() }
+
 // commitShared makes the frame at the end of the active segment durable: in the journal, or else in
 // the segment. After an error it has rolled the frame back.
 func (l *Log) commitShared(seg *segment, frame []byte) error {

@@ -148,6 +148,17 @@ func TestRequestsLeave(t *testing.T) {
 	}
 }
 
+func TestRequestsJoinWhileTheLeaderWaitsForThem(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q, committed := groups()
+		q.BeforeGroup = func() { time.Sleep(time.Second) }
+		q.Start(&Request[int]{Data: 1})
+		time.Sleep(time.Second / 2)
+		<-q.Start(&Request[int]{Data: 2})
+		require.Equal(t, [][]int{{1, 2}}, *committed)
+	})
+}
+
 // When deadlines and commits coincide, an error still means that the request was not committed.
 func TestErrorMeansNotCommitted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
