@@ -224,7 +224,7 @@ func TestLinkThatIsSlowBothWaysIsNotLeft(t *testing.T) {
 					require.NoError(c, js.Conn().Publish("own", make([]byte, sentBefore)))
 					time.Sleep(time.Second)
 				}
-				time.Sleep(time.Minute)
+				time.Sleep(3 * time.Minute)
 
 				isSlow.Store(true)
 				require.NoError(c, errOf(writer.Put(c.ctx, "k", make([]byte, 900_000))))

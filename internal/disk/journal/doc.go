@@ -11,6 +11,7 @@
 //
 //	writer.go       [Writer]: when appends use the journal
 //	commit.go       their group commit; gather.go decides how long its leader waits
+//	yield.go        limits the time that yields cost
 //	checkpoint.go   when and how the Writer removes the file
 //	file.go         creating and reading the file, and appending to it
 //	overlay.go      [Overlay]

@@ -1,10 +1,6 @@
 package journal
 
-import (
-	"runtime"
-	"sync/atomic"
-	"time"
-)
+import "time"
 
 // The callers of a group are likely to write again as soon as they are woken. A leader that syncs at
 // once leaves them to the next group, so each waits for two fsyncs, and throughput halves. A timer
@@ -19,10 +15,8 @@ const (
 	quietShare    = 16
 	maxIdleYields = 1000
 
-	// A yield of this length has cost a time slice of a busy goroutine. A yielder then pauses for
-	// a multiple of that time.
-	slowYield   = 5 * time.Millisecond
-	pauseFactor = 20
+	// A longer yield has cost a time slice of a busy goroutine.
+	slowYield = 5 * time.Millisecond
 )
 
 // AwaitResumed waits until the callers of the last group have left Commit.
@@ -48,31 +42,11 @@ func (a *gatherer) noteCommit(took time.Duration, appends int) {
 
 func (a *gatherer) gather(g *group) {
 	size, arrivedAt := g.size.Load(), time.Now()
-	for idle := 0; int(size) < a.expected && idle < maxIdleYields && a.yielder.yield(); idle++ {
+	for idle := 0; int(size) < a.expected && idle < maxIdleYields && a.yielder.yield(slowYield); idle++ {
 		if latest := g.size.Load(); latest > size {
 			size, arrivedAt, idle = latest, time.Now(), 0
 		} else if time.Since(arrivedAt) > a.took/quietShare {
 			return
 		}
 	}
-}
-
-// A yielder lets other goroutines run, unless that has just proved expensive.
-type yielder struct {
-	pauseEnd atomic.Pointer[time.Time] // nil before the first pause
-}
-
-// yield reports whether it has yielded, and that was quick.
-func (y *yielder) yield() bool {
-	began := time.Now()
-	if end := y.pauseEnd.Load(); end != nil && began.Before(*end) {
-		return false
-	}
-	runtime.Gosched()
-	took := time.Since(began)
-	if took <= slowYield {
-		return true
-	}
-	y.pauseEnd.Store(new(time.Now().Add(pauseFactor * min(took, 10*slowYield))))
-	return false
 }

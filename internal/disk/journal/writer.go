@@ -54,7 +54,7 @@ type Writer struct {
 	canStart   atomic.Bool  // there is no file, and an append may ask for one
 
 	last    atomic.Pointer[group] // the last one that was committed, or nil
-	yielder yielder               // of isCrowded; its yields can last for an fsync, so the gatherer has its own
+	yielder yielder               // for isCrowded
 
 	warnings sync.WaitGroup // see warn
 
@@ -165,13 +165,18 @@ func (w *Writer) Enter(frameSize int) bool {
 // isCrowded reports whether enough buckets wait for the disk.
 //
 // A goroutine keeps its processor during a short system call. While all processors are in an fsync, other
-// writers cannot even begin their appends. So an append that would take the last one lets them run first.
+// writers cannot even begin their appends. So an append that would take the last one lets them run first,
+// now and then. A single bucket never does.
 func (w *Writer) isCrowded() bool {
 	appends := int(w.appends.Load())
 	if appends >= minSharing || w.wasCrowded.Load() {
 		return true
 	}
-	return appends >= runtime.GOMAXPROCS(0) && w.yielder.yield() && int(w.appends.Load()) >= minSharing
+	if appends == 1 || appends < runtime.GOMAXPROCS(0) {
+		return false
+	}
+	w.yielder.yield(0)
+	return w.appends.Load() >= minSharing
 }
 
 // Leave ends the append that Enter has begun.

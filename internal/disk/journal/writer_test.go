@@ -160,6 +160,7 @@ func TestWritersThatWaitForAProcessorAreACrowd(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	withWriter(t, func(t *testing.T, w *testWriter) {
 		w.open()
+		require.False(t, w.Enter(1))
 		var sharing atomic.Int32
 		var writers sync.WaitGroup
 		for range 4 * minSharing {
@@ -172,7 +173,22 @@ func TestWritersThatWaitForAProcessorAreACrowd(t *testing.T) {
 		}
 		writers.Wait()
 		require.Positive(t, sharing.Load())
-		require.False(t, w.offer(1), "a single writer")
+		require.False(t, w.offer(1), "two writers")
+	})
+}
+
+// In a bubble, nothing shows what a yield has cost.
+func TestYielderPausesWhileTheClockStandsStill(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var y yielder
+		require.False(t, y.yield(slowYield))
+		first := y.pauseEnd.Load()
+		require.False(t, y.yield(slowYield))
+		require.Same(t, first, y.pauseEnd.Load())
+
+		time.Sleep(time.Nanosecond)
+		y.yield(slowYield)
+		require.True(t, y.pauseEnd.Load().After(*first))
 	})
 }
 
