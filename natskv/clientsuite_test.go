@@ -81,7 +81,7 @@ func clientModule(t *testing.T, version string) string {
 	const stub = "github.com/synadia-io/orbit.go/ntf-client"
 	mod := fmt.Sprintf(`module clientsuite
 
-go 1.26.0
+go 1.27.0
 
 require (
 	github.com/nats-io/nats.go %s

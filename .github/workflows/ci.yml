@@ -22,11 +22,11 @@ jobs:
           fetch-depth: 0 # the API check and the installation read earlier commits
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           cache-dependency-path: "**/go.sum"
       - uses: actions/setup-node@v5
         with:
-          node-version: "22" # .ci/javascript can need a newer version than the runner has
+          node-version: "26"
       # Only root can install the programs that the runner lacks, such as rclone. The checks run without root.
       - run: sudo -H env "PATH=$PATH" .ci/run tools
       # The sandbox of Chromium needs user namespaces, which Ubuntu restricts with AppArmor.
@@ -39,16 +39,13 @@ jobs:
       fail-fast: false
       matrix:
         os: [ubuntu-latest, macos-latest, windows-latest]
-        go: [oldstable, stable] # the two newest releases
-        exclude:
-          - {os: ubuntu-latest, go: oldstable} # the job linux runs these tests
     runs-on: ${{ matrix.os }}
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v5
       - uses: actions/setup-go@v6
         with:
-          go-version: ${{ matrix.go }}
+          go-version: stable
           cache-dependency-path: "**/go.sum"
       - if: runner.os == 'Linux'
         run: sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
@@ -67,7 +64,10 @@ jobs:
           fetch-depth: 0
       - uses: actions/setup-go@v6
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           cache-dependency-path: "**/go.sum"
+      - uses: actions/setup-node@v5
+        with:
+          node-version: "26"
       # Root is needed to mount disks and install emulators. Each night continues with other seeds.
       - run: sudo env "PATH=$PATH" "SEED=$((GITHUB_RUN_NUMBER * 10000))" .ci/long

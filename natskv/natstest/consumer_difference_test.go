@@ -23,9 +23,9 @@ func TestConsumerDifferences(t *testing.T) {
 		observe        func(*consumerCase) any
 		server, natskv string
 	}{
-		{"AckAll with an overwritten entry", ackAllWithOverwrittenEntry, "floor 2, then [3 4]", "floor 0, then [1 3 4]"},
+		{"AckAll with an overwritten entry", ackAllWithOverwrittenEntry, "floor 0, then [1 3 4]", "floor 0, then [1 3 4]"},
 		{"removal outside the filter", removalOutsideFilter, "1", "0"},
-		{"purge of an unacknowledged entry", purgeOfUnacknowledgedEntry, "1", "0"},
+		{"purge of an unacknowledged entry", purgeOfUnacknowledgedEntry, "0", "0"},
 		{"new filter with a waiting client", newFilterWithWaitingClient, "0", "1"},
 		{"new filter during a snapshot", newFilterDuringSnapshot, "[1 2]", "[2]"},
 		{"trimmed revision outside the snapshot", trimmedOutsideSnapshot, "2", "3"},

@@ -2,11 +2,10 @@ package load
 
 import (
 	"bytes"
+	"encoding/json/jsontext"
 	"errors"
 	"slices"
 	"sync"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/revkv/kv/internal/outer/jsonstring"
 )

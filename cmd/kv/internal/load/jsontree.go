@@ -1,12 +1,11 @@
 package load
 
 import (
+	"encoding/json/jsontext"
 	"fmt"
 	"io"
 	"math"
 	"strings"
-
-	"github.com/go-json-experiment/json/jsontext"
 )
 
 // The tree of a JSON file ends at the fields or items of the selected value, because a whole one

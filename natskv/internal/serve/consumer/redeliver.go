@@ -78,7 +78,7 @@ func (c *Consumer) expireAckWaits() {
 		if !ok || !c.isDue(d.Due) {
 			return
 		}
-		if c.reachesMaxDeliver(d.serverCount()) {
+		if c.reachesMaxDeliver(d.Count) {
 			c.giveUp(d)
 		} else {
 			c.ledger.enqueue(d)

@@ -149,8 +149,8 @@ func (c *Consumer) recheck(d *delivery) (kept bool) {
 	return kept
 }
 
-// forgetRemoved forgets a delivery whose entry has left the bucket. Unlike nats-server with AckAll,
-// it does not acknowledge earlier entries, which no client may have processed.
+// forgetRemoved forgets a delivery whose entry has left the bucket. Even with AckAll, it
+// does not acknowledge earlier entries, which no client may have processed.
 func (c *Consumer) forgetRemoved(d *delivery) {
 	if c.ledger.exceeded[d.Revision] != nil {
 		c.ledger.remove(d)
