@@ -57,7 +57,7 @@ func spoiled(t *testing.T, keys int, opts Options) (*busyTarget, *Plan) {
 	opts.Since = Revision(uint64(keys))
 	plan, err := NewPlan(t.Context(), b, opts)
 	require.NoError(t, err)
-	return &busyTarget{bucketTarget: bucketTarget{Bucket: b}}, plan
+	return &busyTarget{Bucket: b}, plan
 }
 
 func keysLeft(verdicts []Verdict, reason Reason) (keys []string) {

@@ -46,6 +46,6 @@ func TestReplacementOfALostCatalogEntry(t *testing.T) {
 	} {
 		entry, err := decodeEntry(testRules{}, DefaultCatalogEntry(testRules{}, "a", []byte(earlier)))
 		require.NoError(t, err)
-		require.Equal(t, catalogEntry{Config: Config{Bucket: "a", History: history}}, entry)
+		require.Equal(t, catalogEntry{Bucket: "a", History: history}, entry)
 	}
 }

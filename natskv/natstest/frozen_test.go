@@ -182,7 +182,7 @@ func TestStalledNetworkIsNotLeft(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			onCluster(t, func(c *clusterTest) {
 				writer := c.bucket(kv.Config{})
-				link := &stallingLink{distantLink: distantLink{server: c.server}}
+				link := &stallingLink{server: c.server}
 				hold := func(data []byte) []byte {
 					time.Sleep(link.remaining())
 					return data

@@ -52,7 +52,7 @@ func TestRandom(t *testing.T) {
 }
 
 func random(seed uint64, n int) (ops []kvtest.Op) {
-	g := proof.Generator{Model: proof.NewModel(time.Time{}), Choose: proof.Random(seed), Profile: proof.Profile{NATS: true}}
+	g := proof.Generator{Model: proof.NewModel(time.Time{}), Choose: proof.Random(seed), NATS: true}
 	for len(ops) < n {
 		if op := g.Next(); adapt(&op) {
 			g.Do(op)

@@ -116,7 +116,7 @@ func newDisk(t *testing.T) *disk {
 	d := &disk{file: filepath.Join(dir, diskName()), image: image{}}
 	root := new(fs.Inode)
 	server, err := fs.Mount(dir, root, &fs.Options{
-		MountOptions: fuse.MountOptions{DirectMountStrict: true},
+		DirectMountStrict: true,
 		OnAdd: func(ctx context.Context) {
 			root.AddChild(diskName(), root.NewPersistentInode(ctx, d, fs.StableAttr{}), false)
 		},

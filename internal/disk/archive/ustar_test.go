@@ -31,7 +31,7 @@ func TestTar(t *testing.T) {
 		require.Equal(t, want.Bytes(), got.Bytes())
 
 		got.WriteString("more")
-		r := &tarReader{LimitedReader: io.LimitedReader{R: &got}}
+		r := &tarReader{R: &got}
 		h, err := r.Next()
 		require.NoError(t, err)
 		require.Equal(t, fileHeader{name, '0', int64(len(text))}, *h)

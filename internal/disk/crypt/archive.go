@@ -69,5 +69,5 @@ func ReadArchive(r io.Reader, keys Keys) (io.Reader, error) {
 	if aead == nil {
 		return io.MultiReader(bytes.NewReader(read), r), err
 	}
-	return &chunkStream{opener: opener{aead: aead, name: archiveName, start: int64(wrappedLen)}, r: r}, nil
+	return &chunkStream{aead: aead, name: archiveName, start: int64(wrappedLen), r: r}, nil
 }

@@ -183,7 +183,7 @@ type chunkFile struct {
 }
 
 func newChunkFile(aead cipher.AEAD, name string, r io.ReaderAt, start, end int64) *chunkFile {
-	return &chunkFile{chunks: io.NewSectionReader(r, start, end-start), opener: opener{aead: aead, name: name, start: start}}
+	return &chunkFile{chunks: io.NewSectionReader(r, start, end-start), aead: aead, name: name, start: start}
 }
 
 func (f *chunkFile) load(number int64) error {

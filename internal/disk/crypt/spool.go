@@ -21,7 +21,7 @@ func NewSpool(empty *os.File, keys Keys) *Spool {
 		return &Spool{file: osFile{empty}}
 	}
 	stream := keystream{randomKey().block(nil, forSpool)}
-	return &Spool{file: &file{shifted: shifted{File: osFile{empty}}, keystream: stream, writer: newWriter()}}
+	return &Spool{file: &file{File: osFile{empty}, keystream: stream, writer: newWriter()}}
 }
 
 // Write appends to the spool.

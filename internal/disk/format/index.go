@@ -168,7 +168,7 @@ func (w *IndexWriter) Index(name string, at int64) (x *Index, size int64) {
 }
 
 func newIndex(name string, body []byte, at int64) *Index {
-	x := &Index{decoder: decoder{buf: body}, name: name, limit: at}
+	x := &Index{buf: body, name: name, limit: at}
 	count := x.uvarint()
 	if count > uint64(len(x.buf)/minEntry) {
 		x.fail()

@@ -15,7 +15,7 @@ const testSegmentSize = 1000
 func plannerOf(sizes ...[2]int64) *planner {
 	p := &planner{segmentSize: testSegmentSize, garbageRatio: 0.25}
 	for i, s := range sizes {
-		seg := &segment{size: s[0], garbage: s[1], liveRecords: 1, locator: locator{locations: make([]location, 1)}}
+		seg := &segment{size: s[0], garbage: s[1], liveRecords: 1, locations: make([]location, 1)}
 		seg.Number = uint64(i)
 		p.sealed = append(p.sealed, seg)
 	}

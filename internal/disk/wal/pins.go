@@ -45,7 +45,7 @@ func newReaders(work *gate) *readers {
 }
 
 func newGeneration(list *segmentList, unapplied []*segment) *generation {
-	g := &generation{segmentList: segmentList{sealed: list.sealed, active: list.active}, unapplied: unapplied}
+	g := &generation{sealed: list.sealed, active: list.active, unapplied: unapplied}
 	g.users.Store(1)
 	return g
 }

@@ -208,7 +208,7 @@ func TestEvictionsShareOneSave(t *testing.T) {
 
 func TestOpenLossesOfAnEarlierRelease(t *testing.T) {
 	c := newCatalog()
-	c.saved = &Gaps{Losses: &Losses{Open: true, List: []Loss{{Keys: Keys{Key: keysOf("user").Key, Prefix: true}}}}}
+	c.saved = &Gaps{Losses: &Losses{Open: true, List: []Loss{{Key: keysOf("user").Key, Prefix: true}}}}
 	require.True(t, isLost(c.reopen(9), "user.ann", 8, never-1))
 	require.False(t, isLost(c.reopen(9), "user.ann", 9, 0))
 	require.False(t, isLost(c.reopen(9), "order.>", 8, 0))

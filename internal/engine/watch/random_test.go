@@ -148,7 +148,7 @@ func (p *player) change() {
 func (p *player) write() {
 	var batch []engine.Write
 	for range pick(p, 1, 1, 2) {
-		w := write{Write: engine.Write{Op: pick(p, store.Put, store.Put, store.Delete), Key: pick(p, randomKeys...), TTL: pick(p, p.ttls...)}}
+		w := write{Op: pick(p, store.Put, store.Put, store.Delete), Key: pick(p, randomKeys...), TTL: pick(p, p.ttls...)}
 		if slices.ContainsFunc(batch, func(other engine.Write) bool { return other.Key == w.Key }) {
 			continue
 		}

@@ -11,7 +11,7 @@ func TestGenerationsOfALine(t *testing.T) {
 	at := func(number uint64) time.Time { return entry{id: id{number, int64(number)}}.time() }
 	// chainOf returns a chain with the points from first to last, which are partial before complete.
 	chainOf := func(heldBelow, first, complete, last uint64) *listing {
-		l := &listing{chain: chain{id: id{first, int64(first)}}, heldBelow: heldBelow}
+		l := &listing{id: id{first, int64(first)}, heldBelow: heldBelow}
 		for n := first; n <= last; n++ {
 			l.points = append(l.points, entry{id: id{n, int64(n)}, partial: n < complete})
 		}

@@ -336,7 +336,7 @@ func TestTTLPeriodKeepsItsLatestTime(t *testing.T) {
 	manifest := &format.Manifest{Config: []byte(`{"bucket":"shop","created":1}`)}
 	h := &ttlHistory{bucket: "shop"}
 	for _, nanos := range []int64{30, 10} {
-		h.add(&pointFile{trailer: &trailer{id: id{nanos: nanos}, changes: []change{{manifest: manifest}}}})
+		h.add(&pointFile{trailer: &trailer{nanos: nanos, changes: []change{{manifest: manifest}}}})
 	}
 	ttl, err := h.longestFrom(t.Context(), 20, bucketEntry{Created: 1, TTL: time.Second})
 	require.NoError(t, err)

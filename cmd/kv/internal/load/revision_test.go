@@ -9,7 +9,7 @@ import (
 )
 
 func TestRevisionHasTheTimesThatImportReads(t *testing.T) {
-	f := &File{Options: Options{Format: KV, Revisions: true}}
+	f := &File{Format: KV, Revisions: true}
 	for _, text := range []string{
 		"2026-01-02T00:00:00.000Z", "2026-01-02 02:00:00+02:00", "2026-01-02T00:00:00",
 		"2026-01-02 00:00:00", "2026-01-02 00:00", "2026-01-02",
@@ -21,8 +21,8 @@ func TestRevisionHasTheTimesThatImportReads(t *testing.T) {
 }
 
 func TestInvalidRevisionIsAnErrorOnlyForEdits(t *testing.T) {
-	plain := &File{Options: Options{Format: KV}}
-	edits := &File{Options: Options{Format: KV, Revisions: true}}
+	plain := &File{Format: KV}
+	edits := &File{Format: KV, Revisions: true}
 	for name, value := range map[string]any{
 		"revision": json.Number("-1"), "created": "", "deadline": "soon", "expires": true, "headers": "a",
 	} {

@@ -39,7 +39,7 @@ func put(sequence uint64, key string, headers ...string) record {
 }
 
 func removal(sequence uint64) record {
-	return record{Message: Message{Sequence: sequence}, tombstone: true}
+	return record{Sequence: sequence, tombstone: true}
 }
 
 func encodeBlock(number int, records ...record) (content []byte) {

@@ -62,13 +62,13 @@ type peerMessage struct {
 
 // announce sends a notice to the other databases.
 func (r *remote) announce(bucket string, n notice) {
-	r.tellPeers(bucket, &peerMessage{turn: turn{Owner: r.id}, Notice: n})
+	r.tellPeers(bucket, &peerMessage{Owner: r.id, Notice: n})
 }
 
 // hint tells all databases where their next check should look for removals.
 func (b *bucket) hint(purged map[string]uint64) {
 	b.replicator.Hint(purged)
-	b.remote.tellPeers(b.name, &peerMessage{turn: turn{Owner: b.remote.id}, Purged: purged})
+	b.remote.tellPeers(b.name, &peerMessage{Owner: b.remote.id, Purged: purged})
 }
 
 func (r *remote) tellPeers(bucket string, message any) {

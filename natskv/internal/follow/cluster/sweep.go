@@ -268,7 +268,7 @@ func (b *bucket) reportSwept(markers map[string]uint64) {
 	}
 	b.sweeper.reports.Add(1)
 	for _, part := range splitPurges(markers, b.hintSize()) {
-		b.remote.tellPeers(b.name, &peerMessage{turn: turn{Owner: b.remote.id}, Purged: part, Swept: true})
+		b.remote.tellPeers(b.name, &peerMessage{Owner: b.remote.id, Purged: part, Swept: true})
 	}
 	b.replicator.Swept(markers) // last, or a write could reach a peer that still holds the history
 }

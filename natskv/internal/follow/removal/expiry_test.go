@@ -20,9 +20,9 @@ func TestRemovalsFollowWholeSeconds(t *testing.T) {
 	require.NoError(t, err)
 	defer target.Close()
 	require.NoError(t, target.Apply(&kv.ReplicaPart{Records: []store.Replayed{
-		{Record: store.Record{Revision: 1, Operation: store.Put, Key: "second", Created: at(0), Deadline: at(1100)}},
-		{Record: store.Record{Revision: 2, Operation: store.Put, Key: "first", Created: at(500), Deadline: at(1500)}},
-		{Record: store.Record{Revision: 3, Operation: store.Put, Key: "third", Created: at(600), Deadline: at(1700)}},
+		{Revision: 1, Operation: store.Put, Key: "second", Created: at(0), Deadline: at(1100)},
+		{Revision: 2, Operation: store.Put, Key: "first", Created: at(500), Deadline: at(1500)},
+		{Revision: 3, Operation: store.Put, Key: "third", Created: at(600), Deadline: at(1700)},
 	}}))
 	engine := inside.KV.EngineOf(target.Bucket())
 	assert.Equal(t, []uint64{2}, RevisionsOf(firstToExpire(engine, engine.ExpiredBy(at(1700)), 1)))

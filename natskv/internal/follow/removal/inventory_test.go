@@ -18,10 +18,10 @@ func TestInventoryKnowsLaterPurges(t *testing.T) {
 	require.NoError(t, err)
 	defer target.Close()
 	require.NoError(t, target.Apply(&kv.ReplicaPart{Records: []store.Replayed{
-		{Record: store.Record{Revision: 1, Operation: store.Put, Key: "purged", Created: 1}},
-		{Record: store.Record{Revision: 2, Operation: store.Put, Key: "kept", Created: 2}},
-		{Record: store.Record{Revision: 3, Operation: store.Put, Key: "later", Created: 3}},
-		{Record: store.Record{Revision: 4, Operation: store.Purge, Key: "purged", Created: 4}},
+		{Revision: 1, Operation: store.Put, Key: "purged", Created: 1},
+		{Revision: 2, Operation: store.Put, Key: "kept", Created: 2},
+		{Revision: 3, Operation: store.Put, Key: "later", Created: 3},
+		{Revision: 4, Operation: store.Purge, Key: "purged", Created: 4},
 	}}))
 	local := InventoryOf(inside.KV.EngineOf(target.Bucket()), 2)
 	require.Equal(t, []uint64{2}, local.Revisions)

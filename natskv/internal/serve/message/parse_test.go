@@ -17,7 +17,7 @@ import (
 // parsed returns the message of a key and header lines, as in "k|Nats-TTL: 5". Its body is "v".
 func parsed(text string) *message.Message {
 	key, lines, hasHeaders := strings.Cut(text, "|")
-	m := &message.Message{Write: message.Write{Key: key, Value: []byte("v")}}
+	m := &message.Message{Key: key, Value: []byte("v")}
 	var header []byte
 	if hasHeaders {
 		header = message.WholeHeader([]byte(strings.ReplaceAll(lines, "|", "\r\n") + "\r\n"))

@@ -38,7 +38,7 @@ func RecordOf(prefix string, m *archive.Message, headers broker.Headers) (r stor
 			fmt.Sprintf("the subjects of the bucket begin with %q", prefix))
 	}
 	isLimitMarker := headers[ReasonHeader] != nil
-	w := Message{Write: Write{Value: m.Data}}
+	w := Message{Value: m.Data}
 	w.Parse(headers) // the server has accepted them, so w.err is ignored
 	r = store.Record{Revision: m.Sequence, Operation: store.Operation(w.Operation), Key: key, Created: m.Time}
 	if w.Operation == kv.Put {

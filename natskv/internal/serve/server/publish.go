@@ -58,7 +58,7 @@ type wireMessage struct {
 
 // parse returns the parsed message, which shares the body of w.
 func (w wireMessage) parse() *message.Message {
-	m := &message.Message{Write: message.Write{Key: w.key, Value: w.body, HeaderBytes: len(w.header), AnyKey: true}}
+	m := &message.Message{Key: w.key, Value: w.body, HeaderBytes: len(w.header), AnyKey: true}
 	m.Parse(broker.ParseHeaders(w.header))
 	return m
 }

@@ -7,8 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/nats-io/nats.go"
-
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/internal/outer/share"
 	"github.com/revkv/kv/natskv/internal/serve/broker"
@@ -46,7 +44,7 @@ func NewSharing(db *kv.DB, l net.Listener, checkOf func(client net.Conn) share.C
 	s := &Sharing{listener: l, checkOf: checkOf, calls: map[callID]*call{}}
 	s.holder.DB = db
 	s.holder.Configured = func(b *kv.Bucket) { RepublishBucket(db, b) }
-	s.broker = broker.New(s, broker.Info{ServerInfo: nats.ServerInfo{ID: ID, Name: ID}})
+	s.broker = broker.New(s, broker.Info{ID: ID, Name: ID})
 	s.ctx, s.cancel = context.WithCancelCause(context.Background())
 	s.goroutines.Go(s.listen)
 	return s

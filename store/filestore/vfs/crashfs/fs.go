@@ -37,7 +37,7 @@ func New() *FS {
 const unlimited = -1
 
 func newFS(n names) *FS {
-	return &FS{names: n, open: map[io.Closer]string{}, controls: controls{capacity: unlimited}}
+	return &FS{names: n, open: map[io.Closer]string{}, capacity: unlimited}
 }
 
 // List implements vfs.FS.

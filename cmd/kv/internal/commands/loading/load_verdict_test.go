@@ -117,7 +117,7 @@ func TestDryRunDoesNotTakeAFailedListingForRoom(t *testing.T) {
 	t.Parallel()
 	b, err := backend.Directory(kv.New()).CreateBucket(t.Context(), kv.Config{Bucket: "B", MaxBytes: 10})
 	require.NoError(t, err)
-	l := &loader{env: cli.NewEnv(t.Context(), nil, nil), dryRun: true, deleteOthers: true, checkResult: checkResult{bytes: 50}}
+	l := &loader{env: cli.NewEnv(t.Context(), nil, nil), dryRun: true, deleteOthers: true, bytes: 50}
 	require.NoError(t, l.applyWithinLimit(unlistable{b}, func(backend.Bucket) error {
 		l.recordRehearsed(sizedBatch{writes: []sizedWrite{{added: 50}}})
 		return nil
