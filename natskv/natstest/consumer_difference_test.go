@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestConsumerDifferences shows differences from a server on both sides. natskv/doc.go lists
-// those that a client can act on. In addition:
+// TestConsumerDifferences shows differences from a server on both sides, and two cases in which servers
+// before 2.15.4 differ. natskv/doc.go lists those that a client can act on. In addition:
 //
 //   - A revision that Erase or a smaller History removes frees its slot at once on a server. Here
 //     it does so within a second if a client is waiting, or at the next info or redelivery.
