@@ -16,6 +16,9 @@ type group struct {
 	bytes    int
 	size     atomic.Int32 // the number of requests
 
+	took    time.Duration // the commit
+	appends int32         // those that were in progress at its end
+
 	result    Result
 	committed chan struct{}
 	resumed   sync.WaitGroup // counts the callers that are still in Commit
@@ -69,8 +72,7 @@ func (w *Writer) lead(g *group) {
 	w.commitMu.Lock()
 	defer w.commitMu.Unlock()
 	defer close(g.committed) // also after a panic
-	w.AwaitResumed()
-	w.gatherer.gather(g)
+	w.gather(g)
 	w.mu.Lock()
 	w.next = nil
 	w.mu.Unlock()
@@ -78,9 +80,8 @@ func (w *Writer) lead(g *group) {
 	if w.accepts.Load() {
 		w.commit(g)
 	}
-	appends := int(w.appends.Load())
-	w.wasCrowded.Store(appends >= minStaying)
-	w.gatherer.noteCommit(time.Since(began), appends)
+	g.took, g.appends = time.Since(began), w.appends.Load()
+	w.wasCrowded.Store(g.appends >= minStaying)
 	w.last.Store(g)
 	g.requests = nil // they refer to the buffers of the logs
 }

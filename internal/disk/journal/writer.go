@@ -53,16 +53,16 @@ type Writer struct {
 	accepts    atomic.Bool  // the file takes frames; cleared only with commitMu
 	canStart   atomic.Bool  // there is no file, and an append may ask for one
 
-	last    atomic.Pointer[group] // the last one that was committed, or nil
-	yielder yielder               // for isCrowded
+	last atomic.Pointer[group] // the last one that was committed, or nil
+
+	counting, gathering yielder // for isCrowded and for gather
 
 	warnings sync.WaitGroup // see warn
 
 	// file is nil unless it is open. Commits use it while accepts is set, and maintenance otherwise.
 	file *file
 
-	commitMu ctxsync.Mutex // is held by the leader of a group, and guards the next field
-	gatherer gatherer
+	commitMu ctxsync.Mutex // is held by the leader of a group
 
 	maintenanceMu ctxsync.Mutex // is held during I/O, and guards the fields below
 	closed        bool
@@ -175,7 +175,7 @@ func (w *Writer) isCrowded() bool {
 	if appends == 1 || appends < runtime.GOMAXPROCS(0) {
 		return false
 	}
-	w.yielder.yield(0)
+	w.counting.yield(0)
 	return w.appends.Load() >= minSharing
 }
 
