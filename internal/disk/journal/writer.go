@@ -166,7 +166,7 @@ func (w *Writer) Enter(frameSize int) bool {
 //
 // A goroutine keeps its processor during a short system call. While all processors are in an fsync, other
 // writers cannot even begin their appends. So an append that would take the last one lets them run first,
-// now and then. A single bucket never does.
+// now and then, unless it is the only append.
 func (w *Writer) isCrowded() bool {
 	appends := int(w.appends.Load())
 	if appends >= minSharing || w.wasCrowded.Load() {

@@ -162,16 +162,19 @@ func TestWritersThatWaitForAProcessorAreACrowd(t *testing.T) {
 		w.open()
 		require.False(t, w.Enter(1))
 		var sharing atomic.Int32
-		var writers sync.WaitGroup
-		for range 4 * minSharing {
-			writers.Go(func() {
-				defer w.Leave()
-				if w.Enter(1) {
-					sharing.Add(1)
-				}
-			})
+		for round := range 20 { // at times, the scheduler resumes a yielder before the other writers have run
+			var writers sync.WaitGroup
+			for range 4*minSharing + round {
+				writers.Go(func() {
+					defer w.Leave()
+					if w.Enter(1) {
+						sharing.Add(1)
+					}
+				})
+			}
+			writers.Wait()
+			time.Sleep(time.Nanosecond) // ends the pause of the yielder
 		}
-		writers.Wait()
 		require.Positive(t, sharing.Load())
 		require.False(t, w.offer(1), "two writers")
 	})

@@ -18,9 +18,9 @@ import (
 //   - a client rejects it with a NAK, and the delay of the NAK has passed, or
 //   - an update changes the deliver subject.
 //
-// It is redelivered when it is first in the queue and a client is ready. If it has been delivered
-// MaxDeliver times by then, the consumer gives up on it instead. An entry that has left the bucket
-// is never redelivered: see removal.go.
+// It is redelivered when it is first in the queue and a client is ready. After MaxDeliver deliveries,
+// the consumer gives up on it instead: when its timer expires, or else when it is first in the queue.
+// An entry that has left the bucket is never redelivered: see removal.go.
 
 // ackWait returns how long a client has to acknowledge the latest delivery of an entry.
 func ackWait(cfg *jetstream.ConsumerConfig, d *delivery) time.Duration {
