@@ -3,6 +3,7 @@ package page
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"net/http"
 	"testing"
 	"time"
@@ -59,6 +60,7 @@ func TestBrowserOnACluster(t *testing.T) {
 	assert.Equal(t, headers{"Content-Type": {"text/plain"}}, s.newestK().Headers)
 	w.press("Undo in b")
 	w.shows("mine→old")
+	w.shows("Undid the last change") // the page takes no other write before
 	assert.Equal(t, ofJob, s.newestK().Headers)
 
 	// A value with a TTL removes the history of its key, so only the editor can undo the edit.
@@ -92,6 +94,8 @@ func TestBrowserOnACluster(t *testing.T) {
 		put("recreated")
 	}
 	w.shows("recreated")
+	// Delete is conditional on the revision that the page shows, so that must be the last of these writes.
+	w.until(`selector => Boolean(document.querySelector(selector))`, fmt.Sprintf(`[data-id="headline %d"]`, last))
 	w.savesAnyway()
 	w.shows("Somebody else has changed this key")
 	w.press("Keep theirs")
