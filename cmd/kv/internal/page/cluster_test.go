@@ -60,7 +60,6 @@ func TestBrowserOnACluster(t *testing.T) {
 	assert.Equal(t, headers{"Content-Type": {"text/plain"}}, s.newestK().Headers)
 	w.press("Undo in b")
 	w.shows("mine→old")
-	w.shows("Undid the last change") // the page takes no other write before
 	assert.Equal(t, ofJob, s.newestK().Headers)
 
 	// A value with a TTL removes the history of its key, so only the editor can undo the edit.

@@ -41,6 +41,7 @@ func TestBrowserSaysThatTheServiceHasStopped(t *testing.T) {
 	w.press("Edit")
 	w.press("Save")
 	w.shows("Saved k.")
+	w.shows("The value is the same.") // the revision that Delete replaces
 	w.lacks(warning)
 
 	stop()
