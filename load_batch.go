@@ -18,7 +18,7 @@ type commitFunc func(ctx context.Context, ops []Op) error
 // A loadBatch collects the operations of a load, and commits them whenever it is full. It has one
 // operation for each key, and copies the keys and values, because the caller may reuse their memory.
 type loadBatch struct {
-	b          *Bucket
+	b          *innerBucket
 	commit     commitFunc
 	keepsFirst bool // of two operations on a key; otherwise the last one wins
 
@@ -30,7 +30,7 @@ type loadBatch struct {
 	keyBytes int64           // of the keys alone
 }
 
-func newLoadBatch(b *Bucket, commit commitFunc) *loadBatch {
+func newLoadBatch(b *innerBucket, commit commitFunc) *loadBatch {
 	return &loadBatch{b: b, commit: commit, at: map[string]int{}}
 }
 
