@@ -2,6 +2,9 @@ package backend
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
 	"strings"
 
 	"github.com/dustin/go-humanize/english"
@@ -10,29 +13,70 @@ import (
 	"github.com/revkv/kv/internal/engine/rule"
 )
 
-// Loss describes the revisions that b would lose with the configuration cfg, or returns "" if there
-// are none. It includes those beyond MaxBytes only if evicts is set.
+// Premise returns a token for what a question about b takes for granted: which bucket has the name,
+// and its settings. A confirmation holds only while the token is the same. Writes do not change it,
+// and neither do the description and the metadata.
+func Premise(b Bucket) string {
+	created := Identify(b).Created
+	if remote, ok := b.(*Remote); ok {
+		created = statusOf(remote.opened).Created.UnixNano()
+	}
+	return fmt.Sprintf("%d-%s", created, digestOf(b.Config()))
+}
+
+// digestOf returns a digest of the settings that decide what a bucket keeps.
+func digestOf(cfg kv.Config) string {
+	cfg.Description = ""
+	cfg.Metadata = nil
+	encoded, _ := json.Marshal(cfg) // it has only strings, numbers and booleans
+	return fmt.Sprintf("%.8x", sha256.Sum256(encoded))
+}
+
+// Loss is UnconfirmedLoss without a confirmation.
 func Loss(ctx context.Context, b Bucket, cfg kv.Config, evicts bool) (string, error) {
-	var losses []string
-	surplus, err := countSurplus(ctx, b, cfg)
-	if err != nil {
-		return "", err
-	}
-	if surplus > 0 {
-		losses = append(losses, english.Plural(surplus, "revision", "")+" beyond the new limits")
-	}
+	loss, _, err := UnconfirmedLoss(ctx, b, cfg, evicts, "")
+	return loss, err
+}
+
+// UnconfirmedLoss describes the revisions that b would lose with the configuration cfg. It includes
+// those beyond MaxBytes only if evicts is set. The caller asks the user, opens b again, and repeats
+// the call with the token as confirmed. It may apply cfg once the loss is "".
+//
+// A token covers the kinds of loss that were described, for the same cfg and the same [Premise].
+// It does not fix their amounts, or the writes of a service would make the question endless.
+func UnconfirmedLoss(ctx context.Context, b Bucket, cfg kv.Config, evicts bool, confirmed string) (loss, token string, _ error) {
+	terms := Premise(b) + "-" + digestOf(cfg)
+	surplusToken, sizeToken := terms+"-surplus.", terms+"-size."
+
+	exceeds := false
 	old := b.Config()
 	isNewLimit := cfg.MaxBytes != old.MaxBytes || cfg.Evict && !old.Evict
 	if evicts && cfg.MaxBytes > 0 && isNewLimit {
 		status, err := b.Status(ctx)
 		if err != nil {
-			return "", err
+			return "", "", err
 		}
-		if status.Bytes > cfg.MaxBytes {
-			losses = append(losses, "the oldest revisions that exceed the maximum size")
-		}
+		exceeds = status.Bytes > cfg.MaxBytes
 	}
-	return strings.Join(losses, ", and "), nil
+	coversSize := !exceeds || strings.Contains(confirmed, sizeToken)
+	if coversSize && strings.Contains(confirmed, surplusToken) {
+		return "", "", nil
+	}
+	surplus, err := countSurplus(ctx, b, cfg)
+	if err != nil || coversSize && surplus == 0 {
+		return "", "", err
+	}
+
+	var losses []string
+	if surplus > 0 {
+		losses = append(losses, english.Plural(surplus, "revision", "")+" beyond the new limits")
+		token += surplusToken
+	}
+	if exceeds {
+		losses = append(losses, "the oldest revisions that exceed the maximum size")
+		token += sizeToken
+	}
+	return strings.Join(losses, ", and "), token, nil
 }
 
 // countSurplus returns how many revisions of b the history depth and the TTL of cfg would remove.

@@ -20,10 +20,10 @@ Keys with a value keep their history, and a marker keeps the name of its key.`
 	c.Example = "  kv compact Bucket1 --force"
 	c.AddFlags("force")
 	c.Run = func([]string) error {
-		if err := env.Confirm("Remove the history of all deleted keys in bucket %s?", env.Bucket); err != nil {
-			return err
+		ask := func(backend.Bucket) error {
+			return env.Confirm("Remove the history of all deleted keys in bucket %s?", env.Bucket)
 		}
-		return env.Write(func(b backend.Bucket) error {
+		return env.AskAndWrite(ask, func(_ backend.Backend, b backend.Bucket) error {
 			if err := b.PurgeDeletes(env.Ctx, markerAge); err != nil {
 				return err
 			}
