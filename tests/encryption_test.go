@@ -500,8 +500,9 @@ func TestUnreadableBlockOfAnEncryptedFileLosesOnlyItsRecords(test *testing.T) {
 	} {
 		t := newEncryptionTest(test)
 		t.fill(withFirst)
-		ctx := crypt.With(t.Context(), crypt.Keys{crypt.NewKey(firstKey)})
-		report, err := filestore.Repair(ctx, t.in("data"), t.in("repaired"), filestore.ToolOptions{FS: fsys})
+		opts := filestore.ToolOptions{FS: fsys}
+		opts.Keys = crypt.Keys{crypt.NewKey(firstKey)}
+		report, err := filestore.Repair(t.Context(), t.in("data"), t.in("repaired"), opts)
 		t.ok(err)
 		require.NotEmpty(t, report.Damage)
 		require.GreaterOrEqual(t, report.Buckets[0].Revisions, filledKeys-lost, "%+v", fsys)

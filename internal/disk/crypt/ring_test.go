@@ -148,11 +148,6 @@ func TestKeyFilesOfAnotherDataKeyStay(t *testing.T) {
 	require.Empty(t, damage)
 }
 
-func TestContextKeepsItsKeysIfThereAreNoOthers(t *testing.T) {
-	ctx := With(t.Context(), Keys{randomKey()})
-	require.Len(t, From(With(ctx, nil)), 1)
-}
-
 func TestNoDataKeyReplacesALostOne(t *testing.T) {
 	d := newKeyedDisk(t)
 	for _, path := range d.paths {

@@ -197,7 +197,7 @@ func BenchmarkRestore(b *testing.B) {
 			archiveCPU, archiveTime := cost(func() { require.NoError(b, kv.Restore(b.Context(), archive, b.TempDir())) })
 			runtime.GC()
 			pointCPU, pointTime := cost(func() {
-				p, err := Open(b.Context(), l.repo, worst, nil)
+				p, err := Open(b.Context(), l.repo, nil, worst, nil)
 				require.NoError(b, err)
 				defer p.Close()
 				require.NoError(b, kv.Restore(b.Context(), p, b.TempDir()))
@@ -224,7 +224,7 @@ func BenchmarkSequel(b *testing.B) {
 	}
 	var p *Point
 	var err error
-	openCPU, _ := cost(func() { p, err = Open(b.Context(), l.repo, at, nil) })
+	openCPU, _ := cost(func() { p, err = Open(b.Context(), l.repo, nil, at, nil) })
 	require.NoError(b, err)
 	defer p.Close()
 	sequelCPU, _ := cost(func() { _, err = p.ListSequel(b.Context(), "users", at, func(*Write) error { return nil }) })
@@ -244,11 +244,11 @@ func BenchmarkMonitor(b *testing.B) {
 	runtime.GC()
 	counter := &readCounter{FS: vfs.OS{}}
 	newestCPU, _ := cost(func() {
-		_, _, err := readNewest(b.Context(), counter, l.repo)
+		_, _, err := readNewest(b.Context(), counter, l.repo, nil)
 		require.NoError(b, err)
 	})
 	verifyCPU, _ := cost(func() {
-		r, err := Verify(b.Context(), l.repo, nil)
+		r, err := Verify(b.Context(), l.repo, nil, nil)
 		require.NoError(b, err)
 		b.ReportMetric(float64(r.Bytes)/1e6, "repository-MB")
 	})
@@ -329,7 +329,7 @@ func BenchmarkTimeline(b *testing.B) {
 				indexes[i] = *benchPoints - span + i*span/bars
 			}
 			cpu, _ := cost(func() {
-				timeline, err := ReadTimeline(b.Context(), l.repo)
+				timeline, err := ReadTimeline(b.Context(), l.repo, nil)
 				require.NoError(b, err)
 				samples, err := timeline.Sample(b.Context(), bucket, indexes)
 				require.NoError(b, err)
@@ -399,7 +399,7 @@ func BenchmarkShreds(b *testing.B) {
 				save()
 			})
 			measure("cpu-ms/restore", time.Millisecond, 5, func(int) {
-				p, err := Open(ctx, repo, time.Time{}, nil)
+				p, err := Open(ctx, repo, nil, time.Time{}, nil)
 				require.NoError(b, err)
 				require.NoError(b, errors.Join(kv.Restore(ctx, p, b.TempDir()), p.Close()))
 			})

@@ -69,7 +69,7 @@ func testContinuousWrites(t *testing.T, live bool, policy kv.OpenOption) {
 	})
 	repeat(func() error { return recreate(ctx, db) })
 	repeat(func() error {
-		report, err := Verify(ctx, repo, nil)
+		report, err := Verify(ctx, repo, nil, nil)
 		if err == nil && len(report.Damage) > 0 {
 			err = report.Damage[0]
 		}
@@ -115,7 +115,7 @@ func recreate(ctx context.Context, db *kv.DB) error {
 }
 
 func restoredRounds(t *testing.T, repo string) (first, second int64) {
-	p, err := Open(t.Context(), repo, newest, nil)
+	p, err := Open(t.Context(), repo, nil, newest, nil)
 	require.NoError(t, err)
 	defer p.Close()
 	disk, err := unpack(t.Context(), p)

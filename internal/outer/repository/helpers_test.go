@@ -27,7 +27,7 @@ type movableFS struct{ vfs.FS }
 
 // restoreTo unpacks a point into dbDir of a new disk.
 func restoreTo(ctx context.Context, target vfs.FS, at time.Time) (*crashfs.FS, *Point, error) {
-	p, err := open(ctx, target, repoDir, at, nil)
+	p, err := open(ctx, target, repoDir, nil, at, nil)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -174,7 +174,7 @@ func (f *fixture) outlive(bucket string) {
 }
 
 func (f *fixture) report() *Report {
-	r, err := verify(f.Context(), f.target, repoDir, nil)
+	r, err := verify(f.Context(), f.target, repoDir, nil, nil)
 	require.NoError(f, err)
 	return r
 }

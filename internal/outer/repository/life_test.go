@@ -204,7 +204,7 @@ func (l *life) restoreAll() {
 
 // comparePoint compares a point with the model. It unpacks the same archive only once.
 func (l *life) comparePoint(at time.Time) error {
-	p, err := open(l.ctx, l.target, repoDir, at, nil)
+	p, err := open(l.ctx, l.target, repoDir, nil, at, nil)
 	if err != nil {
 		return err
 	}
@@ -224,7 +224,7 @@ func (l *life) comparePoint(at time.Time) error {
 }
 
 func (l *life) checkReport() {
-	report, err := verify(l.ctx, l.target, repoDir, nil)
+	report, err := verify(l.ctx, l.target, repoDir, nil, nil)
 	require.NoError(l.t, err)
 	if !report.Rival.IsZero() {
 		l.counts["rivals"]++

@@ -150,7 +150,7 @@ func TestOpenChoosesTheSpecifiedNewestPoint(t *testing.T) {
 	} {
 		inProcess(t, func(f *fixture) {
 			f.draw(c.chains...)
-			p, err := open(f.Context(), f.target, repoDir, newest, nil)
+			p, err := open(f.Context(), f.target, repoDir, nil, newest, nil)
 			if c.isInDoubt {
 				assert.ErrorAs(f, err, new(*OrderError), name)
 				return

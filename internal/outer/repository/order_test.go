@@ -209,7 +209,7 @@ func TestALaterRepositoryWithFewerRevisionsIsInDoubt(t *testing.T) {
 		f.put("shop", "tea", "first")
 		older := f.disk.Strict()
 		oldEnd, newEnd := f.mergeTwo(func() { f.boot(older) })
-		_, err := open(f.Context(), f.target, repoDir, newest, nil)
+		_, err := open(f.Context(), f.target, repoDir, nil, newest, nil)
 		want := &OrderError{Dir: repoDir, Latest: newEnd, Other: oldEnd}
 		assert.Equal(f, want, err)
 		assert.Equal(f, want, f.report().Doubt)
@@ -314,7 +314,7 @@ func TestAWrongClockAtAMissingChainLosesNoBucket(t *testing.T) {
 		assert.Equal(f, "x", f.value(newest, "orders", "b"))
 
 		f.forgetAncestries()
-		_, err := open(f.Context(), f.target, repoDir, newest, nil)
+		_, err := open(f.Context(), f.target, repoDir, nil, newest, nil)
 		assert.ErrorAs(f, err, new(*OrderError))
 	})
 }
@@ -593,7 +593,7 @@ func TestAnUnreadableChainOfAnotherRepositoryIsNotSkipped(t *testing.T) {
 		f.upload(first)
 		f.useTarget(first)
 		f.denyListing(f.chains()[0])
-		_, err := open(f.Context(), f.target, repoDir, newest, nil)
+		_, err := open(f.Context(), f.target, repoDir, nil, newest, nil)
 		assert.ErrorIs(f, err, syscall.EIO)
 
 		second := f.chains()[1]
@@ -640,12 +640,12 @@ func TestAnUnreadableOldChainStopsNeitherRestoresNorPruning(t *testing.T) {
 		f.saveChain("3", "4")
 		chains := f.chains()
 		f.denyListing(chains[2])
-		_, err := open(f.Context(), f.target, repoDir, newest, nil)
+		_, err := open(f.Context(), f.target, repoDir, nil, newest, nil)
 		assert.ErrorIs(f, err, syscall.EIO)
 
 		f.denyListing(chains[0])
 		assert.Equal(f, "4", f.value(newest, "shop", "tea"))
-		p, err := open(f.Context(), f.target, repoDir, newest, nil)
+		p, err := open(f.Context(), f.target, repoDir, nil, newest, nil)
 		require.NoError(f, err)
 		assert.Len(f, p.Unlisted, 1)
 		require.NoError(f, p.Close())
@@ -690,7 +690,7 @@ func TestAGapAfterAHeldChainIsNamed(t *testing.T) {
 		f.forgetAncestries()
 		require.NoError(f, f.target.Remove(filesOf(f.target, filepath.Base(f.chains()[0].dir))[1]))
 		for at, isNamed := range map[time.Time]bool{intact: false, lost: true} {
-			p, err := open(f.Context(), f.target, repoDir, at, nil)
+			p, err := open(f.Context(), f.target, repoDir, nil, at, nil)
 			require.NoError(f, err)
 			assert.Equal(f, isNamed, p.Gap != nil)
 			require.NoError(f, p.Close())
@@ -723,7 +723,7 @@ func TestPointsThatAreMissingBetweenChains(t *testing.T) {
 				second := f.chains()[1]
 				c.lose(f, second)
 
-				_, err := open(f.Context(), f.target, repoDir, lost, nil)
+				_, err := open(f.Context(), f.target, repoDir, nil, lost, nil)
 				assert.ErrorIs(f, err, kv.ErrCorrupt)
 				assert.NotEqual(f, "2", f.value(second.time(), "shop", "tea"))
 				assert.Equal(f, "2", f.value(first, "shop", "tea"))

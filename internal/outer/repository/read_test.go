@@ -39,7 +39,7 @@ func TestAPointIsTheArchiveOfItsMoment(t *testing.T) {
 		f.saveThree()
 		var want bytes.Buffer
 		require.NoError(f, f.db.Backup(f.Context(), &want))
-		p, err := open(f.Context(), f.target, repoDir, newest, nil)
+		p, err := open(f.Context(), f.target, repoDir, nil, newest, nil)
 		require.NoError(f, err)
 		got, err := io.ReadAll(p)
 		require.NoError(f, errors.Join(err, p.Close()))
@@ -57,7 +57,7 @@ func TestEveryFlippedBitIsReported(t *testing.T) {
 			for bit := 0; bit < 8*len(data); bit += testsize.Pick(7, 1) {
 				damaged.target = f.target.Everything()
 				edit(f, damaged.target, name, func(data []byte) { data[bit/8] ^= 1 << (bit % 8) })
-				_, err := open(f.Context(), damaged.target, repoDir, newest, nil)
+				_, err := open(f.Context(), damaged.target, repoDir, nil, newest, nil)
 				require.ErrorIs(f, err, kv.ErrCorrupt, "bit %d of %s", bit, name)
 				report := damaged.report()
 				require.Len(f, report.Damage, 1)
@@ -123,9 +123,9 @@ func TestANewerFormatIsNeitherReadNorContinued(t *testing.T) {
 	inProcess(t, func(f *fixture) {
 		f.saveThree()
 		require.NoError(f, f.target.WriteFile(filesOf(f.target, pointSuffix)[2], appendFooter(encoder("unknown"), crypt.PointVersion+1)))
-		_, err := open(f.Context(), f.target, repoDir, newest, nil)
+		_, err := open(f.Context(), f.target, repoDir, nil, newest, nil)
 		assert.ErrorIs(f, err, kv.ErrFormatVersion)
-		_, err = verify(f.Context(), f.target, repoDir, nil)
+		_, err = verify(f.Context(), f.target, repoDir, nil, nil)
 		assert.ErrorIs(f, err, kv.ErrFormatVersion)
 		f.restartWriter()
 		_, err = f.trySave()
@@ -137,14 +137,14 @@ func TestANewerFormatIsNeitherReadNorContinued(t *testing.T) {
 const goldenDir = "testdata/v1"
 
 func TestVersion1StaysReadable(t *testing.T) {
-	report, err := Verify(t.Context(), goldenDir, nil)
+	report, err := Verify(t.Context(), goldenDir, nil, nil)
 	require.NoError(t, err)
 	require.Empty(t, report.Damage)
 	require.Len(t, report.Spans, 1)
 	assert.Equal(t, 3, report.Spans[0].Points)
 	assert.Equal(t, "bad", report.Stale[0].Bucket)
 
-	p, err := Open(t.Context(), goldenDir, newest, nil)
+	p, err := Open(t.Context(), goldenDir, nil, newest, nil)
 	require.NoError(t, err)
 	defer p.Close()
 	disk, err := unpack(t.Context(), p)
@@ -214,10 +214,10 @@ func resealManifests(text []byte) []byte {
 func checkHostile(t *testing.T, target *crashfs.FS) {
 	ctx := context.Background()
 	isRejection := func(err error) bool { return errors.Is(err, kv.ErrCorrupt) || errors.Is(err, kv.ErrFormatVersion) }
-	report, verifyErr := verify(ctx, target, repoDir, nil)
+	report, verifyErr := verify(ctx, target, repoDir, nil, nil)
 	require.True(t, verifyErr == nil || isRejection(verifyErr), verifyErr)
 
-	p, err := open(ctx, target, repoDir, newest, nil)
+	p, err := open(ctx, target, repoDir, nil, newest, nil)
 	if err == nil {
 		require.LessOrEqual(t, p.Size(), 100*usedBytes(target))
 		disk := crashfs.New()

@@ -20,9 +20,9 @@ import (
 
 // sketchReaders are all ways to read the repository of sketchTwoChains.
 var sketchReaders = map[string]func(context.Context, vfs.FS) (result any, err error){
-	"Verify": func(ctx context.Context, fsys vfs.FS) (any, error) { return verify(ctx, fsys, repoDir, nil) },
+	"Verify": func(ctx context.Context, fsys vfs.FS) (any, error) { return verify(ctx, fsys, repoDir, nil, nil) },
 	"Open": func(ctx context.Context, fsys vfs.FS) (any, error) {
-		p, err := open(ctx, fsys, repoDir, newest, nil)
+		p, err := open(ctx, fsys, repoDir, nil, newest, nil)
 		if err != nil {
 			return nil, err
 		}
@@ -30,19 +30,19 @@ var sketchReaders = map[string]func(context.Context, vfs.FS) (result any, err er
 		return archive, errors.Join(err, p.Close())
 	},
 	"Newest": func(ctx context.Context, fsys vfs.FS) (any, error) {
-		at, stale, err := readNewest(ctx, fsys, repoDir)
+		at, stale, err := readNewest(ctx, fsys, repoDir, nil)
 		return []any{at, stale}, err
 	},
 	"ListWrites": func(ctx context.Context, fsys vfs.FS) (any, error) {
 		var values []string
-		coverage, err := listWrites(ctx, fsys, repoDir, Query{Bucket: "shop", Wants: anyKey}, func(w *Write) error {
+		coverage, err := listWrites(ctx, fsys, repoDir, nil, Query{Bucket: "shop", Wants: anyKey}, func(w *Write) error {
 			values = append(values, string(w.Value))
 			return nil
 		})
 		return []any{values, coverage}, err
 	},
 	"Timeline": func(ctx context.Context, fsys vfs.FS) (any, error) {
-		timeline, err := readTimeline(ctx, fsys, repoDir)
+		timeline, err := readTimeline(ctx, fsys, repoDir, nil)
 		if err != nil {
 			return nil, err
 		}
@@ -152,14 +152,14 @@ func TestAChainThatIsPrunedDuringAReadIsNotCorrupt(t *testing.T) {
 	}
 	for _, prune := range []func(*crashfs.FS, crashfs.Call){begin, finish} {
 		s.disturbEachCall(prune, func(disk *crashfs.FS) {
-			r, err := verify(t.Context(), disk, repoDir, nil)
+			r, err := verify(t.Context(), disk, repoDir, nil, nil)
 			require.NoError(t, err)
 			require.Empty(t, r.Damage)
 			require.Len(t, r.Spans, 1)
 			require.Equal(t, unix(4), r.Spans[0].To)
 		})
 		s.disturbEachCall(prune, func(disk *crashfs.FS) {
-			c, err := listWrites(t.Context(), disk, repoDir, Query{Bucket: "shop", Wants: anyKey}, func(*Write) error { return nil })
+			c, err := listWrites(t.Context(), disk, repoDir, nil, Query{Bucket: "shop", Wants: anyKey}, func(*Write) error { return nil })
 			require.NoError(t, err)
 			require.Empty(t, c.Damage)
 			require.Equal(t, unix(4), c.Last)
@@ -173,7 +173,7 @@ func TestReadersReportTheirProgressInPoints(t *testing.T) {
 	progress := func(done, total int64) { reports = append(reports, [2]int64{done, total}) }
 	all := [][2]int64{{1, 4}, {2, 4}, {3, 4}, {4, 4}}
 
-	_, err := verify(t.Context(), s.disk, repoDir, progress)
+	_, err := verify(t.Context(), s.disk, repoDir, nil, progress)
 	require.NoError(t, err)
 	require.Equal(t, all, reports)
 
@@ -182,7 +182,7 @@ func TestReadersReportTheirProgressInPoints(t *testing.T) {
 	require.Equal(t, all, reports)
 
 	reports = nil
-	p, err := open(t.Context(), s.disk, repoDir, newest, progress)
+	p, err := open(t.Context(), s.disk, repoDir, nil, newest, progress)
 	require.NoError(t, err)
 	require.NoError(t, p.Close())
 	require.Equal(t, [][2]int64{{1, 2}, {2, 2}}, reports)

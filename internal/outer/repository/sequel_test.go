@@ -20,7 +20,7 @@ func pause() time.Time {
 
 // sequel returns the sequel of bucket shop at a time, with the values of its writes.
 func (f *fixture) sequel(at time.Time) (Sequel, []string) {
-	p, err := open(f.Context(), f.target, repoDir, at, nil)
+	p, err := open(f.Context(), f.target, repoDir, nil, at, nil)
 	require.NoError(f, err)
 	var values []string
 	s, err := p.ListSequel(f.Context(), "shop", at, func(w *Write) error {

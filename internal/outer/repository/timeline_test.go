@@ -14,7 +14,7 @@ import (
 )
 
 func (f *fixture) samples(bucket string, indexes ...int) ([]Sample, *Timeline) {
-	timeline, err := readTimeline(f.Context(), f.target, repoDir)
+	timeline, err := readTimeline(f.Context(), f.target, repoDir, nil)
 	require.NoError(f, err)
 	samples, err := timeline.Sample(f.Context(), bucket, indexes)
 	require.NoError(f, err)
@@ -113,7 +113,7 @@ func TestRecreationIsFoundAtItsPoint(t *testing.T) {
 }
 
 func (s *repoSketch) timeline() *Timeline {
-	timeline, err := readTimeline(s.Context(), s.disk, repoDir)
+	timeline, err := readTimeline(s.Context(), s.disk, repoDir, nil)
 	require.NoError(s, err)
 	return timeline
 }

@@ -43,7 +43,7 @@ func TestOnlyLaterTTLsOfItsBucketExtendThatOfAWrite(t *testing.T) {
 		s.next(5, withBucket("shop", shopWithTTL(time.Minute), putOf(1, "a")))
 		c.draw(s)
 		ttls := map[uint64]time.Duration{}
-		_, err := listWrites(t.Context(), s.disk, repoDir, Query{Bucket: "shop", Wants: anyKey}, func(w *Write) error {
+		_, err := listWrites(t.Context(), s.disk, repoDir, nil, Query{Bucket: "shop", Wants: anyKey}, func(w *Write) error {
 			ttls[w.Revision] = w.TTL
 			return nil
 		})

@@ -13,7 +13,7 @@ import (
 )
 
 func (s *repoSketch) report() *Report {
-	r, err := verify(s.Context(), s.disk, repoDir, nil)
+	r, err := verify(s.Context(), s.disk, repoDir, nil, nil)
 	require.NoError(s, err)
 	return r
 }

@@ -43,7 +43,7 @@ func (h *history) checkWritesOf(bucket string, points []entry) error {
 	}
 	saved := map[revision]time.Time{}
 	seen := map[string]bool{}
-	coverage, err := listWrites(h.ctx, h.target, repoDir, Query{Bucket: bucket, Wants: anyKey}, func(w *Write) error {
+	coverage, err := listWrites(h.ctx, h.target, repoDir, nil, Query{Bucket: bucket, Wants: anyKey}, func(w *Write) error {
 		_, value := w.Split()
 		r := revision{w.Revision, strings.Clone(w.Key), string(value)}
 		if _, isKnown := saved[r]; !isKnown {
@@ -92,7 +92,7 @@ func hasDeadline(kept []modelEntry) bool { return len(kept) > 0 && kept[len(kept
 // writes lists a key of the bucket shop. A superseded value has a star.
 func (f *fixture) writes(key string) (values []string, c *Coverage) {
 	q := Query{Bucket: "shop", Wants: func(k string) bool { return k == key }}
-	c, err := listWrites(f.Context(), f.target, repoDir, q, func(w *Write) error {
+	c, err := listWrites(f.Context(), f.target, repoDir, nil, q, func(w *Write) error {
 		value := string(w.Value)
 		if w.Superseded {
 			value += "*"
@@ -244,7 +244,7 @@ func TestWritesHaveTheLongestTTL(t *testing.T) {
 			require.NoError(f, err)
 			f.save()
 			var ttls []time.Duration
-			_, err = listWrites(f.Context(), f.target, repoDir, Query{Bucket: "shop", Wants: anyKey}, func(w *Write) error {
+			_, err = listWrites(f.Context(), f.target, repoDir, nil, Query{Bucket: "shop", Wants: anyKey}, func(w *Write) error {
 				ttls = append(ttls, w.TTL)
 				return nil
 			})
@@ -416,7 +416,7 @@ func TestWritesAfterARevisionIncludeAnEarlierHistory(t *testing.T) {
 func (f *fixture) revisionsSince(q Query) (revisions []uint64, c *Coverage) {
 	q.Bucket = "shop"
 	q.Wants = anyKey
-	c, err := listWrites(f.Context(), f.target, repoDir, q, func(w *Write) error {
+	c, err := listWrites(f.Context(), f.target, repoDir, nil, q, func(w *Write) error {
 		revisions = append(revisions, w.Revision)
 		return nil
 	})
@@ -432,7 +432,7 @@ func (s *repoSketch) writes(q Query) (string, *Coverage) {
 		q.Wants = anyKey
 	}
 	var rows []string
-	c, err := listWrites(s.Context(), s.disk, repoDir, q, func(w *Write) error {
+	c, err := listWrites(s.Context(), s.disk, repoDir, nil, q, func(w *Write) error {
 		row := fmt.Sprintf("%s@%d", w.Key, w.Revision)
 		if w.Superseded {
 			row += "*"

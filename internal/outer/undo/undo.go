@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/disk/crypt"
 )
 
 // Purged is the kvundo.Reason for a key that the bucket has purged since its value in the backup.
@@ -25,6 +26,8 @@ type Options struct {
 	// EffectiveTTL returns the TTL that the target applies in place of a requested one. It can be nil.
 	EffectiveTTL func(time.Duration) time.Duration
 
+	// Keys decrypt the repository.
+	Keys crypt.Keys
 	// ReadPoint, unless it is nil, calls read with the bucket in the last point up to a time.
 	ReadPoint func(at time.Time, read func(*kv.Bucket) error) error
 

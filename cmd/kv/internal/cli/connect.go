@@ -141,6 +141,7 @@ func (env *Env) Dial() (*backend.Server, error) {
 	}
 	if err == nil {
 		env.noteIgnoredAddress(options, server)
+		server.Keys = env.Keys
 		server.HasOwnStatus = env.Stamp.Given[onserver.StatusHeader] != nil
 		server.OnDoubt = func(bucket string) {
 			env.UI.Remarkf("Note: keys can be missing, because bucket %s is a mirror whose subjects may not all be distinct keys. Its origin has them all.", bucket)

@@ -12,6 +12,7 @@ import (
 	"github.com/revkv/kv/cmd/kv/internal/paths"
 	"github.com/revkv/kv/cmd/kv/internal/task"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
+	"github.com/revkv/kv/internal/disk/crypt"
 )
 
 // A ReusableBackup is a backup that a long-running command, "kv ui", reads many times.
@@ -26,6 +27,7 @@ import (
 // the start, and all calls of Read share that file.
 type ReusableBackup struct {
 	Name string // as on the command line
+	Keys crypt.Keys
 
 	target Target
 	piped  *Backup       // the archive from standard input or a pipe, or nil
@@ -35,7 +37,7 @@ type ReusableBackup struct {
 // NewReusableBackup checks that a backup exists. If the backup is standard input or a pipe,
 // NewReusableBackup also copies and verifies it.
 func (r *Reader) NewReusableBackup(name string) (*ReusableBackup, error) {
-	b := &ReusableBackup{Name: name, target: r.target, lock: make(chan struct{}, 1)}
+	b := &ReusableBackup{Name: name, Keys: r.task.Keys, target: r.target, lock: make(chan struct{}, 1)}
 	if _, err := IsRepository(name); err != nil {
 		return nil, err
 	}
@@ -69,7 +71,7 @@ func (b *ReusableBackup) Read(ctx context.Context, bucket string, at *moment.Mom
 		return nil, ctx.Err()
 	}
 	var printed strings.Builder
-	t := &task.Task{Ctx: ctx, UI: &ui.Screen{Out: bufio.NewWriter(io.Discard), Err: &printed}}
+	t := &task.Task{Ctx: ctx, Keys: b.Keys, UI: &ui.Screen{Out: bufio.NewWriter(io.Discard), Err: &printed}}
 	r := NewReader(t, b.target)
 	// Package dispatch prints this note for a command line. The present minute stands for its end.
 	if at != nil && time.Until(at.Time) > time.Minute {

@@ -53,7 +53,7 @@ func (r *Reader) FindTime(keys Selection, at moment.Moment) (Backup, error) {
 func (r *Reader) awaitPoint(name string, at time.Time) {
 	const patience = 5 * time.Second // a backup usually saves a point each second
 	for at.Before(time.Now()) && time.Since(at) < patience {
-		newest, _, err := repo.Newest(r.task.Ctx, name)
+		newest, _, err := repo.Newest(r.task.Ctx, name, r.task.Keys)
 		if err != nil || !newest.Before(at) {
 			return
 		}
@@ -114,7 +114,7 @@ func (r *Reader) findBeforeFirstPoint(keys Selection, at time.Time, early *repo.
 	s := r.NewWindow(keys, 0)
 	query := repo.Query{Bucket: keys.Bucket}
 	errListed := errors.New("the first point is listed")
-	_, err := repo.ListWrites(r.task.Ctx, keys.Repository, query, func(w *repo.Write) error {
+	_, err := repo.ListWrites(r.task.Ctx, keys.Repository, r.task.Keys, query, func(w *repo.Write) error {
 		if !w.Saved.Equal(early.First) {
 			return errListed
 		}

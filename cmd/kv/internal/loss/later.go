@@ -106,6 +106,6 @@ func (p *planner) lacksPointsAfter(since time.Time, later *repo.Coverage) bool {
 	if len(later.Damage) > 0 || slices.ContainsFunc(later.Missing, func(g repo.Gap) bool { return g.Before.After(since) }) {
 		return true
 	}
-	generations, err := repo.Generations(p.task.Ctx, p.name)
+	generations, err := repo.Generations(p.task.Ctx, p.name, p.task.Keys)
 	return err != nil || slices.ContainsFunc(generations, func(g repo.Generation) bool { return g.LacksStart && g.First.After(since) })
 }

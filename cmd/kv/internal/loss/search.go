@@ -49,7 +49,7 @@ type search struct {
 }
 
 func (s *search) run(maxListed int) error {
-	generations, err := repo.Generations(s.task.Ctx, s.name)
+	generations, err := repo.Generations(s.task.Ctx, s.name, s.task.Keys)
 	if err != nil || len(generations) < 2 {
 		return err
 	}

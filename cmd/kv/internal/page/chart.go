@@ -37,7 +37,7 @@ type edge struct {
 // They are those in the repository, unless there is none or the request has the parameter "history".
 func (s *Server) chart(r *request) (any, error) {
 	if s.Backup != nil && s.Backup.HasPoints() && !r.Has("history") {
-		c, err := r.chartOfBackup(s.Backup.Name)
+		c, err := r.chartOfBackup(s.Backup)
 		if err != nil {
 			return nil, copies.RepositoryError(s.Backup.Name, err)
 		}
@@ -46,9 +46,9 @@ func (s *Server) chart(r *request) (any, error) {
 	return r.chartOfHistory()
 }
 
-func (r *request) chartOfBackup(dir string) (chart, error) {
+func (r *request) chartOfBackup(b *copies.ReusableBackup) (chart, error) {
 	c := chart{Edges: []edge{}, FromBackup: true}
-	timeline, err := repo.ReadTimeline(r.Context(), dir)
+	timeline, err := repo.ReadTimeline(r.Context(), b.Name, b.Keys)
 	if err != nil || len(timeline.Times) == 0 {
 		return c, err
 	}

@@ -15,6 +15,7 @@ import (
 type Task struct {
 	Ctx      context.Context
 	UI       *ui.Screen
+	Keys     crypt.Keys // of --key-file; they encrypt all that the run stores
 	cleanups []func() error
 }
 
@@ -40,5 +41,5 @@ func (t *Task) TemporaryFile() (*crypt.Spool, error) {
 		t.AtEnd(func() error { return os.Remove(file.Name()) })
 	}
 	t.AtEnd(file.Close)
-	return crypt.NewSpool(file, crypt.From(t.Ctx)), nil
+	return crypt.NewSpool(file, t.Keys), nil
 }

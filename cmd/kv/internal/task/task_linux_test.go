@@ -16,7 +16,7 @@ func TestTemporaryFileHasTheKeysOfTheCommand(t *testing.T) {
 	for _, keys := range []crypt.Keys{nil, {crypt.NewKey([]byte("the first key, with its 32 bytes"))}} {
 		dir := t.TempDir()
 		t.Setenv("TMPDIR", dir)
-		task := &Task{Ctx: crypt.With(t.Context(), keys)}
+		task := &Task{Ctx: t.Context(), Keys: keys}
 		file, err := task.TemporaryFile()
 		require.NoError(t, err)
 		_, err = file.Write([]byte(secret))

@@ -120,7 +120,7 @@ func longestLag(b *testing.B, dir string, acknowledged map[uint64]time.Time) (la
 		written[at] = info.ModTime()
 	}
 	all := repository.Query{Bucket: "B", Wants: func(string) bool { return true }}
-	_, err := repository.ListWrites(b.Context(), dir, all, func(w *repository.Write) error {
+	_, err := repository.ListWrites(b.Context(), dir, nil, all, func(w *repository.Write) error {
 		at, isMeasured := acknowledged[w.Revision]
 		if !isMeasured {
 			return nil
