@@ -214,6 +214,16 @@ func (d *FS) Lock(name string) (io.Closer, error) {
 	return l, nil
 }
 
+// ProbeLock implements vfs.LockProber. It is a call of the kind Lock.
+func (d *FS) ProbeLock(name string) (locked bool, err error) {
+	err = d.callOrFail(Call{Kind: Lock, Name: name}, func() error {
+		n, err := d.file(name)
+		locked = err == nil && n.locked
+		return err
+	})
+	return locked, err
+}
+
 // A lock is a locked file.
 type lock struct {
 	d    *FS
