@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"sync"
 	"syscall"
@@ -12,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
@@ -246,11 +248,84 @@ func TestRepairContinuesAfterCorruptionInTheJournal(t *testing.T) {
 		lost[d.Bucket] = append(lost[d.Bucket], d.Lost...)
 	}
 	require.Equal(t, []filestore.Revisions{{First: uint64(2*n + 1), Last: uint64(2*n + 2)}}, lost["3"])
-	for _, writes := range c.writes {
-		clear(writes[:len(writes)-1]) // one of these has shared the corrupt group
-	}
+	c.writes[3][n] = unknown // the other buckets of the corrupt group keep their writes
 	_, err = c.read(kv.OpenReadOnly, "repaired")
 	require.NoError(t, err)
+}
+
+// One bucket writes once among the busy ones, so no later frame of it shows a hole. Whichever bit of the
+// journal is flipped, Repair loses at most one write, and its report names that.
+func TestRepairNamesEachBucketThatHasLostAWrite(t *testing.T) {
+	t.Parallel()
+	var intact crash
+	synctest.Test(t, func(t *testing.T) {
+		s := start(t)
+		s.fillJournal()
+		var writers sync.WaitGroup
+		for i := range buckets {
+			writers.Go(func() {
+				for range min(1+4*i, 5) {
+					assert.NoError(t, s.put(i))
+				}
+			})
+		}
+		writers.Wait()
+		intact = s.kill().strict()
+	})
+	data, err := intact.disk.ReadFile(journal)
+	require.NoError(t, err)
+	lastOfQuietBucket := bytes.Index(data, valueOf(0, len(intact.writes[0])-1))
+	rng := rand.New(rand.NewPCG(5, 6))
+	offsets := []int{0, 20, max(lastOfQuietBucket, 0)}
+	for range testsize.Pick(20, 300) {
+		offsets = append(offsets, rng.IntN(len(bytes.TrimRight(data, "\x00"))))
+	}
+	for _, at := range offsets {
+		c := intact.strict()
+		flipped := bytes.Clone(data)
+		flipped[at] ^= 1 << rng.IntN(8)
+		require.NoError(t, c.disk.WriteFile(journal, flipped))
+		report, err := filestore.Repair(t.Context(), dir, "repaired", filestore.ToolOptions{FS: c.disk})
+		require.NoError(t, err)
+		if len(report.TornTails) > 0 && len(report.Damage) == 0 {
+			continue // the last group passes for a torn write
+		}
+		missing := c.missingWrites(t, "repaired")
+		require.LessOrEqual(t, len(missing), 1, "byte %d", at)
+		for _, w := range missing {
+			require.True(t, isReportedLost(report, strconv.Itoa(w.bucket), uint64(2*w.n+1)), "byte %d: %+v in %+v", at, w, report.Damage)
+		}
+	}
+}
+
+// A writeID is the write n of a bucket of the service.
+type writeID struct{ bucket, n int }
+
+func (c crash) missingWrites(t *testing.T, dir string) (missing []writeID) {
+	db, err := kv.OpenReadOnly(dir, kv.FileSystem(c.disk))
+	require.NoError(t, err)
+	defer db.Close()
+	for i, writes := range c.writes {
+		b, err := db.Bucket(t.Context(), strconv.Itoa(i))
+		require.NoError(t, err)
+		for n := range writes {
+			if _, err := b.Get(t.Context(), strconv.Itoa(n)); err != nil {
+				missing = append(missing, writeID{i, n})
+			}
+		}
+	}
+	return missing
+}
+
+func isReportedLost(report *filestore.Report, bucket string, revision uint64) bool {
+	for _, d := range report.Damage {
+		for _, lost := range d.Lost {
+			if d.Bucket == bucket && lost.First <= revision && revision <= lost.Last {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 func TestUnreadableJournalIsReported(t *testing.T) {
@@ -265,6 +340,9 @@ func TestUnreadableJournalIsReported(t *testing.T) {
 	report, err := filestore.Repair(t.Context(), dir, "repaired", filestore.ToolOptions{FS: c.disk})
 	require.NoError(t, err)
 	require.ErrorIs(t, report.Damage[0].Err, syscall.EIO)
+	for _, w := range c.missingWrites(t, "repaired") {
+		require.True(t, isReportedLost(report, strconv.Itoa(w.bucket), uint64(2*w.n+1)), "%+v", w)
+	}
 	require.Contains(t, report.Damage[0].File, "JOURNAL")
 }
 

@@ -163,6 +163,26 @@ func (s *Scanner) Skip() error {
 	return nil
 }
 
+// FindRecords returns the intact records in a corrupt part of a file, in which it tries every offset.
+// Their keys are valid until r reads another part.
+func FindRecords(r *Reader, start, end int64) (records []Entry, err error) {
+	buf, err := r.Bytes(start, end-start)
+	if err != nil {
+		return nil, err
+	}
+	for at := 0; at < len(buf); {
+		e := Entry{Offset: start + int64(at)}
+		_, length, err := e.parse(buf[at:])
+		if err != nil {
+			at++
+			continue
+		}
+		records = append(records, e)
+		at += length
+	}
+	return records, nil
+}
+
 // Torn reports whether the invalid bytes at At can be a torn tail: an append that a crash has
 // interrupted. They cannot if the head of a later frame says that they were durable:
 //

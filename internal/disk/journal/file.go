@@ -3,9 +3,7 @@ package journal
 import (
 	"bytes"
 	"errors"
-	"io"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"github.com/revkv/kv/internal/base/metrics"
@@ -198,93 +196,4 @@ func (f *file) rollBack() error {
 func (f *file) close() {
 	fsutil.CloseQuietly(f.File)
 	fsutil.CloseQuietly(f.byName)
-}
-
-// contents is the result of readFile.
-type contents struct {
-	frames     []Frame // all that are intact, in the order of their appends
-	size       int64   // of the file
-	torn       *TornTail
-	corruption error // the first, or nil
-}
-
-// A TornTail is an incomplete group at the end of the journal.
-type TornTail struct {
-	File   string
-	Offset int64 // the end of the complete groups
-	Bytes  int64 // the length of the rest of the file
-}
-
-// readFile reads the journal of a directory. Its error is never corruption.
-func readFile(fsys vfs.FS, root string) (*contents, error) {
-	c := new(contents)
-	err := fsutil.WithFile(fsys.Open, pathIn(root), func(f vfs.File) (err error) {
-		if c.size, err = f.Size(); err != nil {
-			return err
-		}
-		r := &format.Reader{Name: pathIn(root), File: f, Size: c.size}
-		header, start, err := format.ReadHeader(r)
-		if err != nil {
-			return err
-		}
-		return c.scan(&format.Scanner{Reader: r, Salt: header.Salt, At: start})
-	})
-	if fsutil.IsCorrupt(err) {
-		c.noteCorruption(err)
-		return c, nil
-	}
-	return c, err
-}
-
-// scan reads all groups, and continues after corruption. A concurrent writer can complete a group
-// after scan has read it, so only what scan finds twice at the same offset counts as corruption.
-func (c *contents) scan(groups *format.Scanner) error {
-	corruptAt := int64(-1)
-	for {
-		start := groups.At
-		group, err := groups.NextActive()
-		switch {
-		case err == nil:
-			err = c.add(groups.Reader, group.Entries)
-		case err == io.EOF:
-			return nil
-		case err == format.ErrTorn:
-			c.torn = &TornTail{File: groups.Name, Offset: start, Bytes: groups.Size - start}
-			return nil
-		case !errors.Is(err, store.ErrCorrupt):
-		case start != corruptAt:
-			corruptAt = start
-			groups.Reset(groups.Size)
-			continue
-		default:
-			c.noteCorruption(err)
-			err = groups.Skip()
-		}
-		if err != nil {
-			return err
-		}
-	}
-}
-
-// add adds the frames in the records of a group.
-func (c *contents) add(r *format.Reader, records []format.Entry) error {
-	for i := range records {
-		e := &records[i]
-		size := int64(e.ValueSize)
-		if !isSegmentKey(e.Key) || e.CompressedSize > 0 || e.Created <= 0 || e.Created > format.MaxEnd-size {
-			return r.Corrupt(e.Offset, "expected a frame of a segment, found another record")
-		}
-		value, err := r.Bytes(e.Offset+e.Size()-size, size) // the reader still has it
-		if err != nil {
-			return err
-		}
-		c.frames = append(c.frames, Frame{strings.Clone(e.Key), uint32(e.Deadline), e.Created, slices.Clone(value)})
-	}
-	return nil
-}
-
-func (c *contents) noteCorruption(err error) {
-	if c.corruption == nil {
-		c.corruption = err
-	}
 }

@@ -23,6 +23,10 @@ type Overlay struct {
 
 	shares shares
 
+	// afterGap has the directories of the buckets with a frame after the last missing record. It is nil
+	// if no record is missing.
+	afterGap map[string]bool
+
 	mu   sync.Mutex
 	lost map[string][]Frame // by segment, in the order of their appends
 }
@@ -41,6 +45,12 @@ func Read(fsys vfs.FS, root string) (*Overlay, error) {
 		return nil, err
 	}
 	o := &Overlay{Torn: c.torn, shares: sharesOf(c.frames, c.size), lost: map[string][]Frame{}}
+	if c.hasGap {
+		o.afterGap = map[string]bool{}
+		for _, f := range c.frames[c.afterGap:] {
+			o.afterGap[f.bucket()] = true
+		}
+	}
 	bySegment := map[string][]Frame{}
 	for _, f := range c.frames {
 		bySegment[f.Segment] = append(bySegment[f.Segment], f)
@@ -78,6 +88,12 @@ func lostFrom(fsys vfs.FS, path string, frames []Frame) (lost []Frame) {
 		}
 	}
 	return lost
+}
+
+// MayLackEnd reports whether corruption may have taken the last frames of the bucket in a directory. It
+// is unknown whose frames are missing. Only a later frame of the bucket shows whether it has a hole.
+func (o *Overlay) MayLackEnd(dir string) bool {
+	return o != nil && o.afterGap != nil && !o.afterGap[filepath.Base(dir)]
 }
 
 // Share returns the part of the journal's size that belongs to the bucket in a directory.
