@@ -310,9 +310,9 @@ func TestRejectedWriteLeavesNoFlags(t *testing.T) {
 	})
 }
 
-func TestACopyMarksItsHeadersIfTheyFit(t *testing.T) {
+func TestACopyMarksItsHeaders(t *testing.T) {
 	const value, job = "bad", "Job: 41\r\n\r\n"
-	for limit, want := range map[int][]string{-1: {"Job"}, len(value + job): nil} {
+	for _, limit := range []int{-1, len(value + job)} {
 		ctx := t.Context()
 		b, err := kv.New().CreateBucket(ctx, kv.Config{Bucket: "B", History: 9, MaxValueSize: int32(limit)})
 		require.NoError(t, err)
@@ -328,10 +328,49 @@ func TestACopyMarksItsHeadersIfTheyFit(t *testing.T) {
 			e, err := b.Get(ctx, "k")
 			require.NoError(t, err)
 			require.Equal(t, headers{"Job": {"41"}}, e.Headers, name)
-			require.Equal(t, want, e.Copied(), name)
+			require.Equal(t, []string{"Job"}, e.Copied(), name)
 		}
 		first, err := b.GetRevision(ctx, "k", 1)
 		require.NoError(t, err)
 		require.Empty(t, first.Copied())
+	}
+}
+
+func TestAStateThatHasFittedFitsAgain(t *testing.T) {
+	const keys, size = 100, len("k00" + "Content-Type: text/plain\r\n\r\n" + "good")
+	for _, evicts := range []bool{false, true} {
+		ctx := t.Context()
+		fill := func(b *kv.Bucket, value string, opts ...kv.PutOption) {
+			for i := range keys {
+				require.NoError(t, errOf(b.PutString(ctx, fmt.Sprintf("k%02d", i), value, opts...)))
+			}
+		}
+		config := kv.Config{Bucket: "B", MaxBytes: int64(keys * size), Evict: evicts}
+		saved, err := kv.New().CreateBucket(ctx, config)
+		require.NoError(t, err)
+		fill(saved, "good", kv.Headers(headers{"Content-Type": {"text/plain"}}))
+		b, err := kv.New().CreateBucket(ctx, config)
+		require.NoError(t, err)
+		fill(b, "bad")
+
+		changes, err := b.ChangesFrom(ctx, ">", saved)
+		require.NoError(t, err)
+		for _, c := range changes {
+			require.NoError(t, errOf(b.Write(ctx, c.Revert())))
+		}
+		var export bytes.Buffer
+		require.NoError(t, b.Export(ctx, &export))
+		require.Contains(t, export.String(), `"Revkv-Copied":["Content-Type"]`)
+		imported, err := kv.New().Import(ctx, &export)
+		require.NoError(t, err)
+		for _, each := range []*kv.Bucket{b, imported} {
+			status, err := each.Status(ctx)
+			require.NoError(t, err)
+			require.EqualValues(t, keys, status.Keys)
+			require.Equal(t, config.MaxBytes, int64(status.Bytes))
+			e, err := each.Get(ctx, "k00")
+			require.NoError(t, err)
+			require.Equal(t, []string{"Content-Type"}, e.Copied())
+		}
 	}
 }

@@ -14,6 +14,20 @@ import (
 // CopiedPrefix precedes the name of a copied header in a value of TurnHeader.
 const CopiedPrefix = "copied "
 
+// CopiedRoom is the part of the [Headroom] of a database's stream that the list of copied headers may use.
+const CopiedRoom = Headroom / 2
+
+// DropCopiedAbove omits the list of copied headers if it would take more than room bytes of a message,
+// so that each revision can be restored.
+func (h Header) DropCopiedAbove(room int64) {
+	for _, name := range h[header.Copied] {
+		room -= int64(len(TurnHeader + ": " + CopiedPrefix + name + "\r\n"))
+	}
+	if room < 0 {
+		delete(h, header.Copied)
+	}
+}
+
 // PackCopied prepares the list of copied headers for a message.
 func (h Header) PackCopied() {
 	for _, name := range h[header.Copied] {

@@ -1,0 +1,39 @@
+package header
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+type headers = map[string][]string
+
+func TestCopiedHeadersTakeNoRoom(t *testing.T) {
+	original := headers{"A": {"1", "\t2"}, "b": {""}, "c": {"x:\ty: z"}}
+	for _, copied := range []headers{Copy(original), Over(Copy(original), headers{"b": {""}})} {
+		text := Encode(copied)
+		require.Len(t, text, len(Encode(original)))
+		require.Equal(t, copied, Decode([]byte(text)))
+		require.True(t, IsEncoded([]byte(text)))
+		require.True(t, MayHaveCopied([]byte(text)))
+	}
+}
+
+func TestStoredLinesOfCopiedHeadersKeepTheirMeaning(t *testing.T) {
+	text := []byte("Job: 41\r\nRevkv-Copied: Job\r\n\r\n")
+	require.True(t, IsEncoded(text))
+	require.Equal(t, Copy(headers{"Job": {"41"}}), Decode(text))
+}
+
+func TestAnyListOfCopiedHeadersIsKept(t *testing.T) {
+	for _, list := range [][]string{{"missing"}, {"b", "a"}, {"a", "a"}, {Copied}, {""}} {
+		given := headers{"a": {"1"}, "b": {"2"}, Copied: list}
+		require.Equal(t, given, Decode([]byte(Encode(given))))
+	}
+}
+
+func TestOtherTextsAreNotEncoded(t *testing.T) {
+	for _, text := range []string{"a:1\r\n\r\n", "a\r\n\r\n", "b: 1\r\na: 1\r\n\r\n", "a: 1\r\na:\t2\r\n\r\n", "a: 1\r\n"} {
+		require.False(t, IsEncoded([]byte(text)), "%q", text)
+	}
+}
