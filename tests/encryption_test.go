@@ -501,7 +501,7 @@ func TestUnreadableBlockOfAnEncryptedFileLosesOnlyItsRecords(test *testing.T) {
 		t := newEncryptionTest(test)
 		t.fill(withFirst)
 		opts := filestore.ToolOptions{FS: fsys}
-		opts.Keys = crypt.Keys{crypt.NewKey(firstKey)}
+		opts.Keys = crypt.NewKeys(firstKey)
 		report, err := filestore.Repair(t.Context(), t.in("data"), t.in("repaired"), opts)
 		t.ok(err)
 		require.NotEmpty(t, report.Damage)

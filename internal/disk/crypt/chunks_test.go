@@ -29,7 +29,7 @@ type medium struct {
 }
 
 func archives(t *testing.T) medium {
-	keys := Keys{randomKey()}
+	keys := randomKeys()
 	inPlace := func(stored []byte, size int64) ([]byte, error) {
 		r, err := OpenArchive(io.NewSectionReader(bytes.NewReader(stored), 0, size), keys)
 		if err != nil {
@@ -62,7 +62,7 @@ func archives(t *testing.T) medium {
 
 func points(t *testing.T) medium {
 	root := t.TempDir()
-	fsys, err := Repository(vfs.OS{}, root, Keys{randomKey()}, false)
+	fsys, err := Repository(vfs.OS{}, root, randomKeys(), false)
 	require.NoError(t, err)
 	require.NoError(t, Own(fsys, true))
 	name := filepath.Join(root, "point")
@@ -143,7 +143,7 @@ func (w *flakyWriter) Write(p []byte) (int, error) {
 
 func TestArchiveGetsNoLastChunkAfterAFailedWrite(t *testing.T) {
 	out := &flakyWriter{failing: 2} // the first call writes the key
-	err := WriteArchive(out, Keys{randomKey()}, func(w io.Writer) error {
+	err := WriteArchive(out, randomKeys(), func(w io.Writer) error {
 		for range 2 {
 			_, err := w.Write(make([]byte, 2*chunkLen))
 			require.ErrorIs(t, err, io.ErrClosedPipe)
@@ -167,7 +167,7 @@ func (w *shortWriter) Write(p []byte) (int, error) {
 
 func TestShortWriteFailsAnArchive(t *testing.T) {
 	for _, short := range []int{1, 2, 3} { // the key, a whole chunk, and the last one
-		err := WriteArchive(&shortWriter{short: short}, Keys{randomKey()}, func(w io.Writer) error {
+		err := WriteArchive(&shortWriter{short: short}, randomKeys(), func(w io.Writer) error {
 			_, err := w.Write(make([]byte, chunkLen+1))
 			return err
 		})
@@ -232,7 +232,7 @@ func TestEncryptedBackupsAskForAKey(t *testing.T) {
 }
 
 func TestIntactChunkIsReadAgainAfterACorruptOne(t *testing.T) {
-	keys, plain := Keys{randomKey()}, randomBytes(2*chunkLen)
+	keys, plain := randomKeys(), randomBytes(2*chunkLen)
 	var stored bytes.Buffer
 	require.NoError(t, WriteArchive(&stored, keys, func(w io.Writer) error {
 		_, err := w.Write(plain)

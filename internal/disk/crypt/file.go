@@ -18,6 +18,7 @@ type file struct {
 	keystream  keystream
 	writer     *writer // nil if the file was opened for reading
 	unreadable error   // why its label could not be read
+	isOutdated bool    // see IsOutdated
 }
 
 // A writer knows which part of a keystream is spent.

@@ -89,7 +89,7 @@ func readAt(t *testing.T, f vfs.File, n int, off int64) string {
 
 func TestUnknownFilesAreEncryptedWithKeysOfTheirOwn(t *testing.T) {
 	const text = "the same text in each of these files"
-	fsys, root := newDir(t, Keys{randomKey()})
+	fsys, root := newDir(t, randomKeys())
 	require.NoError(t, fsys.MakeDir(filepath.Join(root, "sub")))
 	seen := map[string]bool{text: true}
 	for _, name := range []string{"FUTURE", ".future", "sub/future", "sub/REVKV", "sub/.progress"} {
@@ -122,7 +122,7 @@ func (f *failingFile) WriteAt(p []byte, off int64) (int, error) {
 }
 
 func TestEachByteIsWrittenOnce(t *testing.T) {
-	fsys, root := newDir(t, Keys{randomKey()})
+	fsys, root := newDir(t, randomKeys())
 	f := create(t, fsys, filepath.Join(root, "log"))
 	disk := &failingFile{File: f.(*file).File}
 	f.(*file).File = disk
@@ -143,7 +143,7 @@ func TestEachByteIsWrittenOnce(t *testing.T) {
 }
 
 func TestPreallocatedAndErasedBytesPublishNoKeystream(t *testing.T) {
-	fsys, root := newDir(t, Keys{randomKey()})
+	fsys, root := newDir(t, randomKeys())
 	name := filepath.Join(root, "log")
 	f := create(t, fsys, name)
 	zeros := string(make([]byte, 100))
@@ -164,7 +164,7 @@ func TestPreallocatedAndErasedBytesPublishNoKeystream(t *testing.T) {
 }
 
 func TestSpoolIsEncryptedOnlyWithKeys(t *testing.T) {
-	for _, keys := range []Keys{nil, {randomKey()}} {
+	for _, keys := range []Keys{nil, randomKeys()} {
 		file, err := os.Create(filepath.Join(t.TempDir(), "spool"))
 		require.NoError(t, err)
 		s := NewSpool(file, keys)
@@ -184,7 +184,7 @@ func TestSpoolIsEncryptedOnlyWithKeys(t *testing.T) {
 }
 
 func TestAllowRepeatAppliesToOneWriteOfANewFile(t *testing.T) {
-	fsys, root := newDir(t, Keys{randomKey()})
+	fsys, root := newDir(t, randomKeys())
 	name := filepath.Join(root, "log")
 	f := create(t, fsys, name)
 	AllowRepeat(f)
@@ -201,7 +201,7 @@ func TestAllowRepeatAppliesToOneWriteOfANewFile(t *testing.T) {
 }
 
 func TestHeaderWithoutAnyLabelIsCorrupt(t *testing.T) {
-	fsys, root := newDir(t, Keys{randomKey()})
+	fsys, root := newDir(t, randomKeys())
 	f := create(t, fsys, filepath.Join(root, "log"))
 	require.NoError(t, CheckHeader(f, "log"))
 	for _, at := range []int64{labelAt, spareLabelAt} {
@@ -211,7 +211,7 @@ func TestHeaderWithoutAnyLabelIsCorrupt(t *testing.T) {
 }
 
 func TestHeaderThatIsCutOffIsNoReadError(t *testing.T) {
-	fsys, root := newDir(t, Keys{randomKey()})
+	fsys, root := newDir(t, randomKeys())
 	f := create(t, fsys, filepath.Join(root, "log"))
 	for _, size := range []int64{headerLen - 1, labelAt - 1} {
 		require.NoError(t, f.(*file).File.Truncate(size))
@@ -240,7 +240,7 @@ func TestHoldAndReleaseReachTheFileBelow(t *testing.T) {
 }
 
 func TestWriteAfterAFailedLongOneIsReadable(t *testing.T) {
-	fsys, root := newDir(t, Keys{randomKey()})
+	fsys, root := newDir(t, randomKeys())
 	f := create(t, fsys, filepath.Join(root, "log"))
 	require.NoError(t, writeAt(f, "first", 0))
 	disk := &failingFile{File: f.(*file).File, fails: true}
@@ -277,7 +277,7 @@ func TestFailedReadOfAHeader(t *testing.T) {
 }
 
 func TestBackupWithoutAMarkerIsRejectedUnlessItIsEmpty(t *testing.T) {
-	root, keys := t.TempDir(), Keys{randomKey()}
+	root, keys := t.TempDir(), randomKeys()
 	_, err := Dir(vfs.OS{}, root, keys, ReadingBackup)
 	require.NoError(t, err)
 	require.NoError(t, os.Mkdir(filepath.Join(root, "1-orders"), 0o700))

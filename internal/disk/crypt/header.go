@@ -1,6 +1,7 @@
 package crypt
 
 import (
+	"crypto/subtle"
 	"encoding/hex"
 	"errors"
 	"io"
@@ -19,14 +20,34 @@ const (
 
 // newLabel returns the label of a new file, and the data key that it names.
 func (r *ring) newLabel() (label []byte, data Key, err error) {
-	r.mu.Lock()
-	data = r.current
-	r.mu.Unlock()
-	if data == nil {
+	if err := r.ownIfPending(); err != nil {
+		return nil, nil, err
+	}
+	if data = r.currentKey(); data == nil {
 		return nil, nil, lostKeyError(r.root)
 	}
 	label = must(hex.AppendDecode(randomBytes(saltLen), []byte(data.id())))
 	return appendChecksum(label), data, nil
+}
+
+// currentKey returns the data key for new files, or nil if there is none yet.
+func (r *ring) currentKey() Key {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.current != nil || r.isPending {
+		return r.current
+	}
+	if b, found := r.present(); found { // a reader can leave a note, such as the path of its repository
+		return b.data[0]
+	}
+	return nil
+}
+
+// isCurrent reports whether a writer encrypts new files with a data key.
+func (r *ring) isCurrent(data Key) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.current != nil && subtle.ConstantTimeCompare(r.current(), data()) == 1
 }
 
 // readLabel returns the label at an offset, or nil if it is corrupt or cut off.
@@ -67,9 +88,15 @@ func (r *ring) create(name string, header []byte) (vfs.File, error) {
 
 // hasMagic reports whether a file begins with the magic.
 func hasMagic(f vfs.File) (bool, error) {
+	line, err := readLine(f)
+	return line == magic, err
+}
+
+// readLine returns as many of the first bytes of a file as the magic has.
+func readLine(f vfs.File) (string, error) {
 	var line [len(magic)]byte
 	if n, err := f.ReadAt(line[:], 0); n < len(line) && !errors.Is(err, io.EOF) {
-		return false, err
+		return "", err
 	}
-	return string(line[:]) == magic, nil
+	return string(line[:]), nil
 }

@@ -11,29 +11,43 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/revkv/kv/internal/base/ctxsync"
 	"github.com/revkv/kv/internal/disk/fsutil"
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore/vfs"
 )
 
-// A key file holds a wrapped data key, and exists twice. It is named by the IDs of the data key and
-// of the user's key, so a change of the key adds and removes files, but modifies none.
+// A key file holds a wrapped bundle, and exists twice. It is named by the IDs of its first data key
+// and of the user's key, so a change of the key adds and removes files, but modifies none.
 const (
 	keySuffix  = ".key"
 	copySuffix = ".copy" + keySuffix
+	ringSuffix = ".ring" // hides a bundle with a history from earlier releases, which would call it corrupt
 	idDigits   = 2 * idLen
 )
 
-// IsKeyFile reports whether a file name is that of a wrapped data key.
-func IsKeyFile(name string) bool {
-	const stemLen = idDigits + len("-") + idDigits
-	if len(name) < stemLen || name[stemLen:] != keySuffix && name[stemLen:] != copySuffix {
-		return false
+// stem returns the name of the key files without their suffixes.
+func (b bundle) stem() string {
+	stem := b.data[0].id() + "-" + b.user.id()
+	if b.hasHistory() {
+		return stem + ringSuffix
 	}
-	return name[idDigits] == '-' && strings.Trim(name[:idDigits]+name[idDigits+1:stemLen], "0123456789abcdef") == ""
+	return stem
 }
 
-// dataID returns the ID of the data key in a key file.
+// IsKeyFile reports whether a file name is that of a wrapped data key.
+func IsKeyFile(name string) bool {
+	const idsLen = idDigits + len("-") + idDigits
+	if len(name) < idsLen {
+		return false
+	}
+	if suffix := strings.TrimPrefix(name[idsLen:], ringSuffix); suffix != keySuffix && suffix != copySuffix {
+		return false
+	}
+	return name[idDigits] == '-' && strings.Trim(name[:idDigits]+name[idDigits+1:idsLen], "0123456789abcdef") == ""
+}
+
+// dataID returns the ID of the first data key in a key file.
 func dataID(name string) string { return name[:idDigits] }
 
 // KeyFiles returns the names of the key files in a directory.
@@ -42,34 +56,47 @@ func KeyFiles(fsys vfs.FS, root string) ([]string, error) {
 	return slices.DeleteFunc(names, func(name string) bool { return !IsKeyFile(name) }), err
 }
 
-// A ring holds the data keys of a directory or a repository. There are several only if files from
-// several places were copied to one.
+// A ring holds the keys of a directory or a repository. It has several bundles only during a change
+// of the key, or if files from several times or places were copied to one.
 type ring struct {
 	vfs.FS
 	root  string
 	keys  Keys
 	owner owner
 
-	mu      sync.Mutex     // guards the fields below, and is not held during I/O
-	data    map[string]Key // by ID
-	current Key            // for new files; nil until there is a data key
+	owning ctxsync.Mutex // is held while key files are written, and guards notice; taken before mu
+	notice string        // for the user, once the key files are in order
+
+	mu        sync.Mutex        // guards the fields below, and is not held during I/O
+	bundles   map[string]bundle // all that it has opened, by their stems
+	data      map[string]Key    // their data keys, by ID
+	earlier   map[string]bool   // the IDs of the data keys that a bundle has after its first one
+	retired   map[string]bool   // the IDs of the user's keys that any key file has retired
+	current   Key               // the data key for new files; nil in a reader, and while isPending
+	isPending bool              // the disk was too full for the key files
 }
 
 func newRing(fsys vfs.FS, root string, keys Keys, o owner) *ring {
-	return &ring{FS: fsys, root: root, keys: keys, owner: o, data: map[string]Key{}}
+	return &ring{
+		FS: fsys, root: root, keys: keys, owner: o,
+		bundles: map[string]bundle{}, data: map[string]Key{}, earlier: map[string]bool{}, retired: map[string]bool{},
+	}
 }
 
 // A keyFile is the result of reading a key file.
 type keyFile struct {
 	name string
-	data Key // nil after an error
-	err  error
+	bundle
+	err error
 }
 
 func (f keyFile) isOpen() bool    { return f.err == nil }
 func (f keyFile) isForeign() bool { return errors.Is(f.err, store.ErrEncryptionKey) }
 
-// read reads the key files, and adds their data keys to the ring. It omits those of other owners: a
+// isAhead reports whether a change of the key has written the file, and the user lacks the new key.
+func (f keyFile) isAhead() bool { return f.isForeign() && len(f.retired) > 0 }
+
+// read reads the key files, and adds them to the ring. It omits those of other owners: a
 // repository that is mistaken for a directory is not corrupt, and has no other key.
 func (r *ring) read() ([]keyFile, error) {
 	const attempts = 3 // a writer that changes the key removes two files
@@ -94,25 +121,51 @@ func (r *ring) read() ([]keyFile, error) {
 
 func (r *ring) readFile(name string) keyFile {
 	path := filepath.Join(r.root, name)
-	wrapped, err := fsutil.ReadFile(r.FS, path, int64(wrappedLen))
+	wrapped, err := fsutil.ReadFile(r.FS, path, maxWrappedLen)
 	if err != nil {
 		return keyFile{name: name, err: err}
 	}
-	data, err := r.keys.unwrap(path, wrapped, r.owner)
-	if err == nil {
-		r.add(data)
-	}
-	return keyFile{name, data, err}
+	b, err := r.keys.unwrap(path, wrapped, r.owner)
+	r.add(b)
+	return keyFile{name, b, err}
 }
 
-func (r *ring) add(data Key) {
-	id := data.id()
+// add adds a result of unwrap.
+func (r *ring) add(b bundle) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.data[id] = data
-	if r.current == nil {
-		r.current = data
+	for _, id := range b.retired {
+		r.retired[id] = true
 	}
+	for i, data := range b.data {
+		id := data.id()
+		r.data[id] = data
+		if i == 0 {
+			r.bundles[b.stem()] = b
+		} else {
+			r.earlier[id] = true
+		}
+	}
+}
+
+// heads returns the bundles that no change has replaced. r.mu is held.
+func (r *ring) heads() (heads []bundle) {
+	for _, stem := range slices.Sorted(maps.Keys(r.bundles)) {
+		if !r.earlier[dataID(stem)] {
+			heads = append(heads, r.bundles[stem])
+		}
+	}
+	return heads
+}
+
+// present returns the first head whose key is not retired. r.mu is held.
+func (r *ring) present() (_ bundle, found bool) {
+	for _, b := range r.heads() {
+		if !r.retired[b.user.id()] {
+			return b, true
+		}
+	}
+	return bundle{}, false
 }
 
 // load is like read, but fails if there are key files and the keys open none of them.
@@ -134,15 +187,15 @@ func (r *ring) load() ([]keyFile, error) {
 
 // find returns the data key that the header of a file names.
 func (r *ring) find(id, name string) (Key, error) {
-	if data := r.known()[id]; data != nil {
+	if data := r.known(id); data != nil {
 		return data, nil
 	}
-	files, err := r.read() // a restore may have replaced the directory
-	if data := r.known()[id]; data != nil || err != nil {
+	files, err := r.read() // the key may have changed, or a restore may have replaced the directory
+	if data := r.known(id); data != nil || err != nil {
 		return data, err
 	}
 	for _, f := range files {
-		if dataID(f.name) == id && f.isForeign() {
+		if dataID(f.name) == id && f.isForeign() || f.isAhead() {
 			return nil, otherKeyError(name)
 		}
 		if dataID(f.name) == id {
@@ -153,81 +206,18 @@ func (r *ring) find(id, name string) (Key, error) {
 	return nil, cmp.Or[error](err, lost)
 }
 
-// known returns the data keys by their IDs.
-func (r *ring) known() map[string]Key {
+// known returns the data key with an ID, or nil.
+func (r *ring) known(id string) Key {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return maps.Clone(r.data)
+	return r.data[id]
 }
 
-// own implements [Own].
-func (r *ring) own(isNew bool) error {
-	files, err := r.read()
-	if err != nil {
-		return err
-	}
-	if len(r.known()) == 0 {
-		if _, err := r.load(); err != nil { // another process has been faster, with another key
-			return err
-		}
-		if !isNew {
-			return lostKeyError(r.root)
-		}
-		r.add(randomKey())
-	}
-	for id, data := range r.known() {
-		if err := r.store(id, data, files); err != nil {
-			return err
-		}
-	}
-	// An earlier writer may have been killed before it has synced its files, or their removal.
-	if isNew {
-		return fsutil.ForceSyncDir(r.FS, r.root)
-	}
-	if err := vfs.SyncDir(r.FS, r.root); !fsutil.IsFull(err) { // as in store
-		return err
-	}
-	return nil
-}
-
-// store gives a data key its two files for the user's first key, and then removes its other files,
-// even corrupt ones. So a power cut leaves files for the first key, or for the previous one.
-// The caller syncs the directory.
-func (r *ring) store(id string, data Key, files []keyFile) error {
-	stem := id + "-" + r.keys[0].id()
-	wanted := []string{stem + keySuffix, stem + copySuffix}
-	missing := slices.Clone(wanted)
-	var obsolete []string
-	for _, f := range files {
-		switch {
-		case !slices.Contains(wanted, f.name) && dataID(f.name) == id:
-			obsolete = append(obsolete, f.name)
-		case f.isOpen():
-			missing = slices.DeleteFunc(missing, func(name string) bool { return name == f.name })
-		}
-	}
-	temp := filepath.Join(r.root, keySuffix+fsutil.TempSuffix)
-	for _, name := range missing {
-		err := fsutil.ReplaceFile(r.FS, filepath.Join(r.root, name), temp, r.keys.wrap(data, r.owner), nil)
-		if fsutil.IsFull(err) && len(missing) == 1 && obsolete == nil { // a full disk must open, so that it can be freed
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-	}
-	if obsolete == nil {
-		return nil
-	}
-	if err := fsutil.ForceSyncDir(r.FS, r.root); err != nil {
-		return err
-	}
-	for _, name := range obsolete {
-		if err := r.FS.Remove(filepath.Join(r.root, name)); err != nil {
-			return err
-		}
-	}
-	return nil
+// isReplaced reports whether a key file is from before a change of the key.
+func (r *ring) isReplaced(f keyFile) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.earlier[dataID(f.name)]
 }
 
 // damage implements [CheckKeyFiles].
@@ -238,6 +228,8 @@ func (r *ring) damage() (damage []error, _ error) {
 	for _, f := range files {
 		copies[dataID(f.name)]++
 	}
+	// A change adds and removes one file at a time.
+	isChanging := slices.ContainsFunc(files, r.isReplaced) || slices.ContainsFunc(files, keyFile.isAhead)
 	for _, f := range files {
 		path := filepath.Join(r.root, f.name)
 		switch {
@@ -245,7 +237,7 @@ func (r *ring) damage() (damage []error, _ error) {
 			damage = append(damage, &store.CorruptError{File: path, Reason: "expected a wrapped key, found other bytes" + remedy})
 		case !f.isOpen() && !f.isForeign():
 			return nil, f.err
-		case copies[dataID(f.name)] == 1:
+		case copies[dataID(f.name)] == 1 && !isChanging:
 			damage = append(damage, &store.CorruptError{File: twinOf(path), Reason: "expected a wrapped key, found no file" + remedy})
 		}
 	}
@@ -260,33 +252,46 @@ func twinOf(name string) string {
 	return strings.TrimSuffix(name, keySuffix) + copySuffix
 }
 
-// A ringFS is a result of Dir or Repository that encrypts.
-type ringFS interface{ keyRing() *ring }
-
 func (r *ring) keyRing() *ring { return r }
 
-// Own completes a change of the key, and replaces corrupt or missing key files. It creates a data
-// key only if isNew. The holder of the lock calls it before it writes. Without encryption, it does
-// nothing.
-func Own(fsys vfs.FS, isNew bool) error {
-	if r, ok := fsys.(ringFS); ok {
-		return r.keyRing().own(isNew)
+// ringOf returns the ring of a result of Dir or Repository, or nil if that does not encrypt.
+func ringOf(fsys vfs.FS) *ring {
+	if r, ok := fsys.(interface{ keyRing() *ring }); ok {
+		return r.keyRing()
 	}
 	return nil
 }
 
 // CheckKeyFiles returns a store.CorruptError for each corrupt or missing key file.
 func CheckKeyFiles(fsys vfs.FS) (damage []error, _ error) {
-	if r, ok := fsys.(ringFS); ok {
-		return r.keyRing().damage()
+	if r := ringOf(fsys); r != nil {
+		return r.damage()
 	}
 	return nil, nil
 }
 
+// KeyID returns the ID of the user's key that a directory or a repository has, or "" if it is not
+// encrypted.
+func KeyID(fsys vfs.FS) string {
+	r := ringOf(fsys)
+	if r == nil {
+		return ""
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if b, found := r.present(); found {
+		return b.user.id()
+	}
+	if heads := r.heads(); len(heads) > 0 { // the user has only a retired key, and its files
+		return heads[0].user.id()
+	}
+	return ""
+}
+
 // Below returns the file system under the encryption, for its optional interfaces.
 func Below(fsys vfs.FS) vfs.FS {
-	if r, ok := fsys.(ringFS); ok {
-		return r.keyRing().FS
+	if r := ringOf(fsys); r != nil {
+		return r.FS
 	}
 	return fsys
 }

@@ -14,6 +14,9 @@ import (
 
 const diskRoot = "backups"
 
+func keysOf(list ...Key) Keys { return &UserKeys{list: list, notify: func(Notice) {}} }
+func randomKeys() Keys        { return keysOf(randomKey()) }
+
 // A keyedDisk has a repository with nothing but its two key files.
 type keyedDisk struct {
 	*crashfs.FS
@@ -33,7 +36,7 @@ func newKeyedDisk(t *testing.T) *keyedDisk {
 }
 
 func (d *keyedDisk) repository(t *testing.T, keys ...Key) vfs.FS {
-	fsys, err := Repository(d.FS, diskRoot, keys, false)
+	fsys, err := Repository(d.FS, diskRoot, keysOf(keys...), false)
 	require.NoError(t, err)
 	return fsys
 }
@@ -49,12 +52,15 @@ func (d *keyedDisk) failEach(kind crashfs.Kind, err error) {
 
 func TestIsKeyFile(t *testing.T) {
 	for name, want := range map[string]bool{
-		"0123456789abcdef-0123456789abcdef.key":      true,
-		"0123456789abcdef-0123456789abcdef.copy.key": true,
-		"0123456789abcdef-0123456789abcdef.key.bak":  false,
-		"0123456789abcdef_0123456789abcdef.key":      false,
-		"0123456789abcdef-0123456x89abcdef.key":      false,
-		"server.key":                                 false,
+		"0123456789abcdef-0123456789abcdef.key":           true,
+		"0123456789abcdef-0123456789abcdef.copy.key":      true,
+		"0123456789abcdef-0123456789abcdef.key.bak":       false,
+		"0123456789abcdef_0123456789abcdef.key":           false,
+		"0123456789abcdef-0123456x89abcdef.key":           false,
+		"0123456789abcdef-0123456789abcdef.ring.key":      true,
+		"0123456789abcdef-0123456789abcdef.ring.copy.key": true,
+		"0123456789abcdef-0123456789abcdef.ring":          false,
+		"server.key":                                      false,
 	} {
 		require.Equal(t, want, IsKeyFile(name), name)
 	}
@@ -74,15 +80,19 @@ func TestFullDiskExcusesOnlyTheCopyOfAKeyFile(t *testing.T) {
 		fsys := d.repository(t, d.key)
 		if c.changes {
 			wrapped := must(d.ReadFile(d.paths[0]))
-			require.NoError(t, Own(d.repository(t, randomKey(), d.key), false))
-			require.NoError(t, d.WriteFile(d.paths[0], wrapped))
-			require.NoError(t, d.WriteFile(d.paths[1], wrapped))
+			next := randomKey()
+			fsys = d.repository(t, next, d.key)
+			require.NoError(t, Own(d.repository(t, next, d.key), false))
+			previous := d.paths[0]
+			d.paths[0] = filepath.Join(diskRoot, must(KeyFiles(d.FS, diskRoot))[0])
+			require.NoError(t, d.WriteFile(previous, wrapped))
 		}
 		for _, path := range d.paths[:c.removed] {
 			require.NoError(t, d.Remove(path))
 		}
 		d.failEach(crashfs.WriteAt, syscall.ENOSPC)
-		require.ErrorIs(t, Own(fsys, false), c.want, name)
+		require.NoError(t, Own(fsys, false), name)
+		require.ErrorIs(t, ringOf(fsys).ownIfPending(), c.want, name)
 		require.Empty(t, d.Unclosed(), name)
 	}
 }
@@ -125,7 +135,7 @@ func TestMissingDataKeyIsExplained(t *testing.T) {
 	d := newKeyedDisk(t)
 	id := dataID(filepath.Base(d.paths[0]))
 	find := func(id string, key Key) error {
-		_, err := newRing(d.FS, diskRoot, Keys{key}, ofRepository).find(id, "point")
+		_, err := newRing(d.FS, diskRoot, keysOf(key), ofRepository).find(id, "point")
 		return err
 	}
 	require.NoError(t, find(id, d.key))
@@ -163,13 +173,13 @@ func TestNoDataKeyReplacesALostOne(t *testing.T) {
 func TestUnreadableKeyFilesAreNotLost(t *testing.T) {
 	d := newKeyedDisk(t)
 	d.failEach(crashfs.Open, syscall.EACCES)
-	_, err := Repository(d.FS, diskRoot, Keys{d.key}, true)
+	_, err := Repository(d.FS, diskRoot, keysOf(d.key), true)
 	require.ErrorIs(t, err, syscall.EACCES)
 }
 
 func TestKeyIsACopyOfItsSecret(t *testing.T) {
 	secret := randomBytes(KeyLen)
-	key := NewKey(secret)
+	key := newKey(secret)
 	id := key.id()
 	clear(secret)
 	require.Equal(t, id, key.id())

@@ -17,7 +17,7 @@ type Spool struct {
 // NewSpool returns a spool in an empty file, which the caller closes. It is encrypted if there are
 // keys.
 func NewSpool(empty *os.File, keys Keys) *Spool {
-	if len(keys) == 0 {
+	if keys == nil {
 		return &Spool{file: osFile{empty}}
 	}
 	stream := keystream{randomKey().block(nil, forSpool)}

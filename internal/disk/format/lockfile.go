@@ -47,8 +47,20 @@ func MarkerProcess(text []byte) (process int) {
 	return process
 }
 
+// KeyRingLine replaces EncryptedLine in lock files from version 6 on, and in the key files that version
+// 5 cannot read.
+const KeyRingLine = "revkv 6 encrypted\n"
+
+// IsEncryptedMarker reports whether a lock file, as it is on the disk, is that of an encrypted directory.
+func IsEncryptedMarker(text []byte) bool {
+	return bytes.HasPrefix(text, []byte(EncryptedLine)) || bytes.HasPrefix(text, []byte(KeyRingLine))
+}
+
 // CheckMarker checks the first line of a lock file. name is its path, for errors.
 func CheckMarker(name string, text []byte) error {
+	if IsEncryptedMarker(text) {
+		return NeedsKey(name)
+	}
 	_, rest, _, err := cutVersion(name, text)
 	if err == nil && rest != "" { // such as a corrupt EncryptedLine
 		return &store.CorruptError{File: name, Reason: fmt.Sprintf("expected nothing after the version, found %.40q", rest)}

@@ -93,7 +93,7 @@ func TestGroupThatIsCompletedDuringAScanIsNotCorrupt(t *testing.T) {
 // encryptedFile returns a journal without frames on an encrypted disk.
 func encryptedFile(t *testing.T) (*crashfs.FS, *file) {
 	disk := newDisk(t)
-	fsys, err := crypt.Dir(disk, root, crypt.Keys{crypt.NewKey(make([]byte, crypt.KeyLen))}, crypt.Writing)
+	fsys, err := crypt.Dir(disk, root, crypt.NewKeys(make([]byte, crypt.KeyLen)), crypt.Writing)
 	require.NoError(t, err)
 	require.NoError(t, crypt.Own(fsys, true))
 	return disk, mustCreate(t, fsys)

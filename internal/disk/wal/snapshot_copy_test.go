@@ -46,7 +46,7 @@ func (f readHookFile) ReadAt(p []byte, off int64) (int, error) {
 func withEncryptedFiles(t *testing.T, test func(t *testing.T, disk *readHookFS, f *SnapshotFile, want []byte)) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := &readHookFS{FS: newTestDisk(t)}
-		fsys, err := crypt.Dir(disk, testRoot, crypt.Keys{crypt.NewKey(make([]byte, crypt.KeyLen))}, crypt.Writing)
+		fsys, err := crypt.Dir(disk, testRoot, crypt.NewKeys(make([]byte, crypt.KeyLen)), crypt.Writing)
 		require.NoError(t, err)
 		require.NoError(t, crypt.Own(fsys, true))
 		env := newTestEnv(fsys, syncNever)

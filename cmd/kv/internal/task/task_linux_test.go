@@ -13,7 +13,7 @@ import (
 
 func TestTemporaryFileHasTheKeysOfTheCommand(t *testing.T) {
 	const secret = "hushhushhush"
-	for _, keys := range []crypt.Keys{nil, {crypt.NewKey([]byte("the first key, with its 32 bytes"))}} {
+	for _, keys := range []crypt.Keys{nil, crypt.NewKeys([]byte("the first key, with its 32 bytes"))} {
 		dir := t.TempDir()
 		t.Setenv("TMPDIR", dir)
 		task := &Task{Ctx: t.Context(), Keys: keys}

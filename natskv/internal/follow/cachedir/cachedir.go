@@ -64,7 +64,7 @@ func (d *Dir) Open(log *slog.Logger, use func(store.Backend) error) error {
 
 func (d *Dir) open(log *slog.Logger, use func(store.Backend) error) error {
 	// A power cut leaves an earlier state of each copy, from which it catches up.
-	backend, err := disk.Open(d.copies(), disk.Options{FS: d.FS, Sync: disk.SyncPolicy(filestore.SyncNever()), Log: log, Keys: d.Keys})
+	backend, err := disk.Open(d.copies(), disk.Options{FS: d.FS, Sync: disk.SyncPolicy(filestore.SyncNever()), Log: log, Keys: d.Keys.Logging(log)})
 	if err != nil {
 		return err
 	}

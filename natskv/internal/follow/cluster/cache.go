@@ -1,12 +1,12 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
 	"path/filepath"
-	"slices"
 	"sync"
 
 	"github.com/nats-io/nats.go/jetstream"
@@ -71,7 +71,7 @@ func (r *remote) spoolsFor(source *kv.Bucket) spools {
 	s := spools{keys: inside.KV.KeysOf(inside.KV.DatabaseOf(source))}
 	if r.Cache != nil {
 		s.dir = r.Cache.Temp()
-		s.keys = slices.Concat(s.keys, r.Cache.Keys)
+		s.keys = cmp.Or(s.keys, r.Cache.Keys)
 	}
 	return s
 }
