@@ -51,7 +51,7 @@ func TestImportsPointDownwards(t *testing.T) {
 // door of package seam serves, or whether the code belongs in the layer outer.
 var imported = map[string][]string{
 	"cmd/kv": {
-		"base/header", "base/shell", "base/subject", "base/sysfile",
+		"base/duration", "base/header", "base/shell", "base/subject", "base/sysfile",
 		"engine/rewrite", "engine/rule", // rules without state, which hold on a server too
 		"disk",             // opens a temporary directory with keys
 		"disk/crypt",       // encrypts temporary files, and reads encrypted copies
@@ -65,8 +65,8 @@ var imported = map[string][]string{
 		"testkit/apitest", "testkit/proxy", // only in package clitest
 	},
 	"natskv": {
-		"base/ctxsync", "base/header", "base/jsonedit", "base/keylock", "base/metrics", "base/shrink",
-		"base/subject", "base/sysfile",
+		"base/ctxsync", "base/duration", "base/header", "base/jsonedit", "base/keylock", "base/metrics",
+		"base/shrink", "base/subject", "base/sysfile",
 		"engine", "engine/follow", // replicas and clusters feed an engine, and commit its proposals
 		"engine/rule",
 		"engine/shred",    // the marks of shreds travel in the backup of a stream

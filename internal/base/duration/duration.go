@@ -19,10 +19,17 @@ func CheckUnit(d time.Duration) (reason string) {
 		d, int64(d), suspectBelow)
 }
 
-// IsUsualSeconds is a narrower test than CheckUnit, for a duration that may come from time.Until. It
-// reports whether d is a usual number of seconds: up to an hour, or whole hours. Those values cover 31 µs
-// in total. 1 ns is not among them, because it means "at once".
-func IsUsualSeconds(d time.Duration) bool {
-	const hour = 3600
-	return d > 1 && (d < hour || d%hour == 0) && CheckUnit(d) != ""
+// minKeyTTL is above a day in seconds, if those are taken for nanoseconds.
+const minKeyTTL = 100 * time.Microsecond
+
+// LacksUnit is a narrower test than CheckUnit, for the TTL of a key, which may come from time.Until.
+// It accepts 1 ns, which means "at once".
+func LacksUnit(ttl time.Duration) bool { return ttl > 1 && ttl < minKeyTTL }
+
+// Remaining returns a computed TTL, or 1 ns if [LacksUnit] would reject it.
+func Remaining(ttl time.Duration) time.Duration {
+	if LacksUnit(ttl) {
+		return time.Nanosecond
+	}
+	return ttl
 }
