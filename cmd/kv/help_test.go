@@ -42,6 +42,13 @@ func TestHelpOfACommandOnlyRefersToServerFlags(t *testing.T) {
 	}
 }
 
+func TestHelpShowsSwitchesWithoutAValue(t *testing.T) {
+	assert.NotContains(t, clitest.Done(t, t.TempDir(), "", "help"), "[=")
+	help := clitest.Done(t, t.TempDir(), "", "help", "revert")
+	assert.Regexp(t, `-f, --force +do not ask for confirmation\n`, help)
+	assert.NotContains(t, help, "[=")
+}
+
 func TestHelpOfServeOmitsTheFlagsOfClients(t *testing.T) {
 	help := clitest.Done(t, t.TempDir(), "", "help", "serve")
 	assert.Contains(t, help, "--dir directory")

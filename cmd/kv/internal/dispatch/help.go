@@ -69,11 +69,17 @@ func withoutServerFlags(cmd *cobra.Command, flags *pflag.FlagSet) *pflag.FlagSet
 	return filterFlags(flags, func(f *pflag.Flag) bool { return server.Lookup(f.Name) == nil })
 }
 
+// filterFlags returns copies of some flags for the usage. It hides the method IsBoolFlag of a
+// switch, for which pflag would append [=true|false].
 func filterFlags(flags *pflag.FlagSet, keep func(*pflag.Flag) bool) *pflag.FlagSet {
 	kept := pflag.NewFlagSet("", pflag.ContinueOnError)
 	flags.VisitAll(func(f *pflag.Flag) {
+		shown := *f
+		if f.Value.Type() == "bool" {
+			shown.Value = struct{ pflag.Value }{f.Value}
+		}
 		if keep(f) {
-			kept.AddFlag(f)
+			kept.AddFlag(&shown)
 		}
 	})
 	return kept
