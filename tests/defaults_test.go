@@ -1,6 +1,7 @@
 package tests_test
 
 import (
+	"iter"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -77,12 +78,51 @@ func TestUpdateKeepsTheLimitsThatItOmits(t *testing.T) {
 func TestKeyTTLRejectsSecondsWithoutAUnit(t *testing.T) {
 	b, err := kv.New().CreateBucket(t.Context(), kv.Config{Bucket: "b"})
 	require.NoError(t, err)
-	for _, d := range []time.Duration{30, 3600, 30 * 86400} {
+	for _, d := range []time.Duration{2, 30, 5400, 86400, 100*time.Microsecond - 1} {
 		_, err := b.Put(t.Context(), "k", nil, kv.KeyTTL(d))
 		require.ErrorIs(t, err, kv.ErrInvalidOption, d)
 	}
-	for _, d := range []time.Duration{1, 412_337, 9 * time.Millisecond, time.Hour} {
+	for _, d := range []time.Duration{1, 100 * time.Microsecond, 108 * time.Microsecond, 412_337, 9 * time.Millisecond, time.Hour} {
 		_, err := b.Put(t.Context(), "k", nil, kv.KeyTTL(d))
 		require.NoError(t, err, d)
+	}
+}
+
+func TestPatternThatCanMatchNoKeyIsAnError(t *testing.T) {
+	ctx := t.Context()
+	db := kv.New()
+	b, err := db.CreateBucket(ctx, kv.Config{Bucket: "b"})
+	require.NoError(t, err)
+	other, err := db.CreateBucket(ctx, kv.Config{Bucket: "other"})
+	require.NoError(t, err)
+	require.NoError(t, errOf(b.Put(ctx, "customer/7/mail", nil)))
+	firstError := func(keys iter.Seq2[string, error]) error {
+		for _, err := range keys {
+			return err
+		}
+		return nil
+	}
+	calls := func(pattern string) map[string]error {
+		return map[string]error{
+			"keys":         firstError(b.Keys(ctx, pattern)),
+			"watch":        errOf(b.Watch(ctx, pattern)),
+			"changes":      errOf(b.ChangesSince(ctx, pattern, 1)),
+			"changes from": errOf(other.ChangesFrom(ctx, pattern, b)),
+			"revert":       errOf(b.RevertAll(ctx, pattern, 1)),
+			"erase":        errOf(b.Erase(ctx, pattern, 1)),
+			"shred":        b.Shred(ctx, pattern),
+		}
+	}
+	for _, pattern := range []string{"customer/7/*", "customer/7/>", "customer*.>", "a.**"} {
+		require.ErrorIs(t, kv.CheckPattern(pattern), kv.ErrInvalidPattern)
+		for name, err := range calls(pattern) {
+			require.ErrorIs(t, err, kv.ErrInvalidPattern, "%s %s", name, pattern)
+		}
+		require.NoError(t, firstError(b.Keys(ctx, pattern, kv.AnyKey())))
+	}
+
+	require.NoError(t, errOf(b.Put(ctx, "a*b", nil, kv.AnyKey())))
+	for name, err := range calls("a*b") {
+		require.NoError(t, err, name)
 	}
 }

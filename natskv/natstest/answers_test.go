@@ -52,6 +52,7 @@ var requests = []string{
 	`$JS.API.CONSUMER.DELETE.KV_B.push`,
 	`$JS.API.CONSUMER.DELETE.KV_B.none`,
 	`$JS.API.CONSUMER.CREATE.KV_B {"stream_name":"KV_B","config":{"deliver_subject":"x"}}`,
+	`$JS.API.STREAM.PURGE.KV_B {"filter":"$KV.B.a*"}`,
 	`$JS.API.STREAM.PURGE.KV_B {"filter":"$KV.B.a"}`,
 	`$JS.API.STREAM.INFO.KV_B`,
 	`$JS.API.STREAM.CREATE.KV_B {"name":"KV_B","subjects":["$KV.B.>"],"max_msgs_per_subject":6,"allow_rollup_hdrs":true,"deny_delete":true,"discard":"new"}`,

@@ -60,6 +60,20 @@ func (p Pattern) Clone() Pattern {
 
 func isWildcard(token string) bool { return token == "*" || token == ">" }
 
+// CheckWildcards returns why a pattern can match only foreign keys because a wildcard is a part of a
+// token, or "". NATS accepts such a pattern.
+func CheckWildcards(text string) (reason string) {
+	if !strings.ContainsAny(text, "*>") {
+		return ""
+	}
+	for token := range strings.SplitSeq(text, ".") {
+		if len(token) > 1 && strings.ContainsAny(token, "*>") {
+			return `wildcards stand for whole tokens, as in "orders.*" or "orders.>"`
+		}
+	}
+	return ""
+}
+
 // FixedPart returns the text of a pattern up to its first wildcard.
 func FixedPart(text string) string {
 	start := 0 // of the current token

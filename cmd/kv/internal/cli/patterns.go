@@ -14,17 +14,12 @@ import (
 func IsPattern(key string) bool { return strings.ContainsAny(key, "*>") }
 
 // IsValidPattern reports whether text contains a wildcard, and every bucket accepts it as a pattern.
-func IsValidPattern(text string) bool {
-	_, reason := subject.Parse(text)
-	return reason == "" && IsPattern(text) && CheckPattern(text) == nil
-}
+func IsValidPattern(text string) bool { return IsPattern(text) && kv.CheckPattern(text) == nil }
 
 // CheckPattern rejects a pattern that cannot match because a wildcard is only a part of a token.
 func CheckPattern(pattern string) error {
-	for token := range strings.SplitSeq(pattern, ".") {
-		if len(token) > 1 && IsPattern(token) {
-			return failure.Usagef("pattern %q matches no key: wildcards stand for whole tokens, as in \"orders.*\" or \"orders.>\"", pattern)
-		}
+	if reason := subject.CheckWildcards(pattern); reason != "" {
+		return failure.Usagef("pattern %q matches no key: %s", pattern, reason)
 	}
 	return nil
 }
