@@ -528,3 +528,30 @@ func TestConcurrentShredsLeaveNoKey(t *testing.T) {
 		assert.Equal(t, apitest.Dump(t, b), apitest.Dump(t, saved))
 	})
 }
+
+func TestShredOfManyPatterns(t *testing.T) {
+	for _, patterns := range [][]string{
+		{"a.1", "a.1.x", "b.1.x", "a.1"},
+		{"a.1", "*.1.x"},
+		{"a.1", "a.1.>", "*.1.x", "c.>"},
+	} {
+		for _, isListed := range []bool{false, true} { // a listing builds the trees
+			b := apitest.NewBucket(t, kv.New(), kv.Config{Bucket: "B", History: 2})
+			apitest.Put(t, b, "a.1", "a.1.x", "a.2", "b.1", "b.1.x", "a.1.x", "b.2.x")
+			if isListed {
+				_, err := apitest.Listed(b.Entries(t.Context(), "a.>"))
+				require.NoError(t, err)
+			}
+			require.NoError(t, b.Shred(t.Context(), patterns...))
+			var keys []string
+			for key, err := range b.Keys(t.Context(), ">") {
+				require.NoError(t, err)
+				keys = append(keys, key)
+			}
+			assert.Equal(t, []string{"a.2", "b.1", "b.2.x"}, keys, patterns)
+			status, err := b.Status(t.Context())
+			require.NoError(t, err)
+			assert.EqualValues(t, 3, status.Values, patterns)
+		}
+	}
+}

@@ -84,21 +84,9 @@ func MatchAny(patterns []Pattern) func(key string) bool {
 	if len(patterns) == 1 {
 		return patterns[0].Match
 	}
-	keys := map[string]bool{}
-	var wildcards []Pattern
-	for _, p := range patterns {
-		if p.Exact {
-			keys[p.String()] = true
-		} else {
-			wildcards = append(wildcards, p)
-		}
+	s := &Set{Patterns: patterns, tree: &Tree[int]{}}
+	for i, p := range patterns {
+		s.tree.Add(p, i)
 	}
-	return func(key string) bool {
-		for i := range wildcards {
-			if wildcards[i].Match(key) {
-				return true
-			}
-		}
-		return keys[key]
-	}
+	return s.Match
 }
