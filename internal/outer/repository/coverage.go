@@ -3,6 +3,8 @@ package repository
 import (
 	"slices"
 	"time"
+
+	"github.com/revkv/kv/internal/disk/format"
 )
 
 // A Coverage says which writes a listing lacks.
@@ -16,6 +18,9 @@ type Coverage struct {
 	Damage      []error  // each matches store.ErrCorrupt, and has ended the listing of a chain or a branch
 	Buckets     []string // all that the points have
 	Skipped     int      // chains that Query.Since or Query.After have excluded; the other fields ignore them
+
+	// Purges is the last list of dropped purge markers in a manifest of the bucket.
+	Purges format.Purges
 
 	// Ends has, for each break, the time of the last earlier point with the bucket. If several
 	// repositories are mixed, the bucket also ends before each further one. A time can be repeated.
