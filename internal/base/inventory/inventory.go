@@ -7,43 +7,59 @@ import (
 
 	"github.com/google/btree"
 
+	"github.com/revkv/kv/internal/base/dense"
 	"github.com/revkv/kv/internal/base/header"
 	"github.com/revkv/kv/internal/base/shrink"
 	"github.com/revkv/kv/internal/base/sorted"
 )
 
-// A Value identifies a value of a key. The zero Value is an unknown one. Times are in Unix
-// nanoseconds.
+// A Value describes the value of a key. The zero Value is an unknown one.
 type Value struct {
-	Revision uint64
-	Created  int64
-	Digest   uint64 // of the bytes and headers; 0 if unknown
-	Expires  int64  // 0 if the value does not expire
+	Stamp   Stamp
+	Expires int64 // in Unix nanoseconds; 0 if the value does not expire
 }
 
-// Is reports whether v is the same value as a delivered one. The revision and the time do not
-// suffice: an edited export is imported with both unchanged.
-func (v Value) Is(delivered Value) bool {
-	sameContent := v.Digest == 0 || v.Digest == delivered.Digest
-	return sameContent && v.Revision == delivered.Revision && v.Created == delivered.Created
-}
+// A Stamp is a hash that identifies a value, or 0 if the value is unknown. It is valid in this process
+// only.
+type Stamp uint64
+
+const (
+	isKnown    Stamp = 1 << iota // the bit is set in every stamp
+	hasContent                   // the stamp covers the bytes and headers
+)
 
 var seed = maphash.MakeSeed()
 
-// Digest returns a hash of a value and its headers that is never 0. It is valid in this process only.
-func Digest(value []byte, headers map[string][]string) uint64 {
-	sum := maphash.Bytes(seed, value)
+// StampOf returns the stamp of a revision whose content is unknown.
+func StampOf(revision uint64, created int64) Stamp {
+	return Stamp(maphash.Comparable(seed, [2]uint64{revision, uint64(created)}))&^hasContent | isKnown
+}
+
+// With returns a stamp that covers the content too. The revision and the time do not suffice: an
+// edited export is imported with both unchanged.
+func (s Stamp) With(value []byte, headers map[string][]string) Stamp {
+	const prime = 31
+	sum := prime*uint64(s) + maphash.Bytes(seed, value)
 	if len(headers) > 0 {
-		sum = 31*sum + maphash.String(seed, header.Encode(headers))
+		sum = prime*sum + maphash.String(seed, header.Encode(headers))
 	}
-	return sum | 1
+	return Stamp(sum) | hasContent | isKnown
 }
 
 // An Inventory maps keys to values. Methods that only read may be called concurrently.
 type Inventory struct {
-	values    map[string]Value
-	peak      shrink.Peak          // of values
-	deadlines sorted.Set[deadline] // of the values that expire
+	entries   []entry
+	positions *dense.Table // of entries
+
+	// Only the values that expire are in these two.
+	expires   map[string]int64
+	peak      shrink.Peak // of expires
+	deadlines sorted.Set[deadline]
+}
+
+type entry struct {
+	key   string
+	stamp Stamp
 }
 
 type deadline struct {
@@ -61,45 +77,60 @@ func (d deadline) less(other deadline) bool {
 // New returns an empty inventory.
 func New() *Inventory {
 	const degree = 16
-	return &Inventory{values: map[string]Value{}, deadlines: btree.NewG(degree, deadline.less)}
+	in := &Inventory{expires: map[string]int64{}, deadlines: btree.NewG(degree, deadline.less)}
+	in.positions = dense.New(func(position int) string { return in.entries[position].key })
+	return in
 }
 
 // Len returns the number of keys.
-func (in *Inventory) Len() int { return len(in.values) }
+func (in *Inventory) Len() int { return len(in.entries) }
 
 // Get returns the value of a key, and whether the inventory contains the key.
 func (in *Inventory) Get(key string) (Value, bool) {
-	v, ok := in.values[key]
-	return v, ok
+	position, ok := in.positions.Find(key)
+	if !ok {
+		return Value{}, false
+	}
+	return Value{in.entries[position].stamp, in.expires[key]}, true
 }
 
 // Set records the value of a key.
 func (in *Inventory) Set(key string, v Value) {
-	in.dropDeadline(key)
-	in.values[key] = v
+	if position, ok := in.positions.Find(key); ok {
+		in.dropDeadline(key)
+		in.entries[position] = entry{key, v.Stamp}
+	} else {
+		in.entries = append(in.entries, entry{key, v.Stamp})
+		in.positions.Append()
+	}
 	if v.Expires != 0 {
+		in.expires[key] = v.Expires
 		in.deadlines.ReplaceOrInsert(deadline{v.Expires, key})
 	}
 }
 
 // Delete removes a key.
 func (in *Inventory) Delete(key string) {
-	in.dropDeadline(key)
-	delete(in.values, key)
-	in.values = shrink.Map(in.values, &in.peak)
+	if position, ok := in.positions.Find(key); ok {
+		in.dropDeadline(key)
+		in.positions.Remove(position)
+		in.entries = dense.Cut(in.entries, position)
+	}
 }
 
 func (in *Inventory) dropDeadline(key string) {
-	if at := in.values[key].Expires; at != 0 {
+	if at, ok := in.expires[key]; ok {
 		in.deadlines.Delete(deadline{at, key})
+		delete(in.expires, key)
+		in.expires = shrink.Map(in.expires, &in.peak)
 	}
 }
 
 // Keys returns a new set of all keys.
 func (in *Inventory) Keys() map[string]bool {
-	keys := make(map[string]bool, len(in.values))
-	for key := range in.values {
-		keys[key] = true
+	keys := make(map[string]bool, len(in.entries))
+	for _, e := range in.entries {
+		keys[e.key] = true
 	}
 	return keys
 }
@@ -110,12 +141,12 @@ func (in *Inventory) NextExpiry() (key string, at int64, ok bool) {
 	return first.key, first.at, ok
 }
 
-// DistrustRevisions makes the values without a digest unknown. Call it when the bucket has been
-// replaced, because a revision then no longer identifies a value.
+// DistrustRevisions makes the values unknown whose stamps do not cover their content. Call it when the
+// bucket has been replaced, because a revision then no longer identifies a value.
 func (in *Inventory) DistrustRevisions() {
-	for key, v := range in.values {
-		if v.Digest == 0 {
-			in.values[key] = Value{Expires: v.Expires}
+	for i, e := range in.entries {
+		if e.stamp&hasContent == 0 {
+			in.entries[i].stamp = 0
 		}
 	}
 }
