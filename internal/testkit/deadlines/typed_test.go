@@ -27,6 +27,10 @@ func onNumberWatcher(f func(ctx, *typed.Watcher[int]) error) deadlines.Row {
 	}
 }
 
+func allNumbers(b numbers) typed.Query[int, bool, int] {
+	return b.Map(key).Index(func(n int, add func(bool, int)) { add(true, n) }).In(true)
+}
+
 var typedTable = deadlines.Table{
 	"Bucket.Create": onNumbers(func(ctx ctx, b numbers) error { return errOf(b.Create(ctx, "new", 0)) }),
 	"Bucket.Edit": onNumbers(func(ctx ctx, b numbers) error {
@@ -57,6 +61,9 @@ var typedTable = deadlines.Table{
 		_, _, err := b.Map(key).LastGood(ctx, key)
 		return err
 	}),
+
+	"Query.Count": onNumbers(func(ctx ctx, b numbers) error { return errOf(allNumbers(b).Count(ctx)) }),
+	"Query.Rows":  onNumbers(func(ctx ctx, b numbers) error { return drain(allNumbers(b).Rows(ctx)) }),
 
 	"Watcher.Events": onNumberWatcher(func(ctx ctx, w *typed.Watcher[int]) error { return drain(w.Events(ctx)) }),
 	"Watcher.Next":   onNumberWatcher(func(ctx ctx, w *typed.Watcher[int]) error { return errOf(w.Next(ctx)) }),
