@@ -1,4 +1,4 @@
-// Package atonce runs disk-bound calls concurrently, with bounded parallelism.
+// Package atonce runs independent calls concurrently, with bounded parallelism.
 package atonce
 
 import (
@@ -9,7 +9,7 @@ import (
 // limit bounds the number of descriptors and threads in use.
 const limit = 10
 
-// Do calls do for each number below n, up to 10 calls at a time, and waits for all of them.
+// Do is for calls that wait for the disk. It calls do for each number below n, up to 10 calls at a time, and waits for all of them.
 // Concurrent syncs share the journal commits of the file system, so many take little longer than
 // one.
 func Do(n int, do func(i int)) {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"math/bits"
 	"unsafe"
 
 	"github.com/revkv/kv/internal/base/header"
@@ -65,12 +64,12 @@ func (e *Entry) markCompressed(size uint64) bool {
 	return true
 }
 
-// uvarintLen returns the length of the varint of x. Most have one byte (BenchmarkOpen).
-func uvarintLen(x uint64) int {
-	if x < 0x80 {
-		return 1
+// uvarintLen returns the length of the varint of x. Most are short (BenchmarkOpen).
+func uvarintLen(x uint64) (n int) {
+	for n = 1; x >= 0x80; x >>= 7 {
+		n++
 	}
-	return int(uint8(bits.Len64(x)+6) / 7)
+	return n
 }
 
 // errRecord is the error for bytes that are not a record.

@@ -196,7 +196,7 @@ func (s *segmentSet) decodeOnly(segments []*segment) error {
 	defer s.dir.mu.Unlock()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	part := segmentList{sealed: segments, skipsReplay: true}
+	part := segmentList{sealed: segments}
 	trimmed, err := part.decodeIndexes(s.dir.manifest, nil)
 	part.markDead(trimmed...)
 	return err

@@ -66,6 +66,7 @@ type orderedKeys struct {
 
 	// The lock guards these fields.
 	current *sharedTree // nil before the first merge, and after reset
+	piles   []*pile     // those that current may still have: see piles.go
 	merged  uint64      // current includes the changes before this number
 	first   uint64      // the number of changes[0]
 	changes []string    // keys that have entered or left the tree
@@ -118,6 +119,7 @@ func (o *orderedKeys) discardChanges(before uint64) {
 func (o *orderedKeys) reset() {
 	o.first += uint64(len(o.changes))
 	o.current = nil
+	o.piles = nil
 	o.changes = nil
 	o.peak = 0
 	o.logging = false

@@ -1,0 +1,268 @@
+package index
+
+import (
+	"context"
+	"iter"
+	"runtime"
+	"slices"
+	"sync"
+
+	"github.com/revkv/kv/internal/base/atonce"
+	"github.com/revkv/kv/internal/base/prefetch"
+)
+
+// The first ordered read of an index that packs does not wait until all keys are sorted
+// (BenchmarkFirstList). It does the first half of a sample sort: a sample of the keys divides them into
+// intervals, and the keys of each shard are dealt to one pile for each interval. Each pile is an item
+// of the B-tree.
+//
+//	shards    {h b} {k d a} {e g}
+//	piles     {b d a} {h k e g}       divided at e
+//	runs      [a b d] [e g h] [k]
+//
+// A goroutine then sorts one pile after the other, in the CPU cache, and replaces its item by those
+// of its runs: see runs.go. Whoever reaches a pile sooner sorts it. No sort holds the lock.
+
+// A pile has the keys of an interval, at least one. A tree and its clones share it.
+type pile struct {
+	first string // the key of its item
+
+	// Until it is sorted, the arrays have any length and order, and their keys can lie in arenas. Then
+	// they are the keys of runs.
+	arrays [][]string
+	once   sync.Once
+}
+
+// dealToPiles returns a tree as the snapshot sees it, given about how many keys that has.
+func (s *Snapshot) dealToPiles(kind treeKind, keys int, logs *packedLogs) tree {
+	d := newDivider(s.sample(kind, keys/s.index.policy.pile*samplesPerPile))
+	piles := make([]*pile, len(d.firsts))
+	for i, first := range d.firsts {
+		piles[i] = &pile{first: first}
+	}
+	var mu sync.Mutex // guards the piles
+	atonce.Compute(tableShards, keys/keysPerHelper, func(shards iter.Seq[int]) {
+		dealt := s.deal(shards, kind, d)
+		mu.Lock()
+		defer mu.Unlock()
+		for i, arrays := range dealt {
+			piles[i].arrays = append(piles[i].arrays, arrays...)
+		}
+	})
+
+	t := tree{newLogTree(), &runTree{log: &logs.log}}
+	piles = slices.DeleteFunc(piles, func(p *pile) bool { return len(p.arrays) == 0 })
+	for _, p := range piles {
+		t.add(p.first, &run{pile: p})
+	}
+	t.runs.piles.Store(int32(len(piles)))
+	if len(piles) == 1 { // it is not worth a goroutine
+		t.cut(piles[0])
+	}
+	return t
+}
+
+// deal returns the keys of some shards, as arrays for each pile.
+func (s *Snapshot) deal(shards iter.Seq[int], kind treeKind, d *divider) [][][]string {
+	full, last := make([][][]string, len(d.firsts)), make([][]string, len(d.firsts))
+	var piles [ReadAhead]int
+	for shard := range shards {
+		s.keysOfShard(shard, kind, func(keys []string) {
+			d.divide(keys, &piles)
+			for i, key := range keys {
+				array := &last[piles[i]]
+				if len(*array) == cap(*array) {
+					if *array != nil {
+						full[piles[i]] = append(full[piles[i]], *array)
+					}
+					*array = make([]string, 0, maxRun)
+				}
+				*array = append(*array, key)
+			}
+		})
+	}
+	for i, array := range last {
+		if array != nil {
+			full[i] = append(full[i], array)
+		}
+	}
+	return full
+}
+
+// keysOfShard visits the keys of a shard that a tree has, as the snapshot sees it, up to ReadAhead at a
+// time. They can lie in the arena.
+func (s *Snapshot) keysOfShard(shard int, kind treeKind, visit func(keys []string)) {
+	p := s.index.table.shards[shard].Load()
+	if p == nil {
+		return
+	}
+	var offsets [ReadAhead]uint32
+	keys := make([]string, 0, ReadAhead)
+	for slots := range slices.Chunk(p.slots, ReadAhead) {
+		keys = keys[:0]
+		records := 0
+		for i := range slots {
+			newest, offset := slots[i].read()
+			offsets[records] = offset
+			records += int((uint64(offset) + 1<<32 - 1) >> 32) // if it is not 0; a branch would be unpredictable
+			if newest != nil && newest != tombstone && treeOf(s.At(newest, s.revision)) == kind {
+				keys = append(keys, newest.Key)
+			}
+		}
+		for _, offset := range offsets[:records] {
+			record(p.bytes[offset:]).prefetch(usualRecord)
+		}
+		for _, offset := range offsets[:records] {
+			r := record(p.bytes[offset:])
+			if i, ok := r.upTo(s.revision); ok && treeOfOp(r.entry(i).op()) == kind {
+				keys = append(keys, p.keyOf(r))
+			}
+		}
+		visit(keys)
+	}
+}
+
+// sample returns n keys of a tree in order, or all if it has fewer. Their hashes choose them.
+func (s *Snapshot) sample(kind treeKind, n int) (sample []string) {
+	for shard := 0; shard < tableShards && len(sample) < n; shard++ {
+		s.keysOfShard(shard, kind, func(keys []string) { sample = append(sample, keys...) })
+	}
+	sample = sample[:min(len(sample), n)]
+	slices.Sort(sample)
+	return sample
+}
+
+// A pileSorter is the memory for the sort of a pile.
+type pileSorter struct {
+	keys []item
+	sorter
+}
+
+var pileSorters = sync.Pool{New: func() any { return new(pileSorter) }}
+
+// runs returns the keys of the pile in order, cut into runs. The caller must not change them.
+func (p *pile) runs() [][]string {
+	p.once.Do(p.sort)
+	return p.arrays
+}
+
+// sort also copies the short keys. So a tree keeps no arena alive, and its keys lie in order in memory,
+// where scans and the collector read them faster.
+func (p *pile) sort() {
+	s := pileSorters.Get().(*pileSorter)
+	defer pileSorters.Put(s)
+	s.keys = s.keys[:0]
+	for _, array := range p.arrays {
+		for _, key := range array {
+			prefetch.String(key)
+			s.keys = append(s.keys, item{key: key})
+		}
+	}
+	runs := make([][]string, 0, len(p.arrays))
+	for positions := range slices.Chunk(s.order(s.keys), maxRun) {
+		array := p.arrays[len(runs)][:maxRun]
+		for i, position := range positions {
+			array[i] = ownKey(s.keys[position].key)
+		}
+		clear(array[len(positions):])
+		runs = append(runs, array[:len(positions)])
+	}
+	p.arrays = runs
+	clear(s.keys)
+}
+
+// cut replaces the item of a pile by those of its runs, if the tree still has it.
+func (t tree) cut(p *pile) {
+	if it, ok := logsOf(t).Get(item{key: p.first}); !ok || runOf(it).pile != p {
+		return
+	}
+	t.runs.piles.Add(-1)
+	for i, keys := range p.runs() {
+		first := keys[0]
+		if i == 0 {
+			first = p.first
+		}
+		t.add(first, &run{keys: keys})
+	}
+}
+
+// sortPiles sorts the piles of a tree that a range can reach, unless ctx is done first.
+func (r *Range) sortPiles(ctx context.Context, t tree) error {
+	if !t.hasPiles() {
+		return nil
+	}
+	from, until := r.bounds()
+	first, _ := t.itemAt(from)
+	logsOf(t).AscendGreaterOrEqual(first, func(it item) bool {
+		if until != "" && it.key >= until {
+			return false
+		}
+		if p := runOf(it).pile; p != nil {
+			p.runs()
+		}
+		return ctx.Err() == nil
+	})
+	return ctx.Err()
+}
+
+// startCutting precedes making a new tree the current one. The lock is held.
+func (x *Index) startCutting(kind treeKind, t tree) {
+	o := &x.ordered[kind]
+	o.piles = nil
+	if !t.hasPiles() {
+		return
+	}
+	logsOf(t).Ascend(func(it item) bool {
+		if p := runOf(it).pile; p != nil {
+			o.piles = append(o.piles, p)
+		}
+		return true
+	})
+	go x.cutPiles(kind)
+}
+
+// cutPiles cuts the piles of the current tree, until it has none left or is discarded. It begins with
+// the last, because most listings begin with the first. It takes the lock, and can run concurrently.
+func (x *Index) cutPiles(kind treeKind) {
+	o := &x.ordered[kind]
+	for {
+		x.mu.Lock()
+		last := o.lastPile()
+		x.mu.Unlock()
+		if last == nil {
+			return
+		}
+		last.runs() // before merges have to wait
+		x.cutLastPile(o, last)
+		runtime.Gosched() // calls of the program come first
+	}
+}
+
+// lastPile returns the next pile to cut, or nil. The lock is held.
+func (o *orderedKeys) lastPile() *pile {
+	if len(o.piles) == 0 {
+		return nil
+	}
+	return o.piles[len(o.piles)-1]
+}
+
+// cutLastPile cuts the last of o.piles, if that is still p.
+func (x *Index) cutLastPile(o *orderedKeys, p *pile) {
+	o.merging.Lock()
+	defer o.merging.Unlock()
+	x.mu.Lock()
+	current := o.current
+	x.mu.Unlock()
+	if current == nil {
+		return
+	}
+	t := cloneTree(current.tree) // a snapshot can acquire the current tree at any time
+	t.cut(p)
+
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if o.lastPile() == p { // or else the tree was discarded, or another call was faster
+		o.current = &sharedTree{tree: t}
+		o.piles = slices.Delete(o.piles, len(o.piles)-1, len(o.piles))
+	}
+}
