@@ -15,12 +15,8 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/paths"
+	"github.com/revkv/kv/internal/disk/dirlock"
 )
-
-// replicaSetFile is an empty file that marks the directory of a ReplicaSet. The set deletes the
-// replicas whose buckets the server lacks. So it must not take over the replicas of a service, or a
-// restored backup, which consists of replicas too.
-const replicaSetFile = ".backup-replicas"
 
 // slowRound is how long a round of CatchUp can take without being repeated.
 const slowRound = time.Second
@@ -63,12 +59,14 @@ func (s *Server) OpenReplicaSet(ctx context.Context, db *kv.DB, dir string, o Re
 }
 
 // claimForReplicas marks a directory that has no buckets, or checks that a set has created them all.
+// A set deletes the replicas whose buckets the server lacks. So it must not take over the replicas of a
+// service, or a restored backup, which consists of replicas too.
 func claimForReplicas(ctx context.Context, db *kv.DB, dir string) error {
 	names, err := db.BucketNames(ctx)
 	if err != nil {
 		return err
 	}
-	mark := filepath.Join(dir, replicaSetFile)
+	mark := filepath.Join(dir, dirlock.ReplicasNote)
 	if len(names) == 0 {
 		return os.WriteFile(mark, nil, 0o600)
 	}

@@ -9,7 +9,9 @@ import (
 	"context"
 	"crypto/rand"
 	"flag"
+	"log"
 	"maps"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -33,7 +35,23 @@ func Main(m *testing.M, program dispatch.Program) {
 	processes := map[string]func(){"kv": program.Main}
 	maps.Copy(processes, Helpers)
 	_ = flag.Set("test.parallel", "16") // the tests mostly wait for renewals and timeouts
-	testscript.Main(m, processes)
+	testscript.Main(withTemporaryState{m}, processes)
+}
+
+// withTemporaryState keeps the commands of the tests out of the state directory of the user.
+type withTemporaryState struct{ *testing.M }
+
+func (m withTemporaryState) Run() int {
+	dir, err := os.MkdirTemp("", "kv-state-*")
+	if err == nil {
+		defer os.RemoveAll(dir)
+		err = os.Setenv("XDG_STATE_HOME", dir)
+	}
+	if err != nil {
+		log.Print(err)
+		return 1
+	}
+	return m.M.Run()
 }
 
 // A Result is the exit status and the output of a command line.

@@ -7,6 +7,8 @@
 //	verify.go   verify; verify_repository.go checks a repository, and verify_age.go its newest point
 //	repair.go   repair
 //	report.go   the output of verify and repair
+//
+// user_state.go has what backup and verify remember between their runs.
 package backups
 
 import (

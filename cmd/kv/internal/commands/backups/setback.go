@@ -4,21 +4,20 @@ import (
 	"os"
 	"path/filepath"
 	"time"
+
+	"github.com/revkv/kv/internal/disk/dirlock"
 )
 
-// setBackFile holds the time at which "kv restore --at" has created a directory. Nothing else tells
-// such a directory from an old snapshot of the disk, for which a refill fails. An entrypoint would then
-// never start a program that backs itself up. The library ignores files whose names start with a dot.
-const setBackFile = ".restored"
-
-// recordSetBack records that a directory lacks the later points on purpose.
+// recordSetBack records that "kv restore --at" has just created a directory, which lacks the later
+// points on purpose. Nothing else tells it from an old snapshot of the disk, for which a refill fails.
+// An entrypoint would then never start a program that backs itself up.
 func recordSetBack(dir string) error {
-	return os.WriteFile(filepath.Join(dir, setBackFile), []byte(time.Now().UTC().Format(time.RFC3339Nano)), 0o644)
+	return os.WriteFile(filepath.Join(dir, dirlock.RestoredNote), []byte(time.Now().UTC().Format(time.RFC3339Nano)), 0o644)
 }
 
 // wasSetBackAfter reports whether recordSetBack was called for a directory after a time.
 func wasSetBackAfter(dir string, t time.Time) bool {
-	text, _ := os.ReadFile(filepath.Join(dir, setBackFile)) // empty if it is missing
+	text, _ := os.ReadFile(filepath.Join(dir, dirlock.RestoredNote)) // empty if it is missing
 	restored, err := time.Parse(time.RFC3339Nano, string(text))
 	return err == nil && restored.After(t)
 }
