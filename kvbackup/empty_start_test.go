@@ -1,6 +1,10 @@
 package kvbackup_test
 
 import (
+	"bytes"
+	"crypto/sha256"
+	"fmt"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"testing"
@@ -64,10 +68,40 @@ func TestStartAcceptsADatabaseThatHasLostNothing(t *testing.T) {
 			require.NoError(t, err)
 			return openWith(t, kv.Open, dir), repo
 		},
-		"refilled": func(t *testing.T) (*kv.DB, string) {
+		"copied by the program": func(t *testing.T) (*kv.DB, string) {
+			repo := savedShop(t)
+			time.Sleep(time.Second)
 			db, shop := openShop(t)
 			setPrice(t, shop, "3")
-			return db, savedShop(t)
+			return db, repo
+		},
+		"restored from the archive of a later database": func(t *testing.T) (*kv.DB, string) {
+			repo, dir := savedShop(t), t.TempDir()
+			var archive bytes.Buffer
+			require.NoError(t, laterShop(t).Backup(t.Context(), &archive))
+			require.NoError(t, kv.Restore(t.Context(), &archive, dir))
+			return openWith(t, kv.Open, dir), repo
+		},
+		"imported": func(t *testing.T) (*kv.DB, string) {
+			repo := savedShop(t)
+			shop, err := laterShop(t).Bucket(t.Context(), "shop")
+			require.NoError(t, err)
+			var export bytes.Buffer
+			require.NoError(t, shop.Export(t.Context(), &export))
+			db := openWith(t, kv.Open, t.TempDir())
+			_, err = db.Import(t.Context(), &export)
+			require.NoError(t, err)
+			return db, repo
+		},
+		"older than the last point": func(t *testing.T) (*kv.DB, string) {
+			return laterShop(t), savedShop(t)
+		},
+		"it replicates the only bucket with keys": func(t *testing.T) (*kv.DB, string) {
+			repo := savedShop(t)
+			time.Sleep(time.Second)
+			db := openWith(t, kv.Open, t.TempDir())
+			addReplica(t, db, "shop")
+			return db, repo
 		},
 		"all keys have expired": func(t *testing.T) (*kv.DB, string) {
 			repo := savedShop(t, kv.KeyTTL(time.Second))
@@ -117,12 +151,84 @@ func openWith(t *testing.T, open func(string, ...kv.OpenOption) (*kv.DB, error),
 	return db
 }
 
-func TestStartRejectsANewDatabaseWithOnlyDefaults(t *testing.T) {
-	repo := savedShop(t)
-	db := openWith(t, kv.Open, t.TempDir())
-	_, err := createBucket(t, db, "settings").PutString(t.Context(), "currency", "EUR")
+// laterShop returns a database that begins a second from now, with another price than savedShop.
+func laterShop(t *testing.T) *kv.DB {
+	time.Sleep(time.Second)
+	db, shop := openShop(t)
+	setPrice(t, shop, "0")
+	return db
+}
+
+func addReplica(t *testing.T, db *kv.DB, name string) {
+	replica, err := db.NewReplica(t.Context(), kv.Config{Bucket: name}, []byte("origin"))
 	require.NoError(t, err)
-	err = startAndClose(t, db, repo)
-	assert.ErrorIs(t, err, kvbackup.ErrReplaced)
-	assert.ErrorContains(t, err, "run: kv refill ")
+	require.NoError(t, replica.Publish())
+}
+
+func TestStartRejectsANewDatabaseWithOnlyDefaults(t *testing.T) {
+	for name, extend := range map[string]func(*testing.T, *kv.DB){
+		"the same key":     func(*testing.T, *kv.DB) {},
+		"beside a replica": func(t *testing.T, db *kv.DB) { addReplica(t, db, "rates") },
+		"more keys than the point": func(t *testing.T, db *kv.DB) {
+			shop, err := db.Bucket(t.Context(), "shop")
+			require.NoError(t, err)
+			for i := range 10 {
+				_, err := shop.PutString(t.Context(), fmt.Sprint("setting.", i), "default")
+				require.NoError(t, err)
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				repo := savedShop(t)
+				db := laterShop(t)
+				extend(t, db)
+				err := startAndClose(t, db, repo)
+				assert.ErrorIs(t, err, kvbackup.ErrReplaced)
+				assert.ErrorContains(t, err, "a new directory")
+			})
+		})
+	}
+}
+
+func TestStartRejectsTheDatabaseUnderAMountPointAfterLaterPoints(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		mounted, shop := openShop(t)
+		setPrice(t, shop, "3")
+		repo := t.TempDir()
+		require.NoError(t, startAndClose(t, mounted, repo))
+		unmounted := laterShop(t)
+		for range 2 {
+			require.ErrorIs(t, startAndClose(t, unmounted, repo), kvbackup.ErrReplaced)
+			time.Sleep(time.Second)
+			require.NoError(t, startAndClose(t, mounted, repo))
+		}
+	})
+}
+
+func TestRestoreReplacesOnlyADatabaseWithoutRevisions(t *testing.T) {
+	key := sha256.Sum256(nil)
+	for name, opts := range map[string][]kv.OpenOption{"plain": nil, "encrypted": {kv.Encrypt(key[:])}} {
+		t.Run(name, func(t *testing.T) {
+			dir, repo := t.TempDir(), t.TempDir()
+			serve := func(work func(*kv.Bucket)) error {
+				db, err := kv.Open(dir, opts...)
+				require.NoError(t, err)
+				defer db.Close()
+				work(createBucket(t, db, "shop"))
+				return startAndClose(t, db, repo)
+			}
+			require.NoError(t, serve(func(shop *kv.Bucket) { setPrice(t, shop, "3") }))
+			require.NoError(t, os.RemoveAll(dir))
+			require.ErrorIs(t, serve(func(*kv.Bucket) {}), kvbackup.ErrReplaced)
+			_, err := kvbackup.Restore(t.Context(), repo, time.Time{}, dir, opts...)
+			require.NoError(t, err)
+			require.NoError(t, serve(func(shop *kv.Bucket) {
+				_, err := shop.Get(t.Context(), "tea")
+				assert.NoError(t, err)
+			}))
+			_, err = kvbackup.Restore(t.Context(), repo, time.Time{}, dir, opts...)
+			assert.ErrorIs(t, err, fs.ErrExist)
+		})
+	}
 }

@@ -108,3 +108,19 @@ func TestABackupWaitsForADiskThatIsNotMounted(t *testing.T) {
 	require.NoError(t, backup.Close())
 	assert.Equal(t, "4", priceAt(t, repo, time.Time{}))
 }
+
+func TestRenewBeginsARemovedRepositoryAgain(t *testing.T) {
+	db, shop := openShop(t)
+	setPrice(t, shop, "3")
+	repo := t.TempDir()
+	require.NoError(t, startAndClose(t, db, repo))
+	require.NoError(t, os.RemoveAll(repo))
+	backup, err := kvbackup.Start(db, repo, quiet)
+	require.NoError(t, err)
+	require.ErrorContains(t, backup.Close(), "Options.Renew")
+
+	backup, err = kvbackup.Start(db, repo, kvbackup.Options{Keep: time.Hour, Renew: true})
+	require.NoError(t, err)
+	require.NoError(t, backup.Close())
+	assert.Equal(t, "3", priceAt(t, repo, time.Time{}))
+}

@@ -5,13 +5,21 @@ import (
 	"path/filepath"
 
 	"github.com/revkv/kv/internal/disk/bucketdir"
+	"github.com/revkv/kv/internal/disk/crypt"
 	"github.com/revkv/kv/store/filestore/vfs"
 )
 
 // RemoveUnwritten empties a directory if it has nothing but a database without any revision, so that
 // [Populate] accepts it. A program leaves such a database if it starts on an empty disk, creates its
 // buckets and then fails. Any other directory stays as it is, and that is no error.
-func RemoveUnwritten(fsys vfs.FS, dir string) error {
+func RemoveUnwritten(fsys vfs.FS, dir string, keys crypt.Keys) error {
+	dir, err := fsys.Resolve(dir)
+	if err == nil {
+		fsys, err = crypt.Dir(fsys, dir, keys, crypt.Reading)
+	}
+	if err != nil {
+		return nil // the restore reports it
+	}
 	if _, isUnwritten := unwrittenBuckets(fsys, dir); !isUnwritten {
 		return nil
 	}
