@@ -244,7 +244,7 @@ func BenchmarkMonitor(b *testing.B) {
 	runtime.GC()
 	counter := &readCounter{FS: vfs.OS{}}
 	newestCPU, _ := cost(func() {
-		_, _, err := readNewest(b.Context(), counter, l.repo, nil)
+		_, err := readNewest(b.Context(), counter, l.repo, nil)
 		require.NoError(b, err)
 	})
 	verifyCPU, _ := cost(func() {

@@ -44,10 +44,10 @@ func TestNewestOpensNoEarlierIncrement(t *testing.T) {
 		}
 		saved := f.saveBehind("b")
 		counter := &readCounter{FS: f.target}
-		at, stale, err := readNewest(f.Context(), counter, repoDir, nil)
+		head, err := readNewest(f.Context(), counter, repoDir, nil)
 		require.NoError(f, err)
-		assert.True(f, at.Equal(saved.Time))
-		assert.Equal(f, f.report().Stale, stale)
+		assert.True(f, head.Time.Equal(saved.Time))
+		assert.Equal(f, f.report().Stale, head.Stale)
 		assert.LessOrEqual(f, counter.opened, len(f.chains())+2)
 	})
 }
@@ -62,7 +62,7 @@ func TestNewestNeedsEveryAncestor(t *testing.T) {
 			points, err := allPoints(f.target)
 			require.NoError(f, err)
 			require.NoError(f, f.target.Remove(f.chains()[0].path(points[lost])))
-			_, _, err = readNewest(f.Context(), f.target, repoDir, nil)
+			_, err = readNewest(f.Context(), f.target, repoDir, nil)
 			assert.ErrorIs(f, err, store.ErrCorrupt, lost)
 		})
 	}
@@ -71,7 +71,7 @@ func TestNewestNeedsEveryAncestor(t *testing.T) {
 func TestNewestListsOnlyTheLastChain(t *testing.T) {
 	s := sketchTwoChains(t)
 	listed := s.count(crashfs.List, func() {
-		_, _, err := readNewest(t.Context(), s.disk, repoDir, nil)
+		_, err := readNewest(t.Context(), s.disk, repoDir, nil)
 		require.NoError(t, err)
 	})
 	require.Equal(t, 2, listed, "the repository and one chain")

@@ -30,8 +30,7 @@ var sketchReaders = map[string]func(context.Context, vfs.FS) (result any, err er
 		return archive, errors.Join(err, p.Close())
 	},
 	"Newest": func(ctx context.Context, fsys vfs.FS) (any, error) {
-		at, stale, err := readNewest(ctx, fsys, repoDir, nil)
-		return []any{at, stale}, err
+		return readNewest(ctx, fsys, repoDir, nil)
 	},
 	"ListWrites": func(ctx context.Context, fsys vfs.FS) (any, error) {
 		var values []string

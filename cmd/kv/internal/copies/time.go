@@ -53,8 +53,8 @@ func (r *Reader) FindTime(keys Selection, at moment.Moment) (Backup, error) {
 func (r *Reader) awaitPoint(name string, at time.Time) {
 	const patience = 5 * time.Second // a backup usually saves a point each second
 	for at.Before(time.Now()) && time.Since(at) < patience {
-		newest, _, err := repo.Newest(r.task.Ctx, name, r.task.Keys)
-		if err != nil || !newest.Before(at) {
+		newest, err := repo.Newest(r.task.Ctx, name, r.task.Keys)
+		if err != nil || !newest.Time.Before(at) {
 			return
 		}
 		select {
