@@ -124,3 +124,20 @@ func TestRenewBeginsARemovedRepositoryAgain(t *testing.T) {
 	require.NoError(t, backup.Close())
 	assert.Equal(t, "3", priceAt(t, repo, time.Time{}))
 }
+
+func TestARunningBackupListsItsRepositoryInAReplacedDatabase(t *testing.T) {
+	dir := t.TempDir()
+	first, err := kv.Open(dir)
+	require.NoError(t, err)
+	setPrice(t, createBucket(t, first, "shop"), "3")
+	require.NoError(t, first.Close())
+	backup, err := kvbackup.Start(openWith(t, kv.OpenReadOnly, dir, kv.Live()), t.TempDir(), quiet)
+	require.NoError(t, err)
+	_, err = backup.Save(t.Context())
+	require.NoError(t, err)
+
+	require.NoError(t, os.RemoveAll(dir))
+	createBucket(t, openWith(t, kv.Open, dir), "shop")
+	require.NoError(t, backup.Close())
+	assert.FileExists(t, filepath.Join(dir, ".repositories"))
+}
