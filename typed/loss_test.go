@@ -72,6 +72,8 @@ func TestJSONAcceptsAMarshalerThatLosesNothing(t *testing.T) {
 	cycle.Next = &cycle
 	for name, err := range map[string]error{
 		"a default string":            writtenAs("", `"guest"`),
+		"a default like a mask":       writtenAs("", `"private"`),
+		"a default pattern":           writtenAs("", `"*"`),
 		"a default of its own":        encodeError(withPrice(toggle(""))),
 		"a default pointer":           writtenAs((*int)(nil), `7`),
 		"default bytes":               writtenAs([]byte(nil), `"YWJj"`),
@@ -97,7 +99,8 @@ func TestJSONRejectsAMarshalerThatLosesAPart(t *testing.T) {
 		"an element of a set":         writtenAs(map[string]struct{}{"a": {}}, `{}`),
 		"an element under a time":     encodeError(map[time.Time]redacted{time.Now(): "abc"}),
 		"a key":                       encodeError(map[grade]int{1: 7}),
-		"one of two keys":             encodeError(map[decade]int{1991: 7, 1992: 7}),
+		"invalid UTF-8":               writtenAs("caf\xe9", `"caf\ufffd"`),
+		"an empty string":             writtenAs("", `"[REDACTED]"`),
 		"a number":                    encodeError(grade(1)),
 		"numbers that resemble bytes": encodeError([]grade{1}),
 		"other JSON in bytes":         writtenAs([]byte(`[2]`), `"WzFd"`),
@@ -152,7 +155,6 @@ func TestJSONCallsPointerMarshalersOnlyIfTheyKeepMore(t *testing.T) {
 	encodes(t, token{"abc"}, `"abc"`)
 	encodes(t, spelling("Ann"), `"=Ann"`)
 	encodes(t, spelling("ann"), `"ann"`)
-	encodesAsJSON(t, password("invalid UTF-8: \xff"))
 	assert.ErrorContains(t, encodeError(struct {
 		Token secret
 		Name  spelling
