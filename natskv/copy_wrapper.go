@@ -3,11 +3,10 @@ package natskv
 import (
 	"context"
 	"errors"
-	"slices"
 
-	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
 
+	"github.com/revkv/kv/natskv/internal/jserr"
 	"github.com/revkv/kv/natskv/internal/natsgo"
 )
 
@@ -27,12 +26,6 @@ const (
 )
 
 var errOutpaced = errors.New("the source is written faster than it is copied, so a key may be missing")
-
-// unanswered are the errors of a request without a response.
-var unanswered = []error{
-	context.DeadlineExceeded, nats.ErrTimeout, nats.ErrNoResponders, nats.ErrDisconnected,
-	nats.ErrConnectionClosed, nats.ErrConnectionDraining, nats.ErrReconnectBufExceeded,
-}
 
 // A watchedSource is the state of copySource.watched.
 type watchedSource struct {
@@ -111,16 +104,10 @@ func (w *watchedSource) readStart(ctx context.Context) error {
 	if ofClient, ok := status.(*jetstream.KeyValueBucketStatus); ok && err == nil {
 		w.start = ofClient.StreamInfo().State
 	}
-	if isOfServer(err) {
+	if jserr.IsOfServer(err) {
 		return err
 	}
 	return nil
-}
-
-// isOfServer reports whether an error is a rejection by a server, or the lack of its response.
-func isOfServer(err error) bool {
-	_, isRejected := errors.AsType[jetstream.JetStreamError](err)
-	return isRejected || slices.ContainsFunc(unanswered, func(cause error) bool { return errors.Is(err, cause) })
 }
 
 // hasAll reports whether every message of start has been yielded, or every revision since w.from.

@@ -20,11 +20,28 @@ func TestTypedEditKeepsADeadlineOnAServer(t *testing.T) {
 		return old.Value + 1, nil
 	}
 	onCluster(t, func(c *clusterTest) {
-		plain, err := c.plain.CreateKeyValue(c.ctx, jetstream.KeyValueConfig{Bucket: "sessions", History: 5, LimitMarkerTTL: 10 * time.Second})
+		cfg := jetstream.KeyValueConfig{Bucket: "sessions", History: 5}
+		stale, err := c.plain.CreateKeyValue(c.ctx, cfg) // this handle predates the TTLs
 		require.NoError(c, err)
-		b := typed.New[int](plain)
-		_, err = b.Create(c.ctx, "ann", 0, jetstream.KeyTTL(time.Minute))
+		b, wrapped := typed.New[int](stale), typed.New[int](struct{ jetstream.KeyValue }{stale})
+		_, err = b.Put(c.ctx, "permanent", 0)
 		require.NoError(c, err)
+		editPermanent := func() {
+			for _, b := range []*typed.Bucket[int]{b, wrapped} {
+				_, err := b.Edit(c.ctx, "permanent", count)
+				require.NoError(c, err)
+			}
+		}
+		editPermanent()
+
+		cfg.LimitMarkerTTL = 10 * time.Second
+		current, err := c.plain.UpdateKeyValue(c.ctx, cfg)
+		require.NoError(c, err)
+		_, err = current.Create(c.ctx, "ann", []byte("0"), jetstream.KeyTTL(time.Minute))
+		require.NoError(c, err)
+		editPermanent()
+		_, wrappedErr := wrapped.Edit(c.ctx, "ann", count)
+		require.ErrorIs(c, wrappedErr, errors.ErrUnsupported)
 		start := time.Now()
 		for err == nil {
 			require.Less(c, time.Since(start), time.Minute, "the edits have extended the session")

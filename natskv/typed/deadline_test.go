@@ -86,15 +86,54 @@ func TestEditThroughAForeignWrapperRejectsOnlyADeadline(t *testing.T) {
 	require.NoError(t, err)
 }
 
-func TestEditCostsNoRequestWithoutKeyTTLs(t *testing.T) {
-	js := natskvtest.JetStream(t)
-	b := typed.New[int](wrapper{createSessions(t, js, 0)})
-	_, err := b.Put(t.Context(), "k", 0)
+// A hiding wrapper has its bucket in a closure, wraps the entries, and has only the methods of a test.
+type hiding struct {
+	jetstream.KeyValue // nil
+	bucket             func() jetstream.KeyValue
+}
+
+func hide(b jetstream.KeyValue) hiding { return hiding{bucket: func() jetstream.KeyValue { return b }} }
+
+func (h hiding) Get(ctx context.Context, key string) (jetstream.KeyValueEntry, error) {
+	e, err := h.bucket().Get(ctx, key)
+	return struct{ jetstream.KeyValueEntry }{e}, err
+}
+
+func (h hiding) Update(ctx context.Context, key string, value []byte, revision uint64) (uint64, error) {
+	return h.bucket().Update(ctx, key, value, revision)
+}
+
+type hidingWithStatus struct {
+	hiding
+	err error
+}
+
+func (h hidingWithStatus) Status(ctx context.Context) (jetstream.KeyValueStatus, error) {
+	if h.err != nil {
+		return nil, h.err
+	}
+	return h.bucket().Status(ctx)
+}
+
+func TestEditThroughAWrapperNoticesThatTTLsWereEnabled(t *testing.T) {
+	ctx, js := t.Context(), natskvtest.JetStream(t)
+	stale := createSessions(t, js, 0)
+	_, err := stale.PutString(ctx, "permanent", "0")
 	require.NoError(t, err)
-	before := js.Conn().Stats().OutMsgs
-	_, err = b.Edit(t.Context(), "k", count)
+	wrappers := []jetstream.KeyValue{wrapper{stale}, hidingWithStatus{hiding: hide(stale)}}
+	for _, b := range append(wrappers, hide(stale), hidingWithStatus{hide(stale), errors.ErrUnsupported}) {
+		_, err = typed.New[int](b).Edit(ctx, "permanent", count)
+		require.NoError(t, err)
+	}
+
+	current, err := js.UpdateKeyValue(ctx, jetstream.KeyValueConfig{Bucket: "sessions", History: 5, LimitMarkerTTL: time.Minute})
 	require.NoError(t, err)
-	require.EqualValues(t, 2, js.Conn().Stats().OutMsgs-before)
+	_, err = current.Create(ctx, "ann", []byte("0"), jetstream.KeyTTL(time.Hour))
+	require.NoError(t, err)
+	for _, b := range wrappers {
+		_, err = typed.New[int](b).Edit(ctx, "ann", count)
+		require.ErrorIs(t, err, errors.ErrUnsupported)
+	}
 }
 
 func TestEditThroughOurServerTellsOwnDeadlinesFromInheritedOnes(t *testing.T) {
@@ -113,7 +152,14 @@ func TestEditThroughOurServerTellsOwnDeadlinesFromInheritedOnes(t *testing.T) {
 		require.NoError(t, err)
 		served, err := js.KeyValue(ctx, "b")
 		require.NoError(t, err)
-		for key, hours := range map[string]time.Duration{"cart": 11, "token": 5} {
+		_, err = typed.New[int](wrapper{served}).Edit(ctx, "token", count)
+		require.ErrorIs(t, err, errors.ErrUnsupported, "although the bucket allows clients no TTLs")
+		_, err = typed.New[int](wrapper{served}).Edit(ctx, "cart", count)
+		require.NoError(t, err)
+		time.Sleep(time.Hour)
+		_, err = local.PutString(ctx, "cart", "1", kv.KeepTTL())
+		require.NoError(t, err)
+		for key, hours := range map[string]time.Duration{"cart": 12, "token": 5} {
 			_, err = typed.New[int](served).Edit(ctx, key, count)
 			require.NoError(t, err)
 			e, err := local.Get(ctx, key)

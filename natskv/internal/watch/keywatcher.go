@@ -133,7 +133,7 @@ func (k *keyWatcher) read() (e jetstream.KeyValueEntry, ok bool) {
 		case k.event.CaughtUp:
 			return nil, true
 		default:
-			return message.Delivered(&k.event.Entry), true
+			return message.Delivered(k.source, &k.event.Entry), true
 		}
 	}
 	k.close()

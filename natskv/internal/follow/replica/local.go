@@ -52,7 +52,9 @@ type renamedEntry struct {
 func (e renamedEntry) Bucket() string { return e.bucket }
 
 // Details implements [message.Detailed], as every entry of a local bucket does.
-func (e renamedEntry) Details() kv.Entry { return e.KeyValueEntry.(message.Detailed).Details() }
+func (e renamedEntry) Details() (kv.Entry, *kv.Bucket) {
+	return e.KeyValueEntry.(message.Detailed).Details()
+}
 
 type renamedStatus struct {
 	jetstream.KeyValueStatus

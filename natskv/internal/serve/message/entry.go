@@ -13,6 +13,8 @@ type Entry struct {
 	jetstream.KeyValueEntry // nil; it supplies the methods that a later nats.go adds
 
 	Entry kv.Entry // not embedded, or a field such as Headers would hide such a method
+
+	source *kv.Bucket // see Details
 }
 
 var _ jetstream.KeyValueEntry = (*Entry)(nil)
@@ -35,18 +37,23 @@ func (e *Entry) Operation() jetstream.KeyValueOp {
 }
 
 // Detailed is implemented by an [Entry], and by the types that embed one.
-type Detailed interface{ Details() kv.Entry }
+type Detailed interface{ Details() (kv.Entry, *kv.Bucket) }
 
-// Details returns the entry with its headers and deadline. The caller must not modify them.
-func (e *Entry) Details() kv.Entry {
-	details := e.Entry
+// Details returns the entry with its headers and deadline, which the caller must not modify. If the entry
+// expires, source is the bucket of [Delivered]. Only that knows whether the deadline is the value's own.
+func (e *Entry) Details() (details kv.Entry, source *kv.Bucket) {
+	details = e.Entry
 	details.Value = e.Value()
-	return details
+	return details, e.source
 }
 
 // Delivered returns an entry as the client's watchers and History do, with Created in local time.
-func Delivered(e *kv.Entry) *Entry {
+// source is the local bucket that has the entry, or nil.
+func Delivered(source *kv.Bucket, e *kv.Entry) *Entry {
 	d := &Entry{Entry: *e}
+	if !e.Expires.IsZero() {
+		d.source = source
+	}
 	d.Entry.Created = e.Created.Local()
 	return d
 }
