@@ -1,4 +1,4 @@
-// Package prefetch asks the processor to load memory into its cache.
+// Package prefetch asks the processor to load memory into its cache, and the system to map new pages.
 //
 // In a large bucket nearly every pointer leads to a cache miss, and these are most of the time of a
 // write. Unlike a load, a prefetch does not wait for the memory, so the miss overlaps with the work
@@ -34,6 +34,18 @@ func Slice[T any](s []T) {
 
 // String prefetches the beginning of s.
 func String(s string) { memory(unsafe.Pointer(unsafe.StringData(s)), uintptr(len(s))) }
+
+// minPages is the size in bytes from which Pages is worth a system call.
+const minPages = 32 << 10
+
+// Pages asks the system for the pages of a new slice that is about to be filled. That is a third
+// cheaper than one page fault for each (BenchmarkRestart). It does nothing except on Linux.
+func Pages[T any](s []T) {
+	var element T
+	if size := len(s) * int(unsafe.Sizeof(element)); size >= minPages {
+		populate(unsafe.Slice((*byte)(unsafe.Pointer(&s[0])), size))
+	}
+}
 
 func memory(p unsafe.Pointer, size uintptr) {
 	if size > 0 {

@@ -23,6 +23,15 @@ func TestPrefetchChangesNothing(t *testing.T) {
 	require.Equal(t, want, got)
 }
 
+func TestPagesChangesNothing(t *testing.T) {
+	want := bytes.Repeat([]byte("0123456789"), minPages)
+	got := bytes.Clone(want)
+	for _, start := range []int{0, 1, 4095, len(got) - minPages, len(got)} {
+		Pages(got[start:])
+	}
+	require.Equal(t, want, got)
+}
+
 func TestArgumentsStayOnTheStack(t *testing.T) {
 	allocations := testing.AllocsPerRun(10, func() {
 		var buffer [lineSize]byte

@@ -34,14 +34,14 @@ const badOffset = -1
 // (BenchmarkOpen, BenchmarkFileGet).
 func uvarintAt(buf []byte, at int) (v uint64, next int) {
 	const lastShift = 63 // of the tenth byte, which has room for one bit
-	for shift := uint(0); uint(at) < uint(len(buf)); shift += 7 {
+	for shift := uint(0); uint(at) < uint(len(buf)) && shift <= lastShift; shift += 7 {
 		b := uint64(buf[at])
 		at++
-		if shift > 0 && (b == 0 || shift == lastShift && b > 1) { // padding, or overflow
-			break
-		}
-		v |= (b & 0x7f) << (shift & lastShift) // the mask saves a range check
+		v |= (b & 0x7f) << shift
 		if b < 0x80 {
+			if shift > 0 && (b == 0 || shift == lastShift && b > 1) { // padding, or overflow
+				break
+			}
 			return v, at
 		}
 	}

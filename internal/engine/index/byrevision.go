@@ -4,6 +4,7 @@ import (
 	"iter"
 	"sort"
 	"sync/atomic"
+	"unsafe"
 
 	"github.com/revkv/kv/internal/base/prefetch"
 )
@@ -78,6 +79,19 @@ func (r *revisionIndex) add(revision uint64, hash uint32) {
 		r.empty--
 	}
 	b.linked++
+}
+
+// load is add for a list without readers, and the greatest revision. An atomic store would wait for
+// all earlier cache misses (BenchmarkOpen).
+func (r *revisionIndex) load(revision uint64, hash uint32) {
+	blocks := r.all()
+	last := len(blocks) - 1
+	if last < 0 || blocks[last].number != revision/blockSize {
+		r.add(revision, hash)
+		return
+	}
+	*(*uint32)(unsafe.Pointer(blocks[last].hash(revision))) = hash
+	blocks[last].linked++
 }
 
 // otherBlock returns a block that is not the last one so far, and adds it if it is missing.
