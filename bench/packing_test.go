@@ -120,6 +120,11 @@ func (s shape) fill(b *testing.B, keys int) *kv.Bucket {
 	db, err := kv.Open(b.TempDir(), kv.SyncNever())
 	require.NoError(b, err)
 	b.Cleanup(func() { require.NoError(b, db.Close()) })
+	return s.fillIn(b, db, keys)
+}
+
+// fillIn is fill for the bucket "b" of a database.
+func (s shape) fillIn(b *testing.B, db *kv.DB, keys int) *kv.Bucket {
 	bucket, err := db.CreateBucket(b.Context(), kv.Config{Bucket: "b", History: s.history})
 	require.NoError(b, err)
 	value, rng := make([]byte, valueSize), rand.New(rand.NewPCG(1, 2))

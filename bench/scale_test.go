@@ -14,7 +14,7 @@ import (
 
 // These benchmarks measure how the cost of a call grows with the number of keys.
 
-var huge = flag.Bool("huge", false, "also run BenchmarkFirstList and BenchmarkShort with ten million keys, which needs 8 GB of memory")
+var huge = flag.Bool("huge", false, "also run BenchmarkFirstList, BenchmarkRestart and BenchmarkShort with ten million keys, which needs 8 GB of memory")
 
 // BenchmarkInsertScan inserts a key at a random position and reads the ten entries that begin there.
 func BenchmarkInsertScan(b *testing.B) {

@@ -93,6 +93,40 @@ func TestKeysAtRestAreNoObjects(t *testing.T) {
 	require.Less(t, objects, recent+many/4, "after opening")
 }
 
+func TestListingStoresNoLongKeyTwice(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const keys, keyLen = 40_000, 500
+		write := func(b *kv.Bucket, from, until int) {
+			for i := from; i < until; i++ {
+				_, err := b.Put(t.Context(), fmt.Sprintf("%0*d", keyLen, i), nil)
+				require.NoError(t, err)
+			}
+		}
+		dir, growth := t.TempDir(), measureHeap()
+		db, b := open(t, dir, kv.Config{})
+		write(b, 0, keys)
+		require.NoError(t, db.Close())
+		_, b = open(t, dir, kv.Config{})
+		requireOneCopy := func(keys int) {
+			require.Equal(t, keys, countKeys(t, b))
+			synctest.Wait()
+			size, _ := growth()
+			require.Less(t, size/keys, keyLen*7/4)
+		}
+		requireOneCopy(keys)
+		write(b, keys/2, keys*3/2)
+		requireOneCopy(keys * 3 / 2)
+	})
+}
+
+func countKeys(t *testing.T, b *kv.Bucket, opts ...kv.ListOption) (n int) {
+	for _, err := range b.Keys(t.Context(), ">", opts...) {
+		require.NoError(t, err)
+		n++
+	}
+	return n
+}
+
 func TestQueueFreesFinishedJobs(t *testing.T) {
 	const backlog = 35_000
 	growth := measureHeap()
@@ -182,6 +216,36 @@ func TestNoArenaKeepsAShreddedName(t *testing.T) {
 	require.False(t, hasRecord(7))
 	require.False(t, hasRecord(8))
 	require.True(t, hasRecord(9))
+}
+
+func TestNoTreeKeepsAShreddedName(t *testing.T) {
+	for _, padding := range []int{0, 500} {
+		// These bytes are built after each dump, which would otherwise contain them.
+		name := func(i int) []byte {
+			name := fmt.Appendf(make([]byte, 0, 600), "customer.0004000.%d.", i)
+			return append(name, bytes.Repeat([]byte{'a' + byte(i)}, 20+padding)...)
+		}
+		inHeap := func(i int) bool {
+			dump, wanted := dumpHeap(t), name(i)
+			defer clear(dump)
+			defer clear(wanted)
+			return bytes.Contains(dump, wanted)
+		}
+		dir := t.TempDir()
+		db, b := open(t, dir, kv.Config{})
+		for i := range 2 {
+			_, err := b.Put(t.Context(), string(name(i)), nil)
+			require.NoError(t, err)
+		}
+		put(t, b, 0, many)
+		require.NoError(t, db.Close())
+		_, b = open(t, dir, kv.Config{})
+		require.Equal(t, 1, countKeys(t, b, kv.Limit(1))) // most piles are not sorted yet
+
+		require.NoError(t, b.Shred(t.Context(), "customer.0004000.0.>"))
+		require.False(t, inHeap(0))
+		require.True(t, inHeap(1))
+	}
 }
 
 // dumpHeap returns the bytes of all live objects.
