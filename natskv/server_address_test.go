@@ -48,6 +48,32 @@ func TestServeNeedsCredentialsBeyondLoopback(t *testing.T) {
 	}
 }
 
+func TestServeDoesNotOpenFilesToEveryLocalUser(t *testing.T) {
+	dir := t.TempDir()
+	writer, err := kv.Open(dir)
+	require.NoError(t, err)
+	defer writer.Close()
+	snapshot, err := kv.OpenReadOnly(dir)
+	require.NoError(t, err)
+	defer snapshot.Close()
+	live, err := kv.OpenReadOnly(dir, kv.Live())
+	require.NoError(t, err)
+	defer live.Close()
+
+	loopback, public := &net.TCPAddr{IP: net.IPv6loopback, Port: 4222}, &net.TCPAddr{Port: 4222}
+	for _, db := range []*kv.DB{writer, snapshot, live} {
+		s := natskv.NewServer(db)
+		serve := func(address net.Addr) error { return s.Serve(&namedListener{address: address}) }
+		assert.ErrorIs(t, serve(loopback), kv.ErrInvalidOption)
+		assert.ErrorContains(t, serve(&net.UnixAddr{Net: "unix", Name: "@abstract"}), "AllowAnyone")
+		assert.ErrorIs(t, serve(&net.UnixAddr{Net: "unix", Name: "file"}), net.ErrClosed)
+		s.AllowAnyone()
+		assert.ErrorIs(t, serve(loopback), net.ErrClosed)
+		assert.ErrorIs(t, serve(public), kv.ErrInvalidOption)
+		s.Close()
+	}
+}
+
 func TestCredentialsPrintNoSecret(t *testing.T) {
 	c := natskv.Credentials{Token: "secret", User: "secret", Password: "secret"}
 	assertPrints(t, "natskv.Credentials", c)

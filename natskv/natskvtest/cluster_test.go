@@ -124,6 +124,7 @@ func TestInstancesOverNetwork(t *testing.T) {
 	require.NoError(t, err)
 	defer dir.Close()
 	server := natskv.NewServer(dir)
+	server.AllowAnyone()
 	defer server.Close()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)

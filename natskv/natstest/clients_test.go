@@ -31,6 +31,7 @@ var sites = map[string]site{
 		require.NoError(t, err)
 		l := listen(t, port)
 		s := natskv.NewServer(db)
+		s.AllowAnyone()
 		served := make(chan error, 1)
 		go func() { served <- s.Serve(l) }()
 		return l.Addr().(*net.TCPAddr).Port, func() {

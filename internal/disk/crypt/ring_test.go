@@ -2,6 +2,7 @@ package crypt
 
 import (
 	"path/filepath"
+	"slices"
 	"syscall"
 	"testing"
 
@@ -189,4 +190,47 @@ func TestBelowReturnsTheDisk(t *testing.T) {
 	d := newKeyedDisk(t)
 	require.Same(t, d.FS, Below(d.repository(t, d.key)))
 	require.Same(t, d.FS, Below(d.FS))
+}
+
+func TestChangeOfARepositoryIsAtomic(t *testing.T) {
+	d, next := newKeyedDisk(t), randomKey()
+	require.NoError(t, vfs.SyncDir(d.FS, "."))
+	opens := func(image *crashfs.FS, key Key) bool {
+		fsys, err := Repository(image, diskRoot, keysOf(key), true)
+		return err == nil && Own(fsys, false) == nil
+	}
+	d.Before(func(c crashfs.Call) {
+		for _, image := range []func() *crashfs.FS{d.Strict, d.Everything} {
+			require.NotEqual(t, opens(image(), d.key), opens(image(), next), "exactly one key admits a writer before %v", c)
+		}
+	})
+	require.NoError(t, Own(d.repository(t, next, d.key), false))
+	require.True(t, opens(d.Strict(), next))
+}
+
+func TestMergedRepositoriesKeepTheirDataKeysInAChange(t *testing.T) {
+	d, other := newKeyedDisk(t), newKeyedDisk(t)
+	for _, path := range other.paths {
+		require.NoError(t, d.WriteFile(path, must(other.ReadFile(path))))
+	}
+	require.NoError(t, Own(d.repository(t, d.key, other.key), false))
+	r := ringOf(d.repository(t, d.key))
+	for _, path := range []string{d.paths[0], other.paths[0]} {
+		require.NotNil(t, r.known(dataID(filepath.Base(path))))
+	}
+	require.Equal(t, map[string]bool{other.key.id(): true}, r.retired)
+}
+
+func TestAnyChangeOfABundleIsDetected(t *testing.T) {
+	b := bundle{user: randomKey(), data: []Key{randomKey(), randomKey()}, retired: []string{randomKey().id()}}
+	body := b.wrap(ofDirectory)
+	body = body[:len(body)-checksumLen]
+	for i := range body {
+		changed := slices.Clone(body)
+		changed[i] ^= 0x80
+		for _, forged := range [][]byte{changed, slices.Clone(body[:i])} {
+			_, err := keysOf(b.user).unwrap("file", appendChecksum(forged), ofDirectory)
+			require.Error(t, err, "byte %d", i)
+		}
+	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/cmd/kv/internal/backend"
 	"github.com/revkv/kv/cmd/kv/internal/cli"
+	"github.com/revkv/kv/cmd/kv/internal/copies"
 	"github.com/revkv/kv/cmd/kv/internal/ui"
 )
 
@@ -19,7 +20,21 @@ import (
 func Show(env *cli.Env, b backend.Bucket) error { return ShowAt(env, b, env.Where()) }
 
 // ShowAt is Show for a bucket in a given directory or on a given server.
-func ShowAt(env *cli.Env, b backend.Bucket, where string) error {
+func ShowAt(env *cli.Env, b backend.Bucket, where string) error { return show(env, b, where, nil) }
+
+// ShowWithEncryption is Show, and also says whether the files of the bucket are encrypted.
+func ShowWithEncryption(env *cli.Env, b backend.Bucket) error {
+	if kind := env.DirKind(); env.OnServer() || kind != copies.Database && !kind.IsOwnBackup() {
+		return Show(env, b)
+	}
+	encryption, err := env.Copies.EncryptionOf(env.Where())
+	if err != nil {
+		return err
+	}
+	return show(env, b, env.Where(), &encryption)
+}
+
+func show(env *cli.Env, b backend.Bucket, where string, encryption *copies.Encryption) error {
 	st, err := b.Status(env.Ctx)
 	if err != nil {
 		return err
@@ -29,7 +44,10 @@ func ShowAt(env *cli.Env, b backend.Bucket, where string) error {
 		return err
 	}
 	if env.JSON {
-		return env.UI.JSON(Of(st, replica))
+		return env.UI.JSON(struct {
+			Info
+			Encryption *copies.Encryption `json:"encryption,omitempty"`
+		}{Of(st, replica), encryption})
 	}
 	const names = len("  Maximum Bucket Size")
 	row := func(name string, value any) { env.UI.Printf("%*s: %v\n", names, name, value) }
@@ -39,6 +57,9 @@ func ShowAt(env *cli.Env, b backend.Bucket, where string) error {
 		row("Server", where)
 	} else {
 		row("Directory", where)
+	}
+	if encryption != nil {
+		row("Encryption", encryption)
 	}
 	if replica != nil {
 		row("Replica", "read-only copy of a bucket on a server")

@@ -17,7 +17,7 @@ import (
 // number of keys, and ignores errors.
 func complete(c *cli.Command, args []string, prefix string) (words []string, _ cobra.ShellCompDirective) {
 	env := c.Env
-	_ = env.LoadKeys() // without them, there is nothing to offer
+	_ = env.LoadKeys(env.Ctx) // without them, there is nothing to offer
 	var cancel func()
 	env.Ctx, cancel = context.WithTimeout(env.Ctx, 5*time.Second)
 	defer cancel()

@@ -58,7 +58,7 @@ func report(env *cli.Env, cmd *cobra.Command, err error) int {
 	if e, ok := errors.AsType[*supervisor.ExitError](err); ok { // the command of lock reports its own errors
 		return e.Status
 	}
-	env.UI.Remarkf("Error: %s", secret.Hide(explain.Error(env, err)))
+	env.UI.Remarkf("Error: %s", secret.Hide(env.WithKeyFile(explain.Error(env, err))))
 	status := cli.StatusOf(err)
 	if status == cli.StatusUsage {
 		env.UI.Remarkf("Usage: %s", cmd.UseLine())

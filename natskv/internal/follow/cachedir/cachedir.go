@@ -33,6 +33,8 @@ type Dir struct {
 	FS   vfs.FS
 	Path string
 	Keys crypt.Keys // or nil
+
+	Tuning disk.Options // only its SegmentSize, Garbage and LockTimeout apply
 }
 
 func (d *Dir) copies() string { return filepath.Join(d.Path, rootName, "copies") }
@@ -64,7 +66,10 @@ func (d *Dir) Open(log *slog.Logger, use func(store.Backend) error) error {
 
 func (d *Dir) open(log *slog.Logger, use func(store.Backend) error) error {
 	// A power cut leaves an earlier state of each copy, from which it catches up.
-	backend, err := disk.Open(d.copies(), disk.Options{FS: d.FS, Sync: disk.SyncPolicy(filestore.SyncNever()), Log: log, Keys: d.Keys.Logging(log)})
+	backend, err := disk.Open(d.copies(), disk.Options{
+		FS: d.FS, Sync: disk.SyncPolicy(filestore.SyncNever()), Log: log, Keys: d.Keys.Logging(log),
+		SegmentSize: d.Tuning.SegmentSize, Garbage: d.Tuning.Garbage, LockTimeout: d.Tuning.LockTimeout,
+	})
 	if err != nil {
 		return err
 	}

@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"sync"
 
@@ -69,9 +70,12 @@ func (r *remote) discardStored(name string) {
 // cache, because the system's can be in memory. They are encrypted if the source or the cache is.
 func (r *remote) spoolsFor(source *kv.Bucket) spools {
 	s := spools{keys: inside.KV.KeysOf(inside.KV.DatabaseOf(source))}
-	if r.Cache != nil {
+	if r.Cache == nil {
+		return s
+	}
+	s.keys = cmp.Or(s.keys, r.Cache.Keys)
+	if _, err := os.Stat(r.Cache.Temp()); err == nil { // the cache can be on a simulated disk
 		s.dir = r.Cache.Temp()
-		s.keys = cmp.Or(s.keys, r.Cache.Keys)
 	}
 	return s
 }

@@ -14,6 +14,6 @@ func info(env *cli.Env, c *cli.Command) {
 	c.ReadOnly = true
 	c.AddFlags("json")
 	c.Run = func([]string) error {
-		return env.Read(func(b backend.Bucket) error { return bucketinfo.Show(env, b) })
+		return env.Read(func(b backend.Bucket) error { return bucketinfo.ShowWithEncryption(env, b) })
 	}
 }

@@ -106,6 +106,9 @@ func (l *locker) acquire(ctx context.Context) error {
 
 // takeLease waits for the lease as long as the flags allow.
 func (l *locker) takeLease(ctx context.Context) (err error) {
+	if err := l.env.LoadKeys(ctx); err != nil {
+		return err
+	}
 	first := ctx
 	if l.timeout > 0 {
 		var cancelFirst, cancel context.CancelFunc
