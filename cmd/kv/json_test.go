@@ -38,6 +38,7 @@ func infoOf(p *clitest.Place) map[string]any {
 func TestInfoIsTheSameOnAServer(t *testing.T) {
 	t.Parallel()
 	want := infoOf(clitest.NewDirectory(t))
+	delete(want, "encryption") // of the directory
 	for field := range reflect.TypeFor[bucketinfo.Info]().Fields() {
 		if name, _, _ := strings.Cut(field.Tag.Get("json"), ","); name != "replica" {
 			require.NotZero(t, want[name], "let infoOf set %s", name)

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/cmd/kv/internal/paths"
 	"github.com/revkv/kv/internal/disk/format"
 	"github.com/revkv/kv/internal/outer/share"
 	"github.com/revkv/kv/store"
@@ -113,13 +112,4 @@ func IsShared(ctx context.Context, dir string) bool {
 	}
 	conn.Close()
 	return true
-}
-
-// InheritReplicaSet lets a ReplicaSet continue the repaired or converted copy of its directory. For the
-// copy of any other directory, it does nothing.
-func InheritReplicaSet(dir, copied string) error {
-	if !paths.Exists(filepath.Join(dir, replicaSetFile)) {
-		return nil
-	}
-	return os.WriteFile(filepath.Join(copied, replicaSetFile), nil, 0o600)
 }

@@ -83,6 +83,15 @@ func claimForReplicas(ctx context.Context, db *kv.DB, dir string) error {
 	return nil
 }
 
+// InheritReplicaSet lets a ReplicaSet continue the repaired or converted copy of its directory. For the
+// copy of any other directory, it does nothing.
+func InheritReplicaSet(dir, copied string) error {
+	if !paths.Exists(filepath.Join(dir, dirlock.ReplicasNote)) {
+		return nil
+	}
+	return os.WriteFile(filepath.Join(copied, dirlock.ReplicasNote), nil, 0o600)
+}
+
 // Close stops the replicas.
 func (set *ReplicaSet) Close() {
 	set.stop()
