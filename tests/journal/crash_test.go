@@ -285,7 +285,7 @@ func TestRepairNamesEachBucketThatHasLostAWrite(t *testing.T) {
 		flipped := bytes.Clone(data)
 		flipped[at] ^= 1 << rng.IntN(8)
 		require.NoError(t, c.disk.WriteFile(journal, flipped))
-		report, err := filestore.Repair(t.Context(), dir, "repaired", filestore.ToolOptions{FS: c.disk})
+		report, err := filestore.Repair(t.Context(), dir, "repaired", toolOn(c.disk))
 		require.NoError(t, err)
 		if len(report.TornTails) > 0 && len(report.Damage) == 0 {
 			continue // the last group passes for a torn write
@@ -302,7 +302,7 @@ func TestRepairNamesEachBucketThatHasLostAWrite(t *testing.T) {
 type writeID struct{ bucket, n int }
 
 func (c crash) missingWrites(t *testing.T, dir string) (missing []writeID) {
-	db, err := kv.OpenReadOnly(dir, kv.FileSystem(c.disk))
+	db, err := kv.OpenReadOnly(dir, on(c.disk)...)
 	require.NoError(t, err)
 	defer db.Close()
 	for i, writes := range c.writes {

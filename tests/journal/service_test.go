@@ -19,6 +19,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/disk/crypt"
+	"github.com/revkv/kv/store/filestore"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 
@@ -26,6 +28,7 @@ const (
 	dir     = "db"
 	buckets = 16
 	fsync   = time.Millisecond
+	key     = "thirty-two bytes, only for tests"
 )
 
 var journal = filepath.Join(dir, "JOURNAL")
@@ -63,9 +66,18 @@ var encrypts = os.Getenv("REVKV_ENCRYPTED") != ""
 // themselves work with a key: see .ci/run.
 func on(disk *crashfs.FS, opts ...kv.OpenOption) []kv.OpenOption {
 	if encrypts {
-		opts = append(opts, kv.Encrypt([]byte("thirty-two bytes, only for tests")))
+		opts = append(opts, kv.Encrypt([]byte(key)))
 	}
 	return append(opts, kv.FileSystem(disk))
+}
+
+// toolOn is like on, for the tools of package filestore.
+func toolOn(disk *crashfs.FS) filestore.ToolOptions {
+	opts := filestore.ToolOptions{FS: disk}
+	if encrypts {
+		opts.Keys = crypt.NewKeys([]byte(key))
+	}
+	return opts
 }
 
 // open opens the disk, whose fsyncs then take time, so that those of the writers overlap.
