@@ -8,7 +8,9 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -298,6 +300,40 @@ func TestRepairLocksItsSource(t *testing.T) {
 	db, err = kv.Open(dir)
 	require.NoError(t, err)
 	require.NoError(t, db.Close())
+}
+
+// After a power cut, the progress file can be older than acknowledged writes. The lock of Repair does not
+// make readers trust it.
+func TestLiveReaderIsCurrentDuringARepair(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("a lock cannot be converted")
+	}
+	ctx := t.Context()
+	before, dir := t.TempDir(), t.TempDir()
+	db, err := kv.Open(before)
+	require.NoError(t, err)
+	defer db.Close()
+	b, err := db.CreateBucket(ctx, kv.Config{Bucket: "B"})
+	require.NoError(t, err)
+	require.NoError(t, errOf(b.PutString(ctx, "token", "valid")))
+	old, err := os.ReadFile(filepath.Join(before, ".progress"))
+	require.NoError(t, err)
+	require.NoError(t, errOf(b.PutString(ctx, "token", "revoked")))
+	require.NoError(t, os.CopyFS(dir, os.DirFS(before)))
+	require.NoError(t, os.WriteFile(filepath.Join(dir, ".progress"), old, 0o600))
+
+	var seen kv.Entry
+	duringRepair := sync.OnceFunc(func() {
+		reader, err := kv.OpenReadOnly(dir, kv.Live())
+		require.NoError(t, err)
+		defer reader.Close()
+		seen, err = bucket(t, reader, "B").Get(ctx, "token")
+		require.NoError(t, err)
+		require.ErrorIs(t, errOf(kv.Open(dir)), kv.ErrLocked)
+	})
+	require.NoError(t, errOf(kv.Repair(ctx, dir, t.TempDir(), func(_, _ int64) { duringRepair() })))
+	require.Equal(t, "revoked", string(seen.Value))
+	require.NoError(t, openDir(t, kv.Open, dir).Close())
 }
 
 // A key that no client could write is damage: it would break the protocol of NATS.
