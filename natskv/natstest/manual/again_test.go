@@ -11,7 +11,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/typed"
 )
 
 // runAgain runs a program twice, after all keys were deleted, and then concurrently with itself.
@@ -40,7 +39,7 @@ func runAgain(t *testing.T, db *kv.DB, program func() error) {
 func TestRecipesAreSafeToCopy(t *testing.T) {
 	for name, program := range map[string]func(context.Context, *kv.DB, *kv.Bucket) error{
 		"queue": func(ctx context.Context, _ *kv.DB, b *kv.Bucket) error {
-			q := queue{typed.New[job](b)}
+			q := newQueue(b)
 			if _, err := q.Create(ctx, "job."+rand.Text(), job{}); err != nil {
 				return err
 			}
@@ -51,7 +50,7 @@ func TestRecipesAreSafeToCopy(t *testing.T) {
 			return q.done(ctx, j)
 		},
 		"index": func(ctx context.Context, _ *kv.DB, b *kv.Bucket) error {
-			return directory{typed.New[person](b)}.save(ctx, "ann", person{"ann@example.com"})
+			return newDirectory(b).save(ctx, "ann", person{"ann@example.com"})
 		},
 		"sequence": func(ctx context.Context, _ *kv.DB, b *kv.Bucket) error { return placeOrder(ctx, b, "tea") },
 		"audit": func(ctx context.Context, _ *kv.DB, b *kv.Bucket) error {

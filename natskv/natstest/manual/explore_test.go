@@ -58,7 +58,7 @@ func TestExploreQueue(t *testing.T) {
 		require.NoError(t, errOf(typed.New[job](process(t, "producer")).Create(ctx, "job.1", job{})))
 		var finished sync.Map
 		inTwoProcesses(t, func(name string, b *kv.Bucket) {
-			q := queue{typed.New[job](b)}
+			q := newQueue(b)
 			j, err := q.take(ctx)
 			if errors.Is(err, errIdle) {
 				return
@@ -81,7 +81,7 @@ func TestExploreQueue(t *testing.T) {
 func TestExploreIndex(t *testing.T) {
 	explore.Explore(t, explore.Options{Limit: time.Minute}, func(t *explore.T) {
 		inTwoProcesses(t, func(name string, b *kv.Bucket) {
-			_ = directory{typed.New[person](b)}.save(t.Context(), name, person{"shared"}) // the index must hold after any error
+			_ = newDirectory(b).save(t.Context(), name, person{"shared"}) // the index must hold after any error
 		})
 		found := outcome(t, ">")
 		require.Len(t, found, 2)

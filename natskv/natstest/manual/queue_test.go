@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -16,65 +17,99 @@ import (
 	"github.com/revkv/kv/typed"
 )
 
-// A queue holds jobs in key order, with keys such as job.0001.
-type queue struct{ *typed.Bucket[job] }
+// A queue holds jobs under keys such as job.17, and finds them by the time at which they are due.
+type queue struct {
+	*typed.Bucket[job]
+	byDue *typed.Index[job, string, int64]
+}
 
 type job struct {
 	Task  string
+	Due   time.Time // the zero time is due at once
 	Tries int
 }
 
-var errIdle = errors.New("no job is waiting")
+// newQueue is called once in each process, whose workers share the result.
+func newQueue(b *kv.Bucket) queue {
+	jobs := typed.New[job](b)
+	byDue := jobs.Map("job.*").Index(func(j job, add func(string, int64)) { add("all", j.Due.UnixMilli()) })
+	return queue{jobs, byDue}
+}
 
-// take leases the oldest job that has no lease. If the worker crashes, the lease expires after a
-// minute, and another worker takes the job. A job that does not decode moves to invalid.KEY.
+var errIdle = errors.New("no job is due")
+
+// take returns the job that has been due for longest, and postpones it by a minute. If the worker
+// crashes, another one then takes the job. A job that does not decode moves to invalid.KEY.
 //
 // Monitor the keys below invalid, and rename a job back once it is repaired. A worker that gets a
 // job with too many Tries should report it and call done, or the job is taken again and again.
-func (q queue) take(ctx context.Context) (taken typed.Entry[job], err error) {
-	var setAside bool
-	revision, err := q.Transact(ctx, func(tx *typed.Tx[job]) error {
-		taken, setAside = typed.Entry[job]{}, false // reset, because the transaction may be retried
-		for e, err := range tx.Entries("job.*") {
-			if errors.Is(err, typed.ErrInvalidValue) {
-				setAside = true
-				if err := tx.Tx.Put("invalid."+e.Key, e.Entry.Value, kv.Headers(e.Headers)); err != nil {
-					return err
-				}
-				return tx.Purge(e.Key, kv.KeyTTL(time.Minute))
+func (q queue) take(ctx context.Context) (typed.Row[job], error) {
+	for {
+		row, err := q.tryDueJobs(ctx)
+		if invalid, ok := errors.AsType[*typed.ValueError](err); ok && invalid.Revision != 0 {
+			if err = q.setAside(ctx, invalid); err == nil {
+				continue
 			}
-			if err != nil {
-				return err
-			}
-			err := tx.Tx.Create("lease."+e.Key, nil, kv.KeyTTL(time.Minute))
-			if errors.Is(err, kv.ErrKeyExists) {
-				continue // another worker holds the lease
-			}
-			if err != nil {
-				return err
-			}
-			e.Value.Tries++
-			taken = e
-			return tx.Put(e.Key, e.Value)
 		}
-		return nil
-	})
-	if err == nil && setAside {
-		return q.take(ctx) // a transaction for each, because a cluster limits the writes of a commit
+		if !errors.Is(err, kv.ErrRevisionMismatch) { // otherwise other workers were faster
+			return row, err
+		}
 	}
-	if err == nil && taken.Key == "" {
-		err = errIdle
-	}
-	taken.Revision = revision
-	return taken, err
 }
 
-// done removes a job with its lease and history. If the lease has expired and another worker has
-// taken the job, the error matches kv.ErrRevisionMismatch.
-func (q queue) done(ctx context.Context, j typed.Entry[job]) error {
-	soon := kv.KeyTTL(time.Minute) // lets the markers expire
-	_, err := q.Apply(ctx, kv.PurgeOp(j.Key, kv.LastRevision(j.Revision), soon), kv.PurgeOp("lease."+j.Key, soon))
+func (q queue) tryDueJobs(ctx context.Context) (typed.Row[job], error) {
+	now, failure := time.Now(), errIdle
+	for row, err := range q.byDue.In("all").Between(math.MinInt64, now.UnixMilli()+1).Rows(ctx) {
+		if err != nil {
+			return row, err
+		}
+		row.Value.Due = time.Now().Add(time.Minute)
+		row.Value.Tries++
+		row.Revision, failure = q.Update(ctx, row.Key, row.Value, row.Revision) // only one worker succeeds
+		if !errors.Is(failure, kv.ErrRevisionMismatch) {
+			return row, failure
+		}
+	}
+	return typed.Row[job]{}, failure
+}
+
+func (q queue) setAside(ctx context.Context, invalid *typed.ValueError) error {
+	_, err := q.Bucket.Bucket.Transact(ctx, func(tx *kv.Tx) error {
+		e, err := tx.Get(invalid.Key)
+		if errors.Is(err, kv.ErrKeyNotFound) || err == nil && e.Revision != invalid.Revision {
+			return nil // it has been moved or repaired
+		}
+		if err != nil {
+			return err
+		}
+		if err := tx.Put("invalid."+e.Key, e.Value, kv.Headers(e.Headers)); err != nil {
+			return err
+		}
+		return tx.Purge(e.Key, kv.KeyTTL(time.Minute))
+	})
 	return err
+}
+
+// done removes a job with its history, and lets the marker expire. If the minute has passed and
+// another worker has taken the job, the error matches kv.ErrRevisionMismatch.
+func (q queue) done(ctx context.Context, j typed.Row[job]) error {
+	_, err := q.Purge(ctx, j.Key, kv.LastRevision(j.Revision), kv.KeyTTL(time.Minute))
+	return err
+}
+
+func TestQueueWaitsUntilAJobIsDue(t *testing.T) {
+	everywhere(t, func(t *testing.T, db *kv.DB) {
+		ctx, q := t.Context(), newQueue(bucket(t, db, kv.Config{}))
+		require.NoError(t, errOf(q.Create(ctx, "job.1", job{Due: time.Now().Add(2 * time.Second)})))
+		require.NoError(t, errOf(q.Create(ctx, "job.2", job{Due: time.Now().Add(time.Second)})))
+		require.ErrorIs(t, errOf(q.take(ctx)), errIdle)
+		time.Sleep(2 * time.Second)
+		for _, key := range []string{"job.2", "job.1"} {
+			j, err := q.take(ctx)
+			require.NoError(t, err)
+			require.Equal(t, key, j.Key)
+		}
+	})
 }
 
 func TestQueueRetriesAbandonedJobs(t *testing.T) {
@@ -86,13 +121,13 @@ func TestQueueRetriesAbandonedJobs(t *testing.T) {
 func TestQueueSetsAsideJobsThatDoNotDecode(t *testing.T) {
 	everywhere(t, func(t *testing.T, db *kv.DB) {
 		ctx, b := t.Context(), bucket(t, db, kv.Config{})
-		q := queue{typed.New[job](b)}
+		q := newQueue(b)
 		for i, value := range []string{"not JSON", `{"Tries":"many"}`, `{"Task":"mail"}`, ""} {
 			put(t, b, fmt.Sprint("job.", i), value, by("ann"))
 		}
 		j, err := q.take(ctx)
 		require.NoError(t, err)
-		require.Equal(t, job{Task: "mail", Tries: 1}, j.Value)
+		require.Equal(t, "mail", j.Value.Task)
 		require.NoError(t, q.done(ctx, j))
 		require.ErrorIs(t, errOf(q.take(ctx)), errIdle)
 		require.Empty(t, values(t, b, "job.*"))
@@ -127,20 +162,20 @@ func TestQueueSurvivesPowerCut(t *testing.T) {
 // nothing behind. It calls start again after the first job is taken.
 func testQueue(t *testing.T, start func() *kv.DB) {
 	ctx := t.Context()
-	q := queue{typed.New[job](bucket(t, start(), kv.Config{}))}
+	q := newQueue(bucket(t, start(), kv.Config{}))
 	for _, key := range []string{"job.1", "job.2"} {
 		require.NoError(t, errOf(q.Create(ctx, key, job{Task: key})))
 	}
-	take := func(key string, tries int) typed.Entry[job] {
+	take := func(key string, tries int) typed.Row[job] {
 		t.Helper()
 		j, err := q.take(ctx)
 		require.NoError(t, err)
-		require.Equal(t, job{Task: key, Tries: tries}, j.Value)
+		require.Equal(t, job{Task: key, Due: j.Value.Due, Tries: tries}, j.Value)
 		return j
 	}
 	take("job.1", 1)
 	b := bucket(t, start(), kv.Config{})
-	q = queue{typed.New[job](b)}
+	q = newQueue(b)
 	second := take("job.2", 1)
 	require.ErrorIs(t, errOf(q.take(ctx)), errIdle)
 	require.NoError(t, q.done(ctx, second))
