@@ -45,6 +45,10 @@ func TestEditKeepsADeadline(t *testing.T) {
 		"wrapped New": func(t *testing.T) jetstream.KeyValue {
 			return wrapper{createSessions(t, natskv.New(kv.New()), time.Minute)}
 		},
+		"detached New": func(t *testing.T) jetstream.KeyValue {
+			return detaching{createSessions(t, natskv.New(kv.New()), time.Minute)}
+		},
+		"detached faults": func(t *testing.T) jetstream.KeyValue { return detaching{faults.Wrap(client(t), pass)} },
 		"replica": func(t *testing.T) jetstream.KeyValue {
 			js := natskvtest.JetStream(t)
 			createSessions(t, js, time.Minute)
@@ -168,4 +172,61 @@ func TestEditThroughOurServerTellsOwnDeadlinesFromInheritedOnes(t *testing.T) {
 			require.Nil(t, e.Headers)
 		}
 	})
+}
+
+// A detaching wrapper replaces the context.
+type detaching struct{ jetstream.KeyValue }
+
+func (d detaching) Update(_ context.Context, key string, value []byte, revision uint64) (uint64, error) {
+	return d.KeyValue.Update(context.Background(), key, value, revision)
+}
+
+// A renaming wrapper returns entries of its own, which name another bucket.
+type renaming struct{ jetstream.KeyValue }
+
+func (r renaming) Get(ctx context.Context, key string) (jetstream.KeyValueEntry, error) {
+	e, err := r.KeyValue.Get(ctx, key)
+	return renamedEntry{fakeEntry{value: e.Value(), revision: e.Revision()}}, err
+}
+
+type renamedEntry struct{ fakeEntry }
+
+func (renamedEntry) Bucket() string { return "tenant" }
+
+// A fakeEntry has only the methods that Edit needs.
+type fakeEntry struct {
+	jetstream.KeyValueEntry // nil
+	value                   []byte
+	revision                uint64
+}
+
+func (e fakeEntry) Value() []byte                 { return e.value }
+func (e fakeEntry) Revision() uint64              { return e.revision }
+func (fakeEntry) Operation() jetstream.KeyValueOp { return jetstream.KeyValuePut }
+
+type fake struct{ jetstream.KeyValue }
+
+func (fake) Get(context.Context, string) (jetstream.KeyValueEntry, error) {
+	return fakeEntry{value: []byte("0"), revision: 1}, nil
+}
+
+func (fake) Update(context.Context, string, []byte, uint64) (uint64, error) { return 2, nil }
+
+func TestEditOfAPartialFake(t *testing.T) {
+	_, err := typed.New[int](fake{}).Edit(t.Context(), "ann", count)
+	require.NoError(t, err)
+}
+
+func TestEditRejectsADeadlineBehindARenamingOrCachingWrapper(t *testing.T) {
+	ctx, client := t.Context(), createSessions(t, natskvtest.JetStream(t), time.Minute)
+	_, err := client.Create(ctx, "ann", []byte("0"), jetstream.KeyTTL(time.Hour))
+	require.NoError(t, err)
+	caching := struct {
+		cache jetstream.KeyValue
+		jetstream.KeyValue
+	}{createSessions(t, natskv.New(kv.New()), 0), client}
+	for _, b := range []jetstream.KeyValue{renaming{client}, caching} {
+		_, err = typed.New[int](b).Edit(ctx, "ann", count)
+		require.ErrorIs(t, err, errors.ErrUnsupported)
+	}
 }
