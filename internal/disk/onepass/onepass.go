@@ -4,8 +4,8 @@
 //
 //   - The file store does not map large segments for reading. Each page of a mapping that was read
 //     counts as memory of the process.
-//   - A listing of all entries sorts the keys instead of building a tree. It reads many values at a
-//     time in the order of the log, and so does an export.
+//   - A listing of all entries reads many values at a time in the order of the log, and so do an export
+//     and a comparison of buckets.
 package onepass
 
 import "sync/atomic"

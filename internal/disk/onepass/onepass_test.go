@@ -106,6 +106,38 @@ func TestResultsAreTheSame(t *testing.T) {
 	}
 }
 
+func TestComparisonsAreTheSame(t *testing.T) {
+	dirs := [2]string{t.TempDir(), t.TempDir()}
+	var name string
+	for i, dir := range dirs {
+		db, err := kv.Open(dir, kv.SyncNever())
+		require.NoError(t, err)
+		b := apitest.NewBucket(t, db, kv.Config{Bucket: "b", History: 3})
+		fill(t, b)
+		name = b.Name()
+		for n := i; n < 300; n += 2 {
+			apitest.Put(t, b, fmt.Sprintf("k.%x", n*20))
+		}
+		require.NoError(t, db.Close())
+	}
+	changes := func(opts ...kv.OpenOption) []kv.Change {
+		var buckets [2]*kv.Bucket
+		for i, dir := range dirs {
+			db, err := kv.OpenReadOnly(dir, append(opts, kv.LoadOnDemand())...)
+			require.NoError(t, err)
+			defer db.Close()
+			buckets[i], err = db.Bucket(t.Context(), name)
+			require.NoError(t, err)
+		}
+		found, err := buckets[0].ChangesFrom(t.Context(), "k.*", buckets[1], kv.Reverse())
+		require.NoError(t, err)
+		return found
+	}
+	want := changes()
+	require.NotEmpty(t, want)
+	require.Equal(t, want, changes(once))
+}
+
 func TestListingKeepsItsOptions(t *testing.T) {
 	db, err := kv.Open(t.TempDir(), once)
 	require.NoError(t, err)
