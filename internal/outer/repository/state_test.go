@@ -76,7 +76,7 @@ func TestAStateKeepsSmallPointsInMemoryUpToALimit(t *testing.T) {
 	almostFull.cached = maxCached - (usedBytes(s.disk) - large) // the small points so far just fit
 	s.next(3, withWrites("shop", putOf(s.last.number+1, "a")))
 
-	p, err := s.replayInto(almostFull).point(t.Context())
+	p, err := s.replayInto(almostFull).point(t.Context(), nil)
 	require.NoError(t, err)
 	defer p.Close()
 	require.Equal(t, []string{s.paths[0], s.paths[len(s.paths)-1]}, s.disk.Unclosed())

@@ -66,6 +66,6 @@ func TestTTLsAreReadOnceAndOnlyForWritesThatExpire(t *testing.T) {
 		s.full(1, withBucket("shop", shopWithTTL(c.ttl), putOf(1, "a")))
 		s.next(2, withWrites("shop", putOf(2, "a")))
 		opened := s.count(crashfs.Open, func() { s.writes(Query{Wants: c.wants}) })
-		assert.Equal(t, 1+c.passes*len(s.paths), opened, name) // the listing opens the full copy
+		assert.Equal(t, 1+(1+c.passes)*len(s.paths), opened, name) // the listing opens the full copy, and a pass finds marks
 	}
 }

@@ -137,7 +137,7 @@ func TestVerifyReadsSmallPointsOnce(t *testing.T) {
 	s.next(3, withWrites("shop", putOf(3, "tea")))
 	run := func() { require.Empty(t, s.report().Damage) }
 	require.Equal(t, 1+len(s.paths), s.count(crashfs.Open, run), "the listing also opens the full copy")
-	require.Equal(t, 2, s.count(crashfs.List, run), "the repository and its chain")
+	require.Equal(t, 4, s.count(crashfs.List, run), "the repository, its chain, and twice its files of marks")
 }
 
 func TestAPieceOfSeveralChunksIsVerifiedToItsEnd(t *testing.T) {

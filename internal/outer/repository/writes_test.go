@@ -521,7 +521,7 @@ func TestEachBranchContinuesTheWritesOfThePreviousChain(t *testing.T) {
 		require.Equal(t, "a@1 b@2 c@2", rows)
 		require.Equal(t, []BreakKind{Vanished}, kindsOf(c.Breaks))
 	})
-	require.Equal(t, 2+1+2*2, opened, "the full copies, the first chain, and two branches")
+	require.Equal(t, 2+2+1+2*2, opened, "the full copies, the marks of the newest point, the first chain, and two branches")
 }
 
 func TestEachRepositoryListsItsOwnWrites(t *testing.T) {
