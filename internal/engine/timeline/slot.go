@@ -21,6 +21,7 @@ type Slot struct {
 	source Source
 }
 
+// slot is the only method of a Slot, because each one is compiled again for each type of package typed.
 func (s *Slot) slot() *Slot { return s }
 
 // A Holder is a *kv.DB, or a *kv.Bucket in place of its database.
@@ -41,7 +42,7 @@ func SetSource(h Holder, source Source) {
 	s.source = source
 }
 
-func (s *Slot) all() []*timeline {
+func all(s *Slot) []*timeline {
 	if list := s.timelines.Load(); list != nil {
 		return *list
 	}
@@ -49,8 +50,8 @@ func (s *Slot) all() []*timeline {
 }
 
 // find returns the timeline of one bucket, that of the database for "", or nil.
-func (s *Slot) find(bucket string) *timeline {
-	for _, t := range s.all() {
+func find(s *Slot, bucket string) *timeline {
+	for _, t := range all(s) {
 		if t.bucket == bucket {
 			return t
 		}
@@ -60,7 +61,7 @@ func (s *Slot) find(bucket string) *timeline {
 
 // Covers reports whether a timeline records the events of a bucket.
 func Covers(h Holder, bucket string) bool {
-	return h.slot().find("") != nil || h.slot().find(bucket) != nil
+	return find(h.slot(), "") != nil || find(h.slot(), bucket) != nil
 }
 
 // A Test is a testing.TB. Programs that import package kv must not link package testing.
@@ -80,7 +81,7 @@ func Start(test Test, h Holder, bucket string, logState func()) {
 	t := begin(h, bucket)
 	test.Cleanup(func() {
 		test.Helper()
-		h.slot().leave(t)
+		leave(h.slot(), t)
 		defer ignoreMissingMethod()
 		if !isPanicking() && !test.Failed() {
 			return
@@ -101,31 +102,31 @@ func Listen(db Holder, f func(Event)) { begin(db, "").listener.Store(&f) }
 
 // begin returns the timeline of a bucket, or of all buckets for "", and makes them report to it.
 func begin(h Holder, bucket string) *timeline {
-	t, source := h.slot().join(bucket)
+	t, source := join(h.slot(), bucket)
 	if source != nil { // nil in a zero kv.DB, which has no buckets yet
 		source.Record(h)
 	}
 	return t
 }
 
-func (s *Slot) join(bucket string) (*timeline, Source) {
+func join(s *Slot, bucket string) (*timeline, Source) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	t := s.find(bucket)
+	t := find(s, bucket)
 	if t == nil {
 		t = &timeline{bucket: bucket, start: time.Now()}
-		s.timelines.Store(new(append(slices.Clone(s.all()), t)))
+		s.timelines.Store(new(append(slices.Clone(all(s)), t)))
 	}
 	t.users++
 	return t, s.source
 }
 
-func (s *Slot) leave(t *timeline) {
+func leave(s *Slot, t *timeline) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	t.users--
 	if t.users == 0 {
-		others := slices.DeleteFunc(slices.Clone(s.all()), func(other *timeline) bool { return other == t })
+		others := slices.DeleteFunc(slices.Clone(all(s)), func(other *timeline) bool { return other == t })
 		s.timelines.Store(&others)
 	}
 }

@@ -72,7 +72,7 @@ type timeline struct {
 func Add[V string | []byte](h Holder, e Event, value V) {
 	e.size = len(value)
 	copy(e.value[:], value)
-	for _, t := range h.slot().all() {
+	for _, t := range all(h.slot()) {
 		if t.bucket == "" || t.bucket == e.Bucket {
 			t.add(&e)
 		}

@@ -13,7 +13,7 @@ import (
 func TestMemoryIsBounded(t *testing.T) {
 	s := new(Slot)
 	Start(t, s, "", func() {})
-	kept := s.find("")
+	kept := find(s, "")
 	for _, value := range []string{"small", strings.Repeat("x", maxPastBytes/3)} {
 		for i := range 3 * maxChanges {
 			key := strconv.Itoa(i)
