@@ -23,6 +23,9 @@ import (
 // A goroutine then sorts one pile after the other, in the CPU cache, and replaces its item by those
 // of its runs: see runs.go. Whoever reaches a pile sooner sorts it. No sort holds the lock.
 
+// usualPile is how many keys a pile has on average. They are sorted in about half a millisecond.
+const usualPile = 2048
+
 // A pile has the keys of an interval, at least one. A tree and its clones share it.
 type pile struct {
 	first string // the key of its item
@@ -35,7 +38,7 @@ type pile struct {
 
 // dealToPiles returns a tree as the snapshot sees it, given about how many keys that has.
 func (s *Snapshot) dealToPiles(kind treeKind, keys int, logs *packedLogs) tree {
-	d := newDivider(s.sample(kind, keys/s.index.policy.pile*samplesPerPile))
+	d := newDivider(s.sample(kind, max(keys/usualPile, s.index.policy.piles)*samplesPerPile))
 	piles := make([]*pile, len(d.firsts))
 	for i, first := range d.firsts {
 		piles[i] = &pile{first: first}
