@@ -121,9 +121,12 @@ func TestMonitorFailsFromAWipeUntilItsRefillOrItsAcceptance(t *testing.T) {
 			require.Equal(t, 1, r.Status)
 			require.Contains(t, r.Err, "came back empty")
 		}
+		upload := t.TempDir()
+		require.NoError(t, os.CopyFS(upload, os.DirFS(s.points)))
 		clitest.Succeeded(t, s.refill())
 		s.save()
 		clitest.Succeeded(t, s.monitor())
+		assert.Contains(t, s.Try("verify", upload, "--max-age", "1h").Err, "came back empty", "a copy without the refill")
 		s.corruptFirstChain()
 		clitest.Succeeded(t, s.monitor()) // it reads no values again
 
@@ -137,6 +140,19 @@ func TestMonitorFailsFromAWipeUntilItsRefillOrItsAcceptance(t *testing.T) {
 		}
 		clitest.Succeeded(t, s.monitor())
 	})
+}
+
+func TestMonitorKeepsFailingOnceThePointsAfterAWipeArePruned(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, clitest.NewDirectory)
+	s.run("add B", "put B lost old")
+	s.lose()
+	s.run("add B")
+	s.save()
+	require.Equal(t, 1, s.monitor().Status)
+	s.prune()
+	require.Contains(t, s.KV("verify", s.points).Err, "too few points remain")
+	assert.Contains(t, s.monitor().Err, "no remaining point shows a refill")
 }
 
 func TestMonitorFailsIfItCannotExamineAWipe(t *testing.T) {

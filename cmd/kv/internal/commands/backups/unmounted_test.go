@@ -56,4 +56,11 @@ func TestTheBackupOfAServerCreatesNothingUnderAMountPoint(t *testing.T) {
 	require.NoError(t, err)
 	assert.Empty(t, created)
 	server.KV(append(backup, "--force")...)
+
+	removeVisible(t, disk)
+	server.KV("backup", points, "--replica-dir", t.TempDir(), "--keep", "1h") // new replicas have had no repository
+	removeVisible(t, disk)
+	other := clitest.NewServer(t)
+	other.KV("add", "B")
+	other.KV(backup...) // nor has another server
 }

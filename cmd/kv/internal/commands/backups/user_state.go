@@ -1,6 +1,8 @@
 package backups
 
 import (
+	"crypto/sha256"
+	"fmt"
 	"os"
 	"path/filepath"
 
@@ -8,30 +10,32 @@ import (
 	"github.com/revkv/kv/store/filestore/vfs"
 )
 
-// A userMemo names a list in the state directory of the user. It has facts that can be stored neither
-// with a database nor in a repository. Without a writable home directory, it stays empty.
-type userMemo string
+// A userNote is a fact about a repository that can be stored neither there nor with its database. It
+// is a line of a file in the state directory of the user. Without a writable home, it is never recorded.
+type userNote struct{ file, entry string }
 
-const (
-	serverRepositories userMemo = "repositories" // the repositories of "kv backup --server"
-	clearedSearches    userMemo = "verified"     // the searches of "kv verify --max-age" that found no loss
-)
-
-func (m userMemo) has(entry string) bool {
-	path, err := m.path()
-	return err == nil && repo.Memo{FS: vfs.OS{}, Path: path}.Has(entry)
+// newUserNote returns the note for a repository at its present path, and for the given circumstances.
+// All projects of a user share the file, so the note must not apply to a copy, or to other circumstances.
+func newUserNote(file, repository string, circumstances ...any) userNote {
+	root, _ := filepath.Abs(repository) // opening the repository reports the error
+	return userNote{file, fmt.Sprintf("%x", sha256.Sum256(fmt.Appendln(nil, root, circumstances)))}
 }
 
-func (m userMemo) add(entry string) {
-	if path, err := m.path(); err == nil && os.MkdirAll(filepath.Dir(path), 0o700) == nil {
-		repo.Memo{FS: vfs.OS{}, Path: path}.Add(entry)
+func (n userNote) exists() bool {
+	path, err := n.path()
+	return err == nil && repo.Memo{FS: vfs.OS{}, Path: path}.Has(n.entry)
+}
+
+func (n userNote) record() {
+	if path, err := n.path(); err == nil && os.MkdirAll(filepath.Dir(path), 0o700) == nil {
+		repo.Memo{FS: vfs.OS{}, Path: path}.Add(n.entry)
 	}
 }
 
-func (m userMemo) path() (string, error) {
+func (n userNote) path() (string, error) {
 	if base := os.Getenv("XDG_STATE_HOME"); base != "" {
-		return filepath.Join(base, "kv", string(m)), nil
+		return filepath.Join(base, "kv", n.file), nil
 	}
 	home, err := os.UserHomeDir()
-	return filepath.Join(home, ".local", "state", "kv", string(m)), err
+	return filepath.Join(home, ".local", "state", "kv", n.file), err
 }
