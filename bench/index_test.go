@@ -79,7 +79,12 @@ func TestIndexesOfAllEnginesFindTheSame(t *testing.T) {
 	}
 }
 
+// measureCPU reports the CPU time of an operation, after a warm-up. The first writes after a start
+// create a file and split full nodes.
 func measureCPU(b *testing.B, op func() error) {
+	for range size(20_000) {
+		require.NoError(b, op())
+	}
 	runtime.GC()
 	began := cpuTime()
 	for b.Loop() {
