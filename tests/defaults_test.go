@@ -90,7 +90,8 @@ func TestKeyTTLRejectsSecondsWithoutAUnit(t *testing.T) {
 
 func TestPatternThatCanMatchNoKeyIsAnError(t *testing.T) {
 	ctx := t.Context()
-	db := kv.New()
+	dir := t.TempDir()
+	db := openDir(t, kv.Open, dir)
 	b, err := db.CreateBucket(ctx, kv.Config{Bucket: "b"})
 	require.NoError(t, err)
 	other, err := db.CreateBucket(ctx, kv.Config{Bucket: "other"})
@@ -121,7 +122,23 @@ func TestPatternThatCanMatchNoKeyIsAnError(t *testing.T) {
 		require.NoError(t, firstError(b.Keys(ctx, pattern, kv.AnyKey())))
 	}
 
+	require.NoError(t, errOf(b.Put(ctx, "a@b", nil, kv.AnyKey())))
+	for _, pattern := range []string{"customer/7/*", "a@*"} {
+		for name, err := range calls(pattern) {
+			require.ErrorIs(t, err, kv.ErrInvalidPattern, "%s %s", name, pattern)
+			require.ErrorContains(t, err, "whole tokens")
+		}
+	}
+	listOnDemand := func(pattern string) error {
+		reader, err := kv.OpenReadOnly(dir, kv.LoadOnDemand())
+		require.NoError(t, err)
+		defer reader.Close()
+		return firstError(bucket(t, reader, "b").Keys(ctx, pattern))
+	}
+	require.ErrorIs(t, listOnDemand("a*b"), kv.ErrInvalidPattern)
+
 	require.NoError(t, errOf(b.Put(ctx, "a*b", nil, kv.AnyKey())))
+	require.NoError(t, listOnDemand("a*b"))
 	for name, err := range calls("a*b") {
 		require.NoError(t, err, name)
 	}
