@@ -67,8 +67,9 @@ func TestAProgramWithDefaultsStartsAfterEachRemedy(t *testing.T) {
 			s.KV("refill", clitest.ArchiveOf(s.T, old.Dir), "--force")
 			return s.Dir
 		},
-		"an import": func(s *site, _ *clitest.Place, _ []string) string {
-			clitest.Done(s.T, s.Dir, `{"key":"invoice","value":"paid"}`, "import", "--into", "B")
+		"an import": func(s *site, old *clitest.Place, _ []string) string {
+			clitest.Done(s.T, s.Dir, old.KV("export", "B").Out, "import", "--into", "B")
+			s.run("put B counter 100")
 			return s.Dir
 		},
 		"a point": func(s *site, _ *clitest.Place, _ []string) string {
@@ -81,7 +82,8 @@ func TestAProgramWithDefaultsStartsAfterEachRemedy(t *testing.T) {
 			s.run("add B --history 5", "put B counter 7", "put B invoice paid")
 			old := s.Place
 			s.lose()
-			s.run("add B --history 5", "put B counter 0")
+			s.run("add B --history 5")
+			clitest.Done(t, s.Dir, `{"key":"counter","value":"0"}`, "import", "--into", "B") // no export
 			s.KV("refill", s.points, "--at", "now", "--dry-run")
 			err := clitest.WriteTo(s.Dir, starter(t, s.points))
 			require.ErrorIs(t, err, kvbackup.ErrReplaced)
