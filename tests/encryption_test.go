@@ -228,18 +228,23 @@ func TestWrongKeyChangesNothing(test *testing.T) {
 		t := newEncryptionTest(test)
 		ctx := t.Context()
 		t.fill(withFirst)
+		running, b := t.open("data", withFirst)
+		t.ok(b.PutString(ctx, "k", "v"))
+		t.ok(os.CopyFS(t.in("crashed"), os.DirFS(t.in("data"))))
+		t.ok(running.Close())
 		other, _ := t.open("other", opts...)
 		before := t.files()
 		for call, err := range map[string]error{
-			"Open":             errorOf(kv.Open(t.in("data"), opts...)),
-			"OpenReadOnly":     errorOf(kv.OpenReadOnly(t.in("data"), opts...)),
-			"Live":             errorOf(kv.OpenReadOnly(t.in("data"), append(opts, kv.Live())...)),
-			"Verify":           errorOf(kv.Verify(ctx, t.in("data"), nil, opts...)),
-			"Repair":           errorOf(kv.Repair(ctx, t.in("data"), t.in("new"), nil, opts...)),
-			"Restore":          kv.Restore(ctx, strings.NewReader(before[t.in("archive")]), t.in("new"), opts...),
-			"kvbackup.Restore": errorOf(kvbackup.Restore(ctx, t.in("repo"), time.Time{}, t.in("new"), opts...)),
-			"kvbackup.Start":   errorOf(kvbackup.Start(other, t.in("repo"), keptForADay)),
-			"open the archive": errorOf(kvbackup.Open(ctx, t.in("archive"), time.Time{}, opts...)),
+			"Open after a crash": errorOf(kv.Open(t.in("crashed"), opts...)),
+			"Open":               errorOf(kv.Open(t.in("data"), opts...)),
+			"OpenReadOnly":       errorOf(kv.OpenReadOnly(t.in("data"), opts...)),
+			"Live":               errorOf(kv.OpenReadOnly(t.in("data"), append(opts, kv.Live())...)),
+			"Verify":             errorOf(kv.Verify(ctx, t.in("data"), nil, opts...)),
+			"Repair":             errorOf(kv.Repair(ctx, t.in("data"), t.in("new"), nil, opts...)),
+			"Restore":            kv.Restore(ctx, strings.NewReader(before[t.in("archive")]), t.in("new"), opts...),
+			"kvbackup.Restore":   errorOf(kvbackup.Restore(ctx, t.in("repo"), time.Time{}, t.in("new"), opts...)),
+			"kvbackup.Start":     errorOf(kvbackup.Start(other, t.in("repo"), keptForADay)),
+			"open the archive":   errorOf(kvbackup.Open(ctx, t.in("archive"), time.Time{}, opts...)),
 		} {
 			require.ErrorIs(t, err, kv.ErrEncryptionKey, "%s with %s", call, what)
 			require.NotErrorIs(t, err, kv.ErrCorrupt)
