@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"log"
 	"maps"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
@@ -62,6 +64,30 @@ func TestMap(t *testing.T) {
 		put("ann", 32)
 		has(map[string]int{"ann": 32})
 	})
+}
+
+func TestLoopsShareASnapshotOfAllInKeyOrder(t *testing.T) {
+	b := newBoard(t)
+	for _, key := range []string{"c", "a", "d", "b"} {
+		b.put(key, 0)
+	}
+	all, err := b.m.All(t.Context())
+	require.NoError(t, err)
+	b.delete("a")
+	_, err = b.m.All(t.Context()) // updates the map
+	require.NoError(t, err)
+
+	var loops sync.WaitGroup
+	for range 3 {
+		loops.Go(func() {
+			keys := ""
+			for key := range all {
+				keys += key
+			}
+			assert.Equal(t, "abcd", keys)
+		})
+	}
+	loops.Wait()
 }
 
 func ExampleBucket_Map() {
