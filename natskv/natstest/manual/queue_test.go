@@ -58,8 +58,12 @@ func (q queue) take(ctx context.Context) (typed.Row[job], error) {
 }
 
 func (q queue) tryDueJobs(ctx context.Context) (typed.Row[job], error) {
-	now, failure := time.Now(), errIdle
-	for row, err := range q.byDue.In("all").Between(math.MinInt64, now.UnixMilli()+1).Rows(ctx) {
+	due := q.byDue.In("all").Between(math.MinInt64, time.Now().UnixMilli()+1)
+	if _, err := due.Count(ctx); err != nil { // the loop would report an invalid job only when no other is due
+		return typed.Row[job]{}, err
+	}
+	failure := errIdle
+	for row, err := range due.Rows(ctx) {
 		if err != nil {
 			return row, err
 		}
@@ -128,6 +132,7 @@ func TestQueueSetsAsideJobsThatDoNotDecode(t *testing.T) {
 		j, err := q.take(ctx)
 		require.NoError(t, err)
 		require.Equal(t, "mail", j.Value.Task)
+		require.Len(t, values(t, b, "invalid.job.*"), 3, "also in a queue that is never idle")
 		require.NoError(t, q.done(ctx, j))
 		require.ErrorIs(t, errOf(q.take(ctx)), errIdle)
 		require.Empty(t, values(t, b, "job.*"))
@@ -142,6 +147,30 @@ func TestQueueSetsAsideJobsThatDoNotDecode(t *testing.T) {
 		j, err = q.take(ctx)
 		require.NoError(t, err)
 		require.Equal(t, "repaired", j.Value.Task)
+	})
+}
+
+// The recipe says how a worker takes a job if its struct lacks some of the stored fields.
+func TestEditTakesAJobAndKeepsOtherFields(t *testing.T) {
+	everywhere(t, func(t *testing.T, db *kv.DB) {
+		ctx, b := t.Context(), bucket(t, db, kv.Config{})
+		q := newQueue(b)
+		put(t, b, "job.1", `{"Body":"kept"}`)
+		for row, err := range q.byDue.In("all").Rows(ctx) {
+			require.NoError(t, err)
+			take := func(old typed.Entry[job]) (job, error) {
+				if old.Revision != row.Revision {
+					return job{}, kv.ErrRevisionMismatch
+				}
+				old.Value.Tries++
+				return old.Value, nil
+			}
+			require.NoError(t, errOf(q.Edit(ctx, row.Key, take)))
+			require.ErrorIs(t, errOf(q.Edit(ctx, row.Key, take)), kv.ErrRevisionMismatch)
+		}
+		stored := values(t, b, "job.1")[0]
+		require.Contains(t, stored, `"Body":"kept"`)
+		require.Contains(t, stored, `"Tries":1`)
 	})
 }
 
