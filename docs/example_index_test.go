@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log"
+	"math"
 	"time"
 
 	"github.com/revkv/kv"
@@ -21,7 +22,7 @@ func queryJobs(ctx context.Context, b *kv.Bucket, now time.Time) error {
 	byStatus := jobs.Index(func(j Job, add func(string, int64)) { add(j.Status, j.Due.UnixMilli()) })
 	byCustomer := jobs.Index(func(j Job, add func(string, int64)) { add(j.Customer, j.Created.UnixMilli()) })
 
-	for row, err := range byStatus.In("open").Between(0, now.UnixMilli()).Limit(10).Rows(ctx) {
+	for row, err := range byStatus.In("open").Between(math.MinInt64, now.UnixMilli()).Limit(10).Rows(ctx) {
 		if err != nil {
 			return err
 		}
@@ -59,11 +60,13 @@ func Example_indexes() {
 		"job.1", `{"Customer":"ann","Status":"done","Created":"2020-01-01T00:00:00Z","Body":"not kept in memory"}`,
 		"job.2", `{"Customer":"ann","Status":"open","Created":"2020-01-02T00:00:00Z","Due":"2020-01-03T00:00:00Z"}`,
 		"job.3", `{"Customer":"bob","Status":"open","Created":"2020-01-03T00:00:00Z","Due":"2999-01-01T00:00:00Z"}`,
+		"job.4", `{"Customer":"cy","Status":"open"}`,
 	)
 	if err := queryJobs(ctx, b, time.Now()); err != nil {
 		log.Fatal(err)
 	}
 	// Output:
+	// job.4 4 cy
 	// job.2 2 ann
 	// 1 done
 	// job.1 follows job.2

@@ -64,7 +64,8 @@ func (q Query[T, G, O]) Limit(n int) Query[T, G, O] {
 // for the rows that it reads. All readers share the values: treat what they point to as read-only.
 //
 // A value that cannot be decoded is in no group. While the map has one, each query ends with the
-// [*ValueError] of the first such key, after its rows. Any other error comes instead of the rows.
+// [*ValueError] of the first such key, after its rows. A loop that breaks does not get that far, so
+// read a single row with a [Query.Limit] of 1. Any other error comes instead of the rows.
 func (q Query[T, G, O]) Rows(ctx context.Context) iter.Seq2[Row[T], error] {
 	return func(yield func(Row[T], error) bool) {
 		var s selection[T, O]
