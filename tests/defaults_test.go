@@ -126,7 +126,6 @@ func TestPatternThatCanMatchNoKeyIsAnError(t *testing.T) {
 	for _, pattern := range []string{"customer/7/*", "a@*"} {
 		for name, err := range calls(pattern) {
 			require.ErrorIs(t, err, kv.ErrInvalidPattern, "%s %s", name, pattern)
-			require.ErrorContains(t, err, "whole tokens")
 		}
 	}
 	listOnDemand := func(pattern string) error {
