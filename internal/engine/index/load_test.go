@@ -76,6 +76,16 @@ func TestLoadJoinsHistoriesConcurrently(t *testing.T) {
 	require.NoError(t, x.check())
 }
 
+// A listing of an empty range opens its snapshot without loading a key.
+func TestSnapshotFromBeforeALoadHidesNoKeyFromLaterOnes(t *testing.T) {
+	x := newPackingIndex(1, usualPolicy)
+	before := snapshotOf(x)
+	load(x, stored("a", "b")...)
+	after := snapshotOf(x)
+	require.Empty(t, keysOf(before, ValueTree))
+	require.Equal(t, []string{"a", "b"}, keysOf(after, ValueTree))
+}
+
 func TestLoadFreesTheRoomThatItHasNotNeeded(t *testing.T) {
 	x := newPackingIndex(1, atOncePolicy)
 	l := x.NewLoader(10_000_000, 60)

@@ -35,6 +35,7 @@ func (x *Index) Restored() { x.keptAfter = 0 }
 func (x *Index) DiscardTrees() {
 	for kind := range x.ordered {
 		x.ordered[kind].reset()
+		x.ordered[kind].first++ // so that no open snapshot makes its tree the current one
 	}
 }
 
