@@ -189,21 +189,16 @@ func (t tree) cut(p *pile) {
 	}
 }
 
-// sortPiles sorts the piles of a tree that a range can reach, unless ctx is done first.
+// sortPiles walks a range until it has found a first batch of keys, unless ctx is done first. That
+// sorts the piles on the way.
 func (r *Range) sortPiles(ctx context.Context, t tree) error {
 	if !t.hasPiles() {
 		return nil
 	}
-	from, until := r.bounds()
-	first, _ := t.itemAt(from)
-	logsOf(t).AscendGreaterOrEqual(first, func(it item) bool {
-		if until != "" && it.key >= until {
-			return false
-		}
-		if p := runOf(it).pile; p != nil {
-			p.runs()
-		}
-		return ctx.Err() == nil
+	missing := nextBatchSize(r.Expected)
+	r.batches(t, new(batch), func(n int) bool {
+		missing -= n
+		return missing > 0 && ctx.Err() == nil
 	})
 	return ctx.Err()
 }
@@ -254,9 +249,9 @@ func (x *Index) cutLastPile(o *orderedKeys, p *pile) {
 	o.merging.Lock()
 	defer o.merging.Unlock()
 	x.mu.Lock()
-	current := o.current
+	current, last := o.current, o.lastPile()
 	x.mu.Unlock()
-	if current == nil {
+	if last != p { // another call was faster, or the tree was discarded; a new one need not have runs
 		return
 	}
 	t := cloneTree(current.tree) // a snapshot can acquire the current tree at any time
@@ -264,7 +259,7 @@ func (x *Index) cutLastPile(o *orderedKeys, p *pile) {
 
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if o.lastPile() == p { // or else the tree was discarded, or another call was faster
+	if o.lastPile() == p { // or else the tree was discarded meanwhile
 		o.current = &sharedTree{tree: t}
 		o.piles = slices.Delete(o.piles, len(o.piles)-1, len(o.piles))
 	}
