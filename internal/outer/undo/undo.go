@@ -26,6 +26,10 @@ type Options struct {
 	// EffectiveTTL returns the TTL that the target applies in place of a requested one. It can be nil.
 	EffectiveTTL func(time.Duration) time.Duration
 
+	// IsCopy, unless it is nil, reports whether a revision is known to have restored an earlier value. A
+	// revision shows that itself only if it has copied a header.
+	IsCopy func(revision uint64, created int64) bool
+
 	// Keys decrypt the repository.
 	Keys crypt.Keys
 	// ReadPoint, unless it is nil, calls read with the bucket in the last point up to a time.

@@ -32,12 +32,6 @@ func digestOf(cfg kv.Config) string {
 	return fmt.Sprintf("%.8x", sha256.Sum256(encoded))
 }
 
-// Loss is UnconfirmedLoss without a confirmation.
-func Loss(ctx context.Context, b Bucket, cfg kv.Config, evicts bool) (string, error) {
-	loss, _, err := UnconfirmedLoss(ctx, b, cfg, evicts, "")
-	return loss, err
-}
-
 // UnconfirmedLoss describes the revisions that b would lose with the configuration cfg. It includes
 // those beyond MaxBytes only if evicts is set. The caller asks the user, opens b again, and repeats
 // the call with the token as confirmed. It may apply cfg once the loss is "".

@@ -236,7 +236,7 @@ func TestBrowserRepairsFromARepository(t *testing.T) {
 
 	w := open(t, browser, s.URL()+"#bucket=shop&at=3")
 	w.shows("The bucket has not kept the values of its keys from that time.")
-	w.shows("kv ui --from")
+	w.shows("kv ui --from <backup> --dir here")
 
 	s.useBackup(dir, nil)
 	w = open(t, browser, s.URL()+"#bucket=shop")
@@ -269,7 +269,7 @@ func TestBrowserRepairsFromARepository(t *testing.T) {
 	w.do(chromedp.SendKeys(chromedp.CSS("input[name=only]"), "milk\r"))
 	w.press("Revert this key to a point with revision 1")
 	w.press("Revert 1 key")
-	w.shows("Reverted 1 key to the backup of ")
+	w.shows("Reverted the key “milk” to the backup of ")
 	assert.Equal(t, "worse -> 1", s.lastChange("milk"))
 	assert.Equal(t, "3 -> worse", s.lastChange("tea"))
 }

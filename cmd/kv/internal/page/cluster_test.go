@@ -95,9 +95,8 @@ func TestBrowserOnACluster(t *testing.T) {
 	w.shows("recreated")
 	// Delete is conditional on the revision that the page shows, so that must be the last of these writes.
 	w.until(`selector => Boolean(document.querySelector(selector))`, fmt.Sprintf(`[data-id="headline %d"]`, last))
-	w.savesAnyway()
-	w.shows("Somebody else has changed this key")
-	w.press("Keep theirs")
+	w.shows("The bucket b was deleted.")
+	w.press("Discard my text")
 	w.press("Delete")
 	w.shows("Deleted k.")
 	w.press("Undo in b")

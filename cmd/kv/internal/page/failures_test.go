@@ -123,7 +123,7 @@ func TestBrowserLosesNothingThatTheUserHasMade(t *testing.T) {
 		w.shows("may have happened")
 		w.press("Undo in b")
 		w.shows("Undid the last change")
-		assert.Equal(t, "old", string(s.newestK().Value))
+		assert.Equal(t, "one", string(s.newestK().Value))
 	})
 
 	t.Run("a search in a preview, and a merge that is repeated", func(t *testing.T) {

@@ -104,6 +104,7 @@ func (s *site) serve(source *Source, address string) {
 	if s.Server == nil {
 		s.Server = NewServer(source, l)
 		s.Add = "kv add Bucket1 --dir here"
+		s.Restart = "kv ui --from <backup> --dir here"
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)

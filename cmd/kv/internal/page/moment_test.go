@@ -57,7 +57,7 @@ func TestMomentBeforeTheKeptHistory(t *testing.T) {
 	s := newSite(t, func(db *kv.DB) { bucket(t, db, "b", 1, "color", "red", "color", "blue") })
 	var f failure
 	require.Equal(t, http.StatusBadRequest, s.ask("GET", "moment", "", &f, "bucket", "b", "text", "yesterday"))
-	require.Contains(t, f.Error, "kv revert --from")
+	require.Contains(t, f.Error, "kv ui --from <backup>")
 }
 
 func TestTrimmedRevisionHasNoTime(t *testing.T) {

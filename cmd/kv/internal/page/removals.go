@@ -1,45 +1,123 @@
 package page
 
 import (
+	"errors"
+	"strconv"
+	"strings"
+
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/cmd/kv/internal/backend"
 	"github.com/revkv/kv/internal/outer/inside"
+	"github.com/revkv/kv/internal/outer/onserver"
 )
 
-// The page holds some things still while the bucket changes, such as a preview. It learns here when one
-// of them has a value that was removed on purpose.
+// The page holds some things still while the bucket changes: a preview, a list under the pointer, and
+// the text of an editor. It names their revisions, and the server says what has become of them. That
+// does not depend on what the page has seen in between, so it also works for a tab that was hidden.
 
-// removals tells the page what a bucket has removed since its previous listing.
+// removals tells the page which of the rows that it holds still are out of date.
 type removals struct {
-	Newest uint64   `json:"newest"`           // the parameter "since" of the next listing
-	Purged []string `json:"purged,omitempty"` // the keys with a purge marker after revision "since"
-	Shreds uint32   `json:"shreds"`           // it changes with each shred, which leaves no name
+	Lost   []uint64 `json:"lost,omitempty"` // the revisions in the list "held" that are no longer kept
+	Shreds uint32   `json:"shreds"`         // it changes with each shred, which leaves no name
 }
 
-func (r *request) removals() (found removals, _ error) {
-	found = removals{Newest: r.status.Newest, Shreds: inside.KV.ShredSource(r.bucket.Bucket).Marks.Sum()}
-	since, err := number(r.Values, "since")
-	if err != nil || !r.Has("since") || since >= found.Newest {
-		return found, err
-	}
-	for e, err := range r.bucket.Watch(r.Context(), backend.Watch{Pattern: ">", From: since + 1, MetaOnly: true}) {
+func (r *request) removals() (removals, error) {
+	found := removals{Shreds: inside.KV.ShredSource(r.bucket.Bucket).Marks.Sum()}
+	engine := inside.KV.EngineOf(r.bucket.Bucket).Engine
+	for text := range strings.FieldsSeq(r.Get("held")) {
+		revision, err := strconv.ParseUint(text, 10, 64)
 		if err != nil {
-			return found, err
+			return found, requestErrorf("%q is not a revision.", text)
 		}
-		if e.Operation == kv.Purge {
-			found.Purged = append(found.Purged, e.Key)
+		if kept, _, _ := engine.Revision(engine.KeyOf(revision), revision); kept == nil {
+			found.Lost = append(found.Lost, revision)
 		}
 	}
 	return found, nil
 }
 
-// isPurged reports whether a key has only a purge marker, which is not that of an expiry.
-func (r *request) isPurged(key string) bool {
-	if _, err := r.bucket.Get(r.Context(), key); err == nil {
-		return false
+// A fate says what has become of a revision.
+type fate string
+
+const (
+	fateKept     fate = "kept"
+	fateReplaced fate = "replaced" // by later revisions, as far as the bucket knows
+	fatePurged   fate = "purged"
+	fateShredded fate = "shredded"
+	fateGone     fate = "gone" // with its whole key, which has expired, or whose marker was removed
+)
+
+// A present is the state of a key that the user is editing.
+type present struct {
+	Fate   fate      `json:"fate"`             // of the edited revision
+	Newest *revision `json:"newest,omitempty"` // nil if the key has none, or if it is the edited one
+	Value  *view     `json:"value,omitempty"`  // of Newest, unless that is a marker
+}
+
+// present describes a key of which the page has the revision "last", with the time "created". The
+// page has last asked when the newest revision of the key was "newest".
+func (s *Server) present(r *request) (any, error) {
+	created, err := r.time("created")
+	if err != nil {
+		return nil, err
 	}
+	edited := revision{Revision: r.last, Created: created}
+	e, err := onserver.GetOrMarker(r.Context(), r.bucket.Bucket, r.key)
+	if err != nil && !errors.Is(err, kv.ErrKeyNotFound) {
+		return nil, err
+	}
+	history, err := r.history(r.key) // second, so that the fate includes all writes up to e
+	if err != nil {
+		return nil, err
+	}
+	p := present{Fate: r.fateOf(edited, history)}
+	// Later writes can have trimmed the marker of a purge. The search reads files, so it is not repeated.
+	if p.Fate == fateReplaced && r.last > 0 && history[len(history)-1].Revision != r.newest {
+		purges, err := inside.KV.Purges(r.Context(), r.bucket.Bucket, nil)
+		if err != nil {
+			return nil, err
+		}
+		if purges.Follow(r.key, created) {
+			p.Fate = fatePurged
+		}
+	}
+	if newest := revisionOf(e); e.Revision > 0 && !newest.is(edited) {
+		p.Newest = &newest
+	}
+	if p.Newest != nil && e.Operation == kv.Put {
+		p.Value, err = s.viewOfEntry(r, e)
+	}
+	return p, err
+}
+
+// fateOf returns the fate of a revision of the request's key, whose history is oldest first.
+func (r *request) fateOf(edited revision, history []revision) fate {
+	for _, kept := range history {
+		if kept.is(edited) {
+			return fateKept
+		}
+	}
+	switch {
+	case inside.KV.ShredSource(r.bucket.Bucket).Marks.Follow(r.key, edited.Created.UnixNano()):
+		return fateShredded
+	case r.beginsWithPurge(r.key):
+		return fatePurged
+	case len(history) == 0, history[0].Before != nil:
+		return fateGone
+	}
+	return fateReplaced
+}
+
+// beginsWithPurge reports whether the oldest revision of a key is a purge marker, and not that of an
+// expiry.
+func (r *request) beginsWithPurge(key string) bool {
 	oldest, isKept := inside.KV.EngineOf(r.bucket.Bucket).Engine.Oldest(key)
 	return isKept && inside.KV.LocalOf(r.bucket.Bucket).IsPurge(&oldest)
+}
+
+// isPurged reports whether a key has been purged, and has no value.
+func (r *request) isPurged(key string) bool {
+	_, err := r.bucket.Get(r.Context(), key)
+	return err != nil && r.beginsWithPurge(key)
 }
 
 // wasShredded reports whether the bucket has ever shredded a key.

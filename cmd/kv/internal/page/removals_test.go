@@ -47,7 +47,7 @@ func TestBrowserForgetsWhatIsRemoved(t *testing.T) {
 			w.press("Save")
 			w.shows("Somebody else")
 			s.change(remove(t, "k"))
-			w.shows("was purged or shredded")
+			w.shows("The value was " + map[string]string{"purge": "purged", "shred": "shredded"}[name])
 			w.forgets("SECRET")
 			before := s.revisions("b", "k")
 			save := chromedp.KeyEvent("s", chromedp.KeyModifiers(chromedp.ModifierCtrl))
@@ -78,6 +78,7 @@ func TestBrowserForgetsWhatIsRemoved(t *testing.T) {
 			w.shows("HIDDEN deleted")
 			s.change(remove(t, "l"))
 			w.forgets("HIDDEN")
+			w.press("Compare again")
 			w.previews("j 2 1")
 		})
 	}

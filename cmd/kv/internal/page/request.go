@@ -99,8 +99,9 @@ func (s *Server) handle(f func(*request) (any, error)) http.HandlerFunc {
 
 // A failure is the JSON form of an error.
 type failure struct {
-	Error  string `json:"error"`
-	Newest uint64 `json:"newest,omitempty"` // revision of the key, after a conflict
+	Error string `json:"error"`
+	// NotJSON means that the page can offer to save the value as text.
+	NotJSON bool `json:"not_json,omitempty"`
 	// NotKept means that the history does not reach far enough, so that the page offers the backup.
 	NotKept bool `json:"not_kept,omitempty"`
 
@@ -118,14 +119,12 @@ func send(w http.ResponseWriter, result any, err error) {
 	w.Header().Set("Content-Type", "application/json")
 	if err != nil {
 		f := failure{Error: strings.TrimPrefix(err.Error(), "kv: ")}
-		if e, ok := errors.AsType[*kv.RevisionError](err); ok {
-			f.Newest = e.Newest
-		}
 		if e, ok := errors.AsType[rollbackError](err); ok {
 			f.Keys = e.keys
 			f.Written = e.written
 		}
 		_, f.NotKept = errors.AsType[notKeptError](err)
+		_, f.NotJSON = errors.AsType[notJSONError](err)
 		w.WriteHeader(httpStatus(err))
 		result = f
 	}

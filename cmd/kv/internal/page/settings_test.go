@@ -46,7 +46,21 @@ func (s *site) form() map[string]string {
 }
 
 // submit sends the settings in typed, and returns the status with the error or the question.
-func (s *site) submit(shown, typed map[string]string, parameters ...string) (status int, message string) {
+func (s *site) submit(shown, typed map[string]string) (status int, message string) {
+	s.t.Helper()
+	status, message, _ = s.submitWith("", shown, typed)
+	return status, message
+}
+
+// submitConfirmed is submit for a user who confirms the question.
+func (s *site) submitConfirmed(shown, typed map[string]string) (message string) {
+	s.t.Helper()
+	_, _, token := s.submitWith("", shown, typed)
+	_, message, _ = s.submitWith(token, shown, typed)
+	return message
+}
+
+func (s *site) submitWith(confirmed string, shown, typed map[string]string) (status int, message, token string) {
 	s.t.Helper()
 	edits := map[string]edit{}
 	for name, text := range typed {
@@ -54,9 +68,9 @@ func (s *site) submit(shown, typed map[string]string, parameters ...string) (sta
 	}
 	body, err := json.Marshal(edits)
 	require.NoError(s.t, err)
-	var answer struct{ Error, Question string }
-	status = s.ask("POST", "settings", string(body), &answer, append(parameters, "bucket", "shop")...)
-	return status, answer.Error + answer.Question
+	var answer struct{ Error, Question, Token string }
+	status = s.ask("POST", "settings", string(body), &answer, "bucket", "shop", "confirmed", confirmed)
+	return status, answer.Error + answer.Question, answer.Token
 }
 
 func TestSettings(t *testing.T) {
@@ -96,8 +110,7 @@ func TestSettings(t *testing.T) {
 		_, message = s.submit(shown, shorter)
 		require.Contains(t, message, "Remove 2 revisions beyond the new limits from bucket shop?")
 		require.Len(t, s.revisions("shop", "k"), 3)
-		_, message = s.submit(shown, shorter, "confirmed", "")
-		require.Empty(t, message)
+		require.Empty(t, s.submitConfirmed(shown, shorter))
 		want.Description, want.History, want.TTL, want.MaxValueSize = "theirs", 1, 0, -1
 		want.Evict, want.Compression = false, false
 		require.Equal(t, want, s.config())
@@ -120,8 +133,7 @@ func TestEvictionAsks(t *testing.T) {
 		require.Contains(t, message, "Remove the oldest revisions that exceed the maximum size from bucket shop?")
 		require.Len(t, s.revisions("shop", "k"), 3)
 
-		_, message = s.submit(s.form(), evict, "confirmed", "")
-		require.Empty(t, message)
+		require.Empty(t, s.submitConfirmed(s.form(), evict))
 		require.Len(t, s.revisions("shop", "k"), 2)
 		_, message = s.submit(s.form(), map[string]string{"description": "full"})
 		require.Empty(t, message, "the limit is not new")

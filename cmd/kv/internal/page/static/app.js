@@ -2,13 +2,15 @@
 
 import { service } from './api.js'
 import { fillTextAreas, focus, morph } from './dom.js'
-import { followRemovals } from './drafts.js'
+import { followDrafts } from './drafts.js'
 import { page } from './frame.js'
-import { defaultRows, isDirty, link, listener, load, readRoute, rollbackOf, set, state } from './state.js'
+import {
+  bucket, defaultRows, forgetHeld, isDirty, isEdited, link, listener, load, maxUnfolded, readRoute, rollbackOf, set, state,
+} from './state.js'
 
 listener.changed = render
 
-/** render redraws the page. A dialog or an element with data-autofocus takes the focus when it appears. */
+/** render redraws the page. A dialog or an element with data-autofocus takes the focus when it appears, but not from a search. */
 function render() {
   if (!state.question) document.querySelector('dialog')?.close() // returns the focus to its opener
   const focused = document.activeElement
@@ -19,7 +21,7 @@ function render() {
   const dialog = document.querySelector('dialog')
   const appeared = [...document.querySelectorAll('[data-autofocus]')].find(element => !before.has(element))
   if (dialog && !dialog.open) dialog.showModal()
-  else if (appeared instanceof HTMLElement) appeared.focus()
+  else if (appeared instanceof HTMLElement && !(focused?.matches('input[type=search]') && focused.checkVisibility())) appeared.focus()
   else if (focused !== document.body && !focused?.checkVisibility()) focus('.detail')
   document.title = [state.route.key, state.route.bucket, 'kv'].filter(Boolean).join(' · ')
 }
@@ -29,19 +31,22 @@ function followRoute() {
   const next = readRoute()
   const { route } = state
   if (next.bucket !== route.bucket) {
-    Object.assign(state, { open: new Map([['', defaultRows]]), unfolded: false, listing: null, revisions: null })
+    Object.assign(state, { open: new Map([['', defaultRows]]), unfolded: false, listing: null, shreds: null, revisions: null })
   }
+  if (next.search !== route.search || next.at !== route.at) state.listing = null
+  if (next.at !== route.at && !next.key) state.revisions = null
   if (next.bucket !== route.bucket || next.key !== route.key || next.at !== route.at) {
     Object.assign(state, { value: null, view: '', full: false, compared: null, comparison: null })
   }
   if (next.bucket !== route.bucket || next.key !== route.key || next.pane !== route.pane) {
-    Object.assign(state, { settings: null, formProblem: '', began: null })
+    Object.assign(state, { formProblem: '', began: null })
+    for (const [name, settings] of state.settings) if (!isEdited(settings)) state.settings.delete(name)
   }
   if (rollbackOf(next) !== rollbackOf(route)) state.preview = null
   if (next.key !== route.key) {
     state.revisions = null
     // Expand the folders that contain the key.
-    for (let dot = next.key.indexOf('.'); dot >= 0; dot = next.key.indexOf('.', dot + 1)) {
+    for (let dot = next.key.indexOf('.'); dot >= 0 && dot < maxUnfolded; dot = next.key.indexOf('.', dot + 1)) {
       const folder = next.key.slice(0, dot + 1)
       if (!state.open.has(folder)) state.open.set(folder, defaultRows)
     }
@@ -64,7 +69,7 @@ async function refresh() {
   }
   refreshing = true
   const began = Date.now()
-  await Promise.all([load(true), followRemovals()])
+  await Promise.all([load(true), followDrafts()])
   setTimeout(() => {
     refreshing = false
     if (!changedAgain) return
@@ -82,7 +87,7 @@ let unshown = ''
 
 /** watchedBuckets returns the state of the selected bucket and of those with drafts, as text. */
 function watchedBuckets() {
-  const names = [state.route, ...state.drafts.values()].map(({ bucket }) => bucket)
+  const names = [state.route, ...state.drafts.values()].map(place => place.bucket)
   return JSON.stringify(state.server?.buckets.filter(({ name }) => names.includes(name)))
 }
 
@@ -93,8 +98,11 @@ function showServer() {
   unshown = ''
   const before = watchedBuckets()
   const wasDisconnected = state.disconnected
+  const created = bucket()?.created
   service.isRunning = server.service === 'running'
-  set({ server, disconnected: false })
+  Object.assign(state, { server, disconnected: false })
+  if (created && created !== (bucket()?.created ?? created)) forgetHeld()
+  set({})
   selectDefault()
   if (wasDisconnected || before !== watchedBuckets()) void refresh()
 }
@@ -142,13 +150,17 @@ function resetWatchdog() {
 document.addEventListener('visibilitychange', connect)
 addEventListener('reconnect', connect)
 addEventListener('beforeunload', event => {
-  if ([...state.drafts.values()].some(isDirty)) event.preventDefault()
+  const { drafts, settings, selection, remaining } = state
+  const hasText = [...drafts.values()].some(isDirty) || [...settings.values()].some(isEdited)
+  if (hasText || selection.leftOut.size > 0 || remaining.length > 0) event.preventDefault()
 })
 setInterval(() => {
   if (document.hidden) return
   set({}) // updates relative times
-  const hasExpired = state.revisions?.some(({ expires }) => expires && Date.parse(expires) < Date.now()) // an idle directory sends no event
-  if (state.newer || hasExpired) void refresh()
+  // An expiry in an idle directory sends no event, and neither does the shred of a key that only a backup has.
+  const hasExpired = state.revisions?.some(({ expires }) => expires && Date.parse(expires) < Date.now())
+  const holdsValues = state.newer || state.drafts.size > 0 || state.preview || state.backup.history
+  if ((hasExpired || holdsValues) && !state.loading) void refresh()
 }, 5000)
 
 // "/" focuses the search. The arrow keys move in a list, and expand and collapse folders.

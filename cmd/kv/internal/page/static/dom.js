@@ -156,11 +156,11 @@ function childrenByIdentity(element) {
 }
 
 /**
- * focus moves the focus to the first element that matches a selector.
+ * focus moves the focus to the first visible element that matches a selector.
  * @param {string} selector
  */
 export function focus(selector) {
-  const element = document.querySelector(selector)
+  const element = [...document.querySelectorAll(selector)].find(match => match.checkVisibility())
   if (element instanceof HTMLElement) element.focus()
   if (element instanceof HTMLTextAreaElement && !element.value.includes('\n')) {
     element.setSelectionRange(element.value.length, element.value.length)

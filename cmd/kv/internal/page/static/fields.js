@@ -42,7 +42,7 @@ export function fieldChoice(preview) {
       h('strong', {}, `${title}:`),
       uncounted.map(name => checkbox(name, countsAll ? count(0, 'key') : '')),
       fields.map(({ field, keys }) => checkbox(field, count(keys, 'key'))),
-      more > 0 && h('span', { class: 'quiet' }, `and ${count(more, 'more field')}, for `, h('code', {}, 'kv revert --field'))),
+      more > 0 && h('span', { class: 'quiet' }, `and ${count(more, 'more field')}, for the flag --field in `, h('code', {}, 'kv help revert'))),
     h('p', { class: 'quiet' }, effect()))
 }
 

@@ -50,7 +50,7 @@ export function exactTime(time) {
  * @param {{backup?: {saved?: string}}} preview
  */
 export function earlierState(revision, { backup }) {
-  if (!backup) return `revision ${revision}`
+  if (!backup) return revision ? `revision ${revision}` : 'the state before the first write'
   return backup.saved ? `the backup of ${fullTime(backup.saved)}` : 'the backup'
 }
 
@@ -87,6 +87,9 @@ export const visible = text => text.replace(
     if (code < 32) return String.fromCharCode(0x2400 + code)
     return `⟨U+${code.toString(16).toUpperCase().padStart(4, '0')}⟩`
   })
+
+/** shortened omits the middle of each long word of a sentence, such as a key. @param {string} text */
+export const shortened = text => visible(text.replace(/(\S{60})\S{20,}(\S{40})/gu, '$1…$2'))
 
 /** fieldName quotes the name of a field for a sentence, and shortens a long one. @param {string} name */
 export function fieldName(name) {
