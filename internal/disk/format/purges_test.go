@@ -10,7 +10,7 @@ import (
 )
 
 func TestPurgesKeepTheLatestMarkerOfEachKind(t *testing.T) {
-	const now = 50
+	const markerTTL = 1
 	var dropped Purges
 	for _, r := range []store.Record{
 		{Key: "a", Operation: store.Purge, Created: 1},
@@ -21,7 +21,7 @@ func TestPurgesKeepTheLatestMarkerOfEachKind(t *testing.T) {
 		{Key: "deleted", Operation: store.Delete, Created: 6},
 		BlankRecord(1, 7),
 	} {
-		dropped.Add(EntryOf(&r, 0), now)
+		dropped.Add(EntryOf(&r, 0), markerTTL)
 	}
 	m := &Manifest{Bucket: "b", Purges: Purges(nil).With(dropped)}
 	assert.Equal(t, Purges{{HashKey("b"), 5, 0}, {HashKey("a"), 3, 103}, {HashKey("a"), 2, 0}}, m.Purges)
@@ -42,4 +42,5 @@ func TestPurgesAreBounded(t *testing.T) {
 	listed := Purges(nil).With(dropped)
 	assert.Len(t, listed, MaxPurges)
 	assert.EqualValues(t, 10, listed.ForgottenUpTo())
+	assert.EqualValues(t, 10, listed.Anonymized(map[uint64]bool{20: true, 21: true}).With(nil).ForgottenUpTo())
 }
