@@ -73,6 +73,17 @@ func (ms Marks) Bound(o Origin) Marks {
 	return Union(bound, added)
 }
 
+// MadeIn returns the marks that are bound to the origin that began at a time, as that bucket has them.
+func (ms Marks) MadeIn(began int64) Marks {
+	var tables []Marks
+	for name, t := range ms {
+		if shape, o, _ := parseTableName(name); o.Began != 0 && o.Began == began {
+			tables = append(tables, Marks{shape: t})
+		}
+	}
+	return Union(tables...)
+}
+
 // Unbound returns the marks that have never left their database.
 func (ms Marks) Unbound() Marks {
 	unbound := Marks{}

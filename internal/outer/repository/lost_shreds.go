@@ -12,7 +12,8 @@ import (
 
 // A copy of a repository can lack files of marks, as after an interrupted download. The manifests have
 // the same marks, so a reader also takes those of the newest point. A database that has replaced
-// another one need not have its marks, so the last point of each earlier database counts too.
+// another one need not have its marks, so each database from the point that is read on counts with its
+// last point.
 
 // allShreds returns the marks of the repository of a chain, and those of them that only the points of
 // some lines have. A point follows its file of marks, so a running writer makes none look lost. The
@@ -42,11 +43,14 @@ func (l line) lastStates(ctx context.Context, known []*state) (states []*state) 
 		if c.number >= below || ctx.Err() != nil {
 			continue
 		}
-		s := newState(c.chain)
-		if i := slices.IndexFunc(known, func(s *state) bool { return s.last == c.points[len(c.points)-1] }); i >= 0 {
+		s := c.replayed
+		if i := slices.IndexFunc(known, func(s *state) bool { return s.last == c.last() }); i >= 0 {
 			s = known[i]
-		} else {
-			_ = s.replay(ctx, c.points, func(*pointFile) error { return nil })
+		} else if s == nil {
+			s = newState(c.chain)
+			if s.replay(ctx, c.points, func(*pointFile) error { return nil }) == nil {
+				c.replayed = s
+			}
 		}
 		if s.points > 0 {
 			states = append(states, s)
