@@ -68,6 +68,7 @@ func newSiteOfDB(t *testing.T, db *kv.DB, fill func(*kv.DB)) *site {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	server := natskv.NewServer(db)
+	server.AllowAnyone()
 	go server.Serve(l)
 	t.Cleanup(server.Close)
 	s := newSiteOfServer(t, l.Addr().String())
