@@ -7,6 +7,15 @@ import (
 	"github.com/revkv/kv/store/filestore/vfs"
 )
 
+// ForTemporaryDir returns a random key, or nil for nil. The first key of the user may be a retired one,
+// which a new directory cannot know.
+func (keys *UserKeys) ForTemporaryDir() Keys {
+	if keys == nil {
+		return nil
+	}
+	return NewKeys(randomBytes(KeyLen))
+}
+
 // A Spool is a temporary file that is appended to, and read at any offset. Its key is random, and
 // exists only in memory. It is not safe for concurrent writes.
 type Spool struct {

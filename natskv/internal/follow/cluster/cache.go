@@ -87,7 +87,7 @@ func (r *remote) openStaging() (db *kv.DB, discard func(), err error) {
 		return db, func() { _ = db.Close() }, nil
 	}
 	dir := filepath.Join(r.Cache.Temp(), rand.Text())
-	db, err = kv.Open(dir, kv.SyncNever(), kv.FileSystem(r.Cache.FS), inside.KV.Encrypt(r.Cache.Keys))
+	db, err = kv.Open(dir, kv.SyncNever(), kv.FileSystem(r.Cache.FS), inside.KV.Encrypt(r.Cache.Keys.ForTemporaryDir()))
 	discard = func() {
 		_ = db.Close()             // its contents are no longer needed
 		_ = r.Cache.RemoveAll(dir) // the next Open retries
