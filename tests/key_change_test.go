@@ -192,7 +192,7 @@ func (m *keyModel) check(isCompacted bool) {
 
 func (m *keyModel) step() {
 	var db *kv.DB
-	switch m.rng.IntN(8) {
+	switch m.rng.IntN(9) {
 	case 0:
 		m.disk = crashfs.New()
 		m.ok(kvbackup.Restore(m.Context(), m.in("repo"), time.Time{}, modelDir, kv.FileSystem(m.disk), m.shuffled()))
@@ -207,7 +207,11 @@ func (m *keyModel) step() {
 			}
 		}
 		m.disk = repaired.Strict()
-	case 2, 3, 4, 5:
+	case 2:
+		m.disk = crashfs.New()
+		archive := bytes.NewReader(contentsOf(vfs.OS{}, m.in("archive")))
+		m.ok(kv.Restore(m.Context(), archive, modelDir, kv.FileSystem(m.disk), m.shuffled()))
+	case 3, 4, 5, 6:
 		db = m.change()
 	}
 	if db == nil {
@@ -282,6 +286,48 @@ func TestLiveReaderWithBothKeysFollowsAChange(test *testing.T) {
 	defer db.Close()
 	t.ok(b.PutString(t.Context(), "later", "v"))
 	t.ok(followed.Get(t.Context(), "later"))
+}
+
+func TestBackupOfALiveReaderFollowsAChange(test *testing.T) {
+	t := newEncryptionTest(test)
+	t.fill(withFirst)
+	live, err := kv.OpenReadOnly(t.in("data"), kv.Encrypt(firstKey, secondKey), kv.Live())
+	t.ok(err)
+	defer live.Close()
+	backup, err := kvbackup.Start(live, t.in("repo"), keptForADay)
+	t.ok(err)
+	db, b := t.open("data", kv.Encrypt(secondKey, firstKey))
+	t.ok(b.PutString(t.Context(), "later", "v"))
+	var archive bytes.Buffer
+	t.ok(errors.Join(db.Close(), live.Backup(t.Context(), &archive), backup.Close()))
+	t.ok(os.WriteFile(t.in("later"), archive.Bytes(), 0o600))
+	for _, name := range []string{"repo", "later"} {
+		require.ErrorIs(t, errorOf(kvbackup.Open(t.Context(), t.in(name), time.Time{}, withFirst)), kv.ErrEncryptionKey, name)
+		saved, _, err := kvbackup.Open(t.Context(), t.in(name), time.Time{}, kv.Encrypt(secondKey))
+		t.ok(err)
+		b, err := saved.Bucket(t.Context(), "app")
+		t.ok(err)
+		t.ok(b.Get(t.Context(), "later"))
+		t.ok(saved.Close())
+	}
+}
+
+func TestCopyWithANewKeyRetiresThatOfItsSource(test *testing.T) {
+	t := newEncryptionTest(test)
+	t.fill(withFirst)
+	db, _ := t.open("data", withFirst)
+	var archive bytes.Buffer
+	t.ok(db.Backup(t.Context(), &archive))
+	t.save(db)
+	change := kv.Encrypt(secondKey, firstKey)
+	t.ok(kv.Repair(t.Context(), t.in("data"), t.in("repaired"), nil, change))
+	t.ok(kvbackup.Restore(t.Context(), t.in("repo"), time.Time{}, t.in("restored"), change))
+	t.ok(kv.Restore(t.Context(), &archive, t.in("unpacked"), change))
+	for _, name := range []string{"repaired", "restored", "unpacked"} {
+		db, _ := t.open(name, kv.Encrypt(firstKey, secondKey))
+		t.ok(db.Close())
+		require.ErrorIs(t, errorOf(kv.Open(t.in(name), withFirst)), kv.ErrEncryptionKey, name)
+	}
 }
 
 func TestFullDiskCanBeFreedDuringAChangeOfTheKey(t *testing.T) {

@@ -50,7 +50,7 @@ func archives(t *testing.T) medium {
 		readers: map[string]func([]byte) ([]byte, error){
 			"spooled": func(stored []byte) ([]byte, error) { return inPlace(stored, math.MaxInt64) },
 			"stream": func(stored []byte) ([]byte, error) {
-				r, err := ReadArchive(bytes.NewReader(stored), keys)
+				r, _, err := ReadArchive(bytes.NewReader(stored), keys)
 				if err != nil {
 					return nil, err
 				}
@@ -225,7 +225,7 @@ func TestUnreadablePointIsNotCorrupt(t *testing.T) {
 }
 
 func TestEncryptedBackupsAskForAKey(t *testing.T) {
-	_, err := ReadArchive(bytes.NewReader(archives(t).write(nil)), nil)
+	_, _, err := ReadArchive(bytes.NewReader(archives(t).write(nil)), nil)
 	require.EqualError(t, err, format.NeedsKey(archiveName).Error())
 	_, err = Repository(newKeyedDisk(t).FS, diskRoot, nil, false)
 	require.EqualError(t, err, format.NeedsKey(diskRoot).Error())

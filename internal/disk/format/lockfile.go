@@ -47,8 +47,8 @@ func MarkerProcess(text []byte) (process int) {
 	return process
 }
 
-// KeyRingLine replaces EncryptedLine in lock files from version 6 on, and in the key files that version
-// 5 cannot read.
+// KeyRingLine replaces EncryptedLine in lock files from version 6 on, and in the key files and archives
+// that have retired keys.
 const KeyRingLine = "revkv 6 encrypted\n"
 
 // IsEncryptedMarker reports whether a lock file, as it is on the disk, is that of an encrypted directory.

@@ -61,7 +61,7 @@ func isOwnArchive(name string) bool {
 		start = unzipped
 	}
 	buffered := bufio.NewReader(start)
-	if line, _ := buffered.Peek(len(format.EncryptedLine)); string(line) == format.EncryptedLine {
+	if line, _ := buffered.Peek(len(format.EncryptedLine)); format.IsEncryptedMarker(line) {
 		return true
 	}
 	first, err := tar.NewReader(buffered).Next()
