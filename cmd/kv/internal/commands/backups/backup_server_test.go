@@ -360,3 +360,15 @@ func TestCallsThatNeedADirectoryPointToTheChecklist(t *testing.T) {
 		assert.ErrorContains(t, err, `"Move a service" in docs/cluster.md`)
 	}
 }
+
+func TestNewReplicasDoNotTakeAKeyThatTheRepositoryHasRetired(t *testing.T) {
+	url, _ := clitest.Serve(t, filepath.Join(t.TempDir(), "served"))
+	clitest.MustRunOn(t, url, "add B", "put B k v")
+	previous, present := strings.Repeat("01ab", 16)+"\n", strings.Repeat("23cd", 16)+"\n"
+	b := newServerBackup(t, url)
+	for _, keys := range []string{previous, present + previous, previous + present} {
+		b.replicas = filepath.Join(t.TempDir(), "replicas")
+		clitest.Succeeded(t, b.save("--key-file", clitest.TempFile(t, "key", keys)))
+	}
+	clitest.Done(t, b.replicas, "", "get", "B", "k", "--key-file", clitest.TempFile(t, "key", present))
+}
