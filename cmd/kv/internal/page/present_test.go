@@ -1,6 +1,7 @@
 package page
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -114,7 +115,9 @@ func TestBrowserForgetsAReplacedSecret(t *testing.T) {
 
 			showSecret() // an editor in which only a header was typed
 			w.press("Edit")
-			w.do(chromedp.Click(chromedp.CSS(".editor summary")), chromedp.SendKeys(chromedp.CSS("textarea[aria-label=Headers]"), "By: ann"))
+			w.hasFocus("textarea")
+			w.runs(`document.querySelector('.editor summary').click()`) // the banner about the lock can move it
+			w.do(chromedp.SendKeys(chromedp.CSS("textarea[aria-label=Headers]"), "By: ann"))
 			isForgotten()
 			w.shows("Closed the editor of k.")
 
@@ -167,10 +170,19 @@ func TestBrowserForgetsAShreddedKey(t *testing.T) {
 		s.useBackup(repo, nil)
 		w := open(t, browser, s.URL()+"#bucket=b&pane=backup&only=k")
 		w.shows("Revision 1 saved")
+		w.isIdle() // the first listing can arrive later
 		s.replaceSecret("shredded")
 		w.shows("These points have no revision of this key.")
 		w.forgets("SECRET")
 	})
+}
+
+// fateOf returns the fate of a revision of the key k.
+func (s *site) fateOf(e kv.Entry) fate {
+	s.t.Helper()
+	var p present
+	s.ask("GET", "present", "", &p, "bucket", "b", "key", "k", "last", fmt.Sprint(e.Revision), "created", e.Created.Format(time.RFC3339Nano))
+	return p.Fate
 }
 
 func TestFateOfAnEditedRevision(t *testing.T) {
@@ -182,9 +194,7 @@ func TestFateOfAnEditedRevision(t *testing.T) {
 			becomes := func(want fate) {
 				t.Helper()
 				require.EventuallyWithT(t, func(c *assert.CollectT) {
-					var p present
-					s.ask("GET", "present", "", &p, "bucket", "b", "key", "k", "last", fmt.Sprint(edited.Revision), "created", edited.Created.Format(time.RFC3339Nano))
-					assert.Equal(c, want, p.Fate)
+					assert.Equal(c, want, s.fateOf(edited))
 				}, time.Minute, 10*time.Millisecond)
 			}
 			becomes(fateKept)
@@ -202,6 +212,36 @@ func TestFateOfAnEditedRevision(t *testing.T) {
 			})
 			becomes(fatePurged)
 		})
+	})
+}
+
+func TestKeyOutlivesAnEditedRevisionThatExpires(t *testing.T) {
+	t.Parallel()
+	everywhere(t, func(t *testing.T, newSite siteFunc) {
+		for _, first := range []kv.Op{kv.PutOp("k", []byte("v0")), kv.PurgeOp("k")} {
+			s := newSite(t, func(db *kv.DB) {
+				_, err := bucket(t, db, "b", 5).Apply(t.Context(), first, kv.PutOp("k", []byte("v1"), kv.KeyTTL(time.Millisecond)), kv.PutOp("k", []byte("v2")))
+				require.NoError(t, err)
+			})
+			edited := kv.Entry{Revision: 2, Created: s.newestK().Created}
+			require.Eventually(t, func() bool { return s.fateOf(edited) != fateKept }, time.Minute, 10*time.Millisecond)
+			assert.Equal(t, fateReplaced, s.fateOf(edited))
+		}
+	})
+}
+
+func TestPurgeIsKnownWithoutItsMarker(t *testing.T) {
+	t.Parallel()
+	withBothHistories(t, "purge and compact", func(t *testing.T, history uint8) {
+		s := newSite(t, putK(t, history, "SECRET"))
+		edited := s.newestK()
+		s.inB(func(b *kv.Bucket) error {
+			_, err := b.Purge(t.Context(), "k")
+			return errors.Join(err, b.PurgeDeletes(t.Context(), 0), b.Compact(t.Context()))
+		})
+		assert.Equal(t, fatePurged, s.fateOf(edited))
+		s.change(putK(t, history, "NEW"))
+		assert.Equal(t, fatePurged, s.fateOf(edited))
 	})
 }
 
@@ -378,5 +418,14 @@ func TestBrowserTakesLongKeys(t *testing.T) {
 		w.until(`selector => { const notice = document.querySelector(selector); return notice.scrollHeight <= notice.clientHeight }`, ".notice p")
 		w.do(chromedp.Navigate(s.URL() + "#bucket=b&key=" + deep + "b"))
 		w.until("want => document.querySelector('section[aria-label=Value] pre')?.innerText === want", "next")
+
+		w.press("TTL…")
+		w.shows("The key does not expire.")
+		s.change(func(db *kv.DB) { bucket(t, db, "b", 5, deep+"b", "theirs") })
+		w.do(chromedp.SendKeys(chromedp.CSS("input[name=ttl]"), "1h"))
+		w.shows("next→theirs")
+		w.press("Set TTL")
+		w.shows("token.token.b has changed in the meantime.")
+		w.fits()
 	})
 }

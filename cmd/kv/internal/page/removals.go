@@ -53,8 +53,8 @@ type present struct {
 	Value  *view     `json:"value,omitempty"`  // of Newest, unless that is a marker
 }
 
-// present describes a key of which the page has the revision "last", with the time "created". The
-// page has last asked when the newest revision of the key was "newest".
+// present describes a key of which the page has the revision "last", with the time "created". If the
+// page already knows that this revision is lost, "newest" is the one that the key had then, or 0.
 func (s *Server) present(r *request) (any, error) {
 	created, err := r.time("created")
 	if err != nil {
@@ -70,8 +70,9 @@ func (s *Server) present(r *request) (any, error) {
 		return nil, err
 	}
 	p := present{Fate: r.fateOf(edited, history)}
-	// Later writes can have trimmed the marker of a purge. The search reads files, so it is not repeated.
-	if p.Fate == fateReplaced && r.last > 0 && history[len(history)-1].Revision != r.newest {
+	// The marker of a purge can have been trimmed or removed. The search reads files, so it is not repeated.
+	wasSearched := r.Has("newest") && r.newest == e.Revision
+	if (p.Fate == fateReplaced || p.Fate == fateGone) && r.last > 0 && !wasSearched {
 		purges, err := inside.KV.Purges(r.Context(), r.bucket.Bucket, nil)
 		if err != nil {
 			return nil, err
@@ -99,6 +100,8 @@ func (r *request) fateOf(edited revision, history []revision) fate {
 	switch {
 	case inside.KV.ShredSource(r.bucket.Bucket).Marks.Follow(r.key, edited.Created.UnixNano()):
 		return fateShredded
+	case len(history) > 0 && history[0].Revision < edited.Revision: // it has expired between two others
+		return fateReplaced
 	case r.beginsWithPurge(r.key):
 		return fatePurged
 	case len(history) == 0, history[0].Before != nil:
