@@ -216,7 +216,7 @@ func TestWatcherIsToldOfAnExpiryByANewTTL(t *testing.T) {
 func TestFailedEngineTellsWatchersOfAnExpiry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e, log := durable(Config{Depth: 1, MarkerTTL: time.Hour})
-		e.journal.health = &sick{}
+		e.storage.health = &sick{}
 		e.Start()
 		put(t, e, "a", 0)
 		w := follow(t, e, WatchOptions{}, ">")

@@ -9,26 +9,26 @@ import (
 	"github.com/revkv/kv/store"
 )
 
-func TestJournalOwesTombstonesUntilAnAppendSucceeds(t *testing.T) {
+func TestStorageOwesTombstonesUntilAnAppendSucceeds(t *testing.T) {
 	p := plan(1, "expired", "a")
-	var j journal
-	j.trimLater([]*Version{p.index.Newest("expired")})
+	var s storage
+	s.trimLater([]*Version{p.index.Newest("expired")})
 	p.write(store.Put, "a")
 	p.Finish()
 
 	for _, appendErr := range []error{errors.New("disk full"), nil} {
-		require.Equal(t, 1, j.owes())
-		records, trim := j.encode(&p.change, p.index.Published(), 0)
+		require.Equal(t, 1, s.owes())
+		records, trim := s.encode(&p.change, p.index.Published(), 0)
 		require.Equal(t, []store.Record{{Revision: 3, Operation: store.Put, Key: "a"}}, records)
 		require.Equal(t, []uint64{1, 2}, trim)
-		j.appended(records, trim, appendErr)
-		require.Equal(t, appendErr != nil, j.retryAt != never, "whether the timer retries")
+		s.appended(records, trim, appendErr)
+		require.Equal(t, appendErr != nil, s.retryAt != never, "whether the timer retries")
 	}
-	require.Zero(t, j.owes())
+	require.Zero(t, s.owes())
 }
 
 // A followed log can have reached a revision of which nothing is kept.
-func TestJournalRecordsTheNewestRevision(t *testing.T) {
+func TestStorageRecordsTheNewestRevision(t *testing.T) {
 	const created = 77
 	p := plan(1, "newest")
 	p.write(store.Put, "newest_")
@@ -36,7 +36,7 @@ func TestJournalRecordsTheNewestRevision(t *testing.T) {
 	p.Newest = 9
 	p.Finish()
 
-	records, trim := new(journal).encode(&p.change, p.index.Published(), 0)
+	records, trim := new(storage).encode(&p.change, p.index.Published(), 0)
 	require.Len(t, records, 2)
 	require.Equal(t, store.Record{Revision: 9, Operation: store.Purge, Key: "newest__", Created: created}, records[1])
 	require.Equal(t, []uint64{9}, trim)
