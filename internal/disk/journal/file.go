@@ -39,6 +39,21 @@ func (f *Frame) bucket() string {
 	return dir
 }
 
+// record returns the journal's record of the frame. The journal reuses the record format of segments,
+// and has no times to store, so Created holds the frame's offset and Deadline the segment's salt.
+func (f *Frame) record(number uint64) store.Record {
+	return store.Record{
+		Revision: number, Operation: store.Put, Key: f.Segment, Value: f.Bytes,
+		Created: f.Offset, Deadline: int64(f.Salt),
+	}
+}
+
+// frameOffset returns the Offset of the Frame in a record of the journal.
+func frameOffset(e *format.Entry) int64 { return e.Created }
+
+// segmentSalt returns the Salt of the Frame in a record of the journal.
+func segmentSalt(e *format.Entry) uint32 { return uint32(e.Deadline) }
+
 // SegmentKey returns the name under which the journal knows the segment at a path.
 func SegmentKey(path string) string {
 	return filepath.Base(filepath.Dir(path)) + "/" + filepath.Base(path)
@@ -118,10 +133,8 @@ func (f *file) fill(frames []Frame) error {
 // add adds a frame to the next commit.
 func (f *file) add(frame *Frame) {
 	f.records++
-	f.group.Record(&store.Record{
-		Revision: f.records, Operation: store.Put, Key: frame.Segment, Value: frame.Bytes,
-		Created: frame.Offset, Deadline: int64(frame.Salt),
-	})
+	record := frame.record(f.records)
+	f.group.Record(&record)
 }
 
 // commit makes the added frames durable. After an error the file takes no more frames, and inDoubt
