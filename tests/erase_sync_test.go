@@ -170,8 +170,7 @@ func TestPositionsDuringErasures(t *testing.T) {
 				case 3:
 					require.NoError(t, db.Sync(ctx))
 				case 4:
-					time.Sleep(afterBurst)
-					synctest.Wait()
+					synctest.Sleep(afterBurst)
 				default:
 					known[b.Position(revise(t, b, key, "1"))] = keysWithValue(t, b)
 				}

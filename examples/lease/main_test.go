@@ -121,8 +121,7 @@ func TestManyCandidatesLeadOneByOne(t *testing.T) {
 				}
 			}()
 		}
-		time.Sleep(candidates * ttl)
-		synctest.Wait()
+		synctest.Sleep(candidates * ttl)
 		require.EqualValues(t, candidates, led.Load())
 		require.Len(t, j.lines, candidates)
 	})

@@ -11,7 +11,6 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/nats-io/nats.go/jetstream"
 	"github.com/revkv/kv"
@@ -235,8 +234,7 @@ func TestStream(t *testing.T) {
 		synctest.Wait()
 		other.send("/items", "text", "salt")
 		b.send(b.item("milk")+"/done", "done", "true")
-		time.Sleep(lifetime)
-		synctest.Wait()
+		synctest.Sleep(lifetime)
 		close(closing)
 		<-ended
 

@@ -34,8 +34,7 @@ func hasExpiringValue(t *testing.T, disk *crashfs.FS) bool {
 }
 
 func sleep(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 }
 
 func TestReaperRemovesExpiredValuesOfAnUnusedBucket(t *testing.T) {

@@ -246,8 +246,7 @@ func TestExpiryInvalidatesOnlyPositionsThatCannotForeseeIt(t *testing.T) {
 			e := inMemory(Config{Depth: 1, MarkerTTL: c.markerTTL})
 			seen := put(t, e, "a", c.first)
 			put(t, e, "a", c.second)
-			time.Sleep(2 * time.Minute)
-			synctest.Wait()
+			synctest.Sleep(2 * time.Minute)
 			require.Equal(t, c.canResume, e.Floor() <= seen, name)
 		})
 	}

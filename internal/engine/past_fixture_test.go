@@ -41,8 +41,7 @@ var (
 func second(n int) int64 { return time.Date(2000, 1, 1, 0, 0, n, 0, time.UTC).UnixNano() }
 
 func sleepUntil(at int64) {
-	time.Sleep(time.Until(time.Unix(0, at)))
-	synctest.Wait()
+	synctest.Sleep(time.Until(time.Unix(0, at)))
 }
 
 // runCases runs each case of a table in its own bubble.

@@ -80,8 +80,7 @@ func playScenario(t *testing.T, open func(testing.TB) jetstream.JetStream, s sce
 			p.mu.Unlock()
 			step.do(p)
 			synctest.Wait()
-			time.Sleep(stepInterval - time.Since(began)%stepInterval)
-			synctest.Wait()
+			synctest.Sleep(stepInterval - time.Since(began)%stepInterval)
 			transcript = append(transcript, step.name+"\n"+p.observations())
 		}
 	})

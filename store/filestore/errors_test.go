@@ -349,8 +349,7 @@ func TestFailedSyncIsFinal(t *testing.T) {
 		b := newBucket(t, filestore.Options{FS: disk, Sync: filestore.SyncEvery(time.Second)})
 		b.put(100)
 		disk.Fail(disk.Calls()+1, syscall.EIO)
-		time.Sleep(time.Second)
-		synctest.Wait()
+		synctest.Sleep(time.Second)
 
 		calls := disk.Calls()
 		for _, err := range []error{b.try([]store.Record{b.record(1)}), b.try(nil, 1), b.backend.Configure("b", nil)} {
@@ -390,8 +389,7 @@ func TestFullDuringSync(t *testing.T) {
 						})
 						b.put(100) // with SyncAlways it tries again
 						if name != "always" {
-							time.Sleep(time.Minute)
-							synctest.Wait()
+							synctest.Sleep(time.Minute)
 						}
 						require.False(t, failing)
 						b.check()

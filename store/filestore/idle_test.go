@@ -66,8 +66,7 @@ func TestLostFiles(t *testing.T) {
 						}
 						err := b.try([]store.Record{b.record(100)})
 						if policy != "always" && err == nil {
-							time.Sleep(time.Second)
-							synctest.Wait()
+							synctest.Sleep(time.Second)
 							err = b.try([]store.Record{b.record(100)})
 						}
 						require.ErrorIs(t, err, store.ErrDirectoryLost)
@@ -121,8 +120,7 @@ func TestDescriptorsOfManyBuckets(t *testing.T) {
 					}
 					require.Less(t, held(), 50)
 				}
-				time.Sleep(time.Minute)
-				synctest.Wait()
+				synctest.Sleep(time.Minute)
 				require.Equal(t, 2, held(), "only the lock and the progress are open")
 				for _, log := range logs {
 					_, err := log.(store.ValueReader).Value(3)

@@ -76,8 +76,7 @@ func TestSyncPolicies(t *testing.T) {
 				b.put(10)
 				b.put(10)
 				for i, wait := range []time.Duration{0, time.Second - 1, time.Hour} {
-					time.Sleep(wait)
-					synctest.Wait()
+					synctest.Sleep(wait)
 					require.EqualValues(t, want[i], syncs.Load())
 				}
 				b.opts.FS = disk.Strict()

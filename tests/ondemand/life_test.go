@@ -140,8 +140,7 @@ func (l *life) fork() *rand.Rand { return rand.New(rand.NewPCG(l.Uint64(), 0)) }
 
 // pass lets time pass, and waits for the work that was due.
 func pass(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 }
 
 func (l *life) note(format string, args ...any) {

@@ -102,8 +102,7 @@ func TestEachWaiterGetsItsWholeTimeout(t *testing.T) {
 			time.Sleep(time.Second)
 		}
 		unlock() // the first waiter, for which the timer was set, keeps the lock
-		time.Sleep(time.Hour)
-		synctest.Wait()
+		synctest.Sleep(time.Hour)
 		require.Equal(t, []result{{3 * time.Second, nil}, {time.Minute, ErrTimeout}, {time.Minute, ErrTimeout}}, results)
 	})
 }

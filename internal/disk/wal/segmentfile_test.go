@@ -204,8 +204,7 @@ func TestSyncAfterAFailedSyncCopiesTheSegment(t *testing.T) {
 	runWithLog(t, time.Second, func(t *testing.T, l *Log, disk *testDisk) {
 		require.NoError(t, commit(l, recordsOf(1)))
 		disk.inject(t, segmentFault(crashfs.Sync, syscall.ENOSPC))
-		time.Sleep(time.Second)
-		synctest.Wait()
+		synctest.Sleep(time.Second)
 		requireHolds(t, disk.Strict())
 
 		require.NoError(t, l.Sync())

@@ -23,8 +23,7 @@ const syncPeriod = time.Second
 
 // pass lets time pass in a bubble, and waits for the work that is due by then.
 func pass(d time.Duration) {
-	time.Sleep(d)
-	synctest.Wait()
+	synctest.Sleep(d)
 }
 
 // captureMessages returns the text that the logs of env write to their logger.

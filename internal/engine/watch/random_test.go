@@ -117,8 +117,7 @@ func (p *player) change() {
 	switch n := p.IntN(12); {
 	case n < 2:
 		p.note("a second passes")
-		time.Sleep(time.Second)
-		synctest.Wait()
+		synctest.Sleep(time.Second)
 	case n == 2:
 		p.note("purge deletes")
 		require.NoError(p.t, p.engine.PurgeDeletes(p.t.Context(), math.MaxInt64))

@@ -96,8 +96,7 @@ func (s *script) step(step string) {
 	case "purge-deletes":
 		err = s.engine.PurgeDeletes(s.t.Context(), math.MaxInt64)
 	case "sleep":
-		time.Sleep(time.Second)
-		synctest.Wait()
+		synctest.Sleep(time.Second)
 	case "watch": // some patterns, or all keys
 		s.options.Patterns = patternsOf(s.t, strings.Fields(rest)...)
 		s.watcher, err = s.engine.Watch(s.t.Context(), engine.WatchOptions{Options: s.options})

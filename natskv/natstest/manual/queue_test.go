@@ -216,7 +216,6 @@ func testQueue(t *testing.T, start func() *kv.DB) {
 	require.ErrorIs(t, q.done(ctx, late), kv.ErrRevisionMismatch)
 	require.NoError(t, q.done(ctx, last))
 	require.ErrorIs(t, errOf(q.take(ctx)), errIdle)
-	time.Sleep(time.Minute)
-	synctest.Wait() // in a directory, Status counts the markers until the timer has removed them
+	synctest.Sleep(time.Minute) // in a directory, Status counts the markers until the timer has removed them
 	assert.Zero(t, status(t, b).Values)
 }

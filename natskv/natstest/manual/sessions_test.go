@@ -52,8 +52,7 @@ func TestSessionsLeaveNothingBehind(t *testing.T) {
 		require.NoError(t, logOut(ctx, b, busy))
 		require.ErrorIs(t, use(ctx, b, busy), errLoggedOut)
 
-		time.Sleep(2 * time.Minute)
-		synctest.Wait()
+		synctest.Sleep(2 * time.Minute)
 		require.Zero(t, status(t, b).Values)
 	})
 }
