@@ -233,12 +233,13 @@ func loseWriteBack(t *testing.T, kind string, restart bool) {
 	found := n
 	if restart {
 		db, b = open(t, d, kv.Config{Bucket: "b"})
-		for found = 0; found < n; found++ {
-			e, err := b.Get(t.Context(), fmt.Sprint("k", found))
+		for i := range n {
+			e, err := b.Get(t.Context(), fmt.Sprint("k", i))
 			if err != nil {
+				found = i
 				break
 			}
-			require.Equal(t, pattern(found, size), e.Value)
+			require.Equal(t, pattern(i, size), e.Value)
 		}
 	}
 	require.NoError(t, db.Close())
