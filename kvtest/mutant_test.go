@@ -39,7 +39,7 @@ func TestMutants(t *testing.T) {
 	}
 	tested := map[string]bool{}
 	for _, m := range mutants {
-		for _, name := range strings.Fields(m.scripts) {
+		for name := range strings.FieldsSeq(m.scripts) {
 			tested[name] = true
 			t.Run(name+"/"+m.name, func(t *testing.T) {
 				require.Contains(t, scripts, name)

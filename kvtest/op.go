@@ -280,7 +280,7 @@ func parseField(pointer any, word string) (err error) {
 // String returns the text form.
 func (op Op) String() string {
 	var arguments, options []string
-	for _, name := range strings.Fields(Syntax[op.Do]) {
+	for name := range strings.FieldsSeq(Syntax[op.Do]) {
 		pointer, _ := findField(op.arguments(), name)
 		if word := formatField(pointer); word != "" {
 			arguments = append(arguments, word)

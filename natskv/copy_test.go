@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -83,10 +84,10 @@ func TestCopy(t *testing.T) {
 // missing in the source already.
 func trimmed(all []string, depth int) (kept []string) {
 	newer := map[byte]int{}
-	for i := len(all) - 1; i >= 0; i-- {
-		key := all[i][strings.Index(all[i], "=")-1]
+	for _, a := range slices.Backward(all) {
+		key := a[strings.Index(a, "=")-1]
 		if newer[key]++; newer[key] <= depth {
-			kept = append([]string{all[i]}, kept...)
+			kept = append([]string{a}, kept...)
 		}
 	}
 	return kept

@@ -505,8 +505,7 @@ func TestUnreadableBlockOfAnEncryptedFileLosesOnlyItsRecords(test *testing.T) {
 	} {
 		t := newEncryptionTest(test)
 		t.fill(withFirst)
-		opts := filestore.ToolOptions{FS: fsys}
-		opts.Keys = crypt.NewKeys(firstKey)
+		opts := filestore.ToolOptions{FS: fsys, Keys: crypt.NewKeys(firstKey)}
 		report, err := filestore.Repair(t.Context(), t.in("data"), t.in("repaired"), opts)
 		t.ok(err)
 		require.NotEmpty(t, report.Damage)

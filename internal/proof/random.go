@@ -113,7 +113,7 @@ func (g *Generator) generate(do string) kvtest.Op {
 			op.Bucket = otherBucket
 		}
 	}
-	for _, argument := range strings.Fields(kvtest.Syntax[do]) {
+	for argument := range strings.FieldsSeq(kvtest.Syntax[do]) {
 		switch argument {
 		case "key":
 			op.Key = g.key()

@@ -70,7 +70,7 @@ var calls = map[string]func(*client){
 			c.note(b.PutString(c.ctx, key, key))
 		}
 		lists := [][]string{nil, {""}, {"a b"}, {"a,b"}, {"a\n"}, {"é"}, {"a", ""}}
-		for _, list := range strings.Fields(`a * > a.* *.b *.* a.> *.> *.b.> a.b.c.> a.*.c nosuch a/b . .a a. a..b a.>.b >.a >> $KV
+		for list := range strings.FieldsSeq(`a * > a.* *.b *.* a.> *.> *.b.> a.b.c.> a.*.c nosuch a/b . .a a. a..b a.>.b >.a >> $KV
 			** *b a.** *> a.*> a,b b,a a,a a.*,*.b a.b,a.b.c nosuch,a a.b,c.> a.*,a.b a.b,a.* a.>,a.* a,> >,> **,** *,** *.a,*b.a
 			*b,0 0,*b *>,b b,a.*x a.b,a.*x *b,*c *b.>,x.y a*,ab *b,*.c *b.c,*.c *>,> *>,* a.>,*.> *.*,*.> a.*.c,a.b.* a,a.>,b..c`) {
 			lists = append(lists, strings.Split(list, ","))

@@ -36,7 +36,7 @@ func TestRandomConsumers(t *testing.T) {
 			if difference == "" {
 				return
 			}
-			for i := len(s.steps) - 1; i >= 0; i-- {
+			for i := range slices.Backward(s.steps) {
 				shorter := s
 				shorter.steps = slices.Delete(slices.Clone(s.steps), i, i+1)
 				if d := compareScenario(t, shorter); d != "" {

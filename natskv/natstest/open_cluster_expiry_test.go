@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -150,7 +151,7 @@ func TestClusterLateResponseRevivesNoKey(t *testing.T) {
 		require.NoError(c, errOf(b.Apply(c.ctx, ops...)))
 		isLate.Store(true)
 		defer isLate.Store(false)
-		for left := len(ops) - 1; left >= 0; left-- {
+		for left := range slices.Backward(ops) {
 			time.Sleep(roundTrip)
 			require.Len(c, c.values(b), left)
 		}

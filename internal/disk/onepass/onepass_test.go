@@ -170,7 +170,7 @@ func TestIncompleteListingEndsWithAnError(t *testing.T) {
 	db, err := kv.Open(dir, once)
 	require.NoError(t, err)
 	b := apitest.NewBucket(t, db, kv.Config{Bucket: "b"})
-	for _, key := range strings.Fields("h g f e d c b a") {
+	for key := range strings.FieldsSeq("h g f e d c b a") {
 		_, err := b.PutString(t.Context(), key, "value of "+key)
 		require.NoError(t, err)
 	}

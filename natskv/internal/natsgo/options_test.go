@@ -30,8 +30,8 @@ func TestStructsOfTheClient(t *testing.T) {
 			require.True(t, isOption(reflect.TypeOf(row.option)))
 			of := reflect.TypeOf(row.option).In(0).Elem()
 			var fields []string
-			for i := range of.NumField() {
-				fields = append(fields, fmt.Sprint(of.Field(i).Name, " ", of.Field(i).Type))
+			for field := range of.Fields() {
+				fields = append(fields, fmt.Sprint(field.Name, " ", field.Type))
 			}
 			assert.Equal(t, row.want, fields)
 		})

@@ -83,8 +83,10 @@ type answered string
 func (a answered) Do(kvtest.Op) string { return string(a) }
 
 func compareWithModel(t *testing.T, p *kvtest.Engine, seed uint64, adapt func(*kvtest.Op)) {
-	g := proof.Generator{Model: proof.NewModel(p.Start), Choose: proof.Random(seed)}
-	g.Skip = []string{"copy-bucket"} // a restore needs files, which have no fake clock
+	g := proof.Generator{
+		Model: proof.NewModel(p.Start), Choose: proof.Random(seed),
+		Skip: []string{"copy-bucket"}, // a restore needs files, which have no fake clock
+	}
 	var script strings.Builder
 	for range operationsPerRun {
 		op := adapted(g.Next(), adapt)

@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"net"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -106,10 +107,8 @@ func (c *network) emptyPlace(t testing.TB, cached bool) *kvtest.Engine {
 
 // dependsOnTime reports whether the result of an operation, or of later ones, depends on the clock.
 func dependsOnTime(op kvtest.Op) bool {
-	for _, write := range op.Batch {
-		if dependsOnTime(write) {
-			return true
-		}
+	if slices.ContainsFunc(op.Batch, dependsOnTime) {
+		return true
 	}
 	return op.For > 0 || op.TTL > 0 || op.MarkerTTL > 0 || op.Details
 }

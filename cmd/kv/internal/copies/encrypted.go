@@ -36,8 +36,7 @@ func (r *Reader) Decrypt(name string, archive *io.SectionReader) (*io.SectionRea
 	r.archiveKeyID = crypt.ArchiveKeyID(archive, r.task.Keys)
 	plain, err := crypt.OpenArchive(archive, r.task.Keys)
 	if errors.Is(err, kv.ErrCorrupt) {
-		source := Backup{name: name, Title: name}
-		source.Archive = archive
+		source := Backup{name: name, Title: name, Archive: archive}
 		return nil, source.Explain(err)
 	}
 	return plain, err

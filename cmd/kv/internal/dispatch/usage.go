@@ -68,10 +68,10 @@ func (p Program) unknownCommand(root *cobra.Command, args []string, err error) e
 	prefixed := at > 0 && !slices.ContainsFunc(args[:at], func(word string) bool {
 		return !slices.Contains([]string{"nats", "kv", "bucket", "buckets", "key", "keys"}, word)
 	})
-	var meant string // the commands that have this synonym
+	var meant strings.Builder // the commands that have this synonym
 	for _, cmd := range root.Commands() {
 		if slices.Contains(p.Synonyms[cmd.Name()], strings.ToLower(args[0])) {
-			meant += "\t" + cmd.Name() + "\n"
+			meant.WriteString("\t" + cmd.Name() + "\n")
 		}
 	}
 	switch {
@@ -81,8 +81,8 @@ func (p Program) unknownCommand(root *cobra.Command, args []string, err error) e
 		return fmt.Errorf("%s\nThe command comes first: kv %s", text, ui.Quoted(append([]string{args[1], args[0]}, args[2:]...)...))
 	case args[0] == "version":
 		return fmt.Errorf("%s\nTo see the version: kv --version", text)
-	case meant != "":
-		return fmt.Errorf("%s\n\nDid you mean this?\n%s", text, meant)
+	case meant.Len() > 0:
+		return fmt.Errorf("%s\n\nDid you mean this?\n%s", text, meant.String())
 	case similar == "":
 		return failure.Hint(err, `"kv help" lists all commands.`)
 	}

@@ -137,9 +137,9 @@ func replica(t *testing.T, db *kv.DB, name string, synced time.Time) {
 	require.NoError(t, err)
 	var part kv.ReplicaPart
 	for i, key := range []string{"a.1", "a.1", "a.2"} {
-		part.Records = append(part.Records, store.Replayed{Record: store.Record{
+		part.Records = append(part.Records, store.Replayed{
 			Revision: uint64(i + 1), Operation: store.Put, Key: key, Value: []byte{'x' + byte(i)}, Created: synced.UnixNano(),
-		}})
+		})
 	}
 	require.NoError(t, r.Apply(&part))
 	require.NoError(t, r.Publish())

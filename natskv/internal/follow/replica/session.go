@@ -179,7 +179,8 @@ func (s *session) start(ctx context.Context) error {
 		stream:     s.info.Config,
 		ahead:      s.info.TimeStamp.Sub(sent),
 		served:     s.isServed(),
-		tails:      tails{holeOpened: make(chan struct{}, 1), offered: make(chan struct{}, 1)},
+		holeOpened: make(chan struct{}, 1),
+		offered:    make(chan struct{}, 1),
 	}
 	s.applier.holes.measureTransit(s.info.TimeStamp.UnixNano(), answered)
 	s.update(func(st *status) { st.Newest = s.info.State.LastSeq })

@@ -22,7 +22,7 @@ func withColors(t *testing.T, history int, test func(t *testing.T, p *clitest.Pl
 		t.Run(fmt.Sprint(name, " with history ", history), func(t *testing.T) {
 			p := create(t)
 			p.KV("add", "B", "--history", strconv.Itoa(history))
-			for _, key := range strings.Fields("a b c d e") {
+			for key := range strings.FieldsSeq("a b c d e") {
 				p.KV("put", "B", key, "red")
 			}
 			test(t, p)
