@@ -6,8 +6,8 @@ import (
 	"strings"
 )
 
-// A divider finds the piles of keys: see piles.go. Like the sort, it compares the words after a
-// common prefix, and whole keys only if those are equal.
+// A divider finds the pile to which a key belongs: see piles.go. Like sort.go, it first compares
+// only the eight bytes after a common prefix, as one word, and whole keys only if those are equal.
 type divider struct {
 	firsts []string // the least key of each pile, but "" for the first
 	prefix string   // of the others

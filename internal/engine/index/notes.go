@@ -45,15 +45,16 @@ func (n *Notes) Get(revision uint64) (number uint64, ok bool) {
 	return number, ok
 }
 
-// Lower gives a revision a number, unless it has that or a smaller one. It reports whether it has.
+// Lower sets the number of a revision, unless it already has an equal or smaller one. It reports
+// whether it has set the number.
 func (n *Notes) Lower(revision, number uint64) bool {
 	n.lock()
 	defer n.mu.Unlock()
 	return n.lower(revision, number)
 }
 
-// LowerAll is Lower for a sequence that is not empty and never changes. It reads that only when a
-// note is needed, which most short runs never do.
+// LowerAll calls Lower for each pair of a sequence, which must not be empty or change. It defers
+// that until a note is first needed, which in most short-lived processes is never.
 func (n *Notes) LowerAll(notes iter.Seq2[uint64, uint64]) {
 	n.lock()
 	defer n.mu.Unlock()
@@ -98,8 +99,8 @@ func (n *Notes) Prune(x *Index) {
 	n.prune(x)
 }
 
-// PruneIfDue counts versions that the index has dropped, and calls Prune if it takes constant time
-// for each of these and for each new note.
+// PruneIfDue is told how many versions the index has dropped. It calls Prune once the drops and new
+// notes since the last one exceed half of the notes, so that pruning takes amortized constant time.
 func (n *Notes) PruneIfDue(x *Index, dropped int) {
 	if !n.used.Load() {
 		return

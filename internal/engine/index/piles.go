@@ -30,13 +30,14 @@ const usualPile = 2048
 type pile struct {
 	first string // the key of its item
 
-	// Until it is sorted, the arrays have any length and order, and their keys can lie in arenas. Then
-	// they are the keys of runs.
+	// Before the sort, arrays holds the keys in any order, and they can point into arenas. After
+	// the sort, each array holds the keys of one run.
 	arrays [][]string
 	once   sync.Once
 }
 
-// dealToPiles returns a tree as the snapshot sees it, given about how many keys that has.
+// dealToPiles builds a tree of unsorted piles from the keys that the snapshot sees. keys is an
+// estimate of their number.
 func (s *Snapshot) dealToPiles(kind treeKind, keys int, logs *packedLogs) tree {
 	d := newDivider(s.sample(kind, max(keys/usualPile, s.index.policy.piles)*samplesPerPile))
 	piles := make([]*pile, len(d.firsts))
@@ -65,7 +66,8 @@ func (s *Snapshot) dealToPiles(kind treeKind, keys int, logs *packedLogs) tree {
 	return t
 }
 
-// deal returns the keys of some shards, as arrays for each pile.
+// deal distributes the keys of some shards among the piles. The result is indexed by pile, and has
+// that pile's keys in arrays of up to maxRun.
 func (s *Snapshot) deal(shards iter.Seq[int], kind treeKind, d *divider) [][][]string {
 	full, last := make([][][]string, len(d.firsts)), make([][]string, len(d.firsts))
 	var piles [ReadAhead]int
@@ -92,8 +94,8 @@ func (s *Snapshot) deal(shards iter.Seq[int], kind treeKind, d *divider) [][][]s
 	return full
 }
 
-// keysOfShard visits the keys of a shard that a tree has, as the snapshot sees it, up to ReadAhead at a
-// time. They can lie in the arena.
+// keysOfShard calls visit with the keys of a shard that belong in the given tree in this snapshot,
+// up to ReadAhead at a time. The strings can point into the arena.
 func (s *Snapshot) keysOfShard(shard int, kind treeKind, visit func(keys []string)) {
 	p := s.index.table.shards[shard].Load()
 	if p == nil {
@@ -125,7 +127,8 @@ func (s *Snapshot) keysOfShard(shard int, kind treeKind, visit func(keys []strin
 	}
 }
 
-// sample returns n keys of a tree in order, or all if it has fewer. Their hashes choose them.
+// sample returns n keys of a tree, sorted, or all if it has fewer. It takes the first in the order
+// of the hash table, which is as good as random.
 func (s *Snapshot) sample(kind treeKind, n int) (sample []string) {
 	for shard := 0; shard < tableShards && len(sample) < n; shard++ {
 		s.keysOfShard(shard, kind, func(keys []string) { sample = append(sample, keys...) })
@@ -149,8 +152,9 @@ func (p *pile) runs() [][]string {
 	return p.arrays
 }
 
-// sort also copies the short keys. So a tree keeps no arena alive, and its keys lie in order in memory,
-// where scans and the collector read them faster.
+// sort sorts the keys, and splits them into runs. It also copies the short keys, so that the tree
+// keeps no arena from being collected, and its keys are adjacent in memory, where scans and the
+// collector read them faster.
 func (p *pile) sort() {
 	s := pileSorters.Get().(*pileSorter)
 	defer pileSorters.Put(s)
@@ -203,7 +207,8 @@ func (r *Range) sortPiles(ctx context.Context, t tree) error {
 	return ctx.Err()
 }
 
-// startCutting precedes making a new tree the current one. The lock is held.
+// startCutting starts the goroutine that sorts the piles of a new tree and replaces them by runs.
+// It is called before that tree becomes the current one. The lock is held.
 func (x *Index) startCutting(kind treeKind, t tree) {
 	o := &x.ordered[kind]
 	o.piles = nil

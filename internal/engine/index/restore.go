@@ -5,8 +5,9 @@ import "sync/atomic"
 // An index that is loaded on demand gets the versions of a key after newer revisions of other keys.
 // The lock is held throughout this file.
 
-// PrepareRestore precedes the addition of versions with old revisions, which are in ascending
-// order. It makes room for them at once, because each insertion copies the list of blocks.
+// PrepareRestore must be called before n versions with old revisions are added. revision(i) returns
+// these revisions in ascending order. It inserts all missing blocks of the revisionIndex at once,
+// because each insertion copies the list of blocks.
 func (x *Index) PrepareRestore(n int, revision func(i int) uint64) {
 	var missing []uint64
 	blocks := x.revisions.all()
@@ -28,7 +29,7 @@ func (x *Index) PrepareRestore(n int, revision func(i int) uint64) {
 	}
 }
 
-// Restored follows the addition of versions with old revisions.
+// Restored must be called after versions with old revisions were added.
 func (x *Index) Restored() { x.keptAfter = 0 }
 
 // DiscardTrees discards the B-trees. If they lack most keys, building them is cheaper than merging.
