@@ -1,7 +1,8 @@
 package gap
 
-// Doubts are what a replica must assume of its past, beyond what its missing revisions and its
-// configuration suggest.
+// Doubts are the revisions before which a replica cannot trust its histories, because the origin
+// may have expired markers or evicted values there. They add to what the replica infers from its
+// missing revisions and its configuration.
 //
 // A replica of a stream on a server has no [Gaps]. It learns of expired markers and earlier
 // evictions from the metadata of the stream, and from what it sees while it follows. Keeping that
@@ -17,13 +18,13 @@ type Doubts struct {
 	Markers uint64 `json:"markers,omitempty"`
 	// Values that were current before this revision may have been evicted.
 	Evicted uint64 `json:"evicted,omitempty"`
-	// The process that writes the replica knows of ends, and holds them only in memory. It saves
-	// this flag once instead of each end. Any other process must assume that markers may have
-	// expired up to the newest revision.
+	// The process that writes the replica knows which values were deleted by markers that have
+	// expired (see [Ends]), but only in memory. It saves this flag once instead of each of them.
+	// Any other process must assume that markers may have expired up to the newest revision.
 	Ends bool `json:"ends,omitempty"`
 }
 
-// With returns the doubts that cover both d and other.
+// With returns the union of d and other.
 func (d Doubts) With(other Doubts) Doubts {
 	return Doubts{
 		Markers: max(d.Markers, other.Markers),

@@ -8,9 +8,10 @@ import (
 	"time"
 )
 
-// Ends lists kept values that were replaced by a marker or a value which expires first. Without
-// that, a value would seem to last until the next version of its key. Each entry has the revision
-// of the value and that of the marker, so it needs no key:
+// Ends records when kept values stopped being current, if the marker or value that replaced them
+// expires before they do. Without that record, a value would seem to have been current until the
+// next kept version of its key. Each entry has the revision of the value and that of its successor,
+// called the marker here, so it needs no key:
 //
 //	1 put a   2 delete a, expired   3 put b   4 put a     the entry is (1, 2)
 //
@@ -51,7 +52,7 @@ type EndList struct {
 	omitted uint64 // the first marker that did not fit, or 0
 }
 
-// ListEnds encodes the markers of values.
+// ListEnds encodes a map from the revision of each value to that of the marker that replaced it.
 func ListEnds(markers map[uint64]uint64) (list EndList) {
 	type end struct{ value, marker uint64 }
 	sorted := make([]end, 0, len(markers))
@@ -74,10 +75,11 @@ func ListEnds(markers map[uint64]uint64) (list EndList) {
 	return list
 }
 
-// NoteEnd is called when a marker of a key expires whose end is not in the saved Ends. It reports
-// whether the caller must call SetEnds before the next append. Ends can be large, so after the
-// first maxLossSaves saves a new list is due at most once in endsPause. In between, NoteEnd covers
-// the key with an open loss of markers, which the next SetEnds removes.
+// NoteEnd is called when a marker expires that the saved Ends do not list. It reports whether the
+// caller must call SetEnds before the next append. Ends can be large, so after the first
+// maxLossSaves saves it asks for that at most once per endsPause. In between, it records an open
+// loss instead, which says that the key may have been deleted at any revision. The next SetEnds
+// removes that loss.
 func (t *Tracker) NoteEnd(key string, now int64) (isDue bool) {
 	if t.lossSaves < maxLossSaves || now-t.endsSetAt >= endsPause {
 		t.unsaved = true

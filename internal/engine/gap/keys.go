@@ -159,7 +159,7 @@ func (k *Keys) commonTokens(other *Keys) int {
 	return n / hashedTokenLen
 }
 
-// widen makes k a prefix of at most so many tokens.
+// widen turns k into a prefix, and shortens it to at most the given number of tokens.
 func (k *Keys) widen(tokens int) {
 	k.Key = k.Key[:min(k.tokens(), tokens)*hashedTokenLen]
 	k.Prefix = true
@@ -177,8 +177,8 @@ func (k *Keys) add(other *Keys) {
 	}
 }
 
-// similarity is greater the fewer other keys a union of two sets would gain. Common tokens count
-// most, and then common initials and lengths.
+// similarity scores how alike two sets are. The higher the score, the fewer unrelated keys their
+// union would include. Common tokens count most, and then common initials and lengths.
 func (k *Keys) similarity(other *Keys) int {
 	const perToken = 64 * shapedTokens
 	n := k.commonTokens(other) * perToken

@@ -88,7 +88,8 @@ func (g *Gaps) withAll(kinds Kinds, depth int) *Gaps {
 	return next.WithDepth(0, max(depth, len(g.Depth)), AllRevisions)
 }
 
-// upTo returns g for a bucket that has reached a revision by a time.
+// upTo returns a copy of g in which no gap extends beyond a revision, which was written no later
+// than at.
 func (g *Gaps) upTo(revision uint64, at int64) *Gaps {
 	next := *g
 	if g.Gone > revision {
