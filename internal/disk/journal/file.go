@@ -15,8 +15,9 @@ import (
 	"github.com/revkv/kv/store/filestore/vfs"
 )
 
-// newSuffix is the suffix of a journal until its header is durable. Files with fsutil.TempSuffix
-// would lose their optional interfaces to a wrapper.
+// newSuffix is the suffix of a journal until its header is durable. It is not fsutil.TempSuffix,
+// because files with that suffix are wrapped, which hides optional interfaces such as
+// vfs.Allocator.
 const newSuffix = ".new"
 
 // allocationStep is the most by which the file is extended in advance. A sync is much faster if the
@@ -157,7 +158,9 @@ func (f *file) commit() (inDoubt bool, err error) {
 		f.end = end
 		return false, nil
 	}
-	// The rest of the file has zeros, and so can a few bytes of ciphertext.
+	// A partial write can still leave a complete group. The preallocated space is zeros, so that
+	// happens if only zeros were left to write. In an encrypted file, a few unwritten bytes of
+	// ciphertext can be zeros by chance.
 	isComplete := len(bytes.TrimLeft(group[n:], "\x00")) == 0 || crypt.IsWriteOnce(f.File) && len(group)-n < crypt.MinBlank
 	return f.rollBack() != nil && isComplete, err
 }

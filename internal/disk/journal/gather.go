@@ -9,19 +9,21 @@ import "time"
 // So the leader first blocks until these callers have resumed, which costs no processor time. They still
 // have to reach the journal, so the leader then yields while frames arrive (BenchmarkSharing).
 const (
-	// The leader stops if no frame has arrived for this share of an fsync, or in this many yields.
+	// The leader stops waiting if no frame has arrived for 1/quietShare of the time of the last
+	// commit, or during maxIdleYields yields.
 	quietShare    = 16
 	maxIdleYields = 1000
 
-	// A longer yield has cost a time slice of a busy goroutine.
+	// A yield that takes longer than this has waited for the time slice of a busy goroutine.
 	slowYield = 5 * time.Millisecond
 
 	// After a shorter commit, AwaitResumed costs more than it saves (BenchmarkSharing).
 	slowCommit = 500 * time.Microsecond
 )
 
-// AwaitResumed waits until the callers of the last group have left Commit, if the disk is slow. The leader
-// of a bucket's own queue calls it, or a writer that comes second to that bucket would miss the next group.
+// AwaitResumed waits until the callers of the last group have returned from Commit, if the disk is
+// slow. The leader of a bucket's own group commit calls it before it collects writes. Otherwise a
+// writer that has just been woken could arrive too late, and wait for two fsyncs.
 func (w *Writer) AwaitResumed() {
 	if w == nil {
 		return

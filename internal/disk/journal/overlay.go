@@ -90,8 +90,10 @@ func lostFrom(fsys vfs.FS, path string, frames []Frame) (lost []Frame) {
 	return lost
 }
 
-// MayLackEnd reports whether corruption may have taken the last frames of the bucket in a directory. It
-// is unknown whose frames are missing. Only a later frame of the bucket shows whether it has a hole.
+// MayLackEnd reports whether the last frames of the bucket in a directory may be in a corrupt part
+// of the journal. Such a part does not tell whose frames it had. So this is true for every bucket
+// without an intact frame after it. With such a frame, a loss shows as a hole in the bucket's
+// segment.
 func (o *Overlay) MayLackEnd(dir string) bool {
 	return o != nil && o.afterGap != nil && !o.afterGap[filepath.Base(dir)]
 }
@@ -135,7 +137,8 @@ func (o *Overlay) Open(fsys vfs.FS, path string) (vfs.File, error) {
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
-	// The name can have passed to another segment. Only a repair continues without a header.
+	// A newer segment can have reused the file name, so only frames with its salt apply. If the
+	// header is unreadable, which only a repair tolerates, the salt of the newest frame is assumed.
 	if header, _, err := format.ReadHeader(&format.Reader{Name: path, File: f, Size: size}); err == nil {
 		frames = slices.DeleteFunc(frames, func(frame Frame) bool { return frame.Salt != header.Salt })
 	} else {

@@ -18,7 +18,8 @@ type yielder struct {
 	pauseEnd atomic.Pointer[time.Time] // nil before the first pause
 }
 
-// yield yields, except in a pause. It reports whether it has, within the tolerated time.
+// yield calls runtime.Gosched, unless the yielder is pausing. It reports whether it has yielded and
+// that took no longer than tolerated. A longer yield begins a pause.
 //
 // The clock of a testing/synctest bubble stands still during a yield, however long that is. So a yield
 // that takes no time begins a pause too, which ends when the clock advances.
