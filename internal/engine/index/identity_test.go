@@ -25,7 +25,9 @@ const indexPackage = "github.com/revkv/kv/internal/engine/index"
 
 // linksVersions are the files that may compare addresses. They see only planned and linked versions,
 // under the lock, or compare with the tombstone.
-var linksVersions = []string{"apply.go", "change.go", "copies.go", "evict.go", "follow.go", "hashtable.go", "packed.go", "revision_log.go"}
+var linksVersions = []string{
+	"apply.go", "change.go", "copies.go", "evict.go", "follow.go", "hashtable.go", "packed.go", "piles.go", "revision_log.go",
+}
 
 // A packed version has several addresses, so == would be wrong only in a large bucket.
 func TestVersionsAreNotComparedByAddress(t *testing.T) {
