@@ -5,11 +5,12 @@ import (
 	"reflect"
 )
 
-// misfit is a value that fits no Go type except those that can hold any JSON.
+// misfit is a JSON value that decodes only into Go types that accept any JSON, such as any.
 const misfit = `[false,{}]`
 
-// reads reports whether the codec reads a member of the stored document. It decodes the document with
-// misfit as the value of that member, which makes no difference only if the codec ignores the member.
+// reads reports whether the codec reads a member of the stored document. It replaces the member's
+// value by misfit, and decodes the document. The result is unchanged only if the codec ignores the
+// member.
 func (e Edit[T]) reads(member *node) (isRead bool) {
 	defer func() {
 		if recover() != nil { // an unmarshaler has asserted the type of the member
@@ -28,9 +29,9 @@ func (e Edit[T]) reads(member *node) (isRead bool) {
 // yields reports whether merged decodes to value, or to what a Get would return after a Put of value.
 // edited is the encoding of value.
 //
-// Equivalent values can differ, for example in the monotonic reading of a time, or because they retain
-// their input. So their encodings are compared too. Those do not show whether an omitted field is nil or
-// empty, which is the job of zeroCheck.
+// Equivalent values need not be deeply equal: a time.Time may have a monotonic clock reading, and a
+// type may retain the bytes that it was decoded from. So their encodings are compared too. An
+// encoding does not show whether an omitted field is nil or empty, so zeroCheck compares that.
 func (e Edit[T]) yields(merged, edited []byte, value T) bool {
 	got, err := e.codec.Decode(merged)
 	if err != nil {
@@ -57,8 +58,9 @@ func (e Edit[T]) encodeAlike(x, y T) bool {
 // A zeroCheck holds the pointers that it has followed, because a decoded value can have cycles.
 type zeroCheck map[uintptr]bool
 
-// agrees reports whether each encoded part of got is zero or not zero as it is in put or in value. A part
-// that put or value lacks is invalid, and counts as zero.
+// agrees reports whether, for each encoded field or element of got, IsZero gives the same result as
+// for its counterpart in put or in value. A missing counterpart is an invalid reflect.Value, and
+// counts as zero.
 func (seen zeroCheck) agrees(got, put, value reflect.Value) bool {
 	if !put.IsValid() {
 		put = reflect.Zero(got.Type())

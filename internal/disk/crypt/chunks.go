@@ -31,11 +31,12 @@ func additionalData(number int64, prefix uint32) []byte {
 // as long (BenchmarkKeyCost).
 const chunksPerWrite = 4
 
-// A sealer writes chunks. It holds back the latest one, which may be the last.
+// A sealer encrypts a stream in chunks. It buffers the latest chunk until more data follows,
+// because the final chunk needs lastFlag.
 type sealer struct {
 	aead          cipher.AEAD
 	w             io.Writer
-	number        int64 // of the chunk in plain
+	number        int64 // of the buffered chunk, s.plain
 	plain, sealed []byte
 	err           error // of a write; the chunks cannot be continued after it
 }
@@ -47,7 +48,7 @@ func (s *sealer) seal(plain []byte, flag uint32) {
 	s.sealed = s.aead.Seal(s.sealed, nil, plain, additionalData(s.number, prefix))
 }
 
-// last returns the chunk that is held back as the last one. It is valid until the next call.
+// last encrypts the buffered chunk as the final one. The result is valid until the next call.
 func (s *sealer) last() ([]byte, error) {
 	s.sealed = s.sealed[:0]
 	s.seal(s.plain, lastFlag)
@@ -74,8 +75,8 @@ func writeAll(w io.Writer, data []byte) error {
 	return err
 }
 
-// sealSome replaces s.sealed by the next chunks that more bytes follow, and returns how many bytes
-// of p they contain.
+// sealSome encrypts up to chunksPerWrite full chunks from s.plain and p into s.sealed, and returns
+// how many bytes of p it has consumed. It leaves at least one byte for the final chunk.
 func (s *sealer) sealSome(p []byte) (n int) {
 	s.sealed = s.sealed[:0]
 	for len(s.sealed) < chunksPerWrite*sealedLen && len(s.plain)+len(p)-n > chunkLen {

@@ -21,7 +21,8 @@ type file struct {
 	isOutdated bool    // see IsOutdated
 }
 
-// A writer knows which part of a keystream is spent.
+// A writer tracks which part of a keystream is spent: it has encrypted data, and must not encrypt
+// different data.
 type writer struct {
 	mu        sync.Mutex    // guards the fields below, and is held during a write
 	low, high int64         // the keystream is spent between these offsets
@@ -44,7 +45,8 @@ func IsWriteOnce(f vfs.File) bool {
 	return ok
 }
 
-// AllowRepeat lets the next write to a new file be repeated even if it succeeds.
+// AllowRepeat permits a retry of the next write to a new file, with the same bytes at the same
+// offset, even if that write succeeds.
 func AllowRepeat(to vfs.File) {
 	if f, ok := to.(*file); ok && f.writer != nil {
 		f.writer.mu.Lock()
@@ -53,14 +55,15 @@ func AllowRepeat(to vfs.File) {
 	}
 }
 
-// MinBlank is the length from which a read of stored zeros returns zeros. Preallocated zeros stay
-// zeros on the disk, because their encryption would publish the keystream of later appends.
-// Ciphertext of this length is all zeros with a probability of 2^-64.
+// MinBlank is the length of the shortest run of zeros on the disk that ReadAt recognizes as
+// unwritten, and returns without decrypting it. Preallocated zeros are not encrypted, because that
+// would reveal the keystream of later appends. Ciphertext of this length is all zeros with a
+// probability of 2^-64.
 const MinBlank = 8
 
 func isZeros(p []byte) bool { return len(p) == 0 || p[0] == 0 && bytes.Equal(p[1:], p[:len(p)-1]) }
 
-// ReadAt implements vfs.File. Unwritten bytes read as zeros only if the read has no others.
+// ReadAt implements vfs.File. Unwritten bytes read as zeros only if the entire range is unwritten.
 func (f *file) ReadAt(p []byte, off int64) (int, error) {
 	if f.unreadable != nil {
 		return 0, f.unreadable
@@ -119,7 +122,8 @@ func (f *file) WriteAt(p []byte, off int64) (n int, err error) {
 	return n, err
 }
 
-// A shifted file hides its header. It has all optional interfaces, and passes them on if it can.
+// A shifted file hides its header by adding its length to all offsets. It implements the optional
+// interfaces of package vfs, and delegates to the underlying file where that does too.
 type shifted struct {
 	vfs.File
 	start int64 // the length of the header
@@ -171,7 +175,7 @@ func (f *shifted) Release() {
 	}
 }
 
-// A mapped file takes the hints of a scan.
+// mapped is implemented by memory-mapped files, which accept read-ahead hints from a scan.
 type mapped interface {
 	Prefetch(off int64, n int)
 	Touch(off int64)

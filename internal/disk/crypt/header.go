@@ -37,7 +37,7 @@ func (r *ring) currentKey() Key {
 	if r.current != nil || r.isPending {
 		return r.current
 	}
-	if b, found := r.present(); found { // a reader can leave a note, such as the path of its repository
+	if b, found := r.present(); found { // readers create files too, such as one with the repository's path
 		return b.data[0]
 	}
 	return nil

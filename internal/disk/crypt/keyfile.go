@@ -25,7 +25,7 @@ func ReadSecrets(path string) (secrets [][]byte, _ error) {
 		return nil, fmt.Errorf("cannot be read: %w", err)
 	case strings.HasPrefix(text, "\xff\xfe"), strings.HasPrefix(text, "\xfe\xff"), isUTF16(text):
 		return nil, fmt.Errorf("%s is in UTF-16: save it as ASCII", path)
-	case strings.Contains(text, "\ufeff"): // a change of the key moves the first line down
+	case strings.Contains(text, "\ufeff"): // not only at the start: a new key may have been prepended
 		return nil, fmt.Errorf("%s has a byte order mark: save it as ASCII", path)
 	}
 	invalid := fmt.Errorf("%s must have a random key of 64 hexadecimal digits in each line, as from: openssl rand -hex 32", path)

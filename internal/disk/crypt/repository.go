@@ -12,8 +12,9 @@ import (
 	"github.com/revkv/kv/store/filestore/vfs"
 )
 
-// Repository returns the file system of a resolved repository. It changes nothing. If there are
-// points, they must be encrypted exactly if there are keys.
+// Repository returns the file system of a backup repository, whose path is resolved. It changes
+// nothing. If the repository has restore points, it fails if they are encrypted and there are no
+// keys, or the reverse.
 func Repository(fsys vfs.FS, root string, keys Keys, hasPoints bool) (vfs.FS, error) {
 	if keys == nil {
 		names, err := KeyFiles(fsys, root)
@@ -38,11 +39,12 @@ func Repository(fsys vfs.FS, root string, keys Keys, hasPoints bool) (vfs.FS, er
 // A repositoryFS encrypts and authenticates every file of a repository.
 type repositoryFS struct{ *ring }
 
-// PointVersion is the version of points that the footer of an encrypted file states.
+// PointVersion is the format version in the footer of an encrypted restore point.
 const PointVersion = 3
 
-// footer ends each file. It is that of an empty point of PointVersion, so that a release without
-// encryption neither reports corruption, nor continues the repository in plaintext.
+// footer ends each file in plaintext. It imitates the footer of an empty restore point of
+// PointVersion. A release without encryption then sees a newer format, so it neither reports
+// corruption nor adds plaintext to the repository.
 var footer = append(appendChecksum(binary.LittleEndian.AppendUint32(make([]byte, 4), PointVersion)), "revkvpnt"...)
 
 // OpenWrite implements vfs.FS.
@@ -102,7 +104,8 @@ func (r repositoryFS) chunksOf(f vfs.File, name string) (*chunkFile, error) {
 	return newChunkFile(data.gcm(salt, forPoint), name, f, headerLen, end), nil
 }
 
-// A newPoint is written from the beginning, and is complete after each Sync.
+// A newPoint is a restore point that is being written sequentially. Each Sync leaves a complete
+// file.
 type newPoint struct {
 	vfs.File
 	chunks sealer

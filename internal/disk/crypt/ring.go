@@ -17,12 +17,12 @@ import (
 	"github.com/revkv/kv/store/filestore/vfs"
 )
 
-// A key file holds a wrapped bundle, and exists twice. It is named by the IDs of its first data key
-// and of the user's key, so a change of the key adds and removes files, but modifies none.
+// A key file holds a wrapped bundle, and is stored in two copies. Its name has the IDs of its first
+// data key and of the user's key, so a key change adds and removes files, but modifies none.
 const (
 	keySuffix  = ".key"
 	copySuffix = ".copy" + keySuffix
-	ringSuffix = ".ring" // hides a bundle with a history from earlier releases, which would call it corrupt
+	ringSuffix = ".ring" // for hasHistory: earlier releases skip this name, and would find the file corrupt
 	idDigits   = 2 * idLen
 )
 
@@ -56,8 +56,8 @@ func KeyFiles(fsys vfs.FS, root string) ([]string, error) {
 	return slices.DeleteFunc(names, func(name string) bool { return !IsKeyFile(name) }), err
 }
 
-// A ring holds the keys of a directory or a repository. It has several bundles only during a change
-// of the key, or if files from several times or places were copied to one.
+// A ring holds the keys of a directory or a repository. It has several bundles only during a key
+// change, or if key files of different ages or origins were copied into the directory.
 type ring struct {
 	vfs.FS
 	root  string
@@ -65,12 +65,12 @@ type ring struct {
 	owner owner
 
 	owning ctxsync.Mutex // is held while key files are written, and guards notice; taken before mu
-	notice string        // for the user, once the key files are in order
+	notice string        // reported to the user once the key files are durable
 
 	mu        sync.Mutex        // guards the fields below, and is not held during I/O
 	bundles   map[string]bundle // all that it has opened, by their stems
 	data      map[string]Key    // their data keys, by ID
-	earlier   map[string]bool   // the IDs of the data keys that a bundle has after its first one
+	earlier   map[string]bool   // the IDs of the data keys that a key change has superseded
 	retired   map[string]bool   // the IDs of the user's keys that any key file has retired
 	current   Key               // the data key for new files; nil in a reader, and while isPending
 	isPending bool              // the disk was too full for the key files
@@ -93,11 +93,12 @@ type keyFile struct {
 func (f keyFile) isOpen() bool    { return f.err == nil }
 func (f keyFile) isForeign() bool { return errors.Is(f.err, store.ErrEncryptionKey) }
 
-// isAhead reports whether a change of the key has written the file, and the user lacks the new key.
+// isAhead reports whether the file results from a key change to a key that the user has not
+// supplied.
 func (f keyFile) isAhead() bool { return f.isForeign() && len(f.retired) > 0 }
 
-// read reads the key files, and adds them to the ring. It omits those of other owners: a
-// repository that is mistaken for a directory is not corrupt, and has no other key.
+// read reads the key files, and adds them to the ring. It skips those of another kind of owner, so
+// that opening a repository as a directory reports neither corruption nor a wrong key.
 func (r *ring) read() ([]keyFile, error) {
 	const attempts = 3 // a writer that changes the key removes two files
 	var files []keyFile
@@ -148,7 +149,7 @@ func (r *ring) add(b bundle) {
 	}
 }
 
-// heads returns the bundles that no change has replaced. r.mu is held.
+// heads returns the bundles that no key change has superseded. r.mu is held.
 func (r *ring) heads() (heads []bundle) {
 	for _, stem := range slices.Sorted(maps.Keys(r.bundles)) {
 		if !r.earlier[dataID(stem)] {
@@ -158,7 +159,8 @@ func (r *ring) heads() (heads []bundle) {
 	return heads
 }
 
-// present returns the first head whose key is not retired. r.mu is held.
+// present returns the bundle in use: the first of heads whose user key is not retired. r.mu is
+// held.
 func (r *ring) present() (_ bundle, found bool) {
 	for _, b := range r.heads() {
 		if !r.retired[b.user.id()] {
@@ -282,7 +284,7 @@ func KeyID(fsys vfs.FS) string {
 	if b, found := r.present(); found {
 		return b.user.id()
 	}
-	if heads := r.heads(); len(heads) > 0 { // the user has only a retired key, and its files
+	if heads := r.heads(); len(heads) > 0 { // only old key files could be opened, with a retired key
 		return heads[0].user.id()
 	}
 	return ""

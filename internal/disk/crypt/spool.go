@@ -7,8 +7,8 @@ import (
 	"github.com/revkv/kv/store/filestore/vfs"
 )
 
-// ForTemporaryDir returns a random key, or nil for nil. The first key of the user may be a retired one,
-// which a new directory cannot know.
+// ForTemporaryDir returns a random key for a temporary directory, or nil if keys is nil. The user's
+// first key may be retired, and a new directory has no key files that would say so.
 func (keys *UserKeys) ForTemporaryDir() Keys {
 	if keys == nil {
 		return nil

@@ -29,7 +29,8 @@ type bundle struct {
 	retired []string // the IDs of keys that must not wrap it again
 }
 
-// hasHistory reports whether a bundle needs the format that begins with ringMagic.
+// hasHistory reports whether a bundle has earlier data keys or retired user keys. It then needs the
+// format that begins with ringMagic.
 func (b bundle) hasHistory() bool { return len(b.data) > 1 || len(b.retired) > 0 }
 
 const (
@@ -38,8 +39,9 @@ const (
 	countLen      = 4
 )
 
-// wrap returns a header, the sealed data keys, and a checksum, which tells corruption from a wrong
-// key. The header has the retired keys, so that a writer that has only one of those can see it.
+// wrap returns a header, the encrypted data keys, and a checksum, which distinguishes corruption
+// from a wrong key. The header lists the IDs of the retired keys in plaintext, so that a writer
+// that has only a retired key can detect that.
 func (b bundle) wrap(o owner) []byte {
 	header := []byte(magic)
 	if b.hasHistory() {
@@ -89,7 +91,7 @@ func (keys *UserKeys) unwrap(name string, wrapped []byte, want owner) (bundle, e
 	}
 	for _, user := range keys.list {
 		aead := user.gcm(nil, forWrap)
-		for _, o := range []owner{ofDirectory, ofRepository, ofArchive} { // or the user's key would be blamed
+		for _, o := range []owner{ofDirectory, ofRepository, ofArchive} { // so that a wrong owner is not reported as a wrong key
 			secrets, err := aead.Open(nil, nil, sealed, o.additionalData(header))
 			if err != nil {
 				continue
