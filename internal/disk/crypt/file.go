@@ -38,9 +38,9 @@ type write struct {
 	sum [sha256.Size]byte
 }
 
-// IsWriteOnce reports whether each byte of a file can be written only once, even after Truncate.
-// Only zeros can replace it, and only a failed write can be repeated.
-func IsWriteOnce(f vfs.File) bool {
+// IsEncrypted reports whether a file is encrypted. Each of its bytes can then be written only once,
+// even after Truncate. Only zeros can replace it, and only a failed write can be repeated.
+func IsEncrypted(f vfs.File) bool {
 	_, ok := f.(*file)
 	return ok
 }

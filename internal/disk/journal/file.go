@@ -161,7 +161,7 @@ func (f *file) commit() (inDoubt bool, err error) {
 	// A partial write can still leave a complete group. The preallocated space is zeros, so that
 	// happens if only zeros were left to write. In an encrypted file, a few unwritten bytes of
 	// ciphertext can be zeros by chance.
-	isComplete := len(bytes.TrimLeft(group[n:], "\x00")) == 0 || crypt.IsWriteOnce(f.File) && len(group)-n < crypt.MinBlank
+	isComplete := len(bytes.TrimLeft(group[n:], "\x00")) == 0 || crypt.IsEncrypted(f.File) && len(group)-n < crypt.MinBlank
 	return f.rollBack() != nil && isComplete, err
 }
 

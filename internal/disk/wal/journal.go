@@ -52,7 +52,7 @@ func (l *Log) commitShared(seg *segment, frame []byte) error {
 
 // erase is rollBack for a frame in a file that cannot be reopened. The next append truncates it.
 func (s *segment) erase(size int, cause error) error {
-	s.spent = s.encrypted
+	s.writes.noteFailure()
 	s.appendInDoubt = true
 	s.needsTruncate = true
 	s.allocated = allocationStopped

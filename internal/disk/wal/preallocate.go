@@ -3,7 +3,6 @@ package wal
 import (
 	"math"
 
-	"github.com/revkv/kv/internal/disk/crypt"
 	"github.com/revkv/kv/internal/disk/fsutil"
 	"github.com/revkv/kv/store/filestore/vfs"
 )
@@ -20,16 +19,13 @@ var zeros [allocationStep]byte
 
 // needsPreallocation reports whether frames that end at an offset outgrow the preallocated space.
 func (s *segment) needsPreallocation(end int64) bool {
-	if s.encrypted { // fewer zeros would read as a torn tail
-		end += crypt.MinBlank
-	}
-	return s.preallocates && end > s.allocated
+	return s.preallocates && end+s.writes.minPadding() > s.allocated
 }
 
 // preallocate extends the file, whose frames reach up to end. A small file doubles.
 func (s *segment) preallocate(end int64) {
 	from, to := end, end+min(end, allocationStep)
-	if s.encrypted { // a few zeros can be left
+	if s.writes.minPadding() > 0 { // some of the previous zeros can be left
 		from = max(from, s.fileSize.Load())
 	}
 	if s.extend(from, to) == nil {
@@ -37,10 +33,10 @@ func (s *segment) preallocate(end int64) {
 	}
 }
 
-// claimSpace makes an encrypted file long enough for a frame before that is written. A full disk
-// then usually fails this call, and not the write, after which the segment would have to be copied.
+// claimSpace extends the file before a frame is written, if a failed write would make a copy of the
+// segment necessary. A full disk then usually fails this call, and not the write.
 func (s *segment) claimSpace(end int64) error {
-	if !s.encrypted || !s.preallocates || end <= s.fileSize.Load() {
+	if !s.writes.failureNeedsCopy() || !s.preallocates || end <= s.fileSize.Load() {
 		return nil
 	}
 	if err := s.extend(s.fileSize.Load(), end); fsutil.IsFull(err) {

@@ -16,7 +16,7 @@ import (
 func (f *SnapshotFile) CopyTo(w io.Writer) error {
 	frames := &format.Scanner{Reader: &format.Reader{Name: f.seg.name, File: f.seg.file, Size: f.end}, Salt: f.seg.Salt}
 	out := &relay{file: f.seg.file, frames: frames, w: w}
-	if crypt.IsWriteOnce(f.seg.file) {
+	if crypt.IsEncrypted(f.seg.file) {
 		frames.File = out
 	}
 	if err := f.verify(frames); err != nil && out.err == nil {
