@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv/internal/disk/fsutil"
 	"github.com/revkv/kv/internal/disk/reserve"
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
@@ -121,4 +122,45 @@ func TestReserveGrowsWheneverTheActiveSegmentHasDoubled(t *testing.T) {
 			require.NoError(t, l.Compact(t.Context())) // shrinks the reserve
 		}
 	})
+}
+
+// An attempt to start a segment or to compact releases the reserve and refills it, so there is
+// always something to lend again.
+func TestMarkerThatNeverFitsIsRejected(t *testing.T) {
+	const directories = 2
+	// The reserve has two files, so one too many leaves too few for a segment and a manifest.
+	tooManyFiles := func(d *testDisk) { d.SetQuota(crashfs.Quota{Files: len(d.Files()) + directories - 1}) }
+	withHeaders := markersOf(3, 1)
+	withHeaders[0].Operation |= store.HasHeaders
+	withHeaders[0].Value = []byte("\r\n")
+	for name, c := range map[string]struct {
+		limit   func(*testDisk)
+		reopens bool
+		recs    []store.Record
+	}{
+		"no file for the first segment":    {tooManyFiles, true, markersOf(3, 1)},
+		"no file for a higher version":     {tooManyFiles, false, withHeaders},
+		"more markers than the disk holds": {(*testDisk).fill, false, markersOf(3, 500)},
+	} {
+		runInBubble(t, name, func(t *testing.T) {
+			l, disk := logWithReserve(t)
+			require.NoError(t, commit(l, paddedRecord(2, 1000), 2))
+			if c.reopens {
+				require.NoError(t, l.Close())
+				l, _ = loadLog(t, l.env)
+				require.NoError(t, l.Recover(true))
+			}
+			c.limit(disk)
+			const maxCalls = 10_000
+			disk.StopAt(disk.Calls() + maxCalls) // ends an endless loop with another error
+
+			err := commit(l, c.recs, 1)
+
+			require.NotErrorIs(t, err, crashfs.ErrPowerCut)
+			require.True(t, fsutil.IsFull(err), "%v", err)
+			disk.SetQuota(crashfs.Quota{})
+			disk.SetCapacity(-1)
+			require.NoError(t, commit(l, c.recs, 1))
+		})
+	}
 }
