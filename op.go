@@ -2,6 +2,7 @@ package kv
 
 import (
 	"time"
+	"unsafe"
 )
 
 // opKind is the method that an Op stands for.
@@ -116,3 +117,6 @@ func (op *Op) expectsRevisionZero() bool {
 }
 
 func (op *Op) isMarker() bool { return op.kind == opDelete || op.kind == opPurge }
+
+// bytesOf returns the bytes of a string without copying them. Writes never modify a value.
+func bytesOf(s string) []byte { return unsafe.Slice(unsafe.StringData(s), len(s)) }

@@ -3,19 +3,15 @@ package kv
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
-	"iter"
 	"maps"
 	"slices"
 	"time"
 
 	"github.com/revkv/kv/internal/base/header"
-	"github.com/revkv/kv/internal/base/subject"
-	"github.com/revkv/kv/internal/database"
+	"github.com/revkv/kv/internal/database/compare"
 	"github.com/revkv/kv/internal/engine"
 	"github.com/revkv/kv/internal/engine/rule"
-	"github.com/revkv/kv/internal/engine/shred"
 	"github.com/revkv/kv/store"
 )
 
@@ -287,16 +283,14 @@ func (b *Bucket) RevertAll(ctx context.Context, pattern string, revision uint64,
 //
 // If old is a partial replica, ChangesFrom omits the keys that the replica does not follow.
 func (b *Bucket) ChangesFrom(ctx context.Context, pattern string, old *Bucket, opts ...ListOption) ([]Change, error) {
-	return b.inner().changesFrom(ctx, pattern, old, omissions{renewed: func(string) {}, shredded: func(string) {}}, opts)
+	return b.inner().changesFrom(ctx, pattern, old, func(string) {}, func(string) {}, opts)
 }
 
-// omissions get the keys whose earlier state a comparison does not take from the old bucket.
-type omissions struct {
-	renewed  func(key string) // see comparison.isRenewed
-	shredded func(key string)
-}
-
-func (b *innerBucket) changesFrom(ctx context.Context, pattern string, old *Bucket, omitted omissions, opts []ListOption) ([]Change, error) {
+// changesFrom also reports each key that it omits because the old value has expired, and each whose old
+// value was shredded.
+func (b *innerBucket) changesFrom(
+	ctx context.Context, pattern string, old *Bucket, onRenewed, onShredded func(key string), opts []ListOption,
+) ([]Change, error) {
 	const op = "list changes"
 	if old == nil {
 		return nil, &OptionError{Op: op, Option: "old", Reason: "is nil"}
@@ -321,39 +315,29 @@ func (b *innerBucket) changesFrom(ctx context.Context, pattern string, old *Buck
 	if err != nil {
 		return nil, err
 	}
-	c := comparison{before: before, now: now, known: known, absences: old.local.Absences(before.view), omitted: omitted}
-	c.shredded = b.shreddedIn(old)
-	return c.changes(ctx)
-}
-
-// A comparison merges the listings of two buckets.
-type comparison struct {
-	before, now *listing
-	known       []subject.Pattern  // see innerBucket.knownKeys
-	absences    *database.Absences // of the old bucket
-	shredded    *shred.Filter      // of the old bucket
-	omitted     omissions
-}
-
-func (c *comparison) changes(ctx context.Context) ([]Change, error) {
+	c := &compare.Comparison{
+		Before: before.compared(), Now: now.compared(),
+		Known: known, Absences: old.local.Absences(before.view), Shredded: b.shreddedIn(old), OnShredded: onShredded,
+	}
 	var changes []Change
-	for before, now := range c.pairs() {
-		if err := ctx.Err(); err != nil {
-			return nil, err
-		}
-		change, changed, err := c.compare(ctx, before, now)
+	for p := range c.Pairs(ctx) {
+		change, changed, err := b.changeFrom(old, p)
 		if err != nil {
 			return nil, err
 		}
 		if !changed {
 			continue
 		}
+		if change.Before.Operation != Put && !p.Shredded && c.IsRenewed(p.Key, !change.Now.Expires.IsZero()) {
+			onRenewed(p.Key)
+			continue
+		}
 		changes = append(changes, change)
-		if len(changes) == c.now.limit {
+		if len(changes) == now.limit {
 			break
 		}
 	}
-	for _, l := range []*listing{c.now, c.before} { // one that was cut short looks like missing keys
+	for _, l := range []*listing{now, before} { // one that was cut short looks like missing keys
 		if err := l.end(ctx); err != nil {
 			return nil, err
 		}
@@ -361,134 +345,31 @@ func (c *comparison) changes(ctx context.Context) ([]Change, error) {
 	return changes, nil
 }
 
-// A listed is a version of a listing. Its value is nil unless that has been read already.
-type listed struct {
-	*engine.Version
-	value []byte
+func (l *listing) compared() compare.Listing {
+	return compare.Listing{View: l.view, Keys: &l.keys, OnePass: l.b.db.onePass}
 }
 
-// pairs yields the versions of each key that has a value in either listing. The other one is nil.
-// Both are valid until the next pair.
-func (c *comparison) pairs() iter.Seq2[listed, listed] {
-	return func(yield func(before, now listed) bool) {
-		nextBefore, stopBefore := iter.Pull(c.before.compared)
-		defer stopBefore()
-		nextNow, stopNow := iter.Pull(c.now.compared)
-		defer stopNow()
-		before, hasBefore := nextBefore()
-		now, hasNow := nextNow()
-		for more := true; more && (hasBefore || hasNow); {
-			switch {
-			case hasBefore && hasNow && before.Key == now.Key:
-				more = yield(before, now)
-				before, hasBefore = nextBefore()
-				now, hasNow = nextNow()
-			case !hasNow || hasBefore && (before.Key < now.Key) != c.now.reverse:
-				more = yield(before, listed{})
-				before, hasBefore = nextBefore()
-			default:
-				more = yield(listed{}, now)
-				now, hasNow = nextNow()
-			}
-		}
-	}
-}
-
-// compared yields the versions of one side of a comparison.
-func (l *listing) compared(yield func(listed) bool) {
-	if l.b.db.onePass {
-		l.view.ListWithValues(&l.keys)(func(v *engine.Version, value []byte) bool { return yield(listed{v, value}) })
-		return
-	}
-	l.view.Borrow(&l.keys, true, nil)(func(v *engine.Version) bool { return yield(listed{Version: v}) })
-}
-
-// compare returns the change between a pair of versions.
-func (c *comparison) compare(ctx context.Context, before, now listed) (change Change, changed bool, err error) {
-	key := keyOfEither(before.Version, now.Version)
-	if !slices.ContainsFunc(c.known, func(p subject.Pattern) bool { return p.Match(key) }) {
-		return Change{}, false, nil
-	}
-	var deadline int64
-	change.Before, deadline, err = c.before.state(key, before)
+// changeFrom is change for a key whose earlier state is in another bucket.
+func (b *innerBucket) changeFrom(old *Bucket, p compare.Pair) (c Change, changed bool, err error) {
+	deadline, err := old.inner().readState(&c.Before, p.Key, p.Before)
 	if err != nil {
 		return Change{}, false, err
 	}
-	isShredded := before.Version != nil && c.shredded.Covers(key, before.Revision, before.Created)
-	if isShredded {
-		c.omitted.shredded(key)
-		if now.Version == nil {
-			return Change{}, false, nil
-		}
-		change.Before, deadline = c.before.b.absent(key), 0
-	}
-	change.Deadline = timeAt(deadline)
-	change.Now, deadline, err = c.now.state(key, now)
-	if err != nil || change.isSame(deadline) {
-		return Change{}, false, err
-	}
-	if change.Before.Operation != Put && !isShredded && c.isRenewed(change.Now) {
-		c.omitted.renewed(key)
-		return Change{}, false, nil
-	}
-	return change, true, nil
+	c.Deadline = timeAt(deadline)
+	deadline, err = b.readState(&c.Now, p.Key, p.Now)
+	return c, !c.isSame(deadline), err
 }
 
-// isRenewed reports whether a present value counts as the successor of an expired one, given that
-// its key has no value in the old bucket. In doubt, a value that expires does.
-func (c *comparison) isRenewed(now Entry) bool {
-	switch c.absences.Of(now.Key) {
-	case database.Expired:
-		return true
-	case database.MaybeExpired:
-		return !now.Expires.IsZero()
+// readState fills in the entry for the state of a key, and returns its own deadline.
+func (b *innerBucket) readState(e *Entry, key string, s compare.State) (deadline int64, err error) {
+	switch {
+	case s.Version == nil:
+		*e = b.absent(key)
+		return 0, nil
+	case s.Value != nil:
+		b.fill(e, s.Version, s.Value)
+	default:
+		_, err = b.read(e, s.Version, false)
 	}
-	return false
-}
-
-func keyOfEither(a, b *engine.Version) string {
-	if a != nil {
-		return a.Key
-	}
-	return b.Key
-}
-
-// state returns the entry of a key and its own deadline, given its listed value or nil.
-func (l *listing) state(key string, found listed) (e Entry, deadline int64, err error) {
-	v := found.Version
-	if found.value != nil {
-		l.b.fill(&e, v, found.value)
-		return e, l.b.engine.Deadline(v), nil
-	}
-	if v == nil {
-		v = l.view.Newest(key) // a marker
-	}
-	if v == nil {
-		return l.b.absent(key), 0, nil
-	}
-	_, err = l.b.read(&e, v, false)
-	return e, l.b.engine.Deadline(v), err
-}
-
-// knownKeys returns the patterns of the keys whose state a bucket knows: all, unless natskv has
-// recorded in the source of a replica that it is partial.
-func (b *innerBucket) knownKeys(op string) ([]subject.Pattern, error) {
-	var source struct {
-		Only []string `json:"only"`
-	}
-	if data := b.local.Source(); data != nil {
-		_ = json.Unmarshal(*data, &source) // other adapters can have other formats
-	}
-	if len(source.Only) == 0 {
-		return []subject.Pattern{subject.All}, nil
-	}
-	patterns := make([]subject.Pattern, len(source.Only))
-	for i, text := range source.Only {
-		p, err := parsePattern(op, text, true)
-		if err != nil {
-			return nil, err
-		}
-		patterns[i] = p
-	}
-	return patterns, nil
+	return b.engine.Deadline(s.Version), err
 }
