@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"context"
 	"fmt"
 	"iter"
 	"testing"
@@ -97,14 +98,18 @@ func BenchmarkStorm(b *testing.B) {
 			_, err = bucket.Load(b.Context(), numbered(keys))
 			require.NoError(b, err)
 			cfg := bucket.Config()
-			cfg.TTL = time.Nanosecond
+			cfg.TTL = time.Millisecond
+			ctx, stop := context.WithCancel(b.Context())
 			done := make(chan error, 1)
 			go func() {
-				_, err := db.UpdateBucket(b.Context(), cfg)
+				_, err := db.UpdateBucket(ctx, cfg)
+				if err != nil {
+					stop() // no key will expire
+				}
 				done <- err
 			}()
 			slowest := time.Duration(0)
-			for left := keys; left > 1; {
+			for left := keys; left > 1 && ctx.Err() == nil; {
 				began := time.Now()
 				_, err := bucket.Put(b.Context(), "hot", nil)
 				require.NoError(b, err)
@@ -114,8 +119,9 @@ func BenchmarkStorm(b *testing.B) {
 				left = status.Values
 			}
 			require.NoError(b, <-done)
+			stop()
 			require.NoError(b, db.Close())
-			b.ReportMetric(slowest.Seconds()*1000, "slowest-ms")
+			b.ReportMetric(float64(slowest), "slowest-ns")
 		}
 	})
 }
