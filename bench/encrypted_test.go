@@ -19,13 +19,13 @@ import (
 // BenchmarkEncrypted reports the CPU time of engines with and without a key, in the page cache.
 func BenchmarkEncrypted(b *testing.B) {
 	data := newDataset(size(200_000))
-	ops := size(50_000)
+	warmUp, ops := size(50_000), size(200_000)
 	each(b, []string{"kv", "kv-encrypted", "badger", "badger-encrypted"}, func(b *testing.B, engine string) {
 		t := openFiles(b, engine, data)
 		require.NoError(b, t.reopen(t.options))
 		measure := func(name string, work func(*trial, *worker) error) {
 			b.Run(name, func(b *testing.B) {
-				require.NoError(b, t.share(1, ops, work))
+				require.NoError(b, t.share(1, warmUp, work))
 				runtime.GC()
 				began := cpuTime()
 				for b.Loop() {
@@ -43,21 +43,24 @@ func BenchmarkEncrypted(b *testing.B) {
 // BenchmarkKeyCost reports by which factor a key multiplies revkv's CPU time. It alternates between
 // two databases, and takes the median of the ratios, so that the load of the machine affects both.
 func BenchmarkKeyCost(b *testing.B) {
+	pairs := max(size(7), 2) // in each iteration, because a single ratio is mostly noise
 	data := newDataset(size(200_000))
 	trials := [2]*trial{openFiles(b, "kv", data), openFiles(b, "kv-encrypted", data)}
 	compare := func(name string, job func(*trial) error) {
 		b.Run("engine=kv/"+name, func(b *testing.B) {
 			var ratios []float64
 			for b.Loop() {
-				var spent [2]time.Duration
-				for turn := range trials {
-					i := (turn + len(ratios)) % len(trials)
-					runtime.GC()
-					began := cpuTime()
-					require.NoError(b, job(trials[i]))
-					spent[i] = max(cpuTime()-began, 1)
+				for range pairs {
+					var spent [2]time.Duration
+					for turn := range trials {
+						i := (turn + len(ratios)) % len(trials)
+						runtime.GC()
+						began := cpuTime()
+						require.NoError(b, job(trials[i]))
+						spent[i] = max(cpuTime()-began, 1)
+					}
+					ratios = append(ratios, float64(spent[1])/float64(spent[0]))
 				}
-				ratios = append(ratios, float64(spent[1])/float64(spent[0]))
 			}
 			slices.Sort(ratios)
 			b.ReportMetric(ratios[len(ratios)/2], "encrypted/plain")

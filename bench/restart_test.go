@@ -15,19 +15,21 @@ import (
 // key, and lists a hundred. The time is elapsed, and the CPU time is reported besides. The sort of the
 // other keys continues in the background, and cpu-ns/all includes it with a listing of all keys.
 func BenchmarkRestart(b *testing.B) {
-	sizes := []int{size(200_000), size(1_000_000)}
+	benchmarkRestarts(b, "200k", 200_000)
+	benchmarkRestarts(b, "1M", 1_000_000)
 	if *huge {
-		sizes = append(sizes, size(10_000_000))
+		benchmarkRestarts(b, "10M", 10_000_000)
 	}
-	for _, keys := range sizes {
-		for _, s := range []shape{
-			{name: "plain", history: 1, revisions: 1},
-			{name: "ttl", history: 5, revisions: 3, options: []kv.PutOption{kv.KeyTTL(24 * time.Hour)}},
-		} {
-			b.Run(fmt.Sprintf("keys=%d/shape=%s/engine=kv", keys, s.name), func(b *testing.B) {
-				benchmarkRestart(b, s, keys)
-			})
-		}
+}
+
+func benchmarkRestarts(b *testing.B, label string, keys int) {
+	for _, s := range []shape{
+		{name: "plain", history: 1, revisions: 1},
+		{name: "ttl", history: 5, revisions: 3, options: []kv.PutOption{kv.KeyTTL(24 * time.Hour)}},
+	} {
+		b.Run(fmt.Sprintf("keys=%s/shape=%s/engine=kv", label, s.name), func(b *testing.B) {
+			benchmarkRestart(b, s, size(keys))
+		})
 	}
 }
 

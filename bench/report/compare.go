@@ -41,6 +41,7 @@ var summarized = []selection{
 	{"Fsync of 1 ms: transactions on 2 keys, 64 writers", "Transact/engine=kv/sync=1ms/accounts=2/goroutines=64"},
 	{"Fsync of 1 ms: Edit of one key, 64 writers", "Edit/engine=kv/sync=1ms/goroutines=64"},
 	{"Open 200,000 records and build two indexes, in CPU time", "Index/engine=kv/op=start"},
+	{"The same with a group for each record", "UniqueIndex/engine=kv/op=start"},
 	{"Find 20 records by an index, in CPU time", "Index/engine=kv/op=query"},
 	{"Put a record and find the first of an index, in CPU time", "Index/engine=kv/op=write"},
 	{"Open 200,000 keys, get one, close", "Short/engine=kv/keys=200k/run=get"},
