@@ -27,6 +27,14 @@ type serviceSettings struct {
 	Short  bool
 }
 
+// open opens the engine of the service, which can be the control.
+func (s serviceSettings) open(o options) (engine, error) {
+	if s.Engine == controlEngine {
+		return control{}, nil
+	}
+	return engines[s.Engine](o)
+}
+
 func TestMain(m *testing.M) {
 	var err error
 	switch {
@@ -44,15 +52,12 @@ func TestMain(m *testing.M) {
 
 // runService prints its address, and another line when the measurement has lasted long enough. It
 // serves until its input ends. Its heap holds only the engine and the connections.
-func runService(settings string) (err error) {
+func runService(settings string) error {
 	var s serviceSettings
 	if err := json.Unmarshal([]byte(settings), &s); err != nil {
 		return err
 	}
-	var e engine = control{}
-	if s.Engine != controlEngine {
-		e, err = engines[s.Engine](options{dir: s.Dir, sync: s.Sync, writers: serviceConnections})
-	}
+	e, err := s.open(options{dir: s.Dir, sync: s.Sync, writers: serviceConnections})
 	if err != nil {
 		return err
 	}

@@ -59,13 +59,12 @@ func reportPercentiles(b *testing.B, latencies []time.Duration) {
 // measureService fills a directory, sends requests to its service, and verifies it. It returns the
 // latencies after some requests of warm-up.
 func measureService(tb testing.TB, s serviceSettings, keys, warmUp int) []time.Duration {
-	filler := s.Engine
-	if filler == controlEngine { // which ignores the directory
-		filler = "kv"
-	}
-	d, err := newDriver(engines[filler], options{dir: s.Dir, sync: syncNever}, keys)
+	d, err := newDriver(s.open, options{dir: s.Dir, sync: syncNever}, keys)
 	require.NoError(tb, err)
-	require.NoError(tb, d.trial.finish())
+	hasData := s.Engine != controlEngine
+	if hasData {
+		require.NoError(tb, d.trial.finish())
+	}
 	requests := d.prepare(coreWorkloads[0], size(drawnRequests))
 	debug.FreeOSMemory()
 	defer debug.SetGCPercent(debug.SetGCPercent(-1)) // a collection of the client would count as latency
@@ -85,8 +84,10 @@ func measureService(tb testing.TB, s serviceSettings, keys, warmUp int) []time.D
 	})
 	require.NoError(tb, err)
 	require.NoError(tb, service.stop())
-	require.NoError(tb, d.reopen(d.options))
-	require.NoError(tb, d.finish())
+	if hasData {
+		require.NoError(tb, d.reopen(d.options))
+		require.NoError(tb, d.finish())
+	}
 	return latencies[warmUp:]
 }
 
