@@ -37,10 +37,10 @@ func TestLanguages(t *testing.T) {
 			return []string{program}
 		},
 		"Python": func(t *testing.T, dir string) []string {
-			return python(t, dir, "established.py", "nats-py==2.15.0")
+			return python(t, dir, "established.py", "nats-py==2.17.0")
 		},
 		"newer Python": func(t *testing.T, dir string) []string {
-			return python(t, dir, "newer.py", "nats-core[nkeys]==0.2.0", "nats-jetstream==0.3.0", "nats-key-value==0.1.0")
+			return python(t, dir, "newer.py", "nats-core[nkeys]==0.3.0", "nats-jetstream==0.3.0", "nats-key-value==0.1.0")
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
