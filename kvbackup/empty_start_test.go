@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/disk/dirlock"
 	"github.com/revkv/kv/kvbackup"
 )
 
@@ -93,6 +94,20 @@ func TestStartAcceptsADatabaseThatHasLostNothing(t *testing.T) {
 			require.NoError(t, err)
 			return db, repo
 		},
+		"refilled by an operator": func(t *testing.T) (*kv.DB, string) {
+			repo, dir := savedShop(t), t.TempDir()
+			time.Sleep(time.Second)
+			db := openWith(t, kv.Open, dir)
+			setPrice(t, createBucket(t, db, "shop"), "0")
+			require.NoError(t, os.WriteFile(filepath.Join(dir, dirlock.RefilledNote), nil, 0o644))
+			return db, repo
+		},
+		"the repository has no keys": func(t *testing.T) (*kv.DB, string) {
+			db, _ := openShop(t)
+			repo := t.TempDir()
+			require.NoError(t, startAndClose(t, db, repo))
+			return openWith(t, kv.Open, t.TempDir()), repo
+		},
 		"older than the last point": func(t *testing.T) (*kv.DB, string) {
 			return laterShop(t), savedShop(t)
 		},
@@ -169,6 +184,12 @@ func TestStartRejectsANewDatabaseWithOnlyDefaults(t *testing.T) {
 	for name, extend := range map[string]func(*testing.T, *kv.DB){
 		"the same key":     func(*testing.T, *kv.DB) {},
 		"beside a replica": func(t *testing.T, db *kv.DB) { addReplica(t, db, "rates") },
+		"beside an empty import": func(t *testing.T, db *kv.DB) {
+			var export bytes.Buffer
+			require.NoError(t, createBucket(t, kv.New(), "rates").Export(t.Context(), &export))
+			_, err := db.Import(t.Context(), &export)
+			require.NoError(t, err)
+		},
 		"more keys than the point": func(t *testing.T, db *kv.DB) {
 			shop, err := db.Bucket(t.Context(), "shop")
 			require.NoError(t, err)

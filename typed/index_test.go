@@ -112,6 +112,7 @@ func TestQuerySelects(t *testing.T) {
 	b.lists("d c", all.Limit(2).Between(0, 3).Reverse())
 	b.lists("a b c d e", all.Limit(math.MaxInt))
 	b.lists("d e", all.After(2, "c"))
+	b.lists("c d e", all.After(0, "b"))
 	b.lists("c b a", all.After(2, "d").Reverse())
 	b.lists("c d e", all.After(1, "gone"))
 	b.lists("c d", all.After(-5, "a").Between(1, 3))
@@ -125,6 +126,10 @@ func TestQuerySelects(t *testing.T) {
 		require.ErrorIs(t, err, kv.ErrInvalidOption)
 		require.Empty(t, keys)
 	}
+	b.put("f", 4, "x")
+	var noContext context.Context
+	_, err := all.Count(noContext)
+	require.ErrorIs(t, err, kv.ErrInvalidOption)
 }
 
 func TestRowAppearsOnceForEachOrder(t *testing.T) {

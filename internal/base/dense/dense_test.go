@@ -35,3 +35,12 @@ func TestTableFindsWhatItsSliceHolds(t *testing.T) {
 		require.LessOrEqual(t, cap(keys), 5*len(keys)+minCells, "memory returns")
 	}
 }
+
+func TestEqualHashesAreNotEqualKeys(t *testing.T) {
+	key := "a"
+	table := New(func(int) string { return key })
+	table.Append()
+	key = "b" // as if it had the hash of "a"
+	_, ok := table.Find("a")
+	require.False(t, ok)
+}

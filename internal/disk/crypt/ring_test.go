@@ -234,3 +234,40 @@ func TestAnyChangeOfABundleIsDetected(t *testing.T) {
 		}
 	}
 }
+
+func TestKeyFilesShowNoDamageDuringAChange(t *testing.T) {
+	d, next := newKeyedDisk(t), randomKey()
+	d.Before(func(c crashfs.Call) {
+		for _, keys := range []Keys{keysOf(d.key), keysOf(next, d.key)} {
+			damage, err := newRing(d.Everything(), diskRoot, keys, ofRepository).damage()
+			require.NoError(t, err)
+			require.Empty(t, damage, "before %v", c)
+		}
+	})
+	require.NoError(t, Own(d.repository(t, next, d.key), false))
+}
+
+func TestKeyIDFollowsAChange(t *testing.T) {
+	d, next := newKeyedDisk(t), randomKey()
+	wrapped := must(d.ReadFile(d.paths[0]))
+	changed := d.repository(t, next, d.key)
+	require.NoError(t, Own(changed, false))
+	require.Equal(t, next.id(), KeyID(changed))
+	for _, name := range must(KeyFiles(d.FS, diskRoot)) {
+		require.Contains(t, name, ringSuffix)
+	}
+
+	require.NoError(t, d.WriteFile(d.paths[0], wrapped))
+	require.Equal(t, next.id(), KeyID(d.repository(t, d.key, next)))
+	require.Equal(t, d.key.id(), KeyID(d.repository(t, d.key)), "the user has only the retired key")
+	require.Empty(t, KeyID(d.FS))
+}
+
+func TestPendingChangeOutdatesTheFiles(t *testing.T) {
+	d := newKeyedDisk(t)
+	fsys := d.repository(t, randomKey(), d.key)
+	require.False(t, HasEarlierKeys(fsys))
+	d.failEach(crashfs.WriteAt, syscall.ENOSPC)
+	require.NoError(t, Own(fsys, false))
+	require.True(t, HasEarlierKeys(fsys))
+}

@@ -43,4 +43,5 @@ func TestPurgesAreBounded(t *testing.T) {
 	assert.Len(t, listed, MaxPurges)
 	assert.EqualValues(t, 10, listed.ForgottenUpTo())
 	assert.EqualValues(t, 10, listed.Anonymized(map[uint64]bool{20: true, 21: true}).With(nil).ForgottenUpTo())
+	assert.Equal(t, Purges(nil).With(dropped), listed, "a list is immutable")
 }

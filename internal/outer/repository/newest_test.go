@@ -3,11 +3,13 @@ package repository
 import (
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv"
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore/vfs"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
@@ -48,6 +50,7 @@ func TestNewestOpensNoEarlierIncrement(t *testing.T) {
 		require.NoError(f, err)
 		assert.True(f, head.Time.Equal(saved.Time))
 		assert.Equal(f, f.report().Stale, head.Stale)
+		assert.Empty(f, head.Breaks)
 		assert.LessOrEqual(f, counter.opened, len(f.chains())+2)
 	})
 }
@@ -75,4 +78,45 @@ func TestNewestListsOnlyTheLastChain(t *testing.T) {
 		require.NoError(t, err)
 	})
 	require.Equal(t, 2, listed, "the repository and one chain")
+}
+
+func TestNewestReportsADatabaseThatMayHaveComeBackEmpty(t *testing.T) {
+	for name, c := range map[string]struct {
+		replace func(f *fixture, saved *crashfs.FS)
+		isBreak bool
+	}{
+		"empty": {func(f *fixture, _ *crashfs.FS) {
+			f.boot(crashfs.New())
+			f.put("other", "k", "v")
+		}, true},
+		"with a namesake": {func(f *fixture, _ *crashfs.FS) {
+			f.boot(crashfs.New())
+			f.put("shop", "k", "default")
+		}, true},
+		"with only its replica": {func(f *fixture, saved *crashfs.FS) {
+			f.boot(saved)
+			require.NoError(f, f.db.DeleteBucket(f.Context(), "shop"))
+		}, true},
+		"restored": {(*fixture).boot, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFixture(t, false)
+			replica, err := f.db.NewReplica(t.Context(), kv.Config{Bucket: "rates"}, []byte("origin"))
+			require.NoError(t, err)
+			require.NoError(t, replica.Publish())
+			f.put("shop", "k", "v")
+			f.save()
+			saved := f.disk.Everything()
+			require.NoError(t, replica.Apply(&kv.ReplicaPart{Newest: 1}))
+			f.save()
+
+			time.Sleep(time.Second)
+			c.replace(f, saved)
+			_, _ = f.trySave() // it warns of that
+			require.Len(t, f.chains(), 2, name)
+			head, err := readNewest(t.Context(), f.target, repoDir, nil)
+			require.NoError(t, err, name)
+			assert.Equal(t, c.isBreak, len(head.Breaks) > 0, name)
+		})
+	}
 }
