@@ -123,8 +123,8 @@ func TestMapRecoversAfterAPanicOfItsDecoder(t *testing.T) {
 	ctx := t.Context()
 	b, err := kv.New().CreateBucket(ctx, kv.Config{Bucket: "initials", History: 5})
 	require.NoError(t, err)
-	initial := func(data []byte) (byte, error) { return data[0], nil }
-	initials := typed.With(b, typed.Codec[byte]{Encode: typed.JSON[byte]().Encode, Decode: initial})
+	initial := func(data []byte) (int, error) { return int(data[0]), nil }
+	initials := typed.With(b, typed.Codec[int]{Encode: typed.JSON[int]().Encode, Decode: initial})
 	m := initials.Map(">")
 
 	_, err = b.PutString(ctx, "name", "")
@@ -136,7 +136,7 @@ func TestMapRecoversAfterAPanicOfItsDecoder(t *testing.T) {
 	got, ok, err := m.Get(ctx, "name")
 	require.NoError(t, err)
 	require.True(t, ok)
-	require.Equal(t, byte('r'), got)
+	require.Equal(t, int('r'), got)
 }
 
 func TestContextInterruptsAReadThatWaitsForAnUpdate(t *testing.T) {

@@ -150,6 +150,7 @@ func BenchmarkPutWithMarshalers(b *testing.B) {
 	benchmarkPut(b, "list", slices.Repeat([]uuid{{1, 2, 3}}, 100))
 }
 
+// benchmarkPut does what Bucket.Put does. Like putAndGet, it uses no Bucket.
 func benchmarkPut[T any](b *testing.B, name string, value T) {
 	unchecked := typed.JSON[T]()
 	unchecked.Encode = func(value T) ([]byte, error) { return json.Marshal(value) }
@@ -157,9 +158,12 @@ func benchmarkPut[T any](b *testing.B, name string, value T) {
 		b.Run(name+[]string{"/unchecked", "/checked"}[i], func(b *testing.B) {
 			raw, err := kv.New().CreateBucket(b.Context(), kv.Config{Bucket: "b"})
 			require.NoError(b, err)
-			bucket := typed.With(raw, codec)
 			for b.Loop() {
-				if _, err := bucket.Put(b.Context(), "k", value); err != nil {
+				data, err := codec.Encode(value)
+				if err == nil {
+					_, err = raw.Put(b.Context(), "k", data)
+				}
+				if err != nil {
 					b.Fatal(err)
 				}
 			}
