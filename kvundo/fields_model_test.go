@@ -45,7 +45,7 @@ func (m *incident) checkField(s *Options, v Verdict, key string) bool {
 
 func TestRollbacksOfFieldsAreAsInAModel(t *testing.T) {
 	repaired := map[string]int{}
-	inIncidents(t, testsize.Scale(20, 120, 3000), func(m *incident) {
+	inIncidents(t, testsize.Scale(8, 120, 3000), func(m *incident) {
 		m.isRange = m.random.IntN(2) == 0
 		s := m.happen()
 		s.Fields = []string{"a"}

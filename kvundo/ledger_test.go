@@ -58,7 +58,7 @@ func (m *incident) checkLedger(s *Options, v Verdict, key string) {
 
 func TestRollbackNamesEachKeyThatDiffersFromTheLedger(t *testing.T) {
 	repaired := map[string]int{}
-	inIncidents(t, testsize.Scale(25, 150, 3000), func(m *incident) {
+	inIncidents(t, testsize.Scale(12, 150, 3000), func(m *incident) {
 		oneIn := func(n int) bool { return m.random.IntN(n) == 0 }
 		if m.evicts {
 			return

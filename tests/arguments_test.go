@@ -20,6 +20,7 @@ import (
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/internal/testkit/apitest"
 	"github.com/revkv/kv/internal/testkit/reuse"
+	"github.com/revkv/kv/internal/testkit/testsize"
 	"github.com/revkv/kv/kvbackup"
 	"github.com/revkv/kv/kvexpvar"
 	"github.com/revkv/kv/store"
@@ -35,7 +36,10 @@ func TestArgumentsArePrivate(t *testing.T) {
 	t.Parallel()
 	t.Run("memory", func(t *testing.T) { reuse.Run(t, memoryPlace, slices.Concat(reuse.Rows, rowsWithoutPlace)) })
 	t.Run("directory", func(t *testing.T) { reuse.Run(t, directoryPlace(), reuse.Rows) })
-	t.Run("on demand", func(t *testing.T) { reuse.Run(t, directoryPlace(kv.LoadOnDemand()), reuse.Rows) })
+	t.Run("on demand", func(t *testing.T) {
+		testsize.SkipIfQuick(t)
+		reuse.Run(t, directoryPlace(kv.LoadOnDemand()), reuse.Rows)
+	})
 }
 
 func TestEachMethodHasARowOfArguments(t *testing.T) {

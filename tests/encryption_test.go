@@ -20,6 +20,7 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/internal/disk/crypt"
+	"github.com/revkv/kv/internal/testkit/testsize"
 	"github.com/revkv/kv/kvbackup"
 	"github.com/revkv/kv/kvundo"
 	"github.com/revkv/kv/store/filestore"
@@ -182,7 +183,7 @@ func TestWithAKeyNoFileShowsData(test *testing.T) {
 		t.ok(err)
 		t.ok(b.Attach(ctx, "note", []byte(hush)))
 		writers.Go(func() {
-			for i := range 150 {
+			for i := range testsize.Scale(filledKeys, 150, 150) {
 				header := kv.Headers(map[string][]string{hush: {hush}})
 				if _, err := b.PutString(ctx, fmt.Sprint(hush, i%filledKeys), strings.Repeat(hush, 50), header); err != nil {
 					t.Error(err)
@@ -337,7 +338,7 @@ func TestChangeOfKeySurvivesAPowerCut(t *testing.T) {
 	disk := crashfs.New()
 	require.NoError(t, open(disk, withFirst))
 	both := kv.Encrypt(secondKey, firstKey)
-	for n, isCut := 1, true; isCut; n++ {
+	for n, isCut := 1, true; isCut; n += testsize.Scale(5, 1, 1) {
 		run := disk.Strict()
 		run.StopAt(n)
 		isCut = open(run, both) != nil || run.Calls() >= n

@@ -223,7 +223,7 @@ func (m *keyModel) step() {
 }
 
 func TestRetiredKeysOpenNothingLater(test *testing.T) {
-	for seed := range uint64(testsize.Pick(3, 60)) {
+	for seed := range uint64(testsize.Scale(1, 3, 60)) {
 		test.Run(fmt.Sprint(seed), func(test *testing.T) {
 			m := &keyModel{
 				encryptionTest: newEncryptionTest(test), rng: rand.New(rand.NewPCG(seed, 0)), disk: crashfs.New(), keys: [][]byte{firstKey},

@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/testkit/testsize"
 	"github.com/revkv/kv/store/filestore"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
@@ -53,7 +54,7 @@ func TestBackupIsOneMomentOfAllBuckets(t *testing.T) {
 					}
 				})
 			}
-			for range 10 {
+			for range testsize.Scale(3, 10, 10) {
 				var archive bytes.Buffer
 				require.NoError(t, db.Backup(ctx, &archive))
 				opts := filestore.ToolOptions{FS: crashfs.New()}

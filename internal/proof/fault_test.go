@@ -91,7 +91,7 @@ func capacitySteps(disk *crashfs.FS) int {
 // If a disk fails, no acknowledged write is lost.
 func TestFault(t *testing.T) {
 	for name, policy := range testedPolicies {
-		for what, fault := range diskFaults {
+		for what, fault := range testsize.Some(diskFaults, "one call", "full") {
 			t.Run(name+"/"+what, func(t *testing.T) {
 				t.Parallel()
 				ops := readBeforeCopies(randomOps(*seed, testsize.Pick(50, 100), Profile{Skip: watchOps, Values: largeValues}))

@@ -19,7 +19,7 @@ import (
 // in a bucket without a limit. If they do not, or if the other writer has used space, a key can also
 // end without a value.
 func TestLoadBesideWriters(t *testing.T) {
-	for i := range testsize.Pick[uint64](120, 1200) {
+	for i := range testsize.Scale[uint64](40, 120, 1200) {
 		seed := *seed + i
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			apitest.Everywhere(t, func(t *testing.T, db *kv.DB) { loadBesideWriter(t, db, rand.New(rand.NewPCG(seed, 0))) })

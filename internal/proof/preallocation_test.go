@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/testkit/testsize"
 	"github.com/revkv/kv/store/filestore/vfs"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
@@ -108,7 +109,8 @@ func (a *allocationTest) requireValues(image *crashfs.FS) {
 
 // Appends, rollbacks, rotations and crashes all meet files whose preallocation has succeeded or failed.
 func TestRandomPreallocation(t *testing.T) {
-	const steps, minRuns, relativeCost = 80, 4, 50
+	const steps, relativeCost = 80, 50
+	minRuns := testsize.Scale(1, 4, 4)
 	for run := range max(minRuns, *runs/relativeCost) {
 		seed := *seed + uint64(run)
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {

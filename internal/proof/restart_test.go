@@ -35,12 +35,12 @@ func TestRestartOfALargeBucket(t *testing.T) {
 			r := &restartRun{T: t, rng: rand.New(rand.NewPCG(*seed+i, 0)), model: NewModel(time.Now())}
 			r.open(crashfs.New())
 			r.do(kvtest.Op{Do: "create-bucket", History: []int{20, 3, 64, 10}[(*seed+i)%4]})
-			r.write(50_000)
+			r.write(testsize.Scale(40_000, 50_000, 50_000))
 
 			require.NoError(t, r.place.DB().Close())
 			r.open(r.disk)
 			r.compare("after a close")
-			for kind := range 3 {
+			for kind := range testsize.Scale(1, 3, 3) {
 				r.write(2000)
 				image := crashImages(r.disk, r.rng)[kind]
 				r.replace(image.disk)

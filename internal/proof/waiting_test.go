@@ -17,7 +17,7 @@ import (
 // Writes that wait for the disk are accepted or rejected in order, as if the earlier ones were
 // visible. Readers do not wait, and see none of them. Revisions can expire during the wait.
 func TestWaitingWrites(t *testing.T) {
-	for i := range uint64(20) {
+	for i := range testsize.Scale[uint64](5, 20, 20) {
 		synctest.Test(t, func(t *testing.T) {
 			disk := crashfs.New()
 			// The default segments are large, so no compaction waits for the disk too.

@@ -26,12 +26,12 @@ import (
 var crashAll = flag.Bool("crash.all", false, "fail every disk call and damage every bit instead of some")
 
 // stride returns how far a test advances from one disk call or byte to the next: by 1 with
-// -crash.all, by n in full runs, and by about four times that in quick ones.
+// -crash.all, by n in full runs, and by about 4 and 12 times that in medium and quick ones.
 func stride(n int) int {
 	if *crashAll {
 		return 1
 	}
-	return testsize.Pick(4*n+1, n)
+	return testsize.Scale(12*n+1, 4*n+1, n)
 }
 
 // policies are the sync policies under test.

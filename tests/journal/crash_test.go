@@ -45,7 +45,7 @@ func (s *service) crashes(oneIn int, work func()) (crashes []crash) {
 // busyCrashes returns crashes during appends, rotations, compactions, checkpoints and Close.
 func busyCrashes(t *testing.T) []crash {
 	s := start(t, kv.SegmentSize(64<<10))
-	return s.crashes(testsize.Pick(120, 15), func() {
+	return s.crashes(testsize.Scale(600, 120, 15), func() {
 		require.NoError(t, s.write(60, 25))
 		require.NoError(t, s.db.Close())
 	})

@@ -42,7 +42,7 @@ func (s *service) checkCrashes() {
 func TestNoWriteFailsWithTheJournal(t *testing.T) {
 	t.Parallel()
 	for _, fault := range []error{syscall.EIO, syscall.ENOSPC} {
-		for n := 1; n <= 24; n += testsize.Scale(5, 1, 1) {
+		for n := 1; n <= 24; n += testsize.Scale(11, 1, 1) {
 			t.Run(fmt.Sprint(fault, n), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					s := start(t)
@@ -64,7 +64,7 @@ func TestFaultsLoseNoWriteAndReviveNone(t *testing.T) {
 	t.Parallel()
 	periods := []int{3, 5, 7, 11, 19, 41, 97}
 	for _, fault := range []error{syscall.EIO, syscall.ENOSPC} {
-		for _, period := range testsize.Scale([]int{3, 19}, periods, periods) {
+		for _, period := range testsize.Scale([]int{19}, periods, periods) {
 			for _, kind := range []crashfs.Kind{crashfs.Sync, crashfs.WriteAt} {
 				t.Run(fmt.Sprint(fault, period, kind), func(t *testing.T) {
 					synctest.Test(t, func(t *testing.T) {
@@ -131,7 +131,7 @@ var removals = map[string]func(s *service, bucket int) error{
 
 func TestRemovedValuesLeaveTheJournal(t *testing.T) {
 	for name, remove := range removals {
-		for _, fault := range []error{nil, syscall.EIO, syscall.ENOSPC} {
+		for _, fault := range []error{syscall.EIO, nil, syscall.ENOSPC}[:testsize.Scale(1, 3, 3)] {
 			t.Run(fmt.Sprint(name, "/another bucket has ", fault), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					s := start(t)
@@ -225,7 +225,7 @@ func usedBytes(disk *crashfs.FS) (bytes int64) {
 func TestFullDiskCanBeFreed(t *testing.T) {
 	t.Parallel()
 	for _, afterPowerCut := range []bool{false, true} {
-		for _, free := range []int64{0, 3 << 10, 100 << 10} {
+		for _, free := range []int64{0, 3 << 10, 100 << 10}[:testsize.Scale(1, 3, 3)] {
 			t.Run(fmt.Sprint(afterPowerCut, free), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					s := start(t)

@@ -218,7 +218,7 @@ func TestDeadlinesOnDemandLikeFullLoad(t *testing.T) {
 		{Bucket: "b", History: 3, DeleteMarkerTTL: time.Minute},
 		{Bucket: "b", History: 2, LimitMarkerTTL: time.Minute},
 	}
-	for seed := range testsize.Pick(len(configs), 200) {
+	for seed := range testsize.Scale(1, len(configs), 200) {
 		synctest.Test(t, func(t *testing.T) { compareWithFullLoad(t, uint64(seed), configs[seed%len(configs)]) })
 	}
 }

@@ -215,7 +215,7 @@ func TestCorruptionOnDemand(t *testing.T) {
 		}
 		content, err := disk.ReadFile(file.Name)
 		require.NoError(t, err)
-		for at := 0; at < len(content); at += testsize.Pick(61, 1) {
+		for at := 0; at < len(content); at += testsize.Scale(307, 61, 1) {
 			damaged, flipped := disk.Everything(), bytes.Clone(content)
 			flipped[at] ^= 1 << (at % 8)
 			require.NoError(t, damaged.WriteFile(file.Name, flipped))

@@ -244,7 +244,7 @@ func TestMergeAllowsForCompression(t *testing.T) {
 
 // A live reader sees the same through the merges.
 func TestMergesKeepTombstones(t *testing.T) {
-	for seed := range testsize.Pick[uint64](2, 40) {
+	for seed := range testsize.Scale[uint64](1, 2, 40) {
 		rng := rand.New(rand.NewPCG(seed, 3))
 		x := newTool(t, 10)
 		live, err := kv.OpenReadOnly("db", kv.FileSystem(x.disk), kv.Live())
@@ -299,7 +299,7 @@ func TestCrashDuringMerge(t *testing.T) {
 				written := acknowledged.Load()
 				synced := written && opts == nil
 				images = append(images, image{x.disk.Everything(), call, written}, image{x.disk.Strict(), call, synced})
-				for range testsize.Pick(1, 30) {
+				for range testsize.Scale(0, 1, 30) {
 					images = append(images, image{x.disk.Mix(rng), call, synced})
 				}
 			})
@@ -341,7 +341,7 @@ func TestFaultDuringMerge(t *testing.T) {
 			start := newTool(t, 10, opts...)
 			start.beforeMerge(t)
 			for _, fault := range testsize.Pick([]error{syscall.ENOSPC}, []error{syscall.EIO, syscall.ENOSPC}) {
-				for n, reached := 1, true; reached; n++ {
+				for n, reached := 1, true; reached; n += testsize.Scale(3, 1, 1) {
 					x := start.on(start.disk.Strict())
 					db, b, err := x.open()
 					require.NoError(t, err)

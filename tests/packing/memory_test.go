@@ -219,7 +219,7 @@ func TestNoArenaKeepsAShreddedName(t *testing.T) {
 }
 
 func TestNoTreeKeepsAShreddedName(t *testing.T) {
-	for _, padding := range []int{0, 500} {
+	for _, padding := range []int{0, 500}[:testsize.Scale(1, 2, 2)] {
 		// These bytes are built after each dump, which would otherwise contain them.
 		name := func(i int) []byte {
 			name := fmt.Appendf(make([]byte, 0, 600), "customer.0004000.%d.", i)

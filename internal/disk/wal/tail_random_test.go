@@ -33,7 +33,7 @@ import (
 // writer also works between two reads of the Tail, and reads fail. The Tail must reach the records of
 // the log, or report a rollback if there was one.
 func TestRandomTail(t *testing.T) {
-	for seed := range testsize.Pick[uint64](40, 2000) {
+	for seed := range testsize.Scale[uint64](10, 40, 2000) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := &tailRun{t: t, Rand: rand.New(rand.NewPCG(seed, 0))}

@@ -48,6 +48,7 @@ func TestVersionsAreNotComparedByAddress(t *testing.T) {
 }
 
 func TestEachKindOfComparisonIsFound(t *testing.T) {
+	testsize.SkipIfQuick(t)
 	testsize.SkipIfShort(t, "runs the go command")
 	packages := listPackages(t, "./testdata/compares")
 	var lines []int

@@ -24,7 +24,7 @@ import (
 // during Next. Each event must be one of the writes, and a watcher that has no further event must have
 // delivered the state of the bucket.
 func TestRandom(t *testing.T) {
-	for seed := range testsize.Pick[uint64](400, 20_000) {
+	for seed := range testsize.Scale[uint64](100, 400, 20_000) {
 		synctest.Test(t, func(t *testing.T) {
 			p := &player{t: t, Rand: rand.New(rand.NewPCG(seed, 0))}
 			defer func() {

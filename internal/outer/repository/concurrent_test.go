@@ -76,7 +76,7 @@ func testContinuousWrites(t *testing.T, live bool, policy kv.OpenOption) {
 		return err
 	})
 
-	for range testsize.Pick(8, 100) {
+	for range testsize.Scale(3, 8, 100) {
 		least := acked.Load()
 		saved, err := w.Save(ctx)
 		require.NoError(t, err)

@@ -18,7 +18,7 @@ import (
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 
-const lifeSteps = 40
+var lifeSteps = testsize.Scale(20, 40, 40)
 
 // A life is a history in which the repository also loses files, is recovered from lagging copies,
 // and is merged with them.

@@ -105,7 +105,7 @@ func TestMergedCopiesOfRandomHistories(t *testing.T) {
 		{wrongClocks: true}, {wrongClocks: true, withoutAncestries: true},
 		{wrongClocks: true, newDisks: true},
 	}
-	for seed := range testsize.Pick(5, 500) * len(kinds) {
+	for seed := range testsize.Scale(1, 5, 500) * len(kinds) {
 		kind := kinds[seed%len(kinds)]
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			inProcess(t, func(f *fixture) {
@@ -388,7 +388,7 @@ func TestAContinuedLaggingCopyOfARestoredDatabaseIsInDoubt(t *testing.T) {
 
 // However far the copy lags, a restore takes the newest point or refuses, and pruning keeps that point.
 func TestRestoresFromRandomLaggingCopies(t *testing.T) {
-	for seed := range testsize.Pick[uint64](20, 500) {
+	for seed := range testsize.Scale[uint64](4, 20, 500) {
 		inProcess(t, func(f *fixture) {
 			h := &mergedHistory{fixture: f, rng: rand.New(rand.NewPCG(seed, 1))}
 			saveUpTo := func(points int) {
