@@ -33,7 +33,7 @@ func BenchmarkService(b *testing.B) {
 		// Other engines cannot keep up with fsyncs: see BenchmarkFilePut.
 		{"keys=200k/sync=always", 200_000, syncAlways, []string{controlEngine, "kv", "pebble", "pebble-default", "bbolt"}},
 		{"keys=200k/sync=never", 200_000, syncNever, []string{controlEngine, "kv", "kv-every", "pebble", "pebble-default", "bbolt", "buntdb", "badger"}},
-		{"keys=1M/sync=never", 1_000_000, syncNever, []string{controlEngine, "kv", "kv-every", "pebble", "pebble-default"}},
+		{"keys=1M/sync=never", 1_000_000, syncNever, []string{controlEngine, "kv", "pebble", "pebble-default"}},
 	} {
 		b.Run(setup.name, func(b *testing.B) {
 			each(b, setup.engines, func(b *testing.B, engine string) {
