@@ -1,6 +1,7 @@
 package index
 
 import (
+	"errors"
 	"slices"
 	"strings"
 	"testing"
@@ -12,17 +13,28 @@ import (
 
 // load loads versions, and returns those that the loader has left out.
 func load(x *Index, versions ...*Version) (rest []*Version) {
-	l := x.NewLoader(0, 0)
+	l := x.NewLoader(0, 0, anyKey)
 	for _, v := range versions {
 		l.Add(v)
 	}
-	return slices.Collect(l.Finish())
+	return finish(l)
+}
+
+func anyKey(string, store.Operation, uint64) error { return nil }
+
+// finish ends a load that rejects no key.
+func finish(l *Loader) []*Version {
+	rest, err := l.Finish()
+	if err != nil {
+		panic(err)
+	}
+	return slices.Collect(rest)
 }
 
 // stored returns versions with the revisions from 1 on. A key after "-" is deleted, and one after "!" purged.
 func stored(keys ...string) (versions []*Version) {
 	for i, key := range keys {
-		v := &Version{Key: strings.TrimLeft(key, "-!"), Op: store.Put, Revision: uint64(i + 1)}
+		v := &Version{Key: strings.TrimLeft(key, "-!"), Op: store.Put, Revision: uint64(i + 1), Since: SinceOfLoaded}
 		switch key[0] {
 		case '-':
 			v.Op = store.Delete
@@ -88,23 +100,62 @@ func TestSnapshotFromBeforeALoadHidesNoKeyFromLaterOnes(t *testing.T) {
 
 func TestLoadFreesTheRoomThatItHasNotNeeded(t *testing.T) {
 	x := newPackingIndex(1, atOncePolicy)
-	l := x.NewLoader(10_000_000, 60)
+	l := x.NewLoader(10_000_000, 60, anyKey)
 	l.Add(stored("a")[0])
-	require.Empty(t, slices.Collect(l.Finish()))
+	require.Empty(t, finish(l))
 	require.Less(t, len(arenaBytes(x)), 1000)
 	require.Equal(t, []uint64{1}, logOf(x, "a"))
 }
 
 func TestLoadLeavesOutWhatFitsNoArena(t *testing.T) {
 	x, versions := newPackingIndex(5, atOncePolicy), stored("a", "a", "a")
-	l := x.NewLoader(0, 0)
+	l := x.NewLoader(0, 0, anyKey)
 	l.Add(versions[0])
 	shard := l.shards[shardNumber(HashOf("a"))]
 	shard.end += maxArena // as if it had so many records
 	l.Add(versions[1])
 	l.Add(versions[2])
 	shard.end -= maxArena
-	require.Equal(t, []uint64{2, 3}, revisionsOf(slices.Collect(l.Finish())))
+	require.Equal(t, []uint64{2, 3}, revisionsOf(finish(l)))
 	require.Equal(t, []uint64{1}, logOf(x, "a"))
 	require.NoError(t, x.check())
+}
+
+func TestLoadChecksEachKeyWithEachOfItsFlags(t *testing.T) {
+	errNotForeign := errors.New("only a foreign key can be b")
+	check := func(key string, flags store.Operation, _ uint64) error {
+		if key == "b" && flags&store.ForeignKey == 0 {
+			return errNotForeign
+		}
+		return nil
+	}
+	for unflagged := range 4 { // the depth leaves out the last
+		x := newPackingIndex(3, atOncePolicy)
+		l := x.NewLoader(0, 0, check)
+		for i, v := range stored("b", "b", "b", "b", "a") {
+			if i != unflagged {
+				v.Flags = store.ForeignKey
+			}
+			l.Add(v)
+		}
+		_, err := l.Finish()
+		require.ErrorIs(t, err, errNotForeign)
+		require.Zero(t, x.Counts())
+		require.Nil(t, x.Newest("a"))
+		require.NoError(t, x.check())
+	}
+}
+
+func TestLoadLeavesNoKeyInTheArenaOfAnotherShard(t *testing.T) {
+	var keys []string
+	for _, key := range numbered(2000) {
+		keys = append(keys, "<"+key+">")
+	}
+	x := newPackingIndex(3, atOncePolicy)
+	require.Empty(t, load(x, stored(slices.Concat(keys, keys, keys)...)...))
+	require.Equal(t, uint64(SinceOfLoaded), x.Newest(keys[0]).Since)
+	arenas := string(arenaBytes(x))
+	for _, key := range keys {
+		require.Equal(t, 1, strings.Count(arenas, key), key)
+	}
 }
