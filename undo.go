@@ -2,6 +2,7 @@ package kv
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -167,7 +168,7 @@ func (b *Bucket) ChangesSince(ctx context.Context, pattern string, revision uint
 			break
 		}
 	}
-	if err := b.inner().viewErr(l.view); err != nil {
+	if err := cmp.Or(ctx.Err(), b.inner().viewErr(l.view)); err != nil {
 		return nil, err
 	}
 	if trimmed.Gone || len(trimmed.Keys) > 0 {

@@ -45,7 +45,10 @@ func (tx *Tx) List(r *Range, values bool) iter.Seq[*Version] {
 		l := tx.listings
 		l.loops = append(l.loops, tx.own.len())
 		defer l.endLoop(tx.own.len())
-		l.overlay.update(tx, tx.pending.len()+tx.own.len())
+		l.overlay.update(tx, tx.pending.len()+tx.own.len(), r)
+		if r.IsDone() {
+			return
+		}
 		writes := l.overlay // the body of the loop may write more
 		if tx.lease != nil {
 			tx.listReserved(*r, writes, values)(yield)
@@ -86,7 +89,7 @@ func (tx *Tx) listSnapshot(r *Range, writes *overlay, values bool) iter.Seq[*Ver
 // listWithWrites is View.List for all three layers.
 func (tx *Tx) listWithWrites(r *Range, writes *overlay) iter.Seq[*Version] {
 	return func(yield func(*Version) bool) {
-		writes.update(tx, writes.written) // the view may have advanced
+		writes.update(tx, writes.written, r) // the view may have advanced
 		writes.keys.Walk(tx.view.snapshot, r, func(key string, v *Version) bool {
 			if tx.closed {
 				return false

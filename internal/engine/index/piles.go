@@ -1,7 +1,6 @@
 package index
 
 import (
-	"context"
 	"iter"
 	"runtime"
 	"slices"
@@ -191,20 +190,6 @@ func (t tree) cut(p *pile) {
 		}
 		t.add(first, &run{keys: keys})
 	}
-}
-
-// sortPiles walks a range until it has found a first batch of keys, unless ctx is done first. That
-// sorts the piles on the way.
-func (r *Range) sortPiles(ctx context.Context, t tree) error {
-	if !t.hasPiles() {
-		return nil
-	}
-	missing := nextBatchSize(r.Expected)
-	r.batches(t, new(batch), func(n int) bool {
-		missing -= n
-		return missing > 0 && ctx.Err() == nil
-	})
-	return ctx.Err()
 }
 
 // startCutting starts the goroutine that sorts the piles of a new tree and replaces them by runs.

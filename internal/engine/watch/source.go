@@ -64,7 +64,7 @@ type Reader interface {
 	// VersionsAfter yields the matching versions after a revision, in revision order.
 	VersionsAfter(after uint64, p *subject.Set, history bool) iter.Seq[*index.Version]
 	// VersionsOf yields the matching versions in key order.
-	VersionsOf(p subject.Pattern, history, markers bool) iter.Seq[*index.Version]
+	VersionsOf(r *index.Range, history, markers bool) iter.Seq[*index.Version]
 	// HasAged reports whether v has expired by now, under the TTL that the bucket had at the opening.
 	HasAged(v *index.Version) bool
 	// Close releases the versions that the view retains.
