@@ -125,7 +125,7 @@ func interceptListing(ctx context.Context, l listing, pattern string, at uint64)
 			keys = append(keys, key)
 			return len(keys) != l.limit
 		})
-		return keys, ctx.Err()
+		return keys, nil
 	})
 	if err != nil {
 		closeView()
