@@ -32,7 +32,7 @@ func TestOpenSnapshotsRetainWhatTheySee(t *testing.T) {
 		require.Equal(t, open[0].revision, snapshots.oldestChange(valueTree))
 
 		x := &Version{Revision: published - random.Uint64N(min(published, 10))}
-		x.dropped.Store(perRevision*(x.Revision-1) + 1 + random.Uint64N(5)) // around the first snapshots that can see it
+		x.setState(droppedBefore(perRevision*(x.Revision-1) + 1 + random.Uint64N(5))) // around the first snapshots that can see it
 		seen := slices.ContainsFunc(open, func(s *Snapshot) bool { return s.sees(x) })
 		require.Equal(t, seen, snapshots.retain(x))
 		for _, s := range open {
