@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv/internal/testkit/testsize"
 	"github.com/revkv/kv/store"
 )
 
@@ -100,7 +101,7 @@ func TestSnapshotFromBeforeALoadHidesNoKeyFromLaterOnes(t *testing.T) {
 
 func TestLoadFreesTheRoomThatItHasNotNeeded(t *testing.T) {
 	x := newPackingIndex(1, atOncePolicy)
-	l := x.NewLoader(10_000_000, 60, anyKey)
+	l := x.NewLoader(testsize.Scale(100_000, 10_000_000, 10_000_000), 60, anyKey)
 	l.Add(stored("a")[0])
 	require.Empty(t, finish(l))
 	require.Less(t, len(arenaBytes(x)), 1000)
