@@ -17,6 +17,7 @@ import (
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/internal/disk/dirlock"
 	"github.com/revkv/kv/kvbackup"
+	"github.com/revkv/kv/store"
 )
 
 var quiet = kvbackup.Options{Keep: time.Hour, Every: time.Hour, OnError: func(error) {}}
@@ -177,6 +178,8 @@ func laterShop(t *testing.T) *kv.DB {
 func addReplica(t *testing.T, db *kv.DB, name string) {
 	replica, err := db.NewReplica(t.Context(), kv.Config{Bucket: name}, []byte("origin"))
 	require.NoError(t, err)
+	record := store.Replayed{Revision: 1, Operation: store.Put, Key: "k", Created: time.Now().UnixNano()}
+	require.NoError(t, replica.Apply(&kv.ReplicaPart{Records: []store.Replayed{record}}))
 	require.NoError(t, replica.Publish())
 }
 

@@ -34,7 +34,7 @@ func TestKeyFileIsReadOnceAndExplainsItsFaults(test *testing.T) {
 	for reason, options := range map[string][]kv.OpenOption{
 		"byte order mark":       {keyFile("\ufeff" + first), keyFile(second + "\n\ufeff" + first)},
 		"UTF-16":                {keyFile("\xff\xfe" + wide), keyFile(wide), keyFile(second + "\n\xff\xfe" + wide)},
-		"64 hexadecimal digits": {keyFile(""), keyFile(first[2:]), keyFile(first + " # old"), keyFile(strings.Repeat("0", 64))},
+		"64 hexadecimal digits": {keyFile(""), keyFile(first[2:]), keyFile(first + " # old"), keyFile(strings.Repeat("0", 64)), keyFile(strings.Repeat("\x00", 64))},
 		"cannot be read":        {kv.KeyFile(t.in("missing")), kv.KeyFile(""), kv.KeyFile(t.root)},
 		"not the key":           {kv.KeyFile(first)},
 	} {

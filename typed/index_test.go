@@ -147,6 +147,29 @@ func TestRowAppearsOnceForEachOrder(t *testing.T) {
 	b.lists("b b", x.In(""))
 }
 
+func TestQueryListsSeveralLeavesInReverse(t *testing.T) {
+	b := newBoard(t)
+	var keys []string
+	for i := range 100 {
+		keys = append(keys, fmt.Sprint(i))
+		b.put(keys[i], float64(-i), "x")
+	}
+	b.lists(strings.Join(keys, " "), b.m.Index(byTag).In("x").Reverse())
+}
+
+func TestRowForgetsTheGroupThatItHasLeft(t *testing.T) {
+	b := newBoard(t)
+	x := b.m.Index(byTag).In("x")
+	b.put("a", 1, "x")
+	b.lists("a", x)
+	b.put("a", 1, "y")
+	b.lists("", x)
+	b.put("b", 1, "x")
+	b.lists("b", x)
+	b.delete("a")
+	b.lists("b", x)
+}
+
 func TestLoopOverRowsReadsASnapshotWhileItWrites(t *testing.T) {
 	const n = 200 // several leaves
 	b := newBoard(t)

@@ -55,3 +55,11 @@ func TestDeadlineSetAgreesWithASortedList(t *testing.T) {
 		require.Zero(t, cap(s.loaded), "seed %d", seed)
 	}
 }
+
+func TestClearedDeadlineSetHasNoLoadedElements(t *testing.T) {
+	s := newDeadlineSet()
+	s.Load([]expiring{{1, 1}})
+	s.Add(expiring{2, 2})
+	s.Clear()
+	require.Zero(t, s.Len())
+}

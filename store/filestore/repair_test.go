@@ -14,6 +14,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv/internal/disk/bucketdir"
+	"github.com/revkv/kv/internal/disk/format"
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore"
 	"github.com/revkv/kv/store/filestore/vfs"
@@ -170,6 +172,34 @@ func TestUnreadableSectors(t *testing.T) {
 	}
 	require.GreaterOrEqual(t, len(want), 24)
 	require.Equal(t, slices.Sorted(maps.Keys(want)), revisionsOf(mustRead(t, "new", filestore.Options{FS: disk})["b"].Records))
+}
+
+// An attachment describes the records of its bucket, so it is wrong if some of them may be lost.
+func TestRepairCopiesTheAttachmentsOfOnlyAnIntactBucket(t *testing.T) {
+	for name, c := range map[string]struct {
+		corrupt, unreadable string // files
+		want                string
+	}{
+		"intact":                   {want: "attached"},
+		"a corrupt segment":        {corrupt: "db/1-b/00000001.seg"},
+		"a corrupt manifest":       {corrupt: "db/1-b/MANIFEST"},
+		"a corrupt journal":        {corrupt: "db/" + format.JournalName},
+		"an unreadable attachment": {unreadable: bucketdir.AttachmentPath("db/1-b", "note")},
+	} {
+		disk := crashfs.New()
+		b := newBucket(t, filestore.Options{FS: disk})
+		b.overwrite(3, 3, 10)
+		require.NoError(t, b.ValueReader.(store.Attacher).Attach("note", []byte("attached")))
+		require.NoError(t, b.backend.Close())
+		if c.corrupt != "" {
+			require.NoError(t, disk.WriteFile(c.corrupt, []byte(strings.Repeat("garbage", 100))))
+		}
+		report, err := filestore.Repair(t.Context(), "db", "new", filestore.ToolOptions{FS: badDisk{disk, c.unreadable, 0, 1}})
+		require.NoError(t, err, name)
+		require.Equal(t, c.want == "", len(report.Damage) > 0, name)
+		copied, _ := disk.ReadFile(bucketdir.AttachmentPath("new/1-b", "note"))
+		require.Equal(t, c.want, string(copied), name)
+	}
 }
 
 // Repair writes only to an empty directory outside the damaged one.

@@ -62,6 +62,29 @@ func TestCorruptionOfTheLastCopiedFrameIsNoTornTail(t *testing.T) {
 	require.ErrorIs(t, mustRead(t, disk).corruption, store.ErrCorrupt)
 }
 
+func TestBucketMayLackItsEndUnlessAFrameFollowsTheCorruption(t *testing.T) {
+	buckets := []string{"1-a", "2-b", "3-c"}
+	for corrupt, want := range map[string][]bool{
+		"":    {false, false, false},
+		"1-a": {true, false, false},
+		"2-b": {true, true, false},
+		"3-c": {true, true, true},
+	} {
+		disk := newDisk(t)
+		mustCreate(t, disk, frameOf(buckets[0]), frameOf(buckets[1]), frameOf(buckets[2]))
+		if corrupt != "" {
+			stored, err := disk.ReadFile(pathIn(root))
+			require.NoError(t, err)
+			stored[bytes.Index(stored, frameOf(corrupt).Bytes)] ^= 1
+			require.NoError(t, disk.WriteFile(pathIn(root), stored))
+		}
+		o, _ := Read(disk, root)
+		for i, bucket := range buckets {
+			require.Equal(t, want[i], o.MayLackEnd(bucket), "%s, if %q is corrupt", bucket, corrupt)
+		}
+	}
+}
+
 // A hookedFile passes the result of each read to a function.
 type hookedFile struct {
 	vfs.File
