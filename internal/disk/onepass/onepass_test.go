@@ -90,6 +90,9 @@ func TestResultsAreTheSame(t *testing.T) {
 		got, gotExport := read(once)
 		require.Equal(t, want, got)
 		require.True(t, wantExport == gotExport)
+		for range b.Entries(t.Context(), ">") {
+			break // no further window follows
+		}
 
 		got, err = entries(t.Context(), b, func() { // a listing is a snapshot
 			var purges []kv.Op

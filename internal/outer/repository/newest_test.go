@@ -120,3 +120,24 @@ func TestNewestReportsADatabaseThatMayHaveComeBackEmpty(t *testing.T) {
 		})
 	}
 }
+
+func TestNewestReportsABreakOnceEvenIfItsChainIsCorrupt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, false)
+		f.put("shop", "k", "v")
+		f.save()
+		lost := filesOf(f.target, ".point")[0]
+		f.boot(crashfs.New())
+		f.put("other", "k", "v")
+		_, _ = f.trySave() // it warns of that
+		f.put("renamed", "k", "v")
+		require.NoError(t, f.db.DeleteBucket(t.Context(), "other"))
+		f.w.intact = false // the next point begins a chain
+		f.save()
+		edit(t, f.target, lost, func(data []byte) { clear(data) })
+
+		head, err := readNewest(t.Context(), f.target, repoDir, nil)
+		require.NoError(t, err)
+		assert.Len(t, head.Breaks, 1)
+	})
+}
