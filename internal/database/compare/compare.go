@@ -19,9 +19,9 @@ type Comparison struct {
 	Before, Now Listing
 
 	// These describe the old bucket.
-	Known    []subject.Pattern // the keys whose state it knows
-	Absences *database.Absences
-	Shredded *shred.Filter
+	Known    []subject.Pattern  // the keys whose state it knows: all, unless it is a partial replica
+	Absences *database.Absences // why a key has no value in it
+	Shredded *shred.Filter      // which of its values have been shredded since
 
 	OnShredded func(key string) // gets each key whose old value counts as never written
 }
@@ -39,7 +39,7 @@ type State struct {
 	Value   []byte
 }
 
-// A Pair has the two states of a key.
+// A Pair has the states of a key in the old and the present bucket.
 type Pair struct {
 	Key         string
 	Before, Now State

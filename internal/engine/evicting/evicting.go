@@ -38,11 +38,13 @@ type Bucket struct {
 type Load struct {
 	b         Bucket
 	evictions *engine.Evictions
-	base      uint64       // the revision before the load, if that can skip keys; otherwise 0
-	first     *engine.View // retains the values up to base; can be closed if there are none
+	base      uint64       // the bucket's revision before a load that can skip keys; otherwise 0
+	first     *engine.View // retains the values up to base; if the load cannot skip, the closed view of its first batch
 
-	loaded map[string]loadedKey // nil once the keys do not fit: the last ones then remain
-	size   int64                // of loaded
+	// loaded becomes nil once the keys of the load exceed the bucket. Nothing is written again then, and
+	// the bucket keeps the keys that come last.
+	loaded map[string]loadedKey
+	size   int64 // of the keys and values in loaded
 }
 
 // A loadedKey is the revision of a key that a load has written or skipped.
@@ -52,7 +54,8 @@ type loadedKey struct {
 	skipped  bool // the revision is from before the load
 }
 
-// Begin begins to record evictions. The caller closes the result.
+// Begin begins to record evictions. canSkip says whether the load can keep a key's present revision
+// instead of writing the key. The caller closes the result.
 func Begin(ctx context.Context, b Bucket, canSkip bool) (*Load, error) {
 	evictions, err := b.Engine.RecordEvictions(ctx)
 	if err != nil {
@@ -139,8 +142,9 @@ func (l *Load) Skip(key string, revision uint64) {
 	}
 }
 
-// IsAtRisk reports whether a revision is from before a load whose keys do not fit. The last keys must
-// remain then, but that revision would be evicted before those that the load has written.
+// IsAtRisk reports whether the load must write a key although it could keep its revision. If the keys
+// of a load exceed the bucket, those that come last must remain. But a revision from before the load
+// would be evicted ahead of all that the load has written.
 func (l *Load) IsAtRisk(revision uint64) bool { return revision <= l.base && l.loaded == nil }
 
 // Evicted returns the value of a key if it is on record as evicted, and otherwise nil.
@@ -196,8 +200,8 @@ func (l *Load) openView(ctx context.Context) (*engine.View, error) {
 
 func (l *Load) isOnCluster() bool { return l.b.CatchUp != nil }
 
-// coverBetweenBatches records the evictions that other writers cause. A cluster does not tell those
-// from erasures.
+// coverBetweenBatches keeps recording the evictions of values from before the load, which other writers
+// can cause. On a cluster it records none, because an eviction looks like an erasure there.
 func (l *Load) coverBetweenBatches() {
 	if l.isOnCluster() {
 		l.evictions.Cover(0)

@@ -16,34 +16,36 @@ type shardBuilder struct {
 	packed *packedLogs // nil if the index does not pack
 	check  KeyCheck
 
-	counts Counts     // of all shards so far
-	rest   []*Version // likewise; see Loader.Finish
-	err    error      // of check
+	// The results of all shards so far.
+	counts Counts
+	rest   []*Version // the versions that were left out: see Loader.Finish
+	err    error      // the last error of check
 
+	// The working memory for the present shard.
 	staged    *stagedShard
-	logs      []stagedLog
-	versions  []stagedVersion
-	byHash    []uint32 // a hash table of positions in logs, plus 1
-	history   []*Version
-	spare     []byte // the staged records of an earlier shard, which it no longer needs
+	logs      []stagedLog     // one for each key
+	versions  []stagedVersion // one for each staged record
+	byHash    []uint32        // a hash table of positions in logs, plus 1; 0 is a free slot
+	history   []*Version      // the buffer of link
+	spare     []byte          // the memory in which an earlier shard was staged: see swapSpare
 	spareLogs spareLogs
 }
 
-// A stagedLog is the staged versions of one key.
+// A stagedLog is the staged versions of one key, as a list from the newest to the oldest.
 type stagedLog struct {
 	hash       uint32
 	first      uint32 // the offset of the first record, which has the key
 	newest     uint32 // a position in shardBuilder.versions
 	length     uint8
 	flags      store.Operation // with which the key was last checked
-	holdsValue bool
-	hasRest    bool
+	holdsValue bool            // a version has its value in memory, so the log cannot be packed
+	hasRest    bool            // a version was left out, so all later ones are too
 }
 
 // A stagedVersion is an element of a stagedLog.
 type stagedVersion struct {
 	entry uint32 // the offset of its entry
-	older uint32 // like stagedLog.newest; not valid in the oldest
+	older uint32 // the position of the key's previous version; not valid in the oldest
 }
 
 // build returns the shard of some staged versions. It takes over their arena.
@@ -55,13 +57,13 @@ func (b *shardBuilder) build(s *stagedShard) *shard {
 	prefetch.Pages(p.slots)
 	clear(p.slots) // otherwise a new page faults twice, because it is read first
 	switch {
-	case b.packed == nil:
+	case b.packed == nil: // all logs are linked, so the shard needs no arena
 	case areWhole:
 		p.arena = s.arena
 		p.logs = b.packed
 	default:
 		p.arena = b.swapSpare()
-		defer func() { clear(p.bytes[p.end:]) }() // it has the keys of another shard
+		defer func() { clear(p.bytes[p.end:]) }() // or a key of another shard would outlive its shred
 	}
 	for i := range b.logs {
 		log := &b.logs[i]
@@ -83,8 +85,9 @@ func (b *shardBuilder) build(s *stagedShard) *shard {
 	return p
 }
 
-// swapSpare returns an empty arena that can hold the staged versions, and keeps their memory for the
-// next call. New memory would cost page faults (BenchmarkRestart).
+// swapSpare returns an empty arena for the packed logs of the present shard. The arena reuses the memory
+// in which an earlier shard was staged, because new memory would cost page faults (BenchmarkRestart).
+// The present shard's staged memory becomes the next spare.
 func (b *shardBuilder) swapSpare() arena {
 	bytes := b.spare
 	if len(bytes) < b.staged.end {
@@ -105,8 +108,8 @@ func (b *shardBuilder) keyOf(log *stagedLog) string {
 // prefetchDistance is by how many bytes findLogs reads ahead.
 const prefetchDistance = 1024
 
-// findLogs groups the staged versions by key. It reports whether each staged record is a whole
-// packed log already.
+// findLogs groups the staged versions by key, and checks the keys. It reports whether the staged records
+// can serve as the packed logs without a copy: each key has one version, and none holds its value.
 func (b *shardBuilder) findLogs() (areWhole bool) {
 	s := b.staged
 	b.logs = b.logs[:0]
@@ -121,7 +124,7 @@ func (b *shardBuilder) findLogs() (areWhole bool) {
 		version.entry = next - entrySize
 
 		key, e, data := s.keyOf(r), r.entry(0), s.valueAt(version.entry)
-		log := b.logOf(key, uint32(e.since()), offset)
+		log := b.logOf(key, uint32(e.since()), offset) // the hash: see stagedShard
 		e.setSince(SinceOfLoaded)
 		if log.length == 0 || e.flags() != log.flags {
 			log.flags = e.flags()

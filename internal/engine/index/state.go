@@ -2,15 +2,15 @@ package index
 
 import "unsafe"
 
-// A state says what a Version is. It is a single word, so that a reader needs one atomic load, and a
-// Version stays within its size class. It has one of three forms:
+// A state says whether a Version is live, dropped or a copy. It is a single word, so that a reader
+// needs one atomic load, and a Version stays within its size class. It has one of three forms:
 //
 //	live                the version is planned or kept
 //	droppedBefore(n)    it is dropped, and snapshot n is the first that does not see it
-//	copyAsOf(n)         it is a copy of a packed version, made when n logs had been unpacked
+//	copyAsOf(n)         it is a copy of a packed version, made when packedLogs.unpacks was n
 //
-// The forms are in ascending order, and every copy is greater than the number of any snapshot. So no
-// snapshot takes a copy for dropped, which is right because only kept versions are packed.
+// As an integer, the state of a copy is greater than the number of any snapshot. So isKeptFor is true
+// for every copy without a special case, which is right because only kept versions are packed.
 type state uint64
 
 const (
@@ -24,13 +24,14 @@ const (
 	plainCopy state = 1 << 63
 )
 
-// droppedBefore returns the state of a version that is dropped before a snapshot is opened. The numbers
-// of snapshots begin with 1.
+// droppedBefore returns the state of a dropped version, given the number of the next snapshot to be
+// opened. These numbers begin with 1, so the result is never live.
 func droppedBefore(snapshot uint64) state { return state(snapshot) }
 
-// copyAsOf returns the state of a copy that a listing makes, given packedLogs.unpacks from before the
-// lookup, which is never 0. As long as that counter has the same value, the copy is up to date, so
-// IsKept, Head and HistoryFrom need no lookup (BenchmarkPacking).
+// copyAsOf returns the state of a copy that a listing makes, given the counter packedLogs.unpacks
+// from before the lookup. A packed log must be unpacked before it can change. So while the counter has
+// that value, the copy is up to date, and IsKept, Head and HistoryFrom need no lookup
+// (BenchmarkPacking). The counter is never 0, so the result is never plainCopy.
 func copyAsOf(unpacks uint64) state { return plainCopy | state(unpacks) }
 
 func (s state) isCopy() bool    { return s >= plainCopy }

@@ -13,8 +13,8 @@ import (
 	"github.com/revkv/kv/store"
 )
 
-// A View is what is known about a materialized view. Methods that only read may be called
-// concurrently.
+// A View tracks the contents of the program's materialized view, which it cannot read. It is unrelated
+// to [engine.View]. Methods that only read may be called concurrently.
 type View struct {
 	engine    *engine.Engine
 	patterns  subject.Set // of the watcher
@@ -63,7 +63,8 @@ func (v *View) Held() *inventory.Inventory { return v.held }
 // Unconfirmed returns the keys that no event has named since Resume or BeginResync.
 func (v *View) Unconfirmed() map[string]bool { return v.unconfirmed }
 
-// Follow sets the patterns of the view, and returns the options of a watcher that continues it.
+// Follow sets the patterns of the view, and returns the options of a watcher that delivers the changes
+// after Seen.
 func (v *View) Follow(patterns subject.Set) engine.WatchOptions {
 	v.patterns = patterns
 	return engine.WatchOptions{Patterns: patterns, Seen: v.seen, From: v.seen + 1, Fresh: v.seen == 0, StateOnly: true}
