@@ -21,6 +21,7 @@ import (
 	"github.com/revkv/kv/kvbackup"
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore"
+	"github.com/revkv/kv/store/filestore/vfs"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
 
@@ -344,6 +345,41 @@ func TestUnreadableJournalIsReported(t *testing.T) {
 		require.True(t, isReportedLost(report, strconv.Itoa(w.bucket), uint64(2*w.n+1)), "%+v", w)
 	}
 	require.Contains(t, report.Damage[0].File, "JOURNAL")
+}
+
+// A badEnd can read only the first block of the journal.
+type badEnd struct{ vfs.FS }
+
+type badEndFile struct{ vfs.File }
+
+func (d badEnd) Open(name string) (vfs.File, error) {
+	f, err := d.FS.Open(name)
+	if err == nil && filepath.Base(name) == filepath.Base(journal) {
+		f = badEndFile{f}
+	}
+	return f, err
+}
+
+func (f badEndFile) ReadAt(p []byte, off int64) (int, error) {
+	if off+int64(len(p)) > 4096 {
+		return 0, syscall.EIO
+	}
+	return f.File.ReadAt(p, off)
+}
+
+// The zeros that stand for the unreadable blocks look like the end of the journal.
+func TestRepairReportsTheLossesInAnUnreadableEndOfTheJournal(t *testing.T) {
+	c := powerCut(t)
+	report, err := filestore.Repair(t.Context(), dir, "repaired", filestore.ToolOptions{FS: badEnd{c.disk}})
+	require.NoError(t, err)
+	for _, d := range report.Damage {
+		require.ErrorIs(t, d.Err, syscall.EIO, d.Bucket)
+	}
+	missing := c.missingWrites(t, "repaired")
+	require.NotEmpty(t, missing)
+	for _, w := range missing {
+		require.True(t, isReportedLost(report, strconv.Itoa(w.bucket), uint64(2*w.n+1)), "%+v", w)
+	}
 }
 
 // The heads of the frames must say that the earlier ones were durable, although the segment was not
