@@ -32,6 +32,7 @@ type pile struct {
 	// Before the sort, arrays holds the keys in any order, and they can point into arenas. After
 	// the sort, each array holds the keys of one run.
 	arrays [][]string
+	isLent bool // some keys may point into arenas; otherwise all are those of linked versions
 	once   sync.Once
 }
 
@@ -45,11 +46,12 @@ func (s *Snapshot) dealToPiles(kind treeKind, keys int, logs *packedLogs) tree {
 	}
 	var mu sync.Mutex // guards the piles
 	atonce.Compute(tableShards, keys/keysPerHelper, func(shards iter.Seq[int]) {
-		dealt := s.deal(shards, kind, d)
+		dealt, areLent := s.deal(shards, kind, d)
 		mu.Lock()
 		defer mu.Unlock()
 		for i, arrays := range dealt {
 			piles[i].arrays = append(piles[i].arrays, arrays...)
+			piles[i].isLent = piles[i].isLent || areLent
 		}
 	})
 
@@ -66,12 +68,12 @@ func (s *Snapshot) dealToPiles(kind treeKind, keys int, logs *packedLogs) tree {
 }
 
 // deal distributes the keys of some shards among the piles. The result is indexed by pile, and has
-// that pile's keys in arrays of up to maxRun.
-func (s *Snapshot) deal(shards iter.Seq[int], kind treeKind, d *divider) [][][]string {
+// that pile's keys in arrays of up to maxRun. It reports whether any of them points into an arena.
+func (s *Snapshot) deal(shards iter.Seq[int], kind treeKind, d *divider) (full [][][]string, areLent bool) {
 	full, last := make([][][]string, len(d.firsts)), make([][]string, len(d.firsts))
 	var piles [ReadAhead]int
 	for shard := range shards {
-		s.keysOfShard(shard, kind, func(keys []string) {
+		hasLent := s.keysOfShard(shard, kind, func(keys []string) {
 			d.divide(keys, &piles)
 			for i, key := range keys {
 				array := &last[piles[i]]
@@ -84,21 +86,22 @@ func (s *Snapshot) deal(shards iter.Seq[int], kind treeKind, d *divider) [][][]s
 				*array = append(*array, key)
 			}
 		})
+		areLent = areLent || hasLent
 	}
 	for i, array := range last {
 		if array != nil {
 			full[i] = append(full[i], array)
 		}
 	}
-	return full
+	return full, areLent
 }
 
 // keysOfShard calls visit with the keys of a shard that belong in the given tree in this snapshot,
-// up to ReadAhead at a time. The strings can point into the arena.
-func (s *Snapshot) keysOfShard(shard int, kind treeKind, visit func(keys []string)) {
+// up to ReadAhead at a time. It reports whether any of the strings points into the arena.
+func (s *Snapshot) keysOfShard(shard int, kind treeKind, visit func(keys []string)) (hasLent bool) {
 	p := s.index.table.shards[shard].Load()
 	if p == nil {
-		return
+		return false
 	}
 	var offsets [ReadAhead]uint32
 	keys := make([]string, 0, ReadAhead)
@@ -120,10 +123,12 @@ func (s *Snapshot) keysOfShard(shard int, kind treeKind, visit func(keys []strin
 			r := record(p.bytes[offset:])
 			if i, ok := r.upTo(s.revision); ok && treeOfOp(r.entry(i).op()) == kind {
 				keys = append(keys, p.keyOf(r))
+				hasLent = true
 			}
 		}
 		visit(keys)
 	}
+	return hasLent
 }
 
 // sample returns n keys of a tree, sorted, or all if it has fewer. It takes the first in the order
@@ -151,9 +156,9 @@ func (p *pile) runs() [][]string {
 	return p.arrays
 }
 
-// sort sorts the keys, and splits them into runs. It also copies the short keys, so that the tree
-// keeps no arena from being collected, and its keys are adjacent in memory, where scans and the
-// collector read them faster.
+// sort sorts the keys, and splits them into runs. It also copies short keys that are lent, so that
+// the tree keeps no arena from being collected, and its keys are adjacent in memory, where scans and
+// the collector read them faster.
 func (p *pile) sort() {
 	s := pileSorters.Get().(*pileSorter)
 	defer pileSorters.Put(s)
@@ -168,7 +173,10 @@ func (p *pile) sort() {
 	for positions := range slices.Chunk(s.order(s.keys), maxRun) {
 		array := p.arrays[len(runs)][:maxRun]
 		for i, position := range positions {
-			array[i] = ownKey(s.keys[position].key)
+			array[i] = s.keys[position].key
+			if p.isLent {
+				array[i] = ownKey(array[i])
+			}
 		}
 		clear(array[len(positions):])
 		runs = append(runs, array[:len(positions)])
@@ -234,23 +242,19 @@ func (o *orderedKeys) lastPile() *pile {
 	return o.piles[len(o.piles)-1]
 }
 
-// cutLastPile cuts the last of o.piles, if that is still p.
+// cutLastPile cuts the last of o.piles, if that is still p. The pile is sorted, so this holds the lock
+// only for a few dozen insertions. That keeps new snapshots from the tree, which can then change in place.
 func (x *Index) cutLastPile(o *orderedKeys, p *pile) {
 	o.merging.Lock()
 	defer o.merging.Unlock()
 	x.mu.Lock()
-	current, last := o.current, o.lastPile()
-	x.mu.Unlock()
-	if last != p { // another call was faster, or the tree was discarded; a new one need not have runs
+	defer x.mu.Unlock()
+	if o.lastPile() != p { // another call was faster, or the tree was discarded; a new one need not have runs
 		return
 	}
-	t := cloneTree(current.tree) // a snapshot can acquire the current tree at any time
-	t.cut(p)
-
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	if o.lastPile() == p { // or else the tree was discarded meanwhile
-		o.current = &sharedTree{tree: t}
-		o.piles = slices.Delete(o.piles, len(o.piles)-1, len(o.piles))
+	if o.current.users.Load() > 0 {
+		o.current = &sharedTree{tree: cloneTree(o.current.tree)}
 	}
+	o.current.cut(p)
+	o.piles = slices.Delete(o.piles, len(o.piles)-1, len(o.piles))
 }
