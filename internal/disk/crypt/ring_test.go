@@ -271,3 +271,23 @@ func TestPendingChangeOutdatesTheFiles(t *testing.T) {
 	require.NoError(t, Own(fsys, false))
 	require.True(t, HasEarlierKeys(fsys))
 }
+
+func TestChangeThatStaysPendingIsReported(t *testing.T) {
+	d, keys := newKeyedDisk(t), keysOf(randomKey())
+	var notices []Notice
+	keys.list, keys.notify = append(keys.list, d.key), func(n Notice) { notices = append(notices, n) }
+	fsys, err := Repository(d.FS, diskRoot, keys, false)
+	require.NoError(t, err)
+	d.failEach(crashfs.WriteAt, syscall.ENOSPC)
+	require.NoError(t, Own(fsys, false))
+	require.NoError(t, Complete(fsys, func(work func() error) error { return work() }))
+	require.Equal(t, []Notice{{pendingNotice, diskRoot, d.key.id()}}, notices)
+}
+
+// After a change, no key file is named after the first data key.
+func TestEarlierDataKeyNeedsThePresentKeyAndIsNotLost(t *testing.T) {
+	d := newKeyedDisk(t)
+	require.NoError(t, Own(d.repository(t, randomKey(), d.key), false))
+	_, err := newRing(d.FS, diskRoot, keysOf(d.key), ofRepository).find(dataID(filepath.Base(d.paths[0])), "point")
+	require.ErrorIs(t, err, store.ErrEncryptionKey)
+}
