@@ -243,7 +243,8 @@ func (o *orderedKeys) lastPile() *pile {
 }
 
 // cutLastPile cuts the last of o.piles, if that is still p. The pile is sorted, so this holds the lock
-// only for a few dozen insertions. That keeps new snapshots from the tree, which can then change in place.
+// only for a few dozen insertions. No snapshot can acquire the tree meanwhile, so a tree without users
+// is changed in place.
 func (x *Index) cutLastPile(o *orderedKeys, p *pile) {
 	o.merging.Lock()
 	defer o.merging.Unlock()
