@@ -31,9 +31,9 @@ type pile struct {
 
 	// Before the sort, arrays holds the keys in any order, and they can point into arenas. After
 	// the sort, each array holds the keys of one run.
-	arrays [][]string
-	isLent bool // some keys may point into arenas; otherwise all are those of linked versions
-	once   sync.Once
+	arrays       [][]string
+	hasArenaKeys bool // then the sort must copy them; otherwise each key is a Version.Key
+	once         sync.Once
 }
 
 // dealToPiles builds a tree of unsorted piles from the keys that the snapshot sees. keys is an
@@ -46,12 +46,12 @@ func (s *Snapshot) dealToPiles(kind treeKind, keys int, logs *packedLogs) tree {
 	}
 	var mu sync.Mutex // guards the piles
 	atonce.Compute(tableShards, keys/keysPerHelper, func(shards iter.Seq[int]) {
-		dealt, areLent := s.deal(shards, kind, d)
+		dealt, hasArenaKeys := s.deal(shards, kind, d)
 		mu.Lock()
 		defer mu.Unlock()
 		for i, arrays := range dealt {
 			piles[i].arrays = append(piles[i].arrays, arrays...)
-			piles[i].isLent = piles[i].isLent || areLent
+			piles[i].hasArenaKeys = piles[i].hasArenaKeys || hasArenaKeys
 		}
 	})
 
@@ -69,11 +69,11 @@ func (s *Snapshot) dealToPiles(kind treeKind, keys int, logs *packedLogs) tree {
 
 // deal distributes the keys of some shards among the piles. The result is indexed by pile, and has
 // that pile's keys in arrays of up to maxRun. It reports whether any of them points into an arena.
-func (s *Snapshot) deal(shards iter.Seq[int], kind treeKind, d *divider) (full [][][]string, areLent bool) {
+func (s *Snapshot) deal(shards iter.Seq[int], kind treeKind, d *divider) (full [][][]string, hasArenaKeys bool) {
 	full, last := make([][][]string, len(d.firsts)), make([][]string, len(d.firsts))
 	var piles [ReadAhead]int
 	for shard := range shards {
-		hasLent := s.keysOfShard(shard, kind, func(keys []string) {
+		inArena := s.keysOfShard(shard, kind, func(keys []string) {
 			d.divide(keys, &piles)
 			for i, key := range keys {
 				array := &last[piles[i]]
@@ -86,19 +86,19 @@ func (s *Snapshot) deal(shards iter.Seq[int], kind treeKind, d *divider) (full [
 				*array = append(*array, key)
 			}
 		})
-		areLent = areLent || hasLent
+		hasArenaKeys = hasArenaKeys || inArena
 	}
 	for i, array := range last {
 		if array != nil {
 			full[i] = append(full[i], array)
 		}
 	}
-	return full, areLent
+	return full, hasArenaKeys
 }
 
 // keysOfShard calls visit with the keys of a shard that belong in the given tree in this snapshot,
 // up to ReadAhead at a time. It reports whether any of the strings points into the arena.
-func (s *Snapshot) keysOfShard(shard int, kind treeKind, visit func(keys []string)) (hasLent bool) {
+func (s *Snapshot) keysOfShard(shard int, kind treeKind, visit func(keys []string)) (inArena bool) {
 	p := s.index.table.shards[shard].Load()
 	if p == nil {
 		return false
@@ -123,12 +123,12 @@ func (s *Snapshot) keysOfShard(shard int, kind treeKind, visit func(keys []strin
 			r := record(p.bytes[offset:])
 			if i, ok := r.upTo(s.revision); ok && treeOfOp(r.entry(i).op()) == kind {
 				keys = append(keys, p.keyOf(r))
-				hasLent = true
+				inArena = true
 			}
 		}
 		visit(keys)
 	}
-	return hasLent
+	return inArena
 }
 
 // sample returns n keys of a tree, sorted, or all if it has fewer. It takes the first in the order
@@ -156,9 +156,9 @@ func (p *pile) runs() [][]string {
 	return p.arrays
 }
 
-// sort sorts the keys, and splits them into runs. It also copies short keys that are lent, so that
-// the tree keeps no arena from being collected, and its keys are adjacent in memory, where scans and
-// the collector read them faster.
+// sort sorts the keys, and splits them into runs. If the pile has keys in arenas, it also copies the
+// short keys, so that the tree keeps no arena from being collected, and its keys are adjacent in memory,
+// where scans and the collector read them faster.
 func (p *pile) sort() {
 	s := pileSorters.Get().(*pileSorter)
 	defer pileSorters.Put(s)
@@ -174,7 +174,7 @@ func (p *pile) sort() {
 		array := p.arrays[len(runs)][:maxRun]
 		for i, position := range positions {
 			array[i] = s.keys[position].key
-			if p.isLent {
+			if p.hasArenaKeys {
 				array[i] = ownKey(array[i])
 			}
 		}
