@@ -105,8 +105,8 @@ func (b *shardBuilder) keyOf(log *stagedLog) string {
 	return b.staged.keyOf(b.staged.bytes[log.first:])
 }
 
-// prefetchDistance is by how many bytes findLogs reads ahead.
-const prefetchDistance = 1024
+// findLogs prefetches prefetchStep bytes at a time, prefetchDistance bytes ahead.
+const prefetchStep, prefetchDistance = 256, 1024
 
 // findLogs groups the staged versions by key, and checks the keys. It reports whether the staged records
 // can serve as the packed logs without a copy: each key has one version, and none holds its value.
@@ -115,10 +115,13 @@ func (b *shardBuilder) findLogs() (areWhole bool) {
 	b.logs = b.logs[:0]
 	b.versions = slices.Grow(b.versions[:0], s.versions)[:s.versions]
 	b.byHash = append(b.byHash[:0], make([]uint32, 2<<bits.Len(uint(s.versions)))...)
-	next := uint32(firstOffset)
+	next, prefetchAt := uint32(firstOffset), uint32(0)
 	for i := range b.versions {
 		offset, r := next, record(s.bytes[next:])
-		r[min(len(r), prefetchDistance):].prefetch(usualRecord)
+		if offset >= prefetchAt {
+			r[min(len(r), prefetchDistance):].prefetch(prefetchStep)
+			prefetchAt = offset + prefetchStep
+		}
 		next += uint32(r.size())
 		version := &b.versions[i]
 		version.entry = next - entrySize
