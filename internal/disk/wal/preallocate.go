@@ -36,7 +36,7 @@ func (s *segment) preallocate(end int64) {
 // claimSpace extends the file before a frame is written, if a failed write would make a copy of the
 // segment necessary. A full disk then usually fails this call, and not the write.
 func (s *segment) claimSpace(end int64) error {
-	if !s.writes.failureNeedsCopy() || !s.preallocates || end <= s.fileSize.Load() {
+	if !s.writes.failureNeedsCopy() || end <= s.fileSize.Load() {
 		return nil
 	}
 	if err := s.extend(s.fileSize.Load(), end); fsutil.IsFull(err) {

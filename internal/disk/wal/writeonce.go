@@ -16,20 +16,15 @@ import (
 // The zero value is for a plaintext file, and restricts nothing. Only the writer uses it.
 type writeOnce struct {
 	applies      bool
-	lacksHeader  bool
 	hasFailed    bool  // the last write after the frames has failed, or was rolled back
 	lastUnsynced int64 // in the head of that write
 }
 
 // writeOnceFor returns the state of a new, empty file.
-func writeOnceFor(f vfs.File) writeOnce {
-	isEncrypted := crypt.IsEncrypted(f)
-	return writeOnce{applies: isEncrypted, lacksHeader: isEncrypted}
-}
+func writeOnceFor(f vfs.File) writeOnce { return writeOnce{applies: crypt.IsEncrypted(f)} }
 
-// defersHeader reports whether the header waits for raiseVersion, which calls noteHeader.
-func (w *writeOnce) defersHeader() bool { return w.lacksHeader }
-func (w *writeOnce) noteHeader()        { w.lacksHeader = false }
+// defersHeader reports whether the header waits for raiseVersion, which each segment gets once.
+func (w *writeOnce) defersHeader() bool { return w.applies }
 
 // noteFailure and noteSuccess record the outcome of a write after the frames.
 func (w *writeOnce) noteFailure() { w.hasFailed = w.applies }
