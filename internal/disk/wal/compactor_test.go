@@ -23,7 +23,7 @@ func TestCopy(t *testing.T) {
 	third := sealedSegment(t, d, []uint64{7}, 7)
 	list := listOf(older, first, second, third)
 	list.markDead(2, 4, 7)
-	c := compactor{version: versionCompressed} // as left by an earlier step
+	c := compactor{version: versionCompressed, purges: format.Purges{{Key: 1}}} // as left by an earlier step
 	copyOf := func(inputs ...*segment) *segment {
 		output, err := d.createSegment()
 		require.NoError(t, err)
@@ -34,6 +34,7 @@ func TestCopy(t *testing.T) {
 	output := copyOf(first, second)
 	require.Equal(t, []uint64{5, 6}, revisionsIn(output))
 	require.Equal(t, versionBase, output.version())
+	require.Empty(t, c.purges, "a shred may have removed their hashes since")
 	require.Equal(t, output.size, output.synced.Load())
 	index, err := output.readIndex()
 	require.NoError(t, err)

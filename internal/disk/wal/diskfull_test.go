@@ -164,3 +164,15 @@ func TestMarkerThatNeverFitsIsRejected(t *testing.T) {
 		})
 	}
 }
+
+func TestOnlyRetriesAfterAShortfallCount(t *testing.T) {
+	disk := newTestDisk(t)
+	r := reserve.New(disk, disk, testRoot, 1<<20)
+	var limit retryLimit
+	for shortfalls := range 10 {
+		for range 20 {
+			require.Equal(t, shortfalls > 8, limit.isReached(r), "after %d", shortfalls)
+		}
+		require.ErrorIs(t, r.Use(func() error { return syscall.ENOSPC }), syscall.ENOSPC)
+	}
+}
