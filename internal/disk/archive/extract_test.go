@@ -140,3 +140,13 @@ func TestCancelledExtractReadsNoFurther(t *testing.T) {
 	require.Equal(t, context.Canceled, err)
 	require.Equal(t, len(data)-lockFileAt, r.Len())
 }
+
+func TestArchiveIsRecognizedByItsBeginning(t *testing.T) {
+	for beginning, want := range map[string]bool{
+		string(sample(t)): true, format.EncryptedLine: true, format.KeyRingLine: true, "revkv 5 is no archive": false,
+	} {
+		disk := crashfs.New()
+		require.NoError(t, disk.WriteFile("file", []byte(beginning+strings.Repeat(" ", blockSize))))
+		require.Equal(t, want, Is(disk, "file"), "%.20q", beginning)
+	}
+}

@@ -248,3 +248,29 @@ func TestIntactChunkIsReadAgainAfterACorruptOne(t *testing.T) {
 		require.ErrorIs(t, err, store.ErrCorrupt)
 	}
 }
+
+// emptyArchive returns an archive without contents.
+func emptyArchive(t *testing.T, keys Keys) []byte {
+	var stored bytes.Buffer
+	require.NoError(t, WriteArchive(&stored, keys, func(io.Writer) error { return nil }))
+	return stored.Bytes()
+}
+
+func TestArchiveThatEndsWithinItsRetiredKeysIsCorrupt(t *testing.T) {
+	keys := randomKeys()
+	keys.retired = []string{randomKey().id()}
+	stored := emptyArchive(t, keys)
+	for n := range wrappedLen + countLen + idLen {
+		_, _, err := ReadArchive(bytes.NewReader(stored[:n]), keys)
+		require.ErrorIs(t, err, store.ErrCorrupt, "%d bytes", n)
+	}
+}
+
+func TestArchiveKeyIDNamesTheKeyThatOpens(t *testing.T) {
+	key, other := randomKey(), randomKey()
+	stored := emptyArchive(t, keysOf(key))
+	r := io.NewSectionReader(bytes.NewReader(stored), 0, int64(len(stored)))
+	require.Equal(t, key.id(), ArchiveKeyID(r, keysOf(other, key)))
+	require.Empty(t, ArchiveKeyID(r, keysOf(other)))
+	require.Empty(t, ArchiveKeyID(r, nil))
+}

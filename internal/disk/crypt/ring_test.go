@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv/internal/disk/format"
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore/vfs"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
@@ -263,6 +264,29 @@ func TestKeyIDFollowsAChange(t *testing.T) {
 	require.Empty(t, KeyID(d.FS))
 }
 
+// The key files of another origin were copied into the directory, and the change has not seen them.
+func TestKeyIDIsNotThatOfARetiredHead(t *testing.T) {
+	retired, next, a, b := randomKey(), randomKey(), randomKey(), randomKey()
+	for _, data := range [][2]Key{{a, b}, {b, a}} { // their IDs order the heads
+		r := newRing(nil, diskRoot, keysOf(next, retired), ofRepository)
+		r.add(bundle{user: retired, data: data[:1]})
+		r.add(bundle{user: next, data: data[1:], retired: []string{retired.id()}})
+		require.Equal(t, next.id(), KeyID(r))
+	}
+	require.Empty(t, KeyID(newRing(nil, diskRoot, keysOf(next), ofRepository)), "there is no key file yet")
+}
+
+func TestChangeMarksOnlyALockFileThatHasTheMagic(t *testing.T) {
+	const rest, corrupt = "the rest", "a first line without the magic\n"
+	for before, want := range map[string]string{magic + rest: ringMagic + rest, corrupt: corrupt} {
+		disk, path := crashfs.New(), filepath.Join(diskRoot, format.MarkerName)
+		require.NoError(t, disk.MakeDir(diskRoot))
+		require.NoError(t, disk.WriteFile(path, []byte(before)))
+		require.NoError(t, newRing(disk, diskRoot, randomKeys(), ofDirectory).markLockFile())
+		require.Equal(t, want, string(must(disk.ReadFile(path))))
+	}
+}
+
 func TestPendingChangeOutdatesTheFiles(t *testing.T) {
 	d := newKeyedDisk(t)
 	fsys := d.repository(t, randomKey(), d.key)
@@ -270,6 +294,7 @@ func TestPendingChangeOutdatesTheFiles(t *testing.T) {
 	d.failEach(crashfs.WriteAt, syscall.ENOSPC)
 	require.NoError(t, Own(fsys, false))
 	require.True(t, HasEarlierKeys(fsys))
+	require.Nil(t, ringOf(fsys).currentKey(), "the previous key must encrypt nothing more")
 }
 
 func TestChangeThatStaysPendingIsReported(t *testing.T) {
@@ -290,4 +315,19 @@ func TestEarlierDataKeyNeedsThePresentKeyAndIsNotLost(t *testing.T) {
 	require.NoError(t, Own(d.repository(t, randomKey(), d.key), false))
 	_, err := newRing(d.FS, diskRoot, keysOf(d.key), ofRepository).find(dataID(filepath.Base(d.paths[0])), "point")
 	require.ErrorIs(t, err, store.ErrEncryptionKey)
+}
+
+func TestWhatIsDerivedFromNoKeysIsEmpty(t *testing.T) {
+	var none Keys
+	require.Empty(t, none.Flag())
+	require.Nil(t, none.ForTemporaryDir())
+	require.Nil(t, none.Notifying(func(Notice) {}))
+}
+
+func TestNoticeReachesEachListener(t *testing.T) {
+	var notices []Notice
+	listen := func(n Notice) { notices = append(notices, n) }
+	keys, n := randomKeys().Notifying(listen).Logging(nil).Notifying(listen), Notice{Message: changedNotice}
+	keys.notify(n)
+	require.Equal(t, []Notice{n, n}, notices)
 }

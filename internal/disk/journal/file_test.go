@@ -62,6 +62,21 @@ func TestCorruptionOfTheLastCopiedFrameIsNoTornTail(t *testing.T) {
 	require.ErrorIs(t, mustRead(t, disk).corruption, store.ErrCorrupt)
 }
 
+func TestIncompleteLastGroupIsATornTail(t *testing.T) {
+	disk, frame := newDisk(t), frameOf("1-a")
+	f := mustCreate(t, disk)
+	start := f.end
+	f.add(&frame)
+	_, err := f.commit()
+	require.NoError(t, err)
+	require.NoError(t, f.Truncate(f.end-1))
+
+	c := mustRead(t, disk)
+	require.NoError(t, c.corruption)
+	require.Empty(t, c.frames)
+	require.Equal(t, &TornTail{File: pathIn(root), Offset: start, Bytes: f.end - 1 - start}, c.torn)
+}
+
 func TestBucketMayLackItsEndUnlessAFrameFollowsTheCorruption(t *testing.T) {
 	buckets := []string{"1-a", "2-b", "3-c"}
 	for corrupt, want := range map[string][]bool{

@@ -146,10 +146,10 @@ func TestListingKeepsItsOptions(t *testing.T) {
 	require.NoError(t, err)
 	defer db.Close()
 	b := apitest.NewBucket(t, db, kv.Config{})
-	apitest.Put(t, b, "a", "b")
-	got, err := apitest.Listed(b.Entries(t.Context(), ">", kv.Reverse()))
+	apitest.Put(t, b, "a", "b", "c")
+	got, err := apitest.Listed(b.Entries(t.Context(), ">", kv.Reverse(), kv.Limit(2)))
 	require.NoError(t, err)
-	require.Equal(t, []string{"b=v2", "a=v1"}, got)
+	require.Equal(t, []string{"c=v3", "b=v2"}, got)
 }
 
 func TestListingOmitsKeysThatExpireMeanwhile(t *testing.T) {
