@@ -41,6 +41,21 @@ func TestPlanForAServer(t *testing.T) {
 	}
 }
 
+// Revision 4 has no header that shows it to be a copy.
+func TestCopyThatOnlyTheCallerKnows(t *testing.T) {
+	for script, history := range map[string]uint8{"p9n1 at [p0n1] p7n1 p0n1 merge": 5, "p9n1 at [p0n1] end p7n1 p0n1 save merge": 1} {
+		for copied, want := range map[uint64]string{3: "conflict", 4: "p9n1"} {
+			synctest.Test(t, func(t *testing.T) {
+				m, s := stage(t, history, script)
+				isCopy := func(revision uint64, _ int64) bool { return revision == copied }
+				plan, _, err := internals{}.NewPlan(t.Context(), m.b, *s, undo.Options{IsCopy: isCopy})
+				require.NoError(t, err)
+				assert.Equal(t, want, m.describe(plan.Keys, plan.Gone), script)
+			})
+		}
+	}
+}
+
 func TestSavedValueReturnsToAServerWithoutItsInstructions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, s := stage(t, 1, "replica")

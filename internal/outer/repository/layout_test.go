@@ -8,11 +8,13 @@ import (
 	"syscall"
 	"testing"
 	"testing/fstest"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv"
 	"github.com/revkv/kv/store/filestore/vfs"
 )
 
@@ -129,4 +131,13 @@ func TestTimesAscendAlthoughTheClockWasSetBack(t *testing.T) {
 	times, err := Times(t.Context(), dirWithFiles(t, paths...))
 	require.NoError(t, err)
 	require.Equal(t, []time.Time{unix(10), unix(20)}, times)
+}
+
+func TestKeyFileAloneShowsThatAKeyIsNeeded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, _ := newCustomers(t)
+		require.NoError(t, f.target.WriteFile(repoDir+"/0123456789abcdef-0123456789abcdef.key", nil))
+		_, err := readChains(f.target, repoDir, nil)
+		require.ErrorIs(t, err, kv.ErrEncryptionKey)
+	})
 }
