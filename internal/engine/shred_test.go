@@ -21,6 +21,14 @@ func TestShredIncludesAKeyThatIsWrittenAfterItsSearch(t *testing.T) {
 	require.True(t, isValue(e.Newest("other")))
 }
 
+func TestKeyThatSeveralPatternsMatchGetsOneMarker(t *testing.T) {
+	e := inMemory(Config{Depth: 1})
+	written := put(t, e, "user.1", 0)
+	last, err := e.Shred(t.Context(), []subject.Pattern{patternOf(t, "user.1"), patternOf(t, "user.*")})
+	require.NoError(t, err)
+	require.Equal(t, written+1, last)
+}
+
 func TestErasureKeepsALoadFromRestoringEvictedValues(t *testing.T) {
 	const size = 1000
 	for _, erased := range [][]string{{"a.*"}, {"a.1", "a.2", "a.3"}} {

@@ -25,6 +25,10 @@ func TestStorageOwesTombstonesUntilAnAppendSucceeds(t *testing.T) {
 		require.Equal(t, appendErr != nil, s.retryAt != never, "whether the timer retries")
 	}
 	require.Zero(t, s.owes())
+
+	s.trimLater([]*Version{p.index.Newest("expired")})
+	s.forgetDeferred()
+	require.Zero(t, s.owes())
 }
 
 // A followed log can have reached a revision of which nothing is kept.

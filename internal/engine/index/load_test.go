@@ -122,6 +122,17 @@ func TestLoadLeavesOutWhatFitsNoArena(t *testing.T) {
 	require.NoError(t, x.check())
 }
 
+func TestLoadChecksTheKeyOfAVersionThatFitsNoArena(t *testing.T) {
+	errInvalid := errors.New("invalid key")
+	l := newPackingIndex(1, atOncePolicy).NewLoader(0, 0, func(string, store.Operation, uint64) error { return errInvalid })
+	full := &stagedShard{arena: newArena(nil, 0)}
+	full.end += maxArena + 1 // as if it had so many records
+	l.shards[shardNumber(HashOf("a"))] = full
+	l.Add(stored("a")[0])
+	_, err := l.Finish()
+	require.ErrorIs(t, err, errInvalid)
+}
+
 func TestLoadChecksEachKeyWithEachOfItsFlags(t *testing.T) {
 	errNotForeign := errors.New("only a foreign key can be b")
 	check := func(key string, flags store.Operation, _ uint64) error {
