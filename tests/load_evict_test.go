@@ -3,6 +3,7 @@ package tests_test
 import (
 	"fmt"
 	"iter"
+	"maps"
 	"math/rand/v2"
 	"testing"
 	"time"
@@ -51,6 +52,45 @@ func TestLoadDoesNotEvictSkippedKeys(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestLoadWritesAnUnchangedKeyOnlyIfItWouldEvictIt(t *testing.T) {
+	const large = 1100 // more than a batch
+	load := func(b *kv.Bucket, from, to int) int {
+		n, err := b.Load(t.Context(), cachePairs(from, to), kv.OnlyChanges())
+		require.NoError(t, err)
+		return n
+	}
+	b := apitest.NewBucket(t, kv.New(), cacheOf(large))
+	load(b, 1, large)
+	require.Equal(t, 1, load(b, 0, large), "all keys fit")
+
+	b = apitest.NewBucket(t, kv.New(), cacheOf(large))
+	load(b, 0, large)
+	require.Equal(t, 1, load(b, 0, large+1), "the unchanged keys precede the first write")
+
+	b = apitest.NewBucket(t, kv.New(), cacheOf(10))
+	load(b, 0, 8)
+	load(b, 10, 11)
+	load(b, 0, 20)
+	require.Equal(t, "00010", keysWithValue(t, b)[0], "the keys that come last remain")
+}
+
+func TestLoadIntoACacheReportsAnInvalidKey(t *testing.T) {
+	b := apitest.NewBucket(t, kv.New(), cacheOf(10))
+	_, err := b.Load(t.Context(), maps.All(map[string][]byte{"a b": nil}))
+	require.ErrorIs(t, err, kv.ErrInvalidKey)
+}
+
+func TestBatchThatDoesNotFitIsRejectedWhole(t *testing.T) {
+	full := cacheOf(10)
+	full.Evict = false
+	n, err := apitest.NewBucket(t, kv.New(), full).Load(t.Context(), cachePairs(0, 11))
+	require.ErrorIs(t, err, kv.ErrBucketFull)
+	require.Zero(t, n)
+
+	_, err = apitest.NewBucket(t, kv.New(), cacheOf(10)).Load(t.Context(), maps.All(map[string][]byte{"k": make([]byte, 101)}))
+	require.ErrorIs(t, err, kv.ErrBucketFull)
 }
 
 func TestLoadRestoresAKeptKeyAsItWas(t *testing.T) {

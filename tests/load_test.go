@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/testkit/apitest"
 )
 
 // counted yields n keys, and overwrites each value when the loop continues.
@@ -139,4 +140,22 @@ func BenchmarkLoad(b *testing.B) {
 		require.NoError(b, db.Close())
 	}
 	b.ReportMetric(float64(b.N*n)/b.Elapsed().Seconds(), "keys/s")
+}
+
+func TestLoadWritesALargeValueBeforeItsBufferIsReused(t *testing.T) {
+	b := apitest.NewBucket(t, kv.New(), kv.Config{MaxValueSize: 1 << 20})
+	keys, buffer := []string{"first", "second"}, make([]byte, 1<<20)
+	_, err := b.Load(t.Context(), func(yield func(string, []byte) bool) {
+		for _, key := range keys {
+			buffer[0] = key[0]
+			require.True(t, yield(key, buffer))
+			buffer[0] = 0
+		}
+	})
+	require.NoError(t, err)
+	for _, key := range keys {
+		e, err := b.Get(t.Context(), key)
+		require.NoError(t, err)
+		require.Equal(t, key[0], e.Value[0])
+	}
 }
