@@ -8,6 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/testkit/apitest"
 	"github.com/revkv/kv/kvtest"
 )
 
@@ -91,4 +93,14 @@ func TestInvalidScript(t *testing.T) {
 		_, err := kvtest.ParseScripts(text)
 		require.ErrorContains(t, err, reason)
 	}
+}
+
+func TestWatchAcceptsAWildcardWithinATokenLikeNATS(t *testing.T) {
+	watch := func(pattern string) string {
+		e := kvtest.NewEngine(kv.New())
+		defer e.DB().Close()
+		apitest.NewBucket(t, e.DB(), kv.Config{Bucket: "B"})
+		return e.Do(kvtest.Op{Do: "watch", Bucket: "B", Patterns: []string{pattern}})
+	}
+	require.Equal(t, watch("a"), watch("a*"))
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/natskv"
+	"github.com/revkv/kv/store/memstore"
 )
 
 // A namedListener only reports an address. It has no socket.
@@ -59,9 +60,12 @@ func TestServeDoesNotOpenFilesToEveryLocalUser(t *testing.T) {
 	live, err := kv.OpenReadOnly(dir, kv.Live())
 	require.NoError(t, err)
 	defer live.Close()
+	custom, err := kv.OpenBackend(memstore.New())
+	require.NoError(t, err)
+	defer custom.Close()
 
 	loopback, public := &net.TCPAddr{IP: net.IPv6loopback, Port: 4222}, &net.TCPAddr{Port: 4222}
-	for _, db := range []*kv.DB{writer, snapshot, live} {
+	for _, db := range []*kv.DB{writer, snapshot, live, custom} {
 		s := natskv.NewServer(db)
 		serve := func(address net.Addr) error { return s.Serve(&namedListener{address: address}) }
 		assert.ErrorIs(t, serve(loopback), kv.ErrInvalidOption)

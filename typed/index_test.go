@@ -373,6 +373,7 @@ func TestIndexPrintsNoContent(t *testing.T) {
 	b.lists("a", x.In("secret"))
 	require.Equal(t, `typed.Index("tasks") typed.Index("tasks") typed.Index("tasks")`, fmt.Sprintf("%v %#v %v", x, x, x.LogValue()))
 	require.Equal(t, "<nil>", fmt.Sprint((*taskIndex)(nil)))
+	require.Equal(t, "<nil>", new(taskIndex).String())
 }
 
 func ExampleMap_Index() {

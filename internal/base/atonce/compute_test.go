@@ -25,3 +25,14 @@ func TestComputeGivesEachTaskToOneWorker(t *testing.T) {
 		}
 	}
 }
+
+func TestWorkerCanLeaveItsLoop(t *testing.T) {
+	var taken []int
+	Compute(3, 0, func(tasks iter.Seq[int]) {
+		for i := range tasks {
+			taken = append(taken, i)
+			break
+		}
+	})
+	require.Equal(t, []int{0}, taken)
+}

@@ -19,6 +19,11 @@ func TestCopiedHeadersTakeNoRoom(t *testing.T) {
 	}
 }
 
+func TestTabInAValueMarksNoCopy(t *testing.T) {
+	given := headers{"a": {"x:\ty"}}
+	require.Equal(t, given, Decode([]byte(Encode(given))))
+}
+
 func TestStoredLinesOfCopiedHeadersKeepTheirMeaning(t *testing.T) {
 	text := []byte("Job: 41\r\nRevkv-Copied: Job\r\n\r\n")
 	require.True(t, IsEncoded(text))

@@ -54,7 +54,7 @@ func TestCommonLinesAreThoseOfTheEncoder(t *testing.T) {
 
 // A store can return headers that header.Encode has not written: unsorted, incomplete or not UTF-8.
 func TestOddKeysAndHeadersAreWrittenAsByTheEncoder(t *testing.T) {
-	parts := []string{"a", "b", ": ", ": ", ":", "\r\n", "\r\n", "\r", "\xff", "a: 1\r\n", "b: 2\r\n"}
+	parts := []string{"a", "b", ": ", ": ", ":", "\r\n", "\r\n", "\r", "\xff", "a: 1\r\n", "b: 2\r\n", "c:\t3\r\n"}
 	keys := []string{"k", "k", "k", "k\xff"}
 	random := rand.New(rand.NewPCG(5, 6))
 	var got, want bytes.Buffer
