@@ -1,6 +1,7 @@
 package header
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -35,6 +36,23 @@ func TestAnyListOfCopiedHeadersIsKept(t *testing.T) {
 		given := headers{"a": {"1"}, "b": {"2"}, Copied: list}
 		require.Equal(t, given, Decode([]byte(Encode(given))))
 	}
+}
+
+func TestOnlyTheCopiedHeadersOfAUserAreListed(t *testing.T) {
+	copied := Copy(headers{"a": {"1"}, "b": {"2"}, Copied: {"a"}, "Nats-A": {"3"}, "Revkv-A": {"4"}, "KV-Operation": {"DEL"}})
+	require.Equal(t, []string{"a", "b"}, copied[Copied])
+	require.Equal(t, []string{"b"}, Over(copied, headers{"a": {"own"}})[Copied])
+	require.NotContains(t, Over(copied, headers{"a": {"own"}, "b": {"own"}}), Copied)
+}
+
+func TestCopiedNamesAreSortedAndHaveValues(t *testing.T) {
+	names := strings.Split("abcdefghijklmnopqrstuvwxyz", "")
+	all := headers{Copied: append([]string{"missing"}, names...)}
+	for _, name := range names {
+		all[name] = []string{"1"}
+	}
+	HideCopied(all)
+	require.Equal(t, names, CopiedNames(all))
 }
 
 func TestOtherTextsAreNotEncoded(t *testing.T) {

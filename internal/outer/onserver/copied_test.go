@@ -16,3 +16,15 @@ func TestListOfCopiedHeadersIsDroppedOnlyIfItDoesNotFit(t *testing.T) {
 		require.Equal(t, want, h[header.Copied], room)
 	}
 }
+
+func TestListOfCopiedHeadersTravelsInTheTurnHeader(t *testing.T) {
+	for _, turn := range [][]string{nil, {"a turn"}} {
+		want := Header(header.Clone(Header{"a": {"1"}, header.Copied: {"a"}, TurnHeader: turn}))
+		h := Header(header.Clone(want))
+		h.PackCopied()
+		require.Equal(t, Header{"a": {"1"}, TurnHeader: append(turn, "copied a")}, h)
+		h.UnpackCopied()
+		require.Equal(t, want, h)
+	}
+	require.NotPanics(t, Header(nil).UnpackCopied)
+}
