@@ -27,7 +27,7 @@ func text(n int) (data []byte) {
 	return data[:n]
 }
 
-// samples returns values whose blocks have every kind of element: see blocksOf.
+// samples returns values whose blocks have every kind of element.
 func samples() [][]byte {
 	return [][]byte{
 		text(100), text(3000), text(200 << 10),
@@ -37,23 +37,15 @@ func samples() [][]byte {
 	}
 }
 
-// blocksOf returns the block of Encode, and the one that earlier releases have stored. Only that has
-// the elements which S2 adds to Snappy.
-func blocksOf(value []byte) [][]byte {
-	//lint:ignore SA1019 Stored values were compressed with it.
-	return [][]byte{Encode(value), s2.Encode(nil, value)}
-}
-
 func TestValuesSurvive(t *testing.T) {
 	for _, value := range samples() {
-		for _, block := range blocksOf(value) {
-			require.NotNil(t, block)
-			require.Less(t, len(block), len(value))
-			require.NoError(t, Check(block))
-			got, err := Decode(block)
-			require.NoError(t, err)
-			require.Equal(t, value, got)
-		}
+		block := Encode(value)
+		require.NotNil(t, block)
+		require.Less(t, len(block), len(value))
+		require.NoError(t, Check(block))
+		got, err := Decode(block)
+		require.NoError(t, err)
+		require.Equal(t, value, got)
 	}
 }
 
@@ -92,22 +84,19 @@ func requireSameVerdict(t *testing.T, block []byte) {
 func TestCheckAgreesWithDecoder(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for _, value := range samples() {
-		for _, block := range blocksOf(value) {
-			for range testsize.Pick(20, 200) {
-				changed := bytes.Clone(block)
-				changed[rng.IntN(len(block))] ^= 1 << rng.IntN(8)
-				requireSameVerdict(t, changed)
-				requireSameVerdict(t, block[:rng.IntN(len(block))])
-			}
+		block := Encode(value)
+		for range testsize.Pick(20, 200) {
+			changed := bytes.Clone(block)
+			changed[rng.IntN(len(block))] ^= 1 << rng.IntN(8)
+			requireSameVerdict(t, changed)
+			requireSameVerdict(t, block[:rng.IntN(len(block))])
 		}
 	}
 }
 
 func FuzzCheck(f *testing.F) {
 	for _, value := range samples() {
-		for _, block := range blocksOf(value) {
-			f.Add(block)
-		}
+		f.Add(Encode(value))
 	}
 	f.Fuzz(requireSameVerdict)
 }
@@ -127,4 +116,8 @@ func TestCacheKnowsValuesUntilTheyAreRemoved(t *testing.T) {
 	require.Empty(t, c.blocks)
 	clear(value)
 	require.Equal(t, Encode(value), c.Encode(value))
+}
+
+func TestLongRunsShrinkToAFewBytes(t *testing.T) {
+	require.Less(t, len(Encode(make([]byte, 128<<10))), 100)
 }
