@@ -83,6 +83,11 @@ func (ws *Registry) NeedsValues() bool { return ws.withWrites > 0 }
 // AnnounceSilentChange counts a change that no event reports, and wakes all watchers.
 func (ws *Registry) AnnounceSilentChange() {
 	ws.silentChanges.Add(1)
+	ws.WakeAll()
+}
+
+// WakeAll wakes all watchers.
+func (ws *Registry) WakeAll() {
 	for w := range ws.open {
 		w.WakeUp()
 	}

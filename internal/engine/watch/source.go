@@ -35,6 +35,9 @@ type Source interface {
 	// EndsEarly reports whether v is a value that is removed before the deadline its followers know.
 	// The lock is held.
 	EndsEarly(v *index.Version) bool
+	// Unmarked yields the versions of [Registry.AnnounceUnmarked] whose limit markers are not published
+	// yet, without their values. The lock is held.
+	Unmarked() iter.Seq[*index.Version]
 	// Newer counts the kept versions of its key after v. It is not ok if the key is gone.
 	Newer(v *index.Version) (n int, ok bool)
 	// Value returns a copy of the value of v. It is not ok if that was reclaimed.
