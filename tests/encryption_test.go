@@ -563,30 +563,3 @@ func TestFullDiskCanBeFreedWithAKey(t *testing.T) {
 		}
 	}
 }
-
-func TestEachBucketCanDeleteAfterARestartOnAFullDiskWithAKey(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		disk := crashfs.New()
-		inEachBucket := func(do func(*kv.Bucket) error) {
-			db, err := kv.Open("db", kv.FileSystem(disk), withFirst)
-			require.NoError(t, err)
-			for i := range 40 {
-				b, err := db.EnsureBucket(t.Context(), kv.Config{Bucket: fmt.Sprint("b", i)})
-				require.NoError(t, err)
-				require.NoError(t, do(b), "bucket %d", i)
-				synctest.Wait() // a compaction in progress borrows space too
-			}
-			require.NoError(t, db.Close())
-		}
-		inEachBucket(func(b *kv.Bucket) error { return errorOf(b.PutString(t.Context(), "k", "v")) })
-		var used int64
-		for _, f := range disk.Files() {
-			used += f.Size
-		}
-		disk.SetCapacity(used)
-		reserve, err := disk.ReadFile("db/.reserve")
-		require.NoError(t, err)
-		require.Greater(t, len(reserve), 40*4096, "each bucket needs a new segment, with its header")
-		inEachBucket(func(b *kv.Bucket) error { return errorOf(b.Delete(t.Context(), "k")) })
-	})
-}

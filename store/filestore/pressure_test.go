@@ -166,7 +166,7 @@ func TestOperatingFullDisk(t *testing.T) {
 	}
 }
 
-// All buckets share one reserve, which is small if they are.
+// All buckets share one reserve, which has two blocks for each small one.
 func TestReserveOfSmallBuckets(t *testing.T) {
 	disk := crashfs.New()
 	backend := open(t, "db", filestore.Options{FS: disk})
@@ -177,7 +177,7 @@ func TestReserveOfSmallBuckets(t *testing.T) {
 	}
 	require.NoError(t, backend.Close())
 	for _, f := range disk.Files() {
-		require.LessOrEqual(t, f.Size, int64(48<<10), f.Name)
+		require.LessOrEqual(t, f.Size, int64(48<<10+100*2*4096), f.Name)
 	}
 }
 

@@ -123,7 +123,7 @@ func (f *file) fill(frames []Frame) error {
 		contents = append(contents, f.group.Finish(f.salt, int64(len(contents)), 0)...)
 	}
 	f.group.Reset()
-	if _, err := f.write(contents); err != nil {
+	if err := f.write(contents); err != nil {
 		return err
 	}
 	f.end = int64(len(contents))
@@ -147,22 +147,28 @@ func (f *file) commit() (inDoubt bool, err error) {
 	if err := f.preallocate(end); err != nil {
 		return false, err
 	}
-	n, err := f.write(group)
-	if err == nil {
-		err = f.sync()
+	if err := f.write(group); err != nil {
+		isComplete := f.mayEndWith(group)
+		return f.rollBack() != nil && isComplete, err
 	}
+	err = f.sync()
 	if err == nil {
 		err = f.checkInPlace()
 	}
-	if err == nil {
-		f.end = end
-		return false, nil
+	if err != nil {
+		return f.rollBack() != nil, err
 	}
-	// A partial write can still leave a complete group. The preallocated space is zeros, so that
-	// happens if only zeros were left to write. In an encrypted file, a few unwritten bytes of
-	// ciphertext can be zeros by chance.
-	isComplete := len(bytes.TrimLeft(group[n:], "\x00")) == 0 || crypt.IsEncrypted(f.File) && len(group)-n < crypt.MinBlank
-	return f.rollBack() != nil && isComplete, err
+	f.end = end
+	return false, nil
+}
+
+// mayEndWith reports whether the file can hold a whole group, although its write has failed. That is
+// so if the unwritten bytes equal the preallocated zeros. A failed write does not tell reliably how
+// much it has stored.
+func (f *file) mayEndWith(group []byte) bool {
+	stored := make([]byte, len(group))
+	n, _ := f.ReadAt(stored, f.end)
+	return n < len(group) || bytes.Equal(stored, group)
 }
 
 // preallocate extends the file beyond an offset, unless it is long enough. A small file doubles.
@@ -182,10 +188,10 @@ func (f *file) preallocate(end int64) (err error) {
 	return err
 }
 
-func (f *file) write(p []byte) (int, error) {
+func (f *file) write(p []byte) error {
 	n, err := f.WriteAt(p, f.end)
 	f.metrics.BytesWritten.Add(uint64(n))
-	return n, err
+	return err
 }
 
 func (f *file) sync() error { return f.metrics.Fsync(f.File.Sync) }

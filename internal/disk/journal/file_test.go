@@ -145,13 +145,13 @@ func TestAllocatorExtendsTheFile(t *testing.T) {
 	require.EqualValues(t, 2000, size)
 }
 
-func TestEncryptedGroupIsInDoubtIfItsRestCanBeZeros(t *testing.T) {
+func TestFailedWriteIsInDoubtIfItHasStoredTheGroup(t *testing.T) {
 	frame := frameOf("1-a")
 	var sample file
 	sample.group.Reset()
 	sample.add(&frame)
 	length := len(sample.group.Finish(0, 0, 0))
-	for missing, want := range map[int]bool{crypt.MinBlank - 1: true, crypt.MinBlank: false} {
+	for missing, want := range map[int]bool{0: true, crypt.MinBlank: false, length: false} {
 		disk, f := encryptedFile(t)
 		require.NoError(t, f.preallocate(1000))
 		disk.FailShort(disk.Calls()+1, length-missing, syscall.EIO)

@@ -113,7 +113,7 @@ func TestChooseSegments(t *testing.T) {
 		"an append waits for space": {urgentRatio: fullDiskRatio, want: []uint64{2}},
 	} {
 		set := newTestSet(t)
-		set.sealed = plannerOf([2]int64{100, 10}, [2]int64{1000, 800}, [2]int64{1000, 900}).sealed
+		set.sealed = plannerOf([2]int64{100, 10}, [2]int64{5000, 4800}, [2]int64{5000, 4900}).sealed
 		if c.depleted {
 			depleteReserve(t, set.env, newTestDisk(t))
 		}
@@ -126,10 +126,18 @@ func TestChooseSegments(t *testing.T) {
 }
 
 func TestChooseForSpace(t *testing.T) {
-	p := plannerOf([2]int64{1000, 900}, [2]int64{1000, 800}, [2]int64{1000, 700})
+	p := plannerOf([2]int64{10000, 9000}, [2]int64{10000, 8000}, [2]int64{10000, 7000})
 	p.sealed[0].corrupt = store.ErrCorrupt
 	p.sealed[2].liveRecords = 0
 	require.Equal(t, []uint64{1}, numbersOf(p.chooseForSpace(fullDiskRatio, false)))
 	require.Equal(t, []uint64{2}, numbersOf(p.chooseForSpace(fullDiskRatio, true)), "a stall permits no copy")
 	require.Nil(t, p.chooseForSpace(0.85, false))
+}
+
+func TestFullDiskMergesSegmentsWithinOneBlock(t *testing.T) {
+	p := plannerOf([2]int64{4000, 0}, [2]int64{300, 200}, [2]int64{100, 0}, [2]int64{100, 0}, [2]int64{9000, 0})
+	require.Equal(t, []uint64{1, 2, 3}, numbersOf(p.chooseForSpace(fullDiskRatio, false)))
+	require.Nil(t, p.chooseForSpace(fullDiskRatio, true), "a stall permits no copy")
+	p.sealed[4].garbage = 2000
+	require.Equal(t, []uint64{4}, numbersOf(p.chooseForSpace(fullDiskRatio, false)), "garbage that frees blocks goes first")
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv/internal/disk/compression"
+	"github.com/revkv/kv/internal/disk/reserve"
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 )
@@ -69,7 +70,7 @@ func TestOnlyDecompressionNeedsAFullReserve(t *testing.T) {
 			l, disk := logWithSetting(t, compressed)
 			require.NoError(t, commit(l, append(paddedRecord(1, 1000), recordsOf(2)...), 2))
 			require.NoError(t, l.Seal())
-			require.NoError(t, commit(l, paddedRecord(3, 1000)))
+			require.NoError(t, commit(l, paddedRecord(3, reserve.BlockSize))) // too large for a merge
 			clean := l.set.active
 			depleteReserve(t, l.env, disk)
 			l.SetCompression(false)

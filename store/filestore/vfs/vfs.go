@@ -75,7 +75,8 @@ func SyncDir(fsys FS, dir string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// A File is an open file. ReadAt and WriteAt can be called concurrently for different ranges.
+// A File is an open file. ReadAt and WriteAt can be called concurrently for different ranges. A
+// WriteAt that fails may have stored more bytes than it reports, as that of os.File does.
 type File interface {
 	io.ReaderAt
 	io.WriterAt

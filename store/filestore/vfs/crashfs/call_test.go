@@ -253,13 +253,13 @@ func TestFailShort(t *testing.T) {
 	d := newDisk(t)
 	f := d.with("a", "old")
 	for _, c := range []struct {
-		bytes, n int
-		want     string
-	}{{2, 2, "neold"}, {0, 0, "neold"}, {9, 3, "newld"}} {
+		bytes int
+		want  string
+	}{{2, "neold"}, {0, "neold"}, {9, "newld"}} {
 		d.FailShort(d.Calls()+1, c.bytes, syscall.ENOSPC)
 		n, err := f.WriteAt([]byte("new"), 0)
 		require.ErrorIs(t, err, syscall.ENOSPC)
-		require.Equal(t, c.n, n)
+		require.Zero(t, n)
 		if c.bytes == 2 {
 			f.write("old", 2)
 		}
@@ -424,7 +424,7 @@ func TestSetCapacity(t *testing.T) {
 	d.SetCapacity(12)
 	n, err := f.WriteAt([]byte("abcdef"), 3)
 	require.ErrorIs(t, err, syscall.ENOSPC)
-	require.Equal(t, 4, n)
+	require.Zero(t, n, "as from os.File")
 	require.Equal(t, "f=012abcd, g=01234", dump(d.FS))
 	for _, off := range []int64{5, 100} {
 		n, err = g.WriteAt([]byte("x"), off)
@@ -499,7 +499,7 @@ func TestSetQuota(t *testing.T) {
 	d.SetQuota(crashfs.Quota{Bytes: 8, Files: 2})
 	n, err := f.WriteAt([]byte("abcdef"), 4)
 	require.ErrorIs(t, err, syscall.EDQUOT)
-	require.Equal(t, 4, n)
+	require.Zero(t, n)
 	require.ErrorIs(t, f.Truncate(9), syscall.EDQUOT)
 	d.with("g", "")
 	_, err = d.Create("h")

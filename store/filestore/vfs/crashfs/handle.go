@@ -73,9 +73,9 @@ func (h *handle) ReadAt(p []byte, off int64) (n int, err error) {
 	return n, err
 }
 
-// WriteAt implements vfs.File.
-func (h *handle) WriteAt(p []byte, off int64) (n int, err error) {
-	err = h.call(WriteAt, func(fault *fault) error {
+// WriteAt implements vfs.File. Like os.File, it returns 0 with an error, even if it has stored a part.
+func (h *handle) WriteAt(p []byte, off int64) (int, error) {
+	err := h.call(WriteAt, func(fault *fault) error {
 		switch {
 		case !h.writable:
 			return syscall.EBADF
@@ -87,13 +87,15 @@ func (h *handle) WriteAt(p []byte, off int64) (n int, err error) {
 			limit = min(limit, fault.bytes)
 			err = fault.err
 		}
-		n = limit
-		if n > 0 {
-			h.node.apply(change{data: append([]byte(nil), p[:n]...), at: off})
+		if limit > 0 {
+			h.node.apply(change{data: append([]byte(nil), p[:limit]...), at: off})
 		}
 		return err
 	})
-	return n, err
+	if err != nil {
+		return 0, err
+	}
+	return len(p), nil
 }
 
 // limit returns how many bytes of a write fit, and an error if that is not all.
