@@ -74,10 +74,13 @@ var (
 type lanes struct {
 	stream, keys lane
 
+	// In a replicated bucket, an attempt registers the keys that it reads and does not write. With one
+	// replica, it registers the keys that it writes.
+	users keyUsers
+
 	mu        sync.Mutex
-	users     map[string]int // for each key, how many attempts have registered it: see addKeys
-	batches   int            // the attempts in commitToOneReplica
-	crowdedAt time.Time      // when these were last more than maxLoneBatches
+	batches   int       // the attempts in commitToOneReplica
+	crowdedAt time.Time // when these were last more than maxLoneBatches
 }
 
 // A lane has one leader at a time.
@@ -93,33 +96,6 @@ type participant struct {
 	proposal *engine.Proposal
 	called   chan *group // receives its group, or nil if it is the next leader
 	offset   int         // of its writes in those of the group
-}
-
-// addKeys registers keys of an attempt, and reports whether another attempt has registered one of
-// them. In a replicated bucket, an attempt registers the keys that it reads and does not write.
-// With one replica, it registers the keys that it writes.
-func (l *lanes) addKeys(keys []string) (contended bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.users == nil {
-		l.users = map[string]int{}
-	}
-	for _, key := range keys {
-		l.users[key]++
-		contended = contended || l.users[key] > 1
-	}
-	return contended
-}
-
-func (l *lanes) removeKeys(keys []string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, key := range keys {
-		l.users[key]--
-		if l.users[key] == 0 {
-			delete(l.users, key)
-		}
-	}
 }
 
 // addBatch counts a batch for one replica, and reports whether it should use a lane.
@@ -166,8 +142,8 @@ func (c *commit) commitAttempt(ctx context.Context) (last uint64, err error) {
 	}
 	written := p.Written()
 	onlyRead := slices.DeleteFunc(read, func(key string) bool { return slices.Contains(written, key) })
-	contended := b.lanes.addKeys(onlyRead)
-	defer b.lanes.removeKeys(onlyRead)
+	contended := b.lanes.users.add(onlyRead)
+	defer b.lanes.users.remove(onlyRead)
 	if contended {
 		return c.commitThrough(ctx, &b.lanes.keys)
 	}
@@ -198,8 +174,8 @@ func (c *commit) commitToOneReplica(ctx context.Context) (last uint64, err error
 		return c.commitAlone(ctx)
 	}
 	written := p.Written()
-	overlaps := b.lanes.addKeys(written)
-	defer b.lanes.removeKeys(written)
+	overlaps := b.lanes.users.add(written)
+	defer b.lanes.users.remove(written)
 	if isSmall && overlaps {
 		return c.commitAlone(ctx)
 	}
