@@ -35,11 +35,12 @@ func ConnectLike(nc *nats.Conn) (other *nats.Conn, err error) {
 	if i := slices.IndexFunc(servers, func(s nats.Server) bool { return s.URL.String() == present }); i >= 0 {
 		servers = slices.Concat(servers[i+1:], servers[:i+1]) // a custom dialer skips no address
 	}
+	_, noTLS := nc.TLSConnectionState()
 	err = nats.ErrNoServers
 	for _, dialer := range []*net.Dialer{skipping(*o.Dialer, nc.ConnectedAddr()), o.Dialer} {
 		o.Dialer = dialer
 		for _, server := range servers {
-			if other, err = connectTo(server, o); err == nil {
+			if other, err = connectTo(server, o, noTLS == nil); err == nil {
 				return other, nil
 			}
 		}
@@ -48,11 +49,12 @@ func ConnectLike(nc *nats.Conn) (other *nats.Conn, err error) {
 }
 
 // connectTo connects to one server of a pool. A cluster announces its servers by their addresses,
-// and the pool has the name that the client expects in the certificate of each.
-func connectTo(server nats.Server, o nats.Options) (*nats.Conn, error) {
+// and the pool has the name that the client expects in the certificate of each. It has that name
+// also without TLS, where a TLSConfig would make the client demand TLS.
+func connectTo(server nats.Server, o nats.Options, hasTLS bool) (*nats.Conn, error) {
 	o.Servers = []string{server.URL.String()}
 	var name string
-	if readField(reflect.ValueOf(&server), "tlsName", &name) && name != "" {
+	if hasTLS && readField(reflect.ValueOf(&server), "tlsName", &name) && name != "" {
 		o.TLSConfig = cmp.Or(o.TLSConfig.Clone(), &tls.Config{MinVersion: tls.VersionTLS12})
 		o.TLSConfig.ServerName = cmp.Or(o.TLSConfig.ServerName, name)
 	}

@@ -34,13 +34,14 @@ func startGreeter(t *testing.T, config *tls.Config, announced ...string) *greete
 	g := &greeter{Listener: l}
 	greet := func(c net.Conn) {
 		defer c.Close()
-		fmt.Fprintf(c, "INFO {\"tls_required\":%v,\"connect_urls\":%q}\r\n", config != nil, announced)
+		info := fmt.Sprintf("INFO {\"version\":\"2.15.4\",\"tls_required\":%v,\"connect_urls\":%q}\r\n", config != nil, announced)
+		_, _ = io.WriteString(c, info)
 		if config != nil {
 			c = tls.Server(c, config)
 		}
 		for lines := bufio.NewScanner(c); lines.Scan(); {
 			if lines.Text() == "PING" {
-				_, _ = io.WriteString(c, "PONG\r\n")
+				_, _ = io.WriteString(c, "PONG\r\n"+info) // the client ignores the addresses from before TLS
 			}
 		}
 	}
@@ -81,6 +82,23 @@ func TestConnectLikeFallsBackToThePresentAddress(t *testing.T) {
 	proxy := startGreeter(t, nil)
 	connectTwice(t, proxy.Addr().String())
 	assert.EqualValues(t, 2, proxy.accepted.Load())
+}
+
+func TestConnectLikeReachesAnAnnouncedServer(t *testing.T) {
+	issuer := httptest.NewTLSServer(http.NotFoundHandler())
+	defer issuer.Close()
+	for _, config := range []*tls.Config{nil, {Certificates: issuer.TLS.Certificates}} {
+		var opts []nats.Option
+		if config != nil {
+			opts = append(opts, nats.Secure(&tls.Config{InsecureSkipVerify: true}))
+		}
+		healthy := startGreeter(t, config)
+		present := startGreeter(t, config, healthy.Addr().String())
+		for _, url := range []string{present.Addr().String(), present.byName()} {
+			other := connectTwice(t, url, opts...)
+			assert.Equal(t, healthy.Addr().String(), other.ConnectedAddr(), "%s, TLS: %v", url, config != nil)
+		}
+	}
 }
 
 func TestConnectLikeExpectsTheSameCertificateAsTheClient(t *testing.T) {
