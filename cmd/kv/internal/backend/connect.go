@@ -69,7 +69,7 @@ func Connect(o ConnectOptions) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	conn, err := nats.Connect(context.ServerURL(), opts...)
+	conn, err := nats.Connect(context.ServerURL(), append(opts, requireJWT)...)
 	if _, invalid := errors.AsType[*url.Error](err); invalid {
 		return nil, errInvalidAddress
 	}

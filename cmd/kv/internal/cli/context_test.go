@@ -114,6 +114,33 @@ func TestJWT(t *testing.T) {
 	}
 }
 
+// The client takes the seed, or the whole file, for the JWT if it finds none.
+func TestCredentialsWithoutAJWTAreRejectedBeforeConnecting(t *testing.T) {
+	url, userJWT, seed := startOperator(t)
+	formatted, err := jwt.FormatUserConfig(userJWT, []byte(seed))
+	require.NoError(t, err)
+	tidy := string(formatted)
+	for text, cause := range map[string]string{
+		strings.ReplaceAll(tidy, "\n", " \n"):           "trailing spaces",
+		strings.Replace(tidy, userJWT, userJWT+"\n", 1): "blank lines",
+		seed + "\n":                  "--nkey",
+		userJWT + "\n" + seed + "\n": "alone between its BEGIN and END lines",
+	} {
+		file := clitest.TempFile(t, "user.creds", text)
+		for _, flags := range [][]string{{"--creds", file}, {"--creds", embedded(text)}, {"--jwt", file}, {"--creds", file, "--user", "ann", "--password", "x"}} {
+			r := clitest.RunWith(t, flags, "ls -s "+clitest.NotAServer(t))
+			if flags[1] != file && strings.Contains(r.Err, "nkeys:") { // the seed cannot be read either
+				continue
+			}
+			require.Contains(t, r.Err, cause, flags)
+			require.NotContains(t, r.Err, seed)
+		}
+	}
+	for _, text := range []string{strings.ReplaceAll(tidy, "\n", "\r\n"), "\ufeff# for ann\n\n" + tidy + "\n"} {
+		requireConnects(t, map[string]any{"url": url, "creds": clitest.TempFile(t, "user.creds", text)})
+	}
+}
+
 // Variables complete a context, and replace credentials that the server rejects.
 func TestVariablesWithContext(t *testing.T) {
 	url := clitest.StartNATS(t, `authorization { user: ann, password: secret }`).Addr().String()
