@@ -47,9 +47,9 @@ github.com/revkv/kv.
 
 The directory is --dir, or the environment variable KV_DIR, or
 $XDG_DATA_HOME/kv, or ~/.local/share/kv (%LocalAppData%\kv on Windows). An empty
-KV_DIR is an error. Commands that only read work while another process has the
-directory open. They also take a backup, or the files of a stopped NATS server:
-see "kv help copies".
+KV_DIR is an error, and a relative XDG_DATA_HOME is ignored. Commands that only
+read work while another process has the directory open. They also take a backup,
+or the files of a stopped NATS server: see "kv help copies".
 
 With --server, KV_SERVER or --context, the commands use a server instead: a
 NATS server, "kv serve", or a program that serves its own buckets. The flags for

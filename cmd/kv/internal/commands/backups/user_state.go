@@ -33,7 +33,7 @@ func (n userNote) record() {
 }
 
 func (n userNote) path() (string, error) {
-	if base := os.Getenv("XDG_STATE_HOME"); base != "" {
+	if base := os.Getenv("XDG_STATE_HOME"); filepath.IsAbs(base) { // the XDG specification ignores a relative one
 		return filepath.Join(base, "kv", n.file), nil
 	}
 	home, err := os.UserHomeDir()
