@@ -120,3 +120,14 @@ func TestImportThatIsRejectedHalfwayNamesItsRemains(t *testing.T) {
 	clitest.Succeeded(t, clitest.RunWith(t, advice[len(advice)-1], ""))
 	assert.Equal(t, cli.StatusNotFound, clitest.RunOn(t, url, "", "info", "B", "--timeout", "1m").Status)
 }
+
+func TestMoveSaysFirstThatTheKeyDoesNotProtectTheServer(t *testing.T) {
+	t.Parallel()
+	const note = "does not protect the data on the server"
+	key := clitest.TempFile(t, "key", strings.Repeat("0123456789abcdef", 4))
+	plain, encrypted := threeBuckets(t), clitest.NewDirectory(t)
+	encrypted.KV("add", "Secret", "--key-file", key)
+	server := clitest.NewServer(t)
+	assert.NotContains(t, server.KV("import", "--from-dir", plain.Dir, "--key-file", key).Err, note)
+	assert.Regexp(t, "(?s)"+note+".*Moved bucket Secret", server.KV("import", "--from-dir", encrypted.Dir, "--key-file", key).Err)
+}
