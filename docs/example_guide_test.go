@@ -2,6 +2,7 @@ package docs_test
 
 import (
 	"context"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"log"
@@ -56,6 +57,30 @@ func TestTypedValues(t *testing.T) {
 	e, err := typed.New[User](b).Get(t.Context(), "ann")
 	require.NoError(t, err)
 	require.Equal(t, User{Name: "Ann", Visits: 1 + concurrentRuns}, e.Value)
+}
+
+type Cart struct {
+	Lines []Line `json:"lines"`
+}
+
+type Line struct {
+	SKU  string                    `json:"sku"`
+	Qty  int                       `json:"qty"`
+	Rest map[string]jsontext.Value `json:",embed"`
+}
+
+func TestRestCarriesUnknownFields(t *testing.T) {
+	b := kvtest.NewBucket(t, kv.Config{})
+	_, err := b.PutString(t.Context(), "ann", `{"lines":[{"sku":"tea","qty":1,"gift":true}]}`)
+	require.NoError(t, err)
+	_, err = typed.New[Cart](b).Edit(t.Context(), "ann", func(old typed.Entry[Cart]) (Cart, error) {
+		old.Value.Lines[0].Qty++
+		return old.Value, nil
+	})
+	require.NoError(t, err)
+	e, err := b.Get(t.Context(), "ann")
+	require.NoError(t, err)
+	require.JSONEq(t, `{"lines":[{"sku":"tea","qty":2,"gift":true}]}`, string(e.Value))
 }
 
 // Package textkey encodes any string as a valid key.
