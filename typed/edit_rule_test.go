@@ -190,6 +190,25 @@ func TestEditWithAFieldForTheRest(t *testing.T) {
 	}
 }
 
+func TestEditKeepsTheBytesOfAChangedElementBesideANewOne(t *testing.T) {
+	type line struct {
+		Qty, Price, Tax int
+		Rest            map[string]jsontext.Value `json:",embed"`
+	}
+	requireEdit(t, `[{"qty":1,"price":null,"x":1}]`, func(l *[]line) { (*l)[0].Qty++; *l = append(*l, line{}) },
+		`[{"qty":2,"price":null,"x":1},{"Qty":0,"Price":0,"Tax":0}]`)
+}
+
+func TestEditFailsIfTheValueOfAFieldMayBeInAnother(t *testing.T) {
+	type post struct{ Title string }
+	type page struct{ Draft, Live, Teaser *post }
+	_, err := edited(t, `{"Draft":{"Title":"a","x":1}}`, func(p *page) { *p = page{Live: &post{"b"}} })
+	require.ErrorContains(t, err, `may have moved "/Draft"`)
+	_, err = edited(t, `{"Draft":{"Title":"a","x":1},"Live":{"Title":"b"},"Teaser":{"Title":"c"}}`,
+		func(p *page) { *p = page{p.Live, p.Draft, &post{"d"}} })
+	require.ErrorContains(t, err, `may have swapped "/Draft"`)
+}
+
 func TestEditTakesAnObjectWhoseIDIsGoneForRemoved(t *testing.T) {
 	type record struct {
 		Owner  item

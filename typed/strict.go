@@ -16,8 +16,8 @@ var (
 	strict = jsonv2.JoinOptions(json.DefaultOptionsV1(), jsontext.AllowInvalidUTF8(false), jsontext.AllowDuplicateNames(false))
 
 	// strictExceptRaw does not check a json.RawMessage, whose names would cost several times as much as
-	// writing it (BenchmarkPutRaw). It makes all other values a quarter slower, so a type without raw
-	// messages uses strict.
+	// writing it (BenchmarkPutRaw). It makes all other values a quarter slower, and many small raw
+	// messages twice as slow. So only a type with a raw payload begins with it.
 	strictExceptRaw = jsonv2.JoinOptions(strict, jsonv2.WithMarshalers(jsonv2.JoinMarshalers(
 		jsonv2.MarshalToFunc(func(enc *jsontext.Encoder, raw *json.RawMessage) error {
 			return jsonv2.MarshalEncode(enc, raw, json.DefaultOptionsV1(), jsonv2.WithMarshalers(nil))
@@ -26,6 +26,9 @@ var (
 		jsonv2.MarshalFunc(func(p *any) ([]byte, error) { return jsonv2.Marshal(*p, strict) }),
 	)))
 )
+
+// restType is the type of a field that carries the unknown fields of a struct, which are usually small.
+var restType = reflect.TypeFor[map[string]jsontext.Value]()
 
 // marshal is json.Marshal with the checks of options.
 //
@@ -36,6 +39,9 @@ func marshal(value any, options jsonv2.Options) ([]byte, error) {
 	data, rejection := jsonv2.Marshal(value, options)
 	if rejection == nil {
 		return data, nil
+	}
+	if options != strictExceptRaw {
+		return marshal(value, strictExceptRaw)
 	}
 	data, err := json.Marshal(value)
 	if err != nil || bytes.Contains(data, []byte(string(utf8.RuneError))) {

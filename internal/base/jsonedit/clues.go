@@ -28,15 +28,19 @@ const (
 )
 
 // clues returns the clues of which one shows that a new object may be d. If nothing identifies an
-// object in both places, any object of its type may be it.
-func (d departure) clues() []clue {
+// object in both places, any object of its type may be it. Only the key of a map identifies it: the
+// value of a field, such as a draft, can be that of another field after the edit. hasKeys says that
+// d is a map, or an entry of one.
+func (d departure) clues(hasKeys bool) []clue {
 	n := d.known
 	clues, kind := []clue{{sameValue, n.text}}, sameType
 	switch {
 	case n.id() != "":
 		return append(clues, clue{sameID, n.id()})
-	case n.parent.isObject():
+	case hasKeys && n.parent.isObject():
 		clues, kind = append(clues, clue{sameKey, n.name}), sameTypeInAnArray
+	case n.parent.isObject():
+		clues = append(clues, clue{sameKey, n.name})
 	case n.label("name") != "":
 		return append(clues, clue{sameName, n.label("name")})
 	}
@@ -97,9 +101,10 @@ func (m *merger) rejectUncertainMoves() {
 		if s.isInner(d.stored) {
 			found = inOuter
 		}
+		clues := d.clues(m.mayBeEntry(d.known) || m.isMapInField(d.known))
 		if successor := s.successors[d.stored]; successor != nil && !s.hasArrived(successor) {
 			m.reject(d.stored, d.known, "changed or replaced")
-		} else if slices.ContainsFunc(d.clues(), func(c clue) bool { return found[c] }) {
+		} else if slices.ContainsFunc(clues, func(c clue) bool { return found[c] }) {
 			m.reject(d.stored, d.known, "moved")
 		}
 	}
