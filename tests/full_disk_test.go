@@ -101,3 +101,18 @@ func TestKeysCanBeRemovedWithoutAFreeInode(t *testing.T) {
 		})
 	}
 }
+
+func TestReserveLeavesASmallDiskToManyBuckets(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := crashfs.New()
+		disk.SetCapacity(1 << 20)
+		db, err := kv.Open("db", kv.FileSystem(disk))
+		require.NoError(t, err)
+		defer db.Close()
+		for i := range 100 {
+			b, err := db.CreateBucket(t.Context(), kv.Config{Bucket: fmt.Sprint("b", i)})
+			require.NoError(t, err)
+			require.NoError(t, errOf(b.Put(t.Context(), "k", make([]byte, 3500))), "bucket %d", i)
+		}
+	})
+}

@@ -35,12 +35,13 @@ func ConnectLike(nc *nats.Conn) (other *nats.Conn, err error) {
 	if i := slices.IndexFunc(servers, func(s nats.Server) bool { return s.URL.String() == present }); i >= 0 {
 		servers = slices.Concat(servers[i+1:], servers[:i+1]) // a custom dialer skips no address
 	}
-	_, noTLS := nc.TLSConnectionState()
+	_, err = nc.TLSConnectionState()
+	hasTLS := err == nil
 	err = nats.ErrNoServers
 	for _, dialer := range []*net.Dialer{skipping(*o.Dialer, nc.ConnectedAddr()), o.Dialer} {
 		o.Dialer = dialer
 		for _, server := range servers {
-			if other, err = connectTo(server, o, noTLS == nil); err == nil {
+			if other, err = connectTo(server, o, hasTLS); err == nil {
 				return other, nil
 			}
 		}
