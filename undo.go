@@ -280,17 +280,17 @@ func (b *Bucket) RevertAll(ctx context.Context, pattern string, revision uint64,
 // left no marker, their keys look new. So do not open a backup for writing.
 //
 // A value in old that b has shredded since counts as never written. A key that b has purged since is
-// a change like a deleted one, so reverting it restores the purged value.
+// a change like a deleted one, so reverting it restores the purged value. If old lacks a key, and has the mark
+// of a shred of it that b lacks, ChangesFrom omits the key: that shred was made in another database.
 //
 // If old is a partial replica, ChangesFrom omits the keys that the replica does not follow.
 func (b *Bucket) ChangesFrom(ctx context.Context, pattern string, old *Bucket, opts ...ListOption) ([]Change, error) {
-	return b.inner().changesFrom(ctx, pattern, old, func(string) {}, func(string) {}, opts)
+	return b.inner().changesFrom(ctx, pattern, old, func(string, compare.Reason) {}, opts)
 }
 
-// changesFrom also reports each key that it omits because the old value has expired, and each whose old
-// value was shredded.
+// changesFrom also reports each key whose state in old it does not compare.
 func (b *innerBucket) changesFrom(
-	ctx context.Context, pattern string, old *Bucket, onRenewed, onShredded func(key string), opts []ListOption,
+	ctx context.Context, pattern string, old *Bucket, report func(key string, _ compare.Reason), opts []ListOption,
 ) ([]Change, error) {
 	const op = "list changes"
 	if old == nil {
@@ -318,8 +318,10 @@ func (b *innerBucket) changesFrom(
 	}
 	c := &compare.Comparison{
 		Before: before.compared(), Now: now.compared(),
-		Known: known, Absences: old.local.Absences(before.view), Shredded: b.shreddedIn(old), OnShredded: onShredded,
+		Known: known, Absences: old.local.Absences(before.view), Shredded: b.shreddedIn(old),
+		OnShredded: func(key string) { report(key, compare.Shredded) },
 	}
+	isHidden := b.hiddenIn(old, before.view.Revision())
 	var changes []Change
 	for p := range c.Pairs(ctx) {
 		change, changed, err := b.changeFrom(old, p)
@@ -330,7 +332,11 @@ func (b *innerBucket) changesFrom(
 			continue
 		}
 		if change.Before.Operation != Put && !p.Shredded && c.IsRenewed(p.Key, !change.Now.Expires.IsZero()) {
-			onRenewed(p.Key)
+			report(p.Key, compare.Renewed)
+			continue
+		}
+		if p.Before.Version == nil && !p.Shredded && isHidden(p.Key) {
+			report(p.Key, compare.Hidden)
 			continue
 		}
 		changes = append(changes, change)

@@ -26,6 +26,16 @@ type Comparison struct {
 	OnShredded func(key string) // gets each key whose old value counts as never written
 }
 
+// A Reason says why the state of a key in the old bucket is not compared.
+type Reason int
+
+// These are the reasons.
+const (
+	Renewed  Reason = iota // its value has expired
+	Shredded               // its value counts as never written
+	Hidden                 // a shred that the present bucket has not had may hide its value
+)
+
 // A Listing selects the keys of one bucket. Both listings have the same order.
 type Listing struct {
 	View    *engine.View

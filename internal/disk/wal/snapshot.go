@@ -1,9 +1,11 @@
 package wal
 
 import (
+	"cmp"
 	"io"
 
 	"github.com/revkv/kv/internal/disk/format"
+	"github.com/revkv/kv/store/filestore/vfs"
 )
 
 // A Snapshot is the published state of a log at one moment, as a manifest and its files. The files
@@ -19,6 +21,13 @@ type SnapshotFile struct {
 	seg  *segment
 	end  int64 // of the frames
 	size int64
+}
+
+// NewSnapshotFile returns the first bytes of a segment that no log has open. Its snapshot is not released.
+func NewSnapshotFile(path string, f vfs.File, listed format.Segment, size int64) SnapshotFile {
+	seg := &segment{name: path, file: f}
+	seg.Number, seg.Salt = listed.Number, listed.Salt
+	return SnapshotFile{seg: seg, end: cmp.Or(listed.Index, size), size: size}
 }
 
 // Snapshot returns the published state, or nil if the log is closed.

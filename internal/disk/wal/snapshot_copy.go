@@ -30,10 +30,11 @@ func (f *SnapshotFile) CopyTo(w io.Writer) error {
 
 // verify compares all checksums.
 func (f *SnapshotFile) verify(frames *format.Scanner) error {
-	if _, _, err := format.ReadHeader(frames.Reader); err != nil {
+	_, start, err := format.ReadHeader(frames.Reader)
+	if err != nil {
 		return err
 	}
-	for frames.At = f.seg.start; frames.At < f.end; {
+	for frames.At = start; frames.At < f.end; {
 		_, err := frames.NextSealed()
 		if err == io.EOF {
 			return io.ErrUnexpectedEOF

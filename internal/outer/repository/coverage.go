@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/revkv/kv/internal/disk/format"
+	"github.com/revkv/kv/internal/engine/shred"
 )
 
 // A Coverage says which writes a listing lacks.
@@ -18,6 +19,11 @@ type Coverage struct {
 	Damage      []error  // each matches store.ErrCorrupt, and has ended the listing of a chain or a branch
 	Buckets     []string // all that the points have
 	Skipped     int      // chains that Query.Since or Query.After have excluded; the other fields ignore them
+
+	// Shreds are the marks that the listing has applied. Unseen matches ErrPartial if unseen ones have hidden
+	// selected values, and is nil otherwise.
+	Shreds []shred.Source
+	Unseen error
 
 	// Purges is the last list of dropped purge markers in a manifest of the bucket.
 	Purges format.Purges

@@ -21,6 +21,8 @@ type Report struct {
 	// Unexamined is the time of the last point before the replacement at which [FindLatest] has
 	// stopped, or zero.
 	Unexamined time.Time
+	// Unseen is the error for the keys that unseen shreds hide in the last point of a lost generation, or nil.
+	Unseen error
 	// Err is the error that has ended the search. Losses then has only the later losses.
 	Err error
 

@@ -1,6 +1,7 @@
 package loss
 
 import (
+	"errors"
 	"maps"
 	"math"
 	"slices"
@@ -112,6 +113,7 @@ func (s *search) lossOf(end *state, start summary, next repo.Generation) (*Loss,
 		s.report.Undecided = end.point.Time
 		return nil, nil
 	}
+	s.report.Unseen = errors.Join(s.report.Unseen, end.point.UnseenError(""))
 	var err error
 	l.Buckets, err = s.findMissing(end, names, next.First)
 	if err != nil || !slices.ContainsFunc(l.Buckets, Bucket.IsLost) {
