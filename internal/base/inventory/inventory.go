@@ -4,6 +4,8 @@ package inventory
 
 import (
 	"hash/maphash"
+	"iter"
+	"slices"
 
 	"github.com/google/btree"
 
@@ -50,6 +52,10 @@ func (s Stamp) With(value []byte, headers map[string][]string) Stamp {
 type Inventory struct {
 	entries   []entry
 	positions *dense.Table // of entries
+
+	// unconfirmed has a flag for each entry from Unconfirm until Settle has finished, and is otherwise
+	// nil. A set of keys would cost three more lookups for each key (BenchmarkCopyResume).
+	unconfirmed []bool
 
 	// Only the values that expire are in these two.
 	expires   map[string]int64
@@ -102,6 +108,9 @@ func (in *Inventory) Set(key string, v Value) {
 	} else {
 		in.entries = append(in.entries, entry{key, v.Stamp})
 		in.positions.Append()
+		if in.unconfirmed != nil {
+			in.unconfirmed = append(in.unconfirmed, false)
+		}
 	}
 	if v.Expires != 0 {
 		in.expires[key] = v.Expires
@@ -115,6 +124,9 @@ func (in *Inventory) Delete(key string) {
 		in.dropDeadline(key)
 		in.positions.Remove(position)
 		in.entries = dense.Cut(in.entries, position)
+		if in.unconfirmed != nil {
+			in.unconfirmed = dense.Cut(in.unconfirmed, position)
+		}
 	}
 }
 
@@ -126,13 +138,47 @@ func (in *Inventory) dropDeadline(key string) {
 	}
 }
 
-// Keys returns a new set of all keys.
-func (in *Inventory) Keys() map[string]bool {
-	keys := make(map[string]bool, len(in.entries))
-	for _, e := range in.entries {
-		keys[e.key] = true
+// Keys yields all keys, in no order.
+func (in *Inventory) Keys() iter.Seq[string] {
+	return func(yield func(string) bool) {
+		for _, e := range in.entries {
+			if !yield(e.key) {
+				return
+			}
+		}
 	}
-	return keys
+}
+
+// Unconfirm makes all present keys unconfirmed.
+func (in *Inventory) Unconfirm() { in.unconfirmed = slices.Repeat([]bool{true}, len(in.entries)) }
+
+// Confirm exempts a key from Settle.
+func (in *Inventory) Confirm(key string) {
+	if in.unconfirmed == nil {
+		return
+	}
+	if position, ok := in.positions.Find(key); ok {
+		in.unconfirmed[position] = false
+	}
+}
+
+// Settle calls settle for each unconfirmed key, and then confirms that key. The function may set or
+// delete its key. If it fails, that key and the remaining ones stay unconfirmed.
+func (in *Inventory) Settle(settle func(key string) error) error {
+	// The loop runs backwards, so the entry that takes the position of a deleted one is settled already.
+	for position := len(in.unconfirmed) - 1; position >= 0; position-- {
+		if !in.unconfirmed[position] {
+			continue
+		}
+		if err := settle(in.entries[position].key); err != nil {
+			return err
+		}
+		if position < len(in.unconfirmed) {
+			in.unconfirmed[position] = false
+		}
+	}
+	in.unconfirmed = nil
+	return nil
 }
 
 // NextExpiry returns the key that expires first and its deadline, or false if no key expires.

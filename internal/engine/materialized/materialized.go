@@ -21,15 +21,13 @@ type View struct {
 	gone      func(key string) error
 	isAbsence func(error) bool // whether an error of gone says that the view lacks the key
 
-	held *inventory.Inventory // which value of each key the view holds
-	seen uint64               // the view is complete up to this revision; 0 during a resync
+	// held records which value of each key the view holds. A key is unconfirmed if the watcher has not
+	// delivered it since the view resumed or began to resync. It is checked when the watcher has caught up.
+	held *inventory.Inventory
+	seen uint64 // the view is complete up to this revision; 0 during a resync
 
 	// doubtful are the held keys that the view may lack, because a call has failed.
 	doubtful map[string]bool
-
-	// unconfirmed are the keys of the view that the watcher has not delivered since the view resumed
-	// or began to resync. They are checked when the watcher has caught up.
-	unconfirmed map[string]bool
 
 	// retrying is true from a failed event until the view is current or resyncs. Superseded events
 	// are skipped during that time, because the bucket's history can hold further rejected values.
@@ -49,7 +47,7 @@ func (v *View) Resume(seen uint64, keys iter.Seq[string]) {
 	for key := range keys {
 		v.held.Set(v.engine.OwnKey(key), inventory.Value{})
 	}
-	v.unconfirmed = v.held.Keys()
+	v.held.Unconfirm()
 	v.seen = seen
 	v.checkpointed = seen
 }
@@ -59,9 +57,6 @@ func (v *View) Seen() uint64 { return v.seen }
 
 // Held returns the keys of the view and their deadlines, which the caller must not modify.
 func (v *View) Held() *inventory.Inventory { return v.held }
-
-// Unconfirmed returns the keys that no event has named since Resume or BeginResync.
-func (v *View) Unconfirmed() map[string]bool { return v.unconfirmed }
 
 // Follow sets the patterns of the view, and returns the options of a watcher that delivers the changes
 // after Seen.
@@ -74,7 +69,7 @@ func (v *View) Follow(patterns subject.Set) engine.WatchOptions {
 func (v *View) BeginResync() {
 	v.retrying = false
 	v.seen = 0
-	v.unconfirmed = v.held.Keys()
+	v.held.Unconfirm()
 }
 
 // MoveTo continues a resync with the bucket that has replaced the present one.
@@ -117,7 +112,7 @@ type Put struct {
 
 // ApplyPut calls set, unless the view has the value, or a retry finds that it is superseded.
 func (v *View) ApplyPut(p *Put, set func() error) error {
-	delete(v.unconfirmed, p.Key)
+	v.held.Confirm(p.Key)
 	if v.retrying && v.valueRevision(p.Key) != p.Revision {
 		v.recheckLater(p.Key)
 		return nil
@@ -156,7 +151,7 @@ func (v *View) callSet(key string, isHeld bool, set func() error) error {
 
 // ApplyRemoval applies the event of a marker, or of a key that is gone without one.
 func (v *View) ApplyRemoval(key string) error {
-	delete(v.unconfirmed, key)
+	v.held.Confirm(key)
 	return v.removeUnlessRewritten(key)
 }
 
@@ -192,18 +187,10 @@ func (v *View) recheckLater(key string) {
 // SettleUnconfirmed handles the keys that the watcher has not delivered. After a resync they no
 // longer exist. After Resume they are unchanged, but may have expired.
 func (v *View) SettleUnconfirmed() error {
-	settle := v.recheck
 	if v.seen == 0 {
-		settle = v.removeUnlessRewritten
+		return v.held.Settle(v.removeUnlessRewritten)
 	}
-	for key := range v.unconfirmed {
-		if err := settle(key); err != nil {
-			return err
-		}
-		delete(v.unconfirmed, key)
-	}
-	v.unconfirmed = nil // an empty map keeps its memory
-	return nil
+	return v.held.Settle(v.recheck)
 }
 
 // ExpireKeys rechecks the keys whose deadline has passed. Before each, it calls refresh, which
