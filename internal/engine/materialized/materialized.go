@@ -62,7 +62,7 @@ func (v *View) Held() *inventory.Inventory { return v.held }
 // after Seen.
 func (v *View) Follow(patterns subject.Set) engine.WatchOptions {
 	v.patterns = patterns
-	return engine.WatchOptions{Patterns: patterns, Seen: v.seen, From: v.seen + 1, Fresh: v.seen == 0, StateOnly: true}
+	return engine.WatchOptions{Patterns: patterns, Seen: v.seen, From: v.seen + 1, Fresh: v.seen == 0, StateOnly: true, ReadsAhead: true}
 }
 
 // BeginResync makes the next watcher deliver all keys, to be compared with the view.

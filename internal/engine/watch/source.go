@@ -64,6 +64,11 @@ type Reader interface {
 	NewestOf(v *index.Version) *index.Version
 	// NextBatch returns the first versions of VersionsAfter, and up to which revision it has read.
 	NextBatch(buffer []*index.Version, lent *index.Copies, after uint64, p *subject.Set, history bool) ([]*index.Version, uint64)
+	// ReadsBatches reports whether ReadValues is faster than [Source.Value].
+	ReadsBatches() bool
+	// ReadValues reads the values of a result of NextBatch into slices of their sizes. It skips the
+	// slices that are nil, and replaces those by nil that it cannot fill.
+	ReadValues(batch []*index.Version, values [][]byte)
 	// VersionsAfter yields the matching versions after a revision, in revision order.
 	VersionsAfter(after uint64, p *subject.Set, history bool) iter.Seq[*index.Version]
 	// VersionsOf yields the matching versions in key order.
