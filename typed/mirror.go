@@ -19,6 +19,7 @@ type mirror struct {
 
 	mu        sync.RWMutex // guards the fields below, the rows of the Map, and the content of its indexes
 	copy      *kv.Copy
+	pipeline  pipeline     // empty between updates
 	positions *dense.Table // of the rows
 	indexes   []rowIndex
 	unbuilt   []rowIndex // the next read builds them
@@ -64,7 +65,7 @@ func (m *mirror) read(ctx context.Context, f func() error) error {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if err := m.copy.Update(ctx); err != nil {
+	if err := m.update(ctx); err != nil {
 		return err
 	}
 	for len(m.unbuilt) > 0 {
@@ -73,6 +74,11 @@ func (m *mirror) read(ctx context.Context, f func() error) error {
 		m.unbuilt = m.unbuilt[1:]
 	}
 	return f()
+}
+
+func (m *mirror) update(ctx context.Context) error {
+	defer m.pipeline.flush() // also after an error, because the Copy does not repeat these values
+	return m.copy.Update(ctx)
 }
 
 // readIfCurrent calls f unless the map needs an update or is being updated.
