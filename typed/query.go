@@ -23,7 +23,7 @@ type Query[T any, G comparable, O cmp.Ordered] struct {
 	afterKey    string
 	limit       int
 
-	hasRange, hasAfter, hasLimit, isReverse bool
+	hasRange, hasLimit, isReverse bool
 }
 
 // In returns a query for the rows of a group, in ascending order. The group need not exist.
@@ -38,11 +38,9 @@ func (q Query[T, G, O]) Between(from, until O) Query[T, G, O] {
 
 // After selects the rows that follow a row with this order and key, in the direction of the query.
 // That row need not exist. Use it with [Query.Limit] for pagination: pass the order and the key of the
-// last row of the previous page, or two zero values for the first page.
+// last row of the previous page. An empty key selects the first page, whatever the order.
 func (q Query[T, G, O]) After(order O, key string) Query[T, G, O] {
-	var zero O
 	q.afterOrder, q.afterKey = order, key
-	q.hasAfter = order != zero || key != ""
 	return q
 }
 
@@ -116,7 +114,7 @@ func (q *Query[T, G, O]) selectIn(items *ranked.Tree[item[T, O]]) selection[T, O
 		from = items.Rank(func(it item[T, O]) bool { return cmp.Less(it.order, q.from) })
 		until = items.Rank(func(it item[T, O]) bool { return cmp.Less(it.order, q.until) })
 	}
-	if q.hasAfter {
+	if q.afterKey != "" {
 		last := item[T, O]{q.afterOrder, &Row[T]{Key: q.afterKey}}
 		if q.isReverse {
 			until = min(until, items.Rank(func(it item[T, O]) bool { return it.Compare(last) < 0 }))
