@@ -2,6 +2,7 @@ package typed
 
 import (
 	"context"
+	"errors"
 	"sync"
 
 	"github.com/google/btree"
@@ -10,6 +11,7 @@ import (
 	"github.com/revkv/kv/internal/base/dense"
 	"github.com/revkv/kv/internal/base/shrink"
 	"github.com/revkv/kv/internal/base/sorted"
+	"github.com/revkv/kv/internal/outer/inside"
 )
 
 // A mirror keeps the rows and the indexes of a [Map] current. It is the part of a Map that does not
@@ -51,9 +53,21 @@ func newMirror(keyAt func(position int) string) *mirror {
 
 // read calls f while the map is current and cannot change.
 func (m *mirror) read(ctx context.Context, f func() error) error {
+	awaited, err := inside.KV.AwaitCluster(ctx, m.copy)
+	if errors.Is(err, kv.ErrBucketDeleted) || errors.Is(err, kv.ErrPositionLost) {
+		return m.updateAndRead(ctx, nil, f) // it resyncs
+	}
+	if err != nil {
+		return err
+	}
 	if done, err := m.readIfCurrent(f); done {
 		return err
 	}
+	return m.updateAndRead(ctx, awaited, f)
+}
+
+// updateAndRead updates the map, builds its new indexes, and calls f.
+func (m *mirror) updateAndRead(ctx context.Context, awaited *kv.Bucket, f func() error) error {
 	if ctx == nil {
 		return &kv.OptionError{Option: "ctx", Reason: "is nil"}
 	}
@@ -65,7 +79,7 @@ func (m *mirror) read(ctx context.Context, f func() error) error {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if err := m.update(ctx); err != nil {
+	if err := m.update(ctx, awaited); err != nil {
 		return err
 	}
 	for len(m.unbuilt) > 0 {
@@ -76,9 +90,9 @@ func (m *mirror) read(ctx context.Context, f func() error) error {
 	return f()
 }
 
-func (m *mirror) update(ctx context.Context) error {
+func (m *mirror) update(ctx context.Context, awaited *kv.Bucket) error {
 	defer m.pipeline.flush() // also after an error, because the Copy does not repeat these values
-	return m.copy.Update(ctx)
+	return inside.KV.UpdateAfter(ctx, m.copy, awaited)
 }
 
 // readIfCurrent calls f unless the map needs an update or is being updated.

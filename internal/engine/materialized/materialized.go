@@ -204,6 +204,9 @@ func (v *View) ExpireKeys(ctx context.Context, refresh func(context.Context) err
 		if err := refresh(ctx); err != nil { // another process may have renewed the key
 			return err
 		}
+		if err := v.engine.AwaitTurn(ctx, nil); err != nil { // or a pending Edit
+			return err
+		}
 		if _, err := v.engine.SettledNewest(ctx, key); err != nil { // or a commit in progress
 			return err
 		}
