@@ -2,6 +2,7 @@ package typed
 
 import (
 	"cmp"
+	"reflect"
 	"strings"
 
 	"github.com/revkv/kv/internal/base/dense"
@@ -17,6 +18,8 @@ import (
 type Index[T any, G comparable, O cmp.Ordered] struct {
 	m     *Map[T]
 	place func(value T, add func(group G, order O))
+
+	mayHaveTimes bool // in its groups
 
 	// The lock of the Map guards the remaining fields.
 	groups     map[G]*group[T, G, O] // none is empty
@@ -71,6 +74,9 @@ type addition[G comparable, O cmp.Ordered] struct {
 // once for each distinct order. Groups are compared with ==, so a struct of several fields is a group
 // too. To sort all rows, use one constant group, and to sort a group by key, a constant order.
 //
+// A [time.Time] in a group is compared by its instant, whatever its location. A pointer is equal only to
+// itself, so the queries of a group with a pointer to a time fail with [kv.ErrInvalidOption].
+//
 // The function runs during reads of the map, and must not use the map or its indexes. It should depend
 // only on the value: a row stays where it was added until its key changes. If it panics, the panic
 // reaches every reader of the map until that key is rewritten or removed, as that of a decoder does.
@@ -78,7 +84,7 @@ type addition[G comparable, O cmp.Ordered] struct {
 // The next read of the map builds the index, which then lives as long as the map. So create each
 // index once, not for each query. If a read is updating the map, Index waits for it.
 func (m *Map[T]) Index[G comparable, O cmp.Ordered](place func(value T, add func(group G, order O))) *Index[T, G, O] {
-	x := &Index[T, G, O]{m: m, place: place, writer: ranked.NewWriter()}
+	x := &Index[T, G, O]{m: m, place: place, mayHaveTimes: mayHaveTimes(reflect.TypeFor[G]()), writer: ranked.NewWriter()}
 	x.add = func(group G, order O) { x.added = append(x.added, addition[G, O]{group, order}) }
 	m.mirror.addIndex(x)
 	return x
@@ -124,6 +130,7 @@ func (x *Index[T, G, O]) placeRow(position int, insert func(*group[T, G, O], ite
 // groupNamed finds or creates a group. It returns nil for a name with a NaN, which no query could
 // select, and which could never be deleted from a Go map.
 func (x *Index[T, G, O]) groupNamed(name G) *group[T, G, O] {
+	name, _ = x.normalize(name) // queries report the error
 	if g := x.groups[name]; g != nil {
 		return g
 	}

@@ -93,9 +93,13 @@ func (q *Query[T, G, O]) read(ctx context.Context, f func(selection[T, O])) erro
 	if cmp.Less(q.until, q.from) {
 		return &kv.OptionError{Op: "query", Option: "Between", Reason: fmt.Sprintf("ends at %#v, which is before %#v", q.until, q.from)}
 	}
+	name, err := q.index.normalize(q.group)
+	if err != nil {
+		return err
+	}
 	mirror := q.index.m.mirror
 	return mirror.read(ctx, func() error {
-		if g := q.index.groups[q.group]; g != nil {
+		if g := q.index.groups[name]; g != nil {
 			f(q.selectIn(&g.items))
 		}
 		return mirror.firstInvalid()
