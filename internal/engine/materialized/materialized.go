@@ -52,6 +52,23 @@ func (v *View) Resume(seen uint64, keys iter.Seq[string]) {
 	v.checkpointed = seen
 }
 
+// Verify reports whether a resumed view holds the key of a value that was written at or before Seen. The
+// view then has that value, and SettleUnconfirmed need not look up the key again (BenchmarkCopyResume).
+func (v *View) Verify(p *Put) bool {
+	if _, isHeld := v.held.Get(p.Key); !isHeld {
+		return false
+	}
+	v.held.Set(p.Key, inventory.Value{Stamp: inventory.StampOf(p.Revision, p.Created), Expires: p.Expires})
+	v.held.Confirm(p.Key)
+	return true
+}
+
+// Unverify undoes all calls of Verify.
+func (v *View) Unverify() {
+	v.held.DistrustRevisions()
+	v.held.Unconfirm()
+}
+
 // Seen returns the revision up to which the view is complete, or 0 during a resync.
 func (v *View) Seen() uint64 { return v.seen }
 
