@@ -120,6 +120,9 @@ func TestQuerySelects(t *testing.T) {
 	b.lists("", all.After(-1, "a").Between(2, 4).Reverse())
 	b.lists("a b", all.After(0, "").Limit(2))
 	b.lists("e d", all.After(0, "").Limit(2).Reverse())
+	b.lists("a b", all.After(99, "").Limit(2))
+	b.lists("e d", all.After(-99, "").Limit(2).Reverse())
+	b.lists("d c", all.After(math.NaN(), "").Between(1, 3).Reverse())
 
 	for _, invalid := range []taskQuery{all.Limit(0), all.Limit(-1), all.Between(2, 1)} {
 		keys, err := b.list(invalid)
