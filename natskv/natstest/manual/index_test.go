@@ -3,6 +3,7 @@ package manual
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -39,11 +40,14 @@ func (d directory) save(ctx context.Context, name string, p person) error {
 	key := "person." + name
 	var residents []string
 	for row, err := range d.residents.In(p.Address).Rows(ctx) {
-		if err == nil {
-			residents = append(residents, row.Key)
-		} else if !errors.Is(err, typed.ErrInvalidValue) {
+		if invalid, ok := errors.AsType[*typed.ValueError](err); ok {
+			slog.Error("a person is missing from the index", "error", invalid)
+			continue
+		}
+		if err != nil {
 			return err
 		}
+		residents = append(residents, row.Key)
 	}
 	_, err := d.Transact(ctx, func(tx *typed.Tx[person]) error {
 		holder, err := holderOf(tx, p.Address)
@@ -58,7 +62,7 @@ func (d directory) save(ctx context.Context, name string, p person) error {
 			if err == nil && e.Value.Address == p.Address {
 				return errAddressTaken
 			}
-			if err != nil && !errors.Is(err, kv.ErrKeyNotFound) {
+			if err != nil && !errors.Is(err, kv.ErrKeyNotFound) { // also if the holder does not decode
 				return err
 			}
 		}

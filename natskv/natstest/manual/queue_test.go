@@ -4,7 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math"
+	"math/rand/v2"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -13,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/natskv/natskvtest"
 	"github.com/revkv/kv/store/filestore/vfs/crashfs"
 	"github.com/revkv/kv/typed"
 )
@@ -20,7 +25,8 @@ import (
 // A queue holds jobs under keys such as job.17, and finds them by the time at which they are due.
 type queue struct {
 	*typed.Bucket[job]
-	byDue *typed.Index[job, string, int64]
+	byDue        *typed.Index[job, string, int64]
+	lastConflict *atomic.Int64 // in Unix milliseconds
 }
 
 type job struct {
@@ -33,48 +39,61 @@ type job struct {
 func newQueue(b *kv.Bucket) queue {
 	jobs := typed.New[job](b)
 	byDue := jobs.Map("job.*").Index(func(j job, add func(string, int64)) { add("all", j.Due.UnixMilli()) })
-	return queue{jobs, byDue}
+	return queue{jobs, byDue, new(atomic.Int64)}
 }
 
 var errIdle = errors.New("no job is due")
 
-// take returns the job that has been due for longest, and postpones it by a minute. If the worker
-// crashes, another one then takes the job. A job that does not decode moves to invalid.KEY.
+// take returns a due job, and postpones it by a minute. If the worker crashes, another one then takes
+// the job. A job that does not decode is logged, and moves to invalid.KEY.
+//
+// A worker takes the job that has been due for longest. After a conflict it queries again, because its
+// rows are stale. All other losers would try the same job next, so for a second it picks at random among
+// the first 16.
 //
 // Monitor the keys below invalid, and rename a job back once it is repaired. A worker that gets a
 // job with too many Tries should report it and call done, or the job is taken again and again.
 func (q queue) take(ctx context.Context) (typed.Row[job], error) {
 	for {
-		row, err := q.tryDueJobs(ctx)
-		if invalid, ok := errors.AsType[*typed.ValueError](err); ok && invalid.Revision != 0 {
-			if err = q.setAside(ctx, invalid); err == nil {
-				continue
-			}
+		limit := 1
+		if time.Since(time.UnixMilli(q.lastConflict.Load())) < time.Second {
+			limit = 16
 		}
-		if !errors.Is(err, kv.ErrRevisionMismatch) { // otherwise other workers were faster
+		due, err := q.dueJobs(ctx, limit)
+		if err != nil {
+			return typed.Row[job]{}, err
+		}
+		if len(due) == 0 {
+			return typed.Row[job]{}, errIdle
+		}
+		row := due[rand.IntN(len(due))]
+		row.Value.Due = time.Now().Add(time.Minute)
+		row.Value.Tries++
+		row.Revision, err = q.Update(ctx, row.Key, row.Value, row.Revision) // only one worker succeeds
+		if !errors.Is(err, kv.ErrRevisionMismatch) {
 			return row, err
 		}
+		q.lastConflict.Store(time.Now().UnixMilli())
 	}
 }
 
-func (q queue) tryDueJobs(ctx context.Context) (typed.Row[job], error) {
-	due := q.byDue.In("all").Between(math.MinInt64, time.Now().UnixMilli()+1)
-	if _, err := due.Count(ctx); err != nil { // the loop would report an invalid job only when no other is due
-		return typed.Row[job]{}, err
-	}
-	failure := errIdle
-	for row, err := range due.Rows(ctx) {
+// dueJobs returns the first jobs that are due, after it has set aside those that do not decode.
+func (q queue) dueJobs(ctx context.Context, limit int) (due []typed.Row[job], _ error) {
+	for row, err := range q.byDue.In("all").Between(math.MinInt64, time.Now().UnixMilli()+1).Limit(limit).Rows(ctx) {
+		if invalid, ok := errors.AsType[*typed.ValueError](err); ok {
+			slog.Error("setting a job aside", "error", invalid)
+			if err := q.setAside(ctx, invalid); err != nil {
+				slog.Error("the job stays in the queue", "error", err)
+				return due, nil
+			}
+			return q.dueJobs(ctx, limit) // a query reports only the first such job
+		}
 		if err != nil {
-			return row, err
+			return nil, err
 		}
-		row.Value.Due = time.Now().Add(time.Minute)
-		row.Value.Tries++
-		row.Revision, failure = q.Update(ctx, row.Key, row.Value, row.Revision) // only one worker succeeds
-		if !errors.Is(failure, kv.ErrRevisionMismatch) {
-			return row, failure
-		}
+		due = append(due, row)
 	}
-	return typed.Row[job]{}, failure
+	return due, nil
 }
 
 func (q queue) setAside(ctx context.Context, invalid *typed.ValueError) error {
@@ -113,6 +132,41 @@ func TestQueueWaitsUntilAJobIsDue(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, key, j.Key)
 		}
+	})
+}
+
+// Each worker is a process with its own link. The time is simulated, so it counts round trips.
+func TestQueueFeedsAllWorkersOfACluster(t *testing.T) {
+	const workers, jobsPerWorker, roundTrip = 8, 15, 10 * time.Millisecond
+	synctest.Test(t, func(t *testing.T) {
+		server := kv.New()
+		producer := newQueue(bucket(t, openCluster(t, natskvtest.NewLink(t, server).JetStream()), kv.Config{}))
+		for i := range 500 {
+			require.NoError(t, errOf(producer.Create(t.Context(), fmt.Sprint("job.", i), job{})))
+		}
+		var queues []queue
+		for range workers {
+			link := natskvtest.NewLink(t, server)
+			queues = append(queues, newQueue(bucket(t, openCluster(t, link.JetStream()), kv.Config{})))
+			link.SetLatency(roundTrip / 2)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 6*jobsPerWorker*roundTrip)
+		defer cancel()
+		var taken sync.Map
+		var running sync.WaitGroup
+		for _, q := range queues {
+			running.Go(func() {
+				for range jobsPerWorker {
+					j, err := q.take(ctx)
+					if !assert.NoError(t, err) {
+						return
+					}
+					_, wasTaken := taken.LoadOrStore(j.Key, true)
+					assert.False(t, wasTaken, j.Key)
+				}
+			})
+		}
+		running.Wait()
 	})
 }
 
