@@ -2,8 +2,10 @@ package docs_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log"
+	"log/slog"
 	"math"
 	"time"
 
@@ -23,6 +25,9 @@ func queryJobs(ctx context.Context, b *kv.Bucket, now time.Time) error {
 	byCustomer := jobs.Index(func(j Job, add func(string, int64)) { add(j.Customer, j.Created.UnixMilli()) })
 
 	for row, err := range byStatus.In("open").Between(math.MinInt64, now.UnixMilli()).Limit(10).Rows(ctx) {
+		if isBadRecord(err) {
+			continue
+		}
 		if err != nil {
 			return err
 		}
@@ -30,26 +35,44 @@ func queryJobs(ctx context.Context, b *kv.Bucket, now time.Time) error {
 	}
 
 	done, err := byStatus.In("done").Count(ctx)
-	if err != nil {
+	if err != nil && !isBadRecord(err) {
 		return err
 	}
-	fmt.Println(done, "done")
-
-	newest := byCustomer.In("ann").Reverse().Limit(1)
-	var last typed.Row[Job]
-	for row, err := range newest.Rows(ctx) {
+	for group, err := range byStatus.Groups(ctx) {
+		if isBadRecord(err) {
+			continue
+		}
 		if err != nil {
 			return err
 		}
-		last = row
+		fmt.Println(group.Name, group.Count)
 	}
-	for row, err := range newest.After(last.Value.Created.UnixMilli(), last.Key).Rows(ctx) {
-		if err != nil {
-			return err
+	fmt.Println(done, "finished")
+
+	newest := byCustomer.In("ann").Reverse().Limit(20)
+	var last typed.Row[Job]
+	for more := true; more; {
+		more = false
+		for row, err := range newest.After(last.Value.Created.UnixMilli(), last.Key).Rows(ctx) {
+			if isBadRecord(err) {
+				continue
+			}
+			if err != nil {
+				return err
+			}
+			fmt.Println(row.Key)
+			last, more = row, true
 		}
-		fmt.Println(row.Key, "follows", last.Key)
 	}
 	return nil
+}
+
+func isBadRecord(err error) bool {
+	invalid, ok := errors.AsType[*typed.ValueError](err)
+	if ok {
+		slog.Error("a record is missing from the results", "error", invalid)
+	}
+	return ok
 }
 
 // Indexes find records by their fields.
@@ -61,6 +84,7 @@ func Example_indexes() {
 		"job.2", `{"Customer":"ann","Status":"open","Created":"2020-01-02T00:00:00Z","Due":"2020-01-03T00:00:00Z"}`,
 		"job.3", `{"Customer":"bob","Status":"open","Created":"2020-01-03T00:00:00Z","Due":"2999-01-01T00:00:00Z"}`,
 		"job.4", `{"Customer":"cy","Status":"open"}`,
+		"job.5", `{"Customer":"dee","Status":1}`,
 	)
 	if err := queryJobs(ctx, b, time.Now()); err != nil {
 		log.Fatal(err)
@@ -68,6 +92,9 @@ func Example_indexes() {
 	// Output:
 	// job.4 4 cy
 	// job.2 2 ann
-	// 1 done
-	// job.1 follows job.2
+	// done 1
+	// open 3
+	// 1 finished
+	// job.2
+	// job.1
 }
