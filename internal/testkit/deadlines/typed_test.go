@@ -28,7 +28,11 @@ func onNumberWatcher(f func(ctx, *typed.Watcher[int]) error) deadlines.Row {
 }
 
 func allNumbers(b numbers) typed.Query[int, bool, int] {
-	return b.Map(key).Index(func(n int, add func(bool, int)) { add(true, n) }).In(true)
+	return indexOfNumbers(b).In(true)
+}
+
+func indexOfNumbers(b numbers) *typed.Index[int, bool, int] {
+	return b.Map(key).Index(func(n int, add func(bool, int)) { add(true, n) })
 }
 
 var typedTable = deadlines.Table{
@@ -62,8 +66,9 @@ var typedTable = deadlines.Table{
 		return err
 	}),
 
-	"Query.Count": onNumbers(func(ctx ctx, b numbers) error { return errOf(allNumbers(b).Count(ctx)) }),
-	"Query.Rows":  onNumbers(func(ctx ctx, b numbers) error { return drain(allNumbers(b).Rows(ctx)) }),
+	"Query.Count":  onNumbers(func(ctx ctx, b numbers) error { return errOf(allNumbers(b).Count(ctx)) }),
+	"Index.Groups": onNumbers(func(ctx ctx, b numbers) error { return drain(indexOfNumbers(b).Groups(ctx)) }),
+	"Query.Rows":   onNumbers(func(ctx ctx, b numbers) error { return drain(allNumbers(b).Rows(ctx)) }),
 
 	"Watcher.Events": onNumberWatcher(func(ctx ctx, w *typed.Watcher[int]) error { return drain(w.Events(ctx)) }),
 	"Watcher.Next":   onNumberWatcher(func(ctx ctx, w *typed.Watcher[int]) error { return errOf(w.Next(ctx)) }),
