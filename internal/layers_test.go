@@ -58,6 +58,7 @@ var imported = map[string][]string{
 		"disk/dirlock",     // empties an unwritten directory before a restore
 		"disk/format",      // recognizes the files of a directory
 		"database/catalog", // reads the settings of a copy without opening it
+		"database/compare", // says why a rollback omits a key
 		"database/jsonl",   // reads exports for a server
 		"seam",
 		"outer/inside", "outer/jsonstring", "outer/natsstore", "outer/onserver", "outer/repository",

@@ -1,7 +1,9 @@
 package kvundo_test
 
 import (
+	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"testing"
 	"time"
@@ -55,6 +57,52 @@ func TestAShredHarmsNoRollbackOfOtherKeys(t *testing.T) {
 			}
 			_, err := b.Get(ctx, "ann")
 			assert.ErrorIs(t, err, kv.ErrKeyNotFound)
+		})
+	}
+}
+
+// A copy of the directory is backed up into the repository of the original, and shreds a key there.
+func TestTheShredOfACopyDeletesNoLiveKey(t *testing.T) {
+	for _, isSeen := range []bool{false, true} {
+		t.Run(fmt.Sprint("seen=", isSeen), func(t *testing.T) {
+			ctx, repo, staging := t.Context(), filepath.Join(t.TempDir(), "backups"), t.TempDir()
+			save := func(db *kv.DB) time.Time {
+				backup := must(kvbackup.Start(db, repo, kvbackup.Options{Keep: time.Hour, Every: time.Hour}))
+				defer backup.Close()
+				return must(backup.Save(ctx))
+			}
+			dir := t.TempDir()
+			db := must(kv.Open(dir, kv.SyncNever()))
+			defer db.Close()
+			b := must(db.CreateBucket(ctx, kv.Config{Bucket: "shop"}))
+			must(b.PutString(ctx, "ann", "good"))
+			since := kvundo.Revision(must(b.PutString(ctx, "price", "good")))
+			good := save(db)
+			require.NoError(t, os.CopyFS(staging, os.DirFS(dir)))
+			require.NoError(t, os.Remove(filepath.Join(staging, ".repositories")))
+			copied := must(kv.Open(staging, kv.SyncNever()))
+			defer copied.Close()
+			if isSeen {
+				save(copied)
+			}
+			require.NoError(t, must(copied.Bucket(ctx, "shop")).Shred(ctx, "ann"))
+			save(copied)
+
+			point, _, err := kvbackup.Open(ctx, repo, good)
+			require.Equal(t, !isSeen, errors.Is(err, kvbackup.ErrPartial), err)
+			defer point.Close()
+			assert.Empty(t, must(b.ChangesFrom(ctx, ">", must(point.Bucket(ctx, "shop")))))
+
+			must(b.PutString(ctx, "ann", "bad"))
+			must(b.PutString(ctx, "price", "bad"))
+			plan, err := kvundo.NewPlan(ctx, b, kvundo.Options{Since: since, From: repo, Until: kvundo.Revision(4)})
+			if !isSeen {
+				require.ErrorIs(t, err, kvbackup.ErrPartial)
+				return
+			}
+			require.NoError(t, err)
+			require.Equal(t, "ann", plan.Keys[0].Key)
+			assert.Equal(t, kvundo.UnknownState, plan.Keys[0].LeftAlone)
 		})
 	}
 }

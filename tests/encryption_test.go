@@ -563,3 +563,12 @@ func TestFullDiskCanBeFreedWithAKey(t *testing.T) {
 		}
 	}
 }
+
+func TestVerifyRejectsAPlainDirectoryWithAKey(t *testing.T) {
+	dir := t.TempDir()
+	db, err := kv.Open(dir)
+	require.NoError(t, err)
+	require.NoError(t, db.Close())
+	_, err = kv.Verify(t.Context(), dir, nil, kv.Encrypt(make([]byte, 32)))
+	require.ErrorIs(t, err, kv.ErrEncryptionKey)
+}

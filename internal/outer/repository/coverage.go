@@ -20,9 +20,9 @@ type Coverage struct {
 	Buckets     []string // all that the points have
 	Skipped     int      // chains that Query.Since or Query.After have excluded; the other fields ignore them
 
-	// Shreds are the marks that the listing has applied. Unseen matches ErrPartial if unseen ones have hidden
-	// selected values, and is nil otherwise.
-	Shreds []shred.Source
+	// Lacking are the marks that the listing has applied, and that Query.Shreds lacks.
+	Lacking shred.Marks
+	// Unseen matches ErrPartial if unseen marks have hidden selected values, and is nil otherwise.
 	Unseen error
 
 	// Purges is the last list of dropped purge markers in a manifest of the bucket.

@@ -50,7 +50,7 @@ func TestNewestOpensNoEarlierIncrement(t *testing.T) {
 		require.NoError(f, err)
 		assert.True(f, head.Time.Equal(saved.Time))
 		assert.Equal(f, f.report().Stale, head.Stale)
-		assert.Empty(f, head.Breaks)
+		assert.Empty(f, head.Replaced)
 		assert.LessOrEqual(f, counter.opened, len(f.chains())+2)
 	})
 }
@@ -116,7 +116,7 @@ func TestNewestReportsADatabaseThatMayHaveComeBackEmpty(t *testing.T) {
 			require.Len(t, f.chains(), 2, name)
 			head, err := readNewest(t.Context(), f.target, repoDir, nil)
 			require.NoError(t, err, name)
-			assert.Equal(t, c.isBreak, len(head.Breaks) > 0, name)
+			assert.Equal(t, c.isBreak, len(head.Replaced) > 0, name)
 		})
 	}
 }
@@ -138,6 +138,26 @@ func TestNewestReportsABreakOnceEvenIfItsChainIsCorrupt(t *testing.T) {
 
 		head, err := readNewest(t.Context(), f.target, repoDir, nil)
 		require.NoError(t, err)
-		assert.Len(t, head.Breaks, 1)
+		assert.Len(t, head.Replaced, 1)
+	})
+}
+
+func TestNewestAcceptsTheRestoreOfADatabaseThatBeganEmpty(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, false)
+		f.save()
+		f.put("shop", "k", "v")
+		f.save()
+		saved := f.disk.Everything()
+		f.put("shop", "k", "lost")
+		f.save()
+
+		time.Sleep(time.Second)
+		f.boot(saved)
+		_, _ = f.trySave() // it warns of that
+		require.Len(t, f.chains(), 2)
+		head, err := readNewest(t.Context(), f.target, repoDir, nil)
+		require.NoError(t, err)
+		assert.Empty(t, head.Replaced)
 	})
 }
