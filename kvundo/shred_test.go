@@ -67,7 +67,7 @@ func TestTheShredOfACopyDeletesNoLiveKey(t *testing.T) {
 		t.Run(fmt.Sprint("seen=", isSeen), func(t *testing.T) {
 			ctx, repo, staging := t.Context(), filepath.Join(t.TempDir(), "backups"), t.TempDir()
 			save := func(db *kv.DB) time.Time {
-				backup := must(kvbackup.Start(db, repo, kvbackup.Options{Keep: time.Hour, Every: time.Hour}))
+				backup := must(kvbackup.Start(db, repo, kvbackup.Options{Keep: time.Hour, Every: time.Hour, OnError: func(error) {}}))
 				defer backup.Close()
 				return must(backup.Save(ctx))
 			}
@@ -95,6 +95,7 @@ func TestTheShredOfACopyDeletesNoLiveKey(t *testing.T) {
 
 			must(b.PutString(ctx, "ann", "bad"))
 			must(b.PutString(ctx, "price", "bad"))
+			save(db)
 			plan, err := kvundo.NewPlan(ctx, b, kvundo.Options{Since: since, From: repo, Until: kvundo.Revision(4)})
 			if !isSeen {
 				require.ErrorIs(t, err, kvbackup.ErrPartial)

@@ -94,3 +94,36 @@ func TestQueriesWithoutFreshReadsDoNotWait(t *testing.T) {
 		assert.Zero(t, time.Since(began))
 	})
 }
+
+func TestAFreshMapKeepsAKeyThatIsRenewedDuringItsRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, server := t.Context(), kv.New()
+		link := natskvtest.NewLink(t, server)
+		db, err := natskv.OpenCluster(ctx, link.JetStream(), natskv.FreshReads())
+		require.NoError(t, err)
+		defer db.Close()
+		cached, err := db.CreateBucket(ctx, kv.Config{Bucket: "leases", TTL: 2 * time.Second})
+		require.NoError(t, err)
+		b, err := server.Bucket(ctx, "leases")
+		require.NoError(t, err)
+		for i := range 100 {
+			_, err = b.PutString(ctx, fmt.Sprint(i), "1")
+			require.NoError(t, err)
+		}
+		deadline := time.Now().Add(2 * time.Second)
+		leases := typed.New[int](cached).Map(">")
+		_, _, err = leases.Get(ctx, "0")
+		require.NoError(t, err)
+
+		link.SetLatency(50 * time.Millisecond)
+		time.AfterFunc(time.Until(deadline)-5*time.Millisecond, func() {
+			_, err := b.Update(ctx, "0", []byte("2"), 1)
+			assert.NoError(t, err)
+		})
+		time.Sleep(time.Until(deadline) - 60*time.Millisecond)
+		_, found, err := leases.Get(ctx, "0")
+		require.NoError(t, err)
+		assert.True(t, found)
+		assert.Less(t, time.Since(deadline), 300*time.Millisecond, "the expired keys share one request")
+	})
+}

@@ -143,6 +143,7 @@ func TestGroupWithAPointerToATimeIsRejected(t *testing.T) {
 		_, err = groupsOf(t, x)
 		require.ErrorIs(t, err, kv.ErrInvalidOption)
 	}
-	_, err := indexWith(t, visit{}).In(visit{}).Count(t.Context())
-	require.ErrorIs(t, err, kv.ErrInvalidOption)
+	n, err := indexWith(t, visit{}).In(visit{}).Count(t.Context())
+	require.NoError(t, err, "nil is equal to nil")
+	require.Equal(t, 1, n)
 }

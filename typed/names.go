@@ -56,7 +56,7 @@ func convertTimes(v reflect.Value) error {
 	case isTime(t):
 		*timeIn(v) = timeIn(v).UTC()
 		return nil
-	case t.Kind() == reflect.Pointer && isTime(t.Elem()):
+	case t.Kind() == reflect.Pointer && isTime(t.Elem()) && !v.IsNil():
 		return &kv.OptionError{Op: "query", Option: "the group", Reason: fmt.Sprintf("has a %v, which is compared by its address: use a %v", t, t.Elem())}
 	case t.Kind() == reflect.Interface && !v.IsNil():
 		content := contentOf(v)

@@ -177,3 +177,19 @@ func TestCodecOfALargeMapRunsOnceForEachValue(t *testing.T) {
 		require.Len(t, maps.Collect(values), calls)
 	})
 }
+
+func TestAPanicOfPackageJSONReachesTheReaderOfALargeMap(t *testing.T) {
+	type inner struct{ A int }
+	type record struct {
+		*inner `json:"x"`
+	}
+	b, err := kv.New().CreateBucket(t.Context(), kv.Config{Bucket: "records"})
+	require.NoError(t, err)
+	for i := range 2000 {
+		_, err := b.PutString(t.Context(), fmt.Sprint(i), `{}`)
+		require.NoError(t, err)
+	}
+	_, err = typed.New[record](b).Put(t.Context(), "last", record{&inner{1}})
+	require.NoError(t, err)
+	require.Panics(t, func() { _, _, _ = typed.New[record](b).Map(">").Get(t.Context(), "1") })
+}

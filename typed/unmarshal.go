@@ -27,8 +27,8 @@ func isPlain(t reflect.Type) bool {
 	return plain.(bool)
 }
 
-// callsProgram reports whether t or a type in it has an unmarshaler outside of purePackages. Interfaces
-// do not count, because they are nil in the zero value that is decoded into.
+// callsProgram reports whether t or a type in it has an unmarshaler outside of purePackages, or can panic.
+// Interfaces do not count, because they are nil in the zero value that is decoded into.
 func callsProgram(t reflect.Type, seen map[reflect.Type]bool) bool {
 	if seen[t] {
 		return false
@@ -44,6 +44,10 @@ func callsProgram(t reflect.Type, seen map[reflect.Type]bool) bool {
 		return callsProgram(t.Elem(), seen)
 	case reflect.Struct:
 		for field := range t.Fields() {
+			// Package json panics on an embedded pointer to an unexported type, if its tag gives it a name.
+			if field.Anonymous && !field.IsExported() && field.Type.Kind() == reflect.Pointer && field.Tag != "" {
+				return true
+			}
 			if isEncoded(field) && callsProgram(field.Type, seen) {
 				return true
 			}

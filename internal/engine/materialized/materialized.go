@@ -210,16 +210,20 @@ func (v *View) SettleUnconfirmed() error {
 	return v.held.Settle(v.recheck)
 }
 
-// ExpireKeys rechecks the keys whose deadline has passed. Before each, it calls refresh, which
-// applies the writes of other processes.
+// ExpireKeys rechecks the keys whose deadline has passed. Each follows a call of refresh that has begun
+// after its deadline, and applies the writes of other processes.
 func (v *View) ExpireKeys(ctx context.Context, refresh func(context.Context) error) error {
+	var refreshedAt int64
 	for {
 		key, due := v.DueKey()
 		if !due {
 			return nil
 		}
-		if err := refresh(ctx); err != nil { // another process may have renewed the key
-			return err
+		if _, deadline, _ := v.held.NextExpiry(); deadline > refreshedAt { // another process may have renewed the key
+			refreshedAt = deadline - int64(v.engine.Until(deadline))
+			if err := refresh(ctx); err != nil {
+				return err
+			}
 		}
 		if err := v.engine.AwaitTurn(ctx, nil); err != nil { // or a pending Edit
 			return err

@@ -82,7 +82,9 @@ func (q queue) dueJobs(ctx context.Context, limit int) (due []typed.Row[job], _ 
 	for row, err := range q.byDue.In("all").Between(math.MinInt64, time.Now().UnixMilli()+1).Limit(limit).Rows(ctx) {
 		if invalid, ok := errors.AsType[*typed.ValueError](err); ok {
 			slog.Error("setting a job aside", "error", invalid)
-			if err := q.setAside(ctx, invalid); err != nil {
+			if err := q.setAside(ctx, invalid); err != nil && len(due) == 0 {
+				return nil, err
+			} else if err != nil {
 				slog.Error("the job stays in the queue", "error", err)
 				return due, nil
 			}

@@ -112,7 +112,7 @@ func (s *site) corruptFirstChain() {
 	require.NoError(s.T, os.WriteFile(points[0], data, 0o600))
 }
 
-func TestMonitorFailsFromAWipeUntilItsRefillOrItsAcceptance(t *testing.T) {
+func TestMonitorFailsFromAWipeUntilTheEarlierChainsAreMovedOut(t *testing.T) {
 	atBothSites(t, func(t *testing.T, s *site) {
 		s.run("add B", "put B lost old")
 		s.lose()
@@ -123,20 +123,18 @@ func TestMonitorFailsFromAWipeUntilItsRefillOrItsAcceptance(t *testing.T) {
 			require.Equal(t, 1, r.Status)
 			require.Contains(t, r.Err, "came back empty")
 		}
-		upload := t.TempDir()
-		require.NoError(t, os.CopyFS(upload, os.DirFS(s.points)))
 		clitest.Succeeded(t, s.refill())
 		s.save()
-		clitest.Succeeded(t, s.monitor())
-		assert.Contains(t, s.Try("verify", upload, "--max-age", "1h").Err, "came back empty", "a copy without the refill")
-		s.corruptFirstChain()
-		clitest.Succeeded(t, s.monitor()) // it reads no values again
+		require.Equal(t, 1, s.monitor().Status)
 
 		s.lose()
 		earlier := s.chains()
 		s.run("add B")
 		s.save()
-		require.Equal(t, 1, s.monitor().Status)
+		for _, chain := range earlier {
+			require.Contains(t, s.monitor().Err, chain)
+		}
+		require.NotContains(t, s.monitor().Err, s.chains()[len(earlier)])
 		for _, chain := range earlier {
 			require.NoError(t, os.RemoveAll(chain))
 		}
@@ -154,18 +152,7 @@ func TestMonitorKeepsFailingOnceThePointsAfterAWipeArePruned(t *testing.T) {
 	require.Equal(t, 1, s.monitor().Status)
 	s.prune()
 	require.Contains(t, s.KV("verify", s.points).Err, "too few points remain")
-	assert.Contains(t, s.monitor().Err, "no remaining point shows a refill")
-}
-
-func TestMonitorFailsIfItCannotExamineAWipe(t *testing.T) {
-	t.Parallel()
-	s := newSite(t, clitest.NewDirectory)
-	s.run("add B", "put B lost old")
-	s.lose()
-	s.run("add B")
-	s.save()
-	s.corruptFirstChain()
-	assert.Contains(t, s.monitor().Err, "it is unknown whether keys are missing")
+	assert.Contains(t, s.monitor().Err, "came back empty")
 }
 
 func TestMonitorReadsNoValuesAfterARestore(t *testing.T) {
