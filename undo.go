@@ -281,7 +281,8 @@ func (b *Bucket) RevertAll(ctx context.Context, pattern string, revision uint64,
 //
 // A value in old that b has shredded since counts as never written. A key that b has purged since is
 // a change like a deleted one, so reverting it restores the purged value. If old lacks a key, and has the mark
-// of a shred of it that b lacks, ChangesFrom omits the key: that shred was made in another database.
+// of a shred of it that b lacks, ChangesFrom omits the key: that shred was made in another database. So was
+// one that the present value has outlived.
 //
 // If old is a partial replica, ChangesFrom omits the keys that the replica does not follow.
 func (b *Bucket) ChangesFrom(ctx context.Context, pattern string, old *Bucket, opts ...ListOption) ([]Change, error) {
@@ -335,7 +336,7 @@ func (b *innerBucket) changesFrom(
 			report(p.Key, compare.Renewed)
 			continue
 		}
-		if p.Before.Version == nil && !p.Shredded && isHidden(p.Key) {
+		if isHidden(p) {
 			report(p.Key, compare.Hidden)
 			continue
 		}

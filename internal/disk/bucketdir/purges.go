@@ -29,10 +29,12 @@ const (
 // loadPurges replaces the reference in a manifest by the list. If that is lost, the result is a full list without
 // keys, which says that all purges so far are forgotten.
 func loadPurges(fsys vfs.FS, dir string, m *format.Manifest) error {
-	if len(m.Purges) != 1 || m.Purges[0].Deadline != refersToFile {
+	i := slices.IndexFunc(m.Purges, func(p format.Purge) bool { return p.Deadline == refersToFile })
+	if i < 0 {
 		return nil
 	}
-	latest := m.Purges[0].Created
+	latest := m.Purges[i].Created
+	others := slices.Delete(m.Purges, i, i+1) // an earlier release has added them
 	name := filepath.Join(dir, purgesName)
 	data, err := fsutil.ReadFile(fsys, name, format.MaxManifest)
 	var stored *format.Manifest
@@ -46,6 +48,9 @@ func loadPurges(fsys vfs.FS, dir string, m *format.Manifest) error {
 		m.Purges = stored.Purges
 	default:
 		m.Purges = slices.Repeat(format.Purges{{Created: latest}}, format.MaxPurges)
+	}
+	if len(others) > 0 {
+		m.Purges = m.Purges.With(others)
 	}
 	return nil
 }

@@ -91,3 +91,13 @@ func TestTheManifestHasThePurgesIfTheirFileCannotBeReplaced(t *testing.T) {
 	assert.Equal(t, m, read(t, dir))
 	assert.NoFileExists(t, filepath.Join(dir, purgesName), "it has the hash of a shredded key")
 }
+
+func TestPurgesThatAnEarlierReleaseHasAddedJoinTheList(t *testing.T) {
+	dir, m := newPurged(t)
+	write(t, dir, m)
+	added := format.Purges{{Key: 5000, Created: 2000}}
+	text, err := (&format.Manifest{Bucket: "shop", Purges: storePurges(vfs.OS{}, dir, m).Purges.With(added)}).Encode()
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(ManifestPath(dir), text, 0o600))
+	assert.Equal(t, m.Purges.With(added), read(t, dir).Purges)
+}

@@ -21,6 +21,7 @@ A value that had a TTL keeps its original deadline, and is not restored once
 that has passed. Its headers are copied, except those that --header replaces.`
 	c.Example = "  kv undo Bucket1 Key1"
 	c.AddFlags("header", "json")
+	c.KeepsKey = true // like revert
 	c.Run = func(args []string) error {
 		if cli.IsPattern(args[1]) {
 			err := failure.Usagef(`undo takes one key; for several, use "kv revert" with --at`)
