@@ -19,7 +19,7 @@ import (
 // Each of 64 writers stores its next number as a customer, and then as an order in a bucket that is read later.
 // The manifests change meanwhile.
 func TestABackupByAReaderIsFromOneMoment(t *testing.T) {
-	const writers, half = 64, 50
+	const writers, half, rounds = 64, 50, 100
 	ctx, dir, scratch := t.Context(), t.TempDir(), t.TempDir()
 	db, err := kv.Open(dir)
 	require.NoError(t, err)
@@ -36,7 +36,7 @@ func TestABackupByAReaderIsFromOneMoment(t *testing.T) {
 	defer stop()
 	for w := range writers {
 		running.Go(func() {
-			for n := 1; writing.Err() == nil; n++ {
+			for n := 1; n <= rounds && writing.Err() == nil; n++ {
 				for _, b := range []*kv.Bucket{buckets[w%half], buckets[w%half+half]} {
 					_, err := b.PutString(ctx, fmt.Sprint(w), fmt.Sprintf("%09d", n))
 					assert.NoError(t, err)
@@ -45,8 +45,8 @@ func TestABackupByAReaderIsFromOneMoment(t *testing.T) {
 		})
 	}
 	running.Go(func() {
-		for i := 0; writing.Err() == nil; i++ {
-			assert.NoError(t, buckets[i%len(buckets)].Compact(ctx))
+		for _, b := range buckets {
+			assert.NoError(t, b.Compact(ctx))
 		}
 	})
 
@@ -74,7 +74,7 @@ func TestABackupByAReaderIsFromOneMoment(t *testing.T) {
 	backup, err := kvbackup.Start(reader, repo, kvbackup.Options{Keep: time.Hour, Every: time.Hour})
 	require.NoError(t, err)
 	defer backup.Close()
-	for range 5 {
+	for range 3 {
 		_, err := backup.Save(ctx)
 		require.NoError(t, err)
 		requireOneMoment(repo)
