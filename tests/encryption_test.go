@@ -569,6 +569,6 @@ func TestVerifyRejectsAPlainDirectoryWithAKey(t *testing.T) {
 	db, err := kv.Open(dir)
 	require.NoError(t, err)
 	require.NoError(t, db.Close())
-	_, err = kv.Verify(t.Context(), dir, nil, kv.Encrypt(make([]byte, 32)))
+	_, err = kv.Verify(t.Context(), dir, nil, withFirst)
 	require.ErrorIs(t, err, kv.ErrEncryptionKey)
 }

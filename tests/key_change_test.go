@@ -312,7 +312,7 @@ func TestBackupOfALiveReaderFollowsAChange(test *testing.T) {
 	}
 }
 
-func TestCopyWithANewKeyRetiresThatOfItsSource(test *testing.T) {
+func TestCopyWithAnotherKeyCanReturnToThatOfItsSource(test *testing.T) {
 	t := newEncryptionTest(test)
 	t.fill(withFirst)
 	db, _ := t.open("data", withFirst)
@@ -324,9 +324,11 @@ func TestCopyWithANewKeyRetiresThatOfItsSource(test *testing.T) {
 	t.ok(kvbackup.Restore(t.Context(), t.in("repo"), time.Time{}, t.in("restored"), change))
 	t.ok(kv.Restore(t.Context(), &archive, t.in("unpacked"), change))
 	for _, name := range []string{"repaired", "restored", "unpacked"} {
-		db, _ := t.open(name, kv.Encrypt(firstKey, secondKey))
-		t.ok(db.Close())
 		require.ErrorIs(t, errorOf(kv.Open(t.in(name), withFirst)), kv.ErrEncryptionKey, name)
+		for _, keys := range []kv.OpenOption{kv.Encrypt(firstKey, secondKey), withFirst} {
+			db, _ := t.open(name, keys)
+			t.ok(db.Close())
+		}
 	}
 }
 
