@@ -74,7 +74,8 @@ func (c *capture) advance(before, now progress.Moment) (isComplete bool) {
 // readable that far.
 func (c *capture) extend(b BucketFiles, p progress.Position) bool {
 	if b.Err != nil || b.Manifest.Active() == nil || !p.IsIn(b.Manifest.Active().Salt) || p.End() == progress.AllFrames {
-		return true // the manifest is not announced yet, so it has everything up to p
+		// There is no segment to extend, or p sets no end, or the manifest is newer than p and so covers it.
+		return true
 	}
 	active := &b.Parts[len(b.Parts)-1]
 	active.To = max(active.To, p.End())

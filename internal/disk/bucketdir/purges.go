@@ -88,8 +88,8 @@ func holds(fsys vfs.FS, name string, data []byte) bool {
 	return err == io.EOF && bytes.Equal(stored[:n], data) && !crypt.IsOutdated(f)
 }
 
-// removePurges removes the file of a list that a durable manifest has itself, because it can have the hashes of
-// shredded keys.
+// removePurges removes the file PURGES if the durable manifest m has a long list itself, because storePurges has
+// failed. The outdated file can have the hashes of shredded keys.
 func removePurges(fsys vfs.FS, dir string, m *format.Manifest) {
 	if len(m.Purges) > maxInlinePurges {
 		_ = fsys.Remove(filepath.Join(dir, purgesName)) // the next manifest replaces or removes it
