@@ -16,12 +16,6 @@ import (
 // rejected. If the write restores an earlier deadline, as in a rollback, a delete marker precedes it
 // instead, which then returns in place of the value.
 
-// CanRevive reports whether an older value of a key can return when the newest one expires.
-func CanRevive(b Bucket) bool {
-	remote := onNATS(b)
-	return remote != nil && !remote.isDatabase && remote.keepsHistory() && remote.StreamConfig().AllowMsgTTL
-}
-
 // OlderValues has, for each key with a value that no permanent marker follows, the time at which the
 // last such value expires.
 type OlderValues map[string]time.Time
@@ -29,9 +23,9 @@ type OlderValues map[string]time.Time
 // never stands for the deadline of a permanent value.
 var never = time.Date(9999, time.January, 1, 0, 0, 0, 0, time.UTC)
 
-// ListOlderValues returns the values that writes to a bucket could revive, or nil unless [CanRevive].
+// ListOlderValues returns the values that writes to a bucket could revive, or nil unless [Place.CanRevive].
 func ListOlderValues(ctx context.Context, b Bucket) (OlderValues, error) {
-	if !CanRevive(b) {
+	if !b.Place().CanRevive {
 		return nil, nil
 	}
 	older, cfg := OlderValues{}, b.Config()
@@ -82,7 +76,7 @@ func (w *Write) mayRevive() bool {
 
 // avoidRevival returns the write to send in place of w, after it has deleted the key if necessary.
 func (b *Remote) avoidRevival(ctx context.Context, w Write) (Write, error) {
-	if !w.mayRevive() || !CanRevive(b) {
+	if !w.mayRevive() || !b.Place().CanRevive {
 		return w, nil
 	}
 	if !w.Deadline.IsZero() { // or a value with the same deadline would return for a moment
@@ -113,10 +107,9 @@ func (b *Remote) avoidRevival(ctx context.Context, w Write) (Write, error) {
 
 // WouldExpirePermanentValue reports whether a key has a permanent value, which a write with a TTL
 // would remove with its history when it expires. On a server it reads the key only if the bucket
-// has a history, and the write would be neither rejected nor explained by [Remote.HistoryNote].
+// has a history, and the write would be neither rejected nor explained by [Adjustments.History].
 func WouldExpirePermanentValue(ctx context.Context, b Bucket, key string) bool {
-	remote, isRemote := b.(*Remote)
-	if isRemote && (!remote.keepsHistory() || !remote.isServed() || remote.isDatabase) {
+	if place := b.Place(); place.OnServer && (place.Depth == 1 || place.OnNATS || !place.IsPlain) {
 		return false
 	}
 	e, err := b.GetOrMarker(ctx, key) // the write reports its own errors
@@ -126,7 +119,7 @@ func WouldExpirePermanentValue(ctx context.Context, b Bucket, key string) bool {
 // KnownDeadline returns the own deadline of a key's value. It returns the zero time if there is none,
 // or if reading it would cost a request.
 func KnownDeadline(ctx context.Context, b Bucket, key string) time.Time {
-	if _, isRemote := b.(*Remote); isRemote {
+	if b.Place().OnServer {
 		return time.Time{}
 	}
 	e, err := b.GetOrMarker(ctx, key) // the write reports its own errors

@@ -20,6 +20,32 @@ func (s *Server) WithCluster(ctx context.Context, f func(*kv.DB) error, opts ...
 	return errors.Join(err, db.Close())
 }
 
+// Receive implements [Backend].
+func (s *Server) Receive(ctx context.Context, source *kv.Bucket, progress Progress) (Bucket, error) {
+	err := s.WithCluster(ctx, func(cluster *kv.DB) error {
+		return natskv.Move(ctx, cluster, source, natskv.OnMoved(progress.Set))
+	})
+	if err != nil {
+		return nil, err
+	}
+	moved, err := s.OpenMoved(ctx, source)
+	if err != nil {
+		return nil, err
+	}
+	return moved, nil
+}
+
+// OpenMoved opens a bucket that natskv.Move has created from source. Its [Adjustments] have the
+// settings that differ.
+func (s *Server) OpenMoved(ctx context.Context, source *kv.Bucket) (*Remote, error) {
+	moved, err := s.Open(ctx, source.Name())
+	if err != nil {
+		return nil, err
+	}
+	moved.sideEffects = LocalSettings(source.Config()).Differences(SettingsOf(moved.StreamConfig()))
+	return moved, nil
+}
+
 // Received returns the bytes of all messages that the connection has received.
 func (s *Server) Received() int64 { return int64(s.conn.Stats().InBytes) }
 

@@ -35,6 +35,17 @@ func (b *Remote) Entries(ctx context.Context, pattern string, opts ...kv.ListOpt
 	}
 }
 
+// Keys implements [Bucket].
+func (b *Remote) Keys(ctx context.Context, pattern string, _ ...kv.ListOption) iter.Seq2[string, error] {
+	return func(yield func(string, error) bool) {
+		for e, err := range b.Entries(ctx, pattern, kv.MetaOnly()) {
+			if !yield(e.Key, err) {
+				return
+			}
+		}
+	}
+}
+
 // list is [onserver.Stream.List]. It includes hidden entries.
 func (b *Remote) list(ctx context.Context, q onserver.Query) iter.Seq2[kv.Entry, error] {
 	return func(yield func(kv.Entry, error) bool) {

@@ -17,18 +17,16 @@ type room struct {
 	free int64      // a lower bound
 }
 
-// PaceWrites makes later writes to a replicated bucket wait until those in flight leave room for
-// them. No write may be in progress. Other buckets are unaffected.
-func PaceWrites(b Bucket) {
-	if IsReplicated(b) {
-		remote := onNATS(b)
-		remote.room = &room{bucket: remote}
+// PaceWrites implements [Bucket].
+func (b *Remote) PaceWrites() {
+	if b.Place().IsReplicated() {
+		b.room = &room{bucket: b}
 	}
 }
 
 // enter precedes a write. Unless it returns an error, leave must follow that.
 func (r *room) enter(ctx context.Context, w Write) error {
-	size, err := SizeOf(r.bucket, w)
+	size, err := r.bucket.SizeOf(w)
 	if err != nil {
 		return err
 	}

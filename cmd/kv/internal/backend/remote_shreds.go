@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 
+	"github.com/revkv/kv"
 	"github.com/revkv/kv/internal/outer/onserver"
 	"github.com/revkv/kv/internal/seam"
 )
@@ -14,7 +15,7 @@ var ErrNoMarks = errors.New("the server cannot keep the marks of shreds")
 
 // askForMarks makes a request that only a server of natskv knows.
 func (s *Server) askForMarks(bucket string, request func(*onserver.Stream) error) error {
-	if s.conn.ConnectedServerName() != onserver.OwnServerName {
+	if s.isNATS() {
 		return ErrNoMarks
 	}
 	err := request(s.onServer(bucket, ""))
@@ -48,4 +49,9 @@ func (b *Remote) Shreds(ctx context.Context) (seam.ShredMarks, error) {
 // InheritShreds implements [Bucket].
 func (b *Remote) InheritShreds(ctx context.Context, marks seam.ShredMarks) error {
 	return b.server.askForMarks(b.Name(), func(stream *onserver.Stream) error { return stream.InheritShreds(ctx, marks) })
+}
+
+// Shred implements [Bucket].
+func (b *Remote) Shred(context.Context, []string) (int, error) {
+	return 0, &kv.BucketError{Op: "shred", Bucket: b.Name(), Err: errors.ErrUnsupported}
 }

@@ -29,13 +29,7 @@ type streamPage[T any] struct {
 	Missing []string
 }
 
-// Buckets implements [Backend].
-func (s *Server) Buckets(ctx context.Context) ([]kv.Status, error) {
-	statuses, _, err := s.List(ctx)
-	return statuses, err
-}
-
-// List is like Buckets, and also names the buckets whose status the server cannot report.
+// List implements [Backend].
 func (s *Server) List(ctx context.Context) (statuses []kv.Status, unavailable []string, err error) {
 	streams, missing, err := s.streams(ctx)
 	if err != nil {

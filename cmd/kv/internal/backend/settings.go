@@ -257,3 +257,11 @@ func Renamed(cfg kv.Config, name string) kv.Config {
 	cfg.Bucket = name
 	return cfg
 }
+
+// LocalSettings returns the settings that a local bucket has on a server. For a bucket from the backup
+// of a server, they include those that only its original stream had.
+func LocalSettings(cfg kv.Config) Settings {
+	s := SettingsOf(natskv.StreamOfConfig(cfg))
+	_ = s.UnmarshalJSON([]byte(cfg.Metadata[onserver.OriginalKey])) // other buckets have no such record
+	return s
+}

@@ -10,26 +10,18 @@ import (
 	"github.com/revkv/kv"
 )
 
-// FirstSince returns a revision from which a watch delivers every entry that was created at or after
-// a time. It can deliver some older ones too.
-func FirstSince(ctx context.Context, b Bucket, t time.Time) (uint64, error) {
-	switch b := b.(type) {
-	case *Remote:
-		return b.firstSince(ctx, t)
-	case interface {
-		RevisionAt(context.Context, time.Time) (uint64, error)
-	}:
-		before, err := b.RevisionAt(ctx, t.Add(-time.Nanosecond))
-		if errors.Is(err, kv.ErrHistoryTrimmed) { // the clock was set back
-			return 1, nil
-		}
-		return max(before, 1), err
+// FirstSince implements [Bucket].
+func (b Local) FirstSince(ctx context.Context, t time.Time) (uint64, error) {
+	before, err := b.RevisionAt(ctx, t.Add(-time.Nanosecond))
+	if errors.Is(err, kv.ErrHistoryTrimmed) { // the clock was set back
+		return 1, nil
 	}
-	return 1, nil
+	return max(before, 1), err
 }
 
-// firstSince bisects the revisions, so that it downloads only a few older messages.
-func (b *Remote) firstSince(ctx context.Context, t time.Time) (uint64, error) {
+// FirstSince implements [Bucket]. It bisects the revisions, so that it downloads only a few older
+// messages.
+func (b *Remote) FirstSince(ctx context.Context, t time.Time) (uint64, error) {
 	state := b.stream.CachedInfo().State
 	low, high := max(state.FirstSeq, 1), state.LastSeq+1
 	for low < high {

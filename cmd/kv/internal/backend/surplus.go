@@ -17,11 +17,7 @@ import (
 // and its settings. A confirmation holds only while the token is the same. Writes do not change it,
 // and neither do the description and the metadata.
 func Premise(b Bucket) string {
-	created := Identify(b).Created
-	if remote, ok := b.(*Remote); ok {
-		created = statusOf(remote.opened).Created.UnixNano()
-	}
-	return fmt.Sprintf("%d-%s", created, digestOf(b.Config()))
+	return fmt.Sprintf("%d-%s", b.created(), digestOf(b.Config()))
 }
 
 // digestOf returns a digest of the settings that decide what a bucket keeps.

@@ -53,7 +53,7 @@ func show(env *cli.Env, b backend.Bucket, where string, encryption *copies.Encry
 	row := func(name string, value any) { env.UI.Printf("%*s: %v\n", names, name, value) }
 	cfg := st.Config
 	env.UI.Printf("Information for Key-Value Store Bucket %s created %s\n\n", cfg.Bucket, ui.TimeOr("at an unknown time", st.Created))
-	if _, onServer := b.(*backend.Remote); onServer {
+	if b.Place().OnServer {
 		row("Server", where)
 	} else {
 		row("Directory", where)
@@ -68,8 +68,8 @@ func show(env *cli.Env, b backend.Bucket, where string, encryption *copies.Encry
 	if cfg.Description != "" {
 		row("Description", env.UI.Wrap(cfg.Description, names+len(": ")))
 	}
-	if remote, ok := b.(*backend.Remote); ok && remote.ClusterReplicas() > 1 {
-		row("Replicas", remote.ClusterReplicas())
+	if replicas := b.Place().Replicas; replicas > 1 {
+		row("Replicas", replicas)
 	}
 	row("History Kept", cfg.History)
 	row("Values Stored", humanize.Comma(int64(st.Values)))

@@ -34,7 +34,7 @@ func (env *Env) AskAndWrite(ask func(backend.Bucket) error, write func(backend.B
 	var premise string
 	for {
 		err := env.Read(func(b backend.Bucket) error {
-			asked = backend.Identify(b)
+			asked = b.Identity()
 			premise = backend.Premise(b)
 			return ask(b)
 		})
@@ -43,7 +43,7 @@ func (env *Env) AskAndWrite(ask func(backend.Bucket) error, write func(backend.B
 		}
 		hasChanged := false
 		err = env.WithBucket(Writing, func(p backend.Backend, b backend.Bucket) error {
-			if err := asked.Check(backend.Identify(b)); err != nil {
+			if err := asked.Check(b.Identity()); err != nil {
 				return err
 			}
 			if hasChanged = backend.Premise(b) != premise; hasChanged {

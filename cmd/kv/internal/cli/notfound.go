@@ -29,14 +29,14 @@ func (env *Env) missingKey(b backend.Bucket, err error) error {
 	const maxShown = 5
 	const maxScanned = 10_000
 	var keys, similar []string
-	for other, listErr := range b.Entries(env.Ctx, ">", kv.MetaOnly()) {
-		if listErr != nil || other.Key == e.Key { // the key exists, but the revision does not
+	for other, listErr := range b.Keys(env.Ctx, ">") {
+		if listErr != nil || other == e.Key { // the key exists, but the revision does not
 			return err
 		}
-		if strings.EqualFold(other.Key, e.Key) || strings.HasPrefix(other.Key, e.Key) {
-			similar = append(similar, ui.Quoted(other.Key))
+		if strings.EqualFold(other, e.Key) || strings.HasPrefix(other, e.Key) {
+			similar = append(similar, ui.Quoted(other))
 		}
-		keys = append(keys, ui.Quoted(other.Key))
+		keys = append(keys, ui.Quoted(other))
 		if len(keys) == maxScanned || len(similar) == maxShown {
 			break
 		}

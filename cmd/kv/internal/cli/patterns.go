@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/backend"
 	"github.com/revkv/kv/cmd/kv/internal/failure"
 	"github.com/revkv/kv/internal/base/subject"
 )
@@ -35,6 +36,17 @@ func WithPrefix(entries iter.Seq2[kv.Entry, error], prefix string) iter.Seq2[kv.
 	return func(yield func(kv.Entry, error) bool) {
 		for e, err := range entries {
 			if (err != nil || strings.HasPrefix(e.Key, prefix)) && !yield(e, err) {
+				return
+			}
+		}
+	}
+}
+
+// ListKeys yields the keys with a value that match a pattern and have a prefix.
+func (env *Env) ListKeys(b backend.Bucket, pattern, prefix string) iter.Seq2[string, error] {
+	return func(yield func(string, error) bool) {
+		for key, err := range b.Keys(env.Ctx, backend.Narrowed(pattern, prefix), env.LoadingOnly(prefix)...) {
+			if (err != nil || strings.HasPrefix(key, prefix)) && !yield(key, err) {
 				return
 			}
 		}

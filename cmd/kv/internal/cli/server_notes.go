@@ -25,17 +25,14 @@ func (env *Env) ExplainTTL(requested, effective time.Duration) string {
 // NoteChangedWrites tells the user if a server has treated a write to b differently than a
 // directory.
 func (env *Env) NoteChangedWrites(b backend.Bucket) {
-	remote, ok := b.(*backend.Remote)
-	if !ok {
-		return
-	}
-	if change := remote.ChangedTTL(); change != nil {
+	adjusted := b.Adjustments()
+	if change := adjusted.TTL; change != nil {
 		env.UI.Remarkf("Note: %s", env.ExplainTTL(change.Requested, change.Effective))
 	}
-	if note := remote.HistoryNote(); note != "" {
-		env.UI.Remarkf("Note: %s", note)
+	if adjusted.History != "" {
+		env.UI.Remarkf("Note: %s", adjusted.History)
 	}
-	for _, name := range remote.OmittedHeaders() {
+	for _, name := range adjusted.Omitted {
 		env.UI.Remarkf("Note: the header %s is left out, because the server would act on it again", name)
 	}
 }

@@ -33,7 +33,7 @@ func complete(c *cli.Command, args []string, prefix string) (words []string, _ c
 		env.Bucket = args[0]
 		_ = env.Read(func(b backend.Bucket) error {
 			pattern := prefix[:strings.LastIndexByte(prefix, '.')+1] + ">"
-			words = keyOffers(b.Entries(env.Ctx, pattern, env.LoadingOnly(prefix, kv.MetaOnly())...), prefix)
+			words = keyOffers(env.ListKeys(b, pattern, prefix), prefix)
 			return nil
 		})
 	}
@@ -42,18 +42,18 @@ func complete(c *cli.Command, args []string, prefix string) (words []string, _ c
 
 // keyOffers returns the first keys with a prefix. A shell inserts the text with which all offers
 // begin, so it adds offers until that is no more than all keys have in common.
-func keyOffers(entries iter.Seq2[kv.Entry, error], prefix string) (words []string) {
+func keyOffers(keys iter.Seq2[string, error], prefix string) (words []string) {
 	const maxKeys = 200
 	var offered, all commonPrefix
-	for e, err := range cli.WithPrefix(entries, prefix) {
+	for key, err := range keys {
 		if err != nil { // the remaining keys are unknown
 			return nil
 		}
-		all.add(e.Key)
-		isNeeded := len(words) < maxKeys || !strings.HasPrefix(e.Key, offered.text)
-		if isNeeded && kv.CheckKey(e.Key) == nil { // others could contain shell syntax
-			words = append(words, e.Key)
-			offered.add(e.Key)
+		all.add(key)
+		isNeeded := len(words) < maxKeys || !strings.HasPrefix(key, offered.text)
+		if isNeeded && kv.CheckKey(key) == nil { // others could contain shell syntax
+			words = append(words, key)
+			offered.add(key)
 		}
 		if len(words) >= maxKeys && offered.text == prefix {
 			break

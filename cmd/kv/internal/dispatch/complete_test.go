@@ -7,8 +7,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/assert"
-
-	"github.com/revkv/kv"
 )
 
 func TestOffersHaveNoLongerCommonPrefixThanTheKeys(t *testing.T) {
@@ -17,14 +15,14 @@ func TestOffersHaveNoLongerCommonPrefixThanTheKeys(t *testing.T) {
 		sessions = append(sessions, fmt.Sprintf("session.%03d", i))
 	}
 	offers := func(prefix string, end error, keys ...string) []string {
-		return keyOffers(func(yield func(kv.Entry, error) bool) {
+		return keyOffers(func(yield func(string, error) bool) {
 			for _, key := range keys {
-				if !yield(kv.Entry{Key: key}, nil) {
+				if !yield(key, nil) {
 					return
 				}
 			}
 			if end != nil {
-				yield(kv.Entry{}, end)
+				yield("", end)
 			}
 		}, prefix)
 	}

@@ -20,7 +20,7 @@ func MayEvict(ctx context.Context, b backend.Bucket, changes []kv.Change, stamp 
 	if !CanEvict(cfg) {
 		return false, nil
 	}
-	status, err := backend.Usage(ctx, b)
+	status, err := b.Usage(ctx)
 	if err != nil {
 		return false, err
 	}
@@ -28,12 +28,12 @@ func MayEvict(ctx context.Context, b backend.Bucket, changes []kv.Change, stamp 
 	for _, c := range changes {
 		w := backend.Rewrite(&c, b.Now())
 		w.Headers = stamp.Over(w.Headers)
-		added, err := backend.SizeOf(b, w)
+		added, err := b.SizeOf(w)
 		if err != nil {
 			return false, err
 		}
-		if backend.DepthOf(b) == 1 && c.Now.Revision > 0 { // the write trims the revision that it replaces
-			added -= backend.BareSize(b, c.Now.Key, len(c.Now.Value))
+		if b.Place().Depth == 1 && c.Now.Revision > 0 { // the write trims the revision that it replaces
+			added -= b.BareSize(c.Now.Key, len(c.Now.Value))
 		}
 		size += max(added, 0) // on a server, the writes that free space can come last
 	}

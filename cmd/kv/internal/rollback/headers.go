@@ -18,5 +18,5 @@ func CopiedHeaders(changes []kv.Change, given map[string][]string) []string {
 			trial.Copy(before.Headers)
 		}
 	}
-	return trial.Copied(nil)
+	return trial.Names()
 }

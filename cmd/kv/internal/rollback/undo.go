@@ -39,7 +39,7 @@ func FindSpan(ctx context.Context, b backend.Bucket, pattern, prefix string, pla
 	if err := CheckHistoryKept(b, reverted); err != nil {
 		return Span{}, err
 	}
-	isMirror := backend.IsMirror(b) // it receives the writes from its origin, with a delay
+	isMirror := b.Place().IsMirror // it receives the writes from its origin, with a delay
 	if !isMirror && status.Newest == planned+uint64(len(reverted)) {
 		return Span{After: planned, Until: status.Newest}, nil
 	}
@@ -82,8 +82,7 @@ func FindSpan(ctx context.Context, b backend.Bucket, pattern, prefix string, pla
 // undo needs. In the bucket of a database on a server, a value with a TTL removes the history of
 // its key.
 func CheckHistoryKept(b backend.Bucket, reverted []kv.Change) error {
-	remote, isRemote := b.(*backend.Remote)
-	if !isRemote || backend.IsPlain(b) || !remote.StreamConfig().AllowRollup {
+	if !b.Place().TTLRemovesHistory {
 		return nil
 	}
 	for i := range reverted {

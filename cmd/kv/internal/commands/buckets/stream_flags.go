@@ -133,15 +133,12 @@ func (f *serverFlags) noteEffects(b backend.Bucket) {
 	if backend.WithFields(kv.Config{}, f.options).Evict && b.Config().MaxBytes <= 0 {
 		f.Env.UI.Remarkf("Note: --evict has no effect until the bucket has a --max-bucket-size")
 	}
-	if remote, ok := b.(*backend.Remote); ok {
-		settings.NoteDifferences(f.Env.UI, "the server also changes", remote.SideEffects())
-		if backend.WithOptions(jetstream.StreamConfig{}, f.options).AllowAtomicPublish && !remote.StreamConfig().AllowAtomicPublish {
-			f.Env.UI.Remarkf("Note: the server has ignored --transactions, which needs a newer version")
-		}
-		return
+	settings.NoteDifferences(f.Env.UI, "the server also changes", b.Adjustments().Settings)
+	wanted, place := backend.WithOptions(jetstream.StreamConfig{}, f.options), b.Place()
+	if wanted.AllowAtomicPublish && !place.HasTransactions {
+		f.Env.UI.Remarkf("Note: the server has ignored --transactions, which needs a newer version")
 	}
-	stream := backend.WithOptions(jetstream.StreamConfig{}, f.options)
-	if stream.Storage != jetstream.FileStorage {
+	if !place.OnServer && wanted.Storage != jetstream.FileStorage {
 		f.Env.UI.Remarkf("Note: a directory stores files; --storage applies once the bucket moves to a server")
 	}
 }

@@ -25,7 +25,7 @@ func isSameSecond(a, b time.Time) bool { return a.Unix() == b.Unix() }
 
 // createdOfRevision is createdText for a single entry. It looks up the next revision of the key.
 func createdOfRevision(env *cli.Env, b backend.Bucket, e kv.Entry) string {
-	next, err := backend.SupersededAt(env.Ctx, b, e)
+	next, err := b.SupersededAt(env.Ctx, e)
 	if err != nil { // the exact time is always right
 		return ui.ExactTime(e.Created)
 	}

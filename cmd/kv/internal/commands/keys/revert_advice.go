@@ -46,7 +46,7 @@ func causesOf(env *cli.Env, past *kv.Bucket, err error) (c trimCauses) {
 func followsDatabase(env *cli.Env) (is bool) {
 	if env.OnServer() {
 		_ = env.Read(func(b backend.Bucket) error { // the advice can do without it
-			is = !backend.IsPlain(b)
+			is = !b.Place().IsPlain
 			return nil
 		})
 	}

@@ -9,13 +9,13 @@ import (
 )
 
 // keyDeadlines has the deadline of each key whose last line in an export expires. In a bucket that
-// can revive values (see [backend.CanRevive]), the earlier values of such a key must expire first.
+// can revive values (see [backend.Place.CanRevive]), the earlier values of such a key must expire first.
 type keyDeadlines map[string]time.Time
 
 // planExpiry returns the deadlines for an import, or nil if the bucket needs none. It fails if a
 // value that the bucket already has would return.
 func planExpiry(env *cli.Env, b backend.Bucket, in input.Source) (keyDeadlines, error) {
-	if !backend.CanRevive(b) {
+	if !b.Place().CanRevive {
 		return nil, nil
 	}
 	last := map[string]backend.Write{}
