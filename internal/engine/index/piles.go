@@ -17,10 +17,10 @@ import (
 //
 //	shards    {h b} {k d a} {e g}
 //	piles     {b d a} {h k e g}       divided at e
-//	runs      [a b d] [e g h] [k]
+//	strips    [a b d] [e g h] [k]
 //
 // A goroutine then sorts one pile after the other, in the CPU cache, and replaces its item by those
-// of its runs: see runs.go. Whoever reaches a pile sooner sorts it. No sort holds the lock.
+// of its strips: see strips.go. Whoever reaches a pile sooner sorts it. No sort holds the lock.
 
 // usualPile is how many keys a pile has on average. They are sorted in about half a millisecond.
 const usualPile = 2048
@@ -30,7 +30,7 @@ type pile struct {
 	first string // the key of its item
 
 	// Before the sort, arrays holds the keys in any order, and they can point into arenas. After
-	// the sort, each array holds the keys of one run.
+	// the sort, each array holds the keys of one strip.
 	arrays       [][]string
 	hasArenaKeys bool // then the sort must copy them; otherwise each key is a Version.Key
 	once         sync.Once
@@ -55,12 +55,12 @@ func (s *Snapshot) dealToPiles(kind treeKind, keys int, logs *packedLogs) tree {
 		}
 	})
 
-	t := tree{newLogTree(), &runTree{log: &logs.log}}
+	t := tree{newLogTree(), &stripTree{log: &logs.log}}
 	piles = slices.DeleteFunc(piles, func(p *pile) bool { return len(p.arrays) == 0 })
 	for _, p := range piles {
-		t.add(p.first, &run{pile: p})
+		t.add(p.first, &strip{pile: p})
 	}
-	t.runs.piles.Store(int32(len(piles)))
+	t.strips.piles.Store(int32(len(piles)))
 	if len(piles) == 1 { // it is not worth a goroutine
 		t.cut(piles[0])
 	}
@@ -68,7 +68,8 @@ func (s *Snapshot) dealToPiles(kind treeKind, keys int, logs *packedLogs) tree {
 }
 
 // deal distributes the keys of some shards among the piles. The result is indexed by pile, and has
-// that pile's keys in arrays of up to maxRun. It reports whether any of them points into an arena.
+// that pile's keys in arrays of up to maxStrip. It reports whether any of them points into an
+// arena.
 func (s *Snapshot) deal(shards iter.Seq[int], kind treeKind, d *divider) (full [][][]string, hasArenaKeys bool) {
 	full, last := make([][][]string, len(d.firsts)), make([][]string, len(d.firsts))
 	var piles [ReadAhead]int
@@ -81,7 +82,7 @@ func (s *Snapshot) deal(shards iter.Seq[int], kind treeKind, d *divider) (full [
 					if *array != nil {
 						full[piles[i]] = append(full[piles[i]], *array)
 					}
-					*array = make([]string, 0, maxRun)
+					*array = make([]string, 0, maxStrip)
 				}
 				*array = append(*array, key)
 			}
@@ -150,15 +151,15 @@ type pileSorter struct {
 
 var pileSorters = sync.Pool{New: func() any { return new(pileSorter) }}
 
-// runs returns the keys of the pile in order, cut into runs. The caller must not change them.
-func (p *pile) runs() [][]string {
+// strips returns the keys of the pile in order, cut into strips. The caller must not change them.
+func (p *pile) strips() [][]string {
 	p.once.Do(p.sort)
 	return p.arrays
 }
 
-// sort sorts the keys, and splits them into runs. If the pile has keys in arenas, it also copies the
-// short keys, so that the tree keeps no arena from being collected, and its keys are adjacent in memory,
-// where scans and the collector read them faster.
+// sort sorts the keys, and splits them into strips. If the pile has keys in arenas, it also copies
+// the short keys, so that the tree keeps no arena from being collected, and its keys are adjacent
+// in memory, where scans and the collector read them faster.
 func (p *pile) sort() {
 	s := pileSorters.Get().(*pileSorter)
 	defer pileSorters.Put(s)
@@ -169,9 +170,9 @@ func (p *pile) sort() {
 			s.keys = append(s.keys, item{key: key})
 		}
 	}
-	runs := make([][]string, 0, len(p.arrays))
-	for positions := range slices.Chunk(s.order(s.keys), maxRun) {
-		array := p.arrays[len(runs)][:maxRun]
+	strips := make([][]string, 0, len(p.arrays))
+	for positions := range slices.Chunk(s.order(s.keys), maxStrip) {
+		array := p.arrays[len(strips)][:maxStrip]
 		for i, position := range positions {
 			array[i] = s.keys[position].key
 			if p.hasArenaKeys {
@@ -179,28 +180,28 @@ func (p *pile) sort() {
 			}
 		}
 		clear(array[len(positions):])
-		runs = append(runs, array[:len(positions)])
+		strips = append(strips, array[:len(positions)])
 	}
-	p.arrays = runs
+	p.arrays = strips
 	clear(s.keys)
 }
 
-// cut replaces the item of a pile by those of its runs, if the tree still has it.
+// cut replaces the item of a pile by those of its strips, if the tree still has it.
 func (t tree) cut(p *pile) {
-	if it, ok := logsOf(t).Get(item{key: p.first}); !ok || runOf(it).pile != p {
+	if it, ok := logsOf(t).Get(item{key: p.first}); !ok || stripOf(it).pile != p {
 		return
 	}
-	t.runs.piles.Add(-1)
-	for i, keys := range p.runs() {
+	t.strips.piles.Add(-1)
+	for i, keys := range p.strips() {
 		first := keys[0]
 		if i == 0 {
 			first = p.first
 		}
-		t.add(first, &run{keys: keys})
+		t.add(first, &strip{keys: keys})
 	}
 }
 
-// startCutting starts the goroutine that sorts the piles of a new tree and replaces them by runs.
+// startCutting starts the goroutine that sorts the piles of a new tree and replaces them by strips.
 // It is called before that tree becomes the current one. The lock is held.
 func (x *Index) startCutting(kind treeKind, t tree) {
 	o := &x.ordered[kind]
@@ -209,7 +210,7 @@ func (x *Index) startCutting(kind treeKind, t tree) {
 		return
 	}
 	logsOf(t).Ascend(func(it item) bool {
-		if p := runOf(it).pile; p != nil {
+		if p := stripOf(it).pile; p != nil {
 			o.piles = append(o.piles, p)
 		}
 		return true
@@ -228,7 +229,7 @@ func (x *Index) cutPiles(kind treeKind) {
 		if last == nil {
 			return
 		}
-		last.runs() // before merges have to wait
+		last.strips() // before merges have to wait
 		x.cutLastPile(o, last)
 		runtime.Gosched() // calls of the program come first
 	}
@@ -250,7 +251,7 @@ func (x *Index) cutLastPile(o *orderedKeys, p *pile) {
 	defer o.merging.Unlock()
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if o.lastPile() != p { // another call was faster, or the tree was discarded; a new one need not have runs
+	if o.lastPile() != p { // another call was faster, or the tree was discarded; a new one need not have strips
 		return
 	}
 	if o.current.users.Load() > 0 {

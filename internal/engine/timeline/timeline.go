@@ -86,7 +86,7 @@ func Note(h Holder, bucket, text, key string, value []byte, cause error) {
 	}
 	e := Event{Kind: noted, Bucket: bucket, Key: key, text: text}
 	if cause != nil {
-		e.cause = fmt.Sprint(cause) // unlike Error, it cannot panic for a stub such as &net.OpError{}
+		e.cause = fmt.Sprint(cause) // unlike Error, it cannot panic for a bare error such as &net.OpError{}
 	}
 	Add(h, e, value)
 }

@@ -28,25 +28,25 @@ func piledTree(keys []string, piles int) tree {
 	return snapshotOf(x).dealToPiles(valueTree, len(keys), x.table.packed.Load())
 }
 
-// requireRuns checks the items of a tree of runs. It sorts all piles.
-func requireRuns(t *testing.T, tr tree) {
+// requireStrips checks the items of a tree of strips. It sorts all piles.
+func requireStrips(t *testing.T, tr tree) {
 	piles := 0
 	logsOf(tr).Ascend(func(it item) bool {
-		if runOf(it).pile != nil {
+		if stripOf(it).pile != nil {
 			piles++
 		}
-		return runOf(it).parts(false, func(keys []string) bool {
-			require.True(t, it.key == "" || it.key == keys[0], "the item %q has the run %q", it.key, keys)
+		return stripOf(it).parts(false, func(keys []string) bool {
+			require.True(t, it.key == "" || it.key == keys[0], "the item %q has the strip %q", it.key, keys)
 			it.key = ""
-			require.LessOrEqual(t, len(keys), maxRun)
+			require.LessOrEqual(t, len(keys), maxStrip)
 			require.Empty(t, strings.Join(keys[len(keys):cap(keys)], ""), "the array keeps a name")
 			return true
 		})
 	})
-	require.EqualValues(t, piles, tr.runs.piles.Load())
+	require.EqualValues(t, piles, tr.strips.piles.Load())
 }
 
-func TestRunsAgreeWithASortedList(t *testing.T) {
+func TestStripsAgreeWithASortedList(t *testing.T) {
 	for seed := range testsize.Scale[uint64](20, 200, 200) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		prefixes := []string{"", "a.", "a.commonprefix.", strings.Repeat("b", maxShortKey-2)}[rng.IntN(4):]
@@ -99,8 +99,8 @@ func TestRunsAgreeWithASortedList(t *testing.T) {
 				original, before, changed = changed, now, cloneTree(changed)
 			}
 		}
-		requireRuns(t, changed)
-		requireRuns(t, original)
+		requireStrips(t, changed)
+		requireStrips(t, original)
 	}
 }
 
@@ -112,7 +112,7 @@ func TestPilesHaveKeysOfAnyShapeInOrder(t *testing.T) {
 		}
 		slices.Sort(want)
 		want = slices.Compact(want)
-		piledTree(want, 15).ascendRuns("", func(it item) bool {
+		piledTree(want, 15).ascendStrips("", func(it item) bool {
 			got = append(got, it.key)
 			return true
 		})
@@ -163,7 +163,7 @@ func TestListingsAndWritesWhilePilesAreCut(t *testing.T) {
 	callers.Wait()
 	x.DiscardGarbage()
 	require.False(t, x.ordered[valueTree].current.hasPiles())
-	requireRuns(t, x.ordered[valueTree].current.tree)
+	requireStrips(t, x.ordered[valueTree].current.tree)
 }
 
 // withPiles returns an index whose current tree has piles that no goroutine sorts.
@@ -203,7 +203,7 @@ func TestWalkSortsNoFurtherPileOnceItIsDone(t *testing.T) {
 		require.Equal(t, 1, found)
 		piles, unsorted := logsOf(x.ordered[valueTree].current.tree), 0
 		piles.Ascend(func(it item) bool {
-			runOf(it).pile.once.Do(func() { unsorted++ })
+			stripOf(it).pile.once.Do(func() { unsorted++ })
 			return true
 		})
 		require.Greater(t, unsorted, piles.Len()/2)
@@ -225,13 +225,13 @@ func TestDiscardGarbageLeavesNoNameInATree(t *testing.T) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	var left []string
-	x.ordered[valueTree].current.ascendRuns("", func(it item) bool {
+	x.ordered[valueTree].current.ascendStrips("", func(it item) bool {
 		left = append(left, it.key)
 		return true
 	})
 	require.ElementsMatch(t, keys[:100], left)
 	require.False(t, x.ordered[valueTree].current.hasPiles())
-	requireRuns(t, x.ordered[valueTree].current.tree)
+	requireStrips(t, x.ordered[valueTree].current.tree)
 	require.Zero(t, cap(x.ordered[valueTree].changes)+cap(x.ordered[markerTree].changes))
 }
 
