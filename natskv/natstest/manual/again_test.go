@@ -11,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/examples/recipes"
 )
 
 // runAgain runs a program twice, after all keys were deleted, and then concurrently with itself.
@@ -39,26 +40,26 @@ func runAgain(t *testing.T, db *kv.DB, program func() error) {
 func TestRecipesAreSafeToCopy(t *testing.T) {
 	for name, program := range map[string]func(context.Context, *kv.DB, *kv.Bucket) error{
 		"queue": func(ctx context.Context, _ *kv.DB, b *kv.Bucket) error {
-			q := newQueue(b)
-			if _, err := q.Create(ctx, "job."+rand.Text(), job{}); err != nil {
+			q := recipes.NewQueue(b)
+			if _, err := q.Create(ctx, "job."+rand.Text(), recipes.Job{}); err != nil {
 				return err
 			}
-			j, err := q.take(ctx)
+			j, err := q.Take(ctx)
 			if err != nil {
 				return err
 			}
-			return q.done(ctx, j)
+			return q.Done(ctx, j)
 		},
 		"index": func(ctx context.Context, _ *kv.DB, b *kv.Bucket) error {
-			return newDirectory(b).save(ctx, "ann", person{"ann@example.com"})
+			return recipes.NewDirectory(b).Save(ctx, "ann", recipes.Person{Address: "ann@example.com"})
 		},
-		"sequence": func(ctx context.Context, _ *kv.DB, b *kv.Bucket) error { return placeOrder(ctx, b, "tea") },
+		"sequence": func(ctx context.Context, _ *kv.DB, b *kv.Bucket) error { return recipes.PlaceOrder(ctx, b, "tea") },
 		"audit": func(ctx context.Context, _ *kv.DB, b *kv.Bucket) error {
 			revision, err := b.PutString(ctx, "setting.limit", "100")
 			if err != nil {
 				return err
 			}
-			if err = revertSettings(ctx, b, revision, "ann"); errors.Is(err, kv.ErrRevisionMismatch) {
+			if err = recipes.RevertSettings(ctx, b, revision, "ann"); errors.Is(err, kv.ErrRevisionMismatch) {
 				return nil // as the recipe says
 			}
 			return err
@@ -68,7 +69,7 @@ func TestRecipesAreSafeToCopy(t *testing.T) {
 		},
 		"sessions": func(ctx context.Context, _ *kv.DB, b *kv.Bucket) error {
 			token := rand.Text()
-			return errors.Join(logIn(ctx, b, token, "ann"), use(ctx, b, token), logOut(ctx, b, token))
+			return errors.Join(recipes.LogIn(ctx, b, token, "ann"), recipes.Use(ctx, b, token), recipes.LogOut(ctx, b, token))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

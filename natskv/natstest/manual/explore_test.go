@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/examples/recipes"
 	"github.com/revkv/kv/natskv"
 	"github.com/revkv/kv/natskv/explore"
 	"github.com/revkv/kv/natskv/faults"
@@ -55,16 +56,16 @@ func outcome(t *explore.T, pattern string) map[string]string {
 func TestExploreQueue(t *testing.T) {
 	explore.Explore(t, explore.Options{Limit: time.Minute, Pause: 2 * time.Minute}, func(t *explore.T) {
 		ctx := t.Context()
-		require.NoError(t, errOf(typed.New[job](process(t, "producer")).Create(ctx, "job.1", job{})))
+		require.NoError(t, errOf(typed.New[recipes.Job](process(t, "producer")).Create(ctx, "job.1", recipes.Job{})))
 		var finished sync.Map
 		inTwoProcesses(t, func(name string, b *kv.Bucket) {
-			q := newQueue(b)
-			j, err := q.take(ctx)
-			if errors.Is(err, errIdle) {
+			q := recipes.NewQueue(b)
+			j, err := q.Take(ctx)
+			if errors.Is(err, recipes.ErrIdle) {
 				return
 			}
 			require.NoError(t, err)
-			err = q.done(ctx, j)
+			err = q.Done(ctx, j)
 			if errors.Is(err, kv.ErrRevisionMismatch) {
 				return
 			}
@@ -81,17 +82,17 @@ func TestExploreQueue(t *testing.T) {
 func TestExploreIndex(t *testing.T) {
 	explore.Explore(t, explore.Options{Limit: time.Minute}, func(t *explore.T) {
 		inTwoProcesses(t, func(name string, b *kv.Bucket) {
-			_ = newDirectory(b).save(t.Context(), name, person{"shared"}) // the index must hold after any error
+			_ = recipes.NewDirectory(b).Save(t.Context(), name, recipes.Person{Address: "shared"}) // the index must hold after any error
 		})
 		found := outcome(t, ">")
 		require.Len(t, found, 2)
-		assert.Contains(t, found, "person."+found[byAddress("shared")])
+		assert.Contains(t, found, "person."+found[recipes.ByAddress("shared")])
 	})
 }
 
 func TestExploreSequence(t *testing.T) {
 	explore.Explore(t, explore.Options{Limit: time.Minute}, func(t *explore.T) {
-		inTwoProcesses(t, func(name string, b *kv.Bucket) { _ = placeOrder(t.Context(), b, name) })
+		inTwoProcesses(t, func(name string, b *kv.Bucket) { _ = recipes.PlaceOrder(t.Context(), b, name) })
 		found := outcome(t, ">")
 		orders := len(found) - 1
 		assert.Equal(t, fmt.Sprint(orders), found["orders"])
@@ -104,9 +105,9 @@ func TestExploreAuditTrail(t *testing.T) {
 	explore.Explore(t, explore.Options{Limit: time.Minute}, func(t *explore.T) {
 		ctx := t.Context()
 		job, operator := process(t, "job"), process(t, "operator")
-		require.NoError(t, errOf(job.PutString(ctx, "setting.limit", "100", by("ann"))))
-		require.NoError(t, errOf(job.PutString(ctx, "setting.limit", "0", by("job"))))
-		require.NoError(t, revertSettings(ctx, operator, 1, "eve"))
+		require.NoError(t, errOf(job.PutString(ctx, "setting.limit", "100", recipes.By("ann"))))
+		require.NoError(t, errOf(job.PutString(ctx, "setting.limit", "0", recipes.By("job"))))
+		require.NoError(t, recipes.RevertSettings(ctx, operator, 1, "eve"))
 		assert.Equal(t, map[string]string{"setting.limit": "100"}, outcome(t, "setting.>"))
 	})
 }
@@ -157,7 +158,7 @@ func TestLostAnswerOfAnOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db := natskvtest.Cluster(t, faults.Nth(1, "Commit order.*", faults.LoseAnswer))
 		b := bucket(t, db, kv.Config{})
-		require.ErrorIs(t, placeOrder(t.Context(), b, "tea"), kv.ErrOutcomeUnknown)
+		require.ErrorIs(t, recipes.PlaceOrder(t.Context(), b, "tea"), kv.ErrOutcomeUnknown)
 		require.Equal(t, []string{"tea"}, values(t, b, "order.*"))
 	})
 }

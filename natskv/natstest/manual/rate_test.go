@@ -1,9 +1,6 @@
 package manual
 
 import (
-	"context"
-	"errors"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -15,10 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
-	"github.com/revkv/kv/textkey"
+	"github.com/revkv/kv/examples/recipes"
 )
-
-var errTooManyRequests = errors.New("too many requests")
 
 func createCounters(t *testing.T, db *kv.DB) *kv.Bucket {
 	ctx := t.Context()
@@ -27,50 +22,30 @@ func createCounters(t *testing.T, db *kv.DB) *kv.Bucket {
 	return b
 }
 
-// admit counts a request. Each admitted request is a write, so if the counters need not survive a
-// restart or be shared, keep them in memory. On a cluster, Edit alone would confirm each rejection
-// at the server, one round trip after the other. Get needs none, unless the database has
-// FreshReads.
-func admit(ctx context.Context, b *kv.Bucket, user string, perMinute int) error {
-	key := textkey.Join("requests", user)
-	cached, _ := b.Get(ctx, key) // after an error, Edit decides
-	if n, _ := strconv.Atoi(string(cached.Value)); n >= perMinute {
-		return errTooManyRequests
-	}
-	_, err := b.Edit(ctx, key, func(old kv.Entry) ([]byte, error) {
-		n, _ := strconv.Atoi(string(old.Value)) // 0 in a new window
-		if n >= perMinute {
-			return nil, errTooManyRequests // Edit writes nothing, and returns this error
-		}
-		return strconv.AppendInt(nil, int64(n+1), 10), nil
-	}, kv.KeyTTL(time.Minute), kv.KeepTTL())
-	return err
-}
-
 func TestRateLimitResetsAMinuteAfterTheFirstRequest(t *testing.T) {
 	everywhere(t, func(t *testing.T, db *kv.DB) {
 		ctx, b := t.Context(), createCounters(t, db)
-		require.NoError(t, admit(ctx, b, "::1", 2))
+		require.NoError(t, recipes.Admit(ctx, b, "::1", 2))
 		time.Sleep(50 * time.Second)
-		require.NoError(t, admit(ctx, b, "::1", 2))
-		require.ErrorIs(t, admit(ctx, b, "::1", 2), errTooManyRequests)
-		require.NoError(t, admit(ctx, b, "another user", 2))
+		require.NoError(t, recipes.Admit(ctx, b, "::1", 2))
+		require.ErrorIs(t, recipes.Admit(ctx, b, "::1", 2), recipes.ErrTooManyRequests)
+		require.NoError(t, recipes.Admit(ctx, b, "another user", 2))
 		time.Sleep(11 * time.Second)
-		require.NoError(t, admit(ctx, b, "::1", 2))
+		require.NoError(t, recipes.Admit(ctx, b, "::1", 2))
 	})
 }
 
 func TestRateLimitResetsAfterAWriteWithoutATTL(t *testing.T) {
 	everywhere(t, func(t *testing.T, db *kv.DB) {
 		ctx, b := t.Context(), createCounters(t, db)
-		require.NoError(t, admit(ctx, b, "ann", 1))
+		require.NoError(t, recipes.Admit(ctx, b, "ann", 1))
 		time.Sleep(30 * time.Second)
 		put(t, b, "requests.ann", "0") // as an operator does
 		time.Sleep(30 * time.Second)
-		require.NoError(t, admit(ctx, b, "ann", 1))
-		require.ErrorIs(t, admit(ctx, b, "ann", 1), errTooManyRequests)
+		require.NoError(t, recipes.Admit(ctx, b, "ann", 1))
+		require.ErrorIs(t, recipes.Admit(ctx, b, "ann", 1), recipes.ErrTooManyRequests)
 		time.Sleep(31 * time.Second)
-		require.NoError(t, admit(ctx, b, "ann", 1))
+		require.NoError(t, recipes.Admit(ctx, b, "ann", 1))
 	})
 }
 
@@ -81,8 +56,8 @@ func TestRateLimitCountsConcurrentRequests(t *testing.T) {
 		var requests sync.WaitGroup
 		for range 10 {
 			requests.Go(func() {
-				if err := admit(t.Context(), b, "user", 3); err != nil {
-					assert.ErrorIs(t, err, errTooManyRequests)
+				if err := recipes.Admit(t.Context(), b, "user", 3); err != nil {
+					assert.ErrorIs(t, err, recipes.ErrTooManyRequests)
 					return
 				}
 				admitted.Add(1)
@@ -96,11 +71,11 @@ func TestRateLimitCountsConcurrentRequests(t *testing.T) {
 func TestRateLimitRejectsAFloodFromTheCache(t *testing.T) {
 	onBothServers(t, func(t *testing.T, js jetstream.JetStream) {
 		b := createCounters(t, openCluster(t, js))
-		require.NoError(t, admit(t.Context(), b, "user", 1))
+		require.NoError(t, recipes.Admit(t.Context(), b, "user", 1))
 		synctest.Wait()
 		sent := js.Conn().Stats().OutMsgs
 		for range 200 {
-			require.ErrorIs(t, admit(t.Context(), b, "user", 1), errTooManyRequests)
+			require.ErrorIs(t, recipes.Admit(t.Context(), b, "user", 1), recipes.ErrTooManyRequests)
 		}
 		require.Equal(t, sent, js.Conn().Stats().OutMsgs)
 	})

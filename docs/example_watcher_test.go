@@ -1,4 +1,4 @@
-package manual
+package docs_test
 
 import (
 	"context"
@@ -41,7 +41,7 @@ func TestWatcherGetsReadyInEachRun(t *testing.T) {
 			show := func(_ string, value []byte) { shown = append(shown, string(value)) }
 			go func() { ended <- watchOrders(ctx, b, ready, show) }()
 			<-ready
-			require.NoError(t, errOf(b.PutString(ctx, "orders.1", value)))
+			examplePut(ctx, b, "orders.1", value)
 			synctest.Wait()
 			cancel()
 			require.ErrorIs(t, <-ended, context.Canceled)
@@ -49,7 +49,8 @@ func TestWatcherGetsReadyInEachRun(t *testing.T) {
 		}
 		require.Equal(t, []string{"cancelled"}, run("cancelled"))
 		require.Equal(t, []string{"cancelled", "paid"}, run("paid"))
-		require.NoError(t, errOf(b.Delete(t.Context(), "orders.1")))
+		_, err := b.Delete(t.Context(), "orders.1")
+		require.NoError(t, err)
 		require.Equal(t, []string{"", "new"}, run("new"))
 	})
 }
