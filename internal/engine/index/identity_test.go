@@ -1,3 +1,8 @@
+// These tests need package go/types, which no other test compiles, and a plain go test would skip
+// them anyway. The scripts in .ci set the tag.
+
+//go:build typecheck
+
 package index
 
 import (

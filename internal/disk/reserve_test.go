@@ -1,4 +1,4 @@
-package reserve_test
+package disk_test
 
 import (
 	"io/fs"

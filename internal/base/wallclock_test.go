@@ -1,4 +1,4 @@
-package wallclock_test
+package base_test
 
 import (
 	"testing"

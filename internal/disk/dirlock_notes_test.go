@@ -1,4 +1,4 @@
-package dirlock_test
+package disk_test
 
 import (
 	"testing"

@@ -1,4 +1,4 @@
-package memstore_test
+package store_test
 
 import (
 	"testing"
@@ -10,7 +10,7 @@ import (
 
 var _ store.Volatile = (*memstore.Log)(nil)
 
-func TestBackend(t *testing.T) {
+func TestMemstoreConforms(t *testing.T) {
 	storetest.Run(t, func(testing.TB) storetest.Place {
 		return func() (store.Backend, error) { return memstore.New(), nil }
 	})

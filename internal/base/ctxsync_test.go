@@ -1,4 +1,4 @@
-package ctxsync
+package base_test
 
 import (
 	"context"
@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv/internal/base/ctxsync"
 )
 
 func within(t *testing.T, d time.Duration) context.Context {
@@ -19,7 +21,7 @@ func within(t *testing.T, d time.Duration) context.Context {
 
 func TestMutexServesWaitersInOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var m Mutex
+		var m ctxsync.Mutex
 		var served []int
 		m.Lock()
 		for i, timeout := range []time.Duration{time.Hour, time.Second, time.Hour} {
@@ -42,7 +44,7 @@ func TestMutexServesWaitersInOrder(t *testing.T) {
 // A waiter whose deadline coincides with Unlock must not keep the lock.
 func TestMutexDeadlineDuringUnlock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var m Mutex
+		var m ctxsync.Mutex
 		for range 200 {
 			m.Lock()
 			time.AfterFunc(time.Second, m.Unlock)
@@ -56,7 +58,7 @@ func TestMutexDeadlineDuringUnlock(t *testing.T) {
 
 func TestDetach(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var m Mutex
+		var m ctxsync.Mutex
 		calls := 0
 		failed := errors.New("failed")
 		slow := func() error {
@@ -79,7 +81,7 @@ func TestDetach(t *testing.T) {
 
 func TestLatchHeldLong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var l Latch
+		var l ctxsync.Latch
 		require.NoError(t, l.LockLong(t.Context()))
 		require.Error(t, l.LockContext(within(t, time.Second)))
 		require.Error(t, l.LockLong(within(t, time.Second)))
@@ -92,7 +94,7 @@ func TestLatchHeldLong(t *testing.T) {
 }
 
 func TestLatchExcludes(t *testing.T) {
-	var l Latch
+	var l ctxsync.Latch
 	var callers sync.WaitGroup
 	count := 0
 	for _, lock := range []func(context.Context) error{l.LockContext, l.LockContext, l.LockLong, l.LockLong} {

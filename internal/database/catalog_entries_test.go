@@ -1,4 +1,4 @@
-package catalog
+package database
 
 import (
 	"errors"
@@ -7,22 +7,23 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv/internal/database/catalog"
 	"github.com/revkv/kv/store"
 )
 
-type entry struct {
+type decodedEntry struct {
 	Bucket string `json:"bucket"`
-	Meta
+	catalog.Meta
 }
 
 func TestDecodeUnwrapsGuards(t *testing.T) {
-	for text, e := range map[string]entry{
-		`{"bucket":"b","created":7}`: {"b", Meta{Created: 7}},
-		`{"bucket":"b (which needs a later release)","ttl":-1,"later":{"bucket":"b","source":""}}`:    {"b", Meta{Source: &[]byte{}}},
-		`{"bucket":"b (which needs a later release)","ttl":-1,"later":{"bucket":"b","stored":"b-1"}}`: {"b", Meta{Stored: "b-1"}},
+	for text, e := range map[string]decodedEntry{
+		`{"bucket":"b","created":7}`: {"b", catalog.Meta{Created: 7}},
+		`{"bucket":"b (which needs a later release)","ttl":-1,"later":{"bucket":"b","source":""}}`:    {"b", catalog.Meta{Source: &[]byte{}}},
+		`{"bucket":"b (which needs a later release)","ttl":-1,"later":{"bucket":"b","stored":"b-1"}}`: {"b", catalog.Meta{Stored: "b-1"}},
 	} {
-		var decoded entry
-		require.NoError(t, Decode([]byte(text), &decoded))
+		var decoded decodedEntry
+		require.NoError(t, catalog.Decode([]byte(text), &decoded))
 		require.Equal(t, e, decoded)
 	}
 }
@@ -36,7 +37,7 @@ func TestOnlyTheNewestCompleteBucketOfANameSurvives(t *testing.T) {
 		{Name: "invalid", Config: []byte(`{"bucket":"b","created":5,"invalid":true}`)},
 		{Name: "other", Config: []byte(`{"bucket":"c","created":1}`)},
 	}
-	MarkReplaced(stored, func(data []byte) error {
+	catalog.MarkReplaced(stored, func(data []byte) error {
 		if strings.Contains(string(data), "invalid") {
 			return errors.New("invalid")
 		}
@@ -44,7 +45,7 @@ func TestOnlyTheNewestCompleteBucketOfANameSurvives(t *testing.T) {
 	})
 	var left []string
 	for _, b := range stored {
-		if !IsIncomplete(b.Config) {
+		if !catalog.IsIncomplete(b.Config) {
 			left = append(left, b.Name)
 		}
 	}

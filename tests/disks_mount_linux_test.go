@@ -1,4 +1,4 @@
-package disks
+package tests_test
 
 import (
 	"errors"
@@ -14,6 +14,10 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
+// The tests whose names begin with TestDisks use small disks with real file systems: full, failing,
+// and shared with other programs. They mount them in a private namespace, which needs root:
+//
+//	go test ./tests -run '^TestDisks' -disks
 var disks = flag.Bool("disks", false, "mount small disks; needs root")
 
 // TestMain runs the tests in a mount namespace of their own, so that no mount outlives them.
@@ -35,23 +39,23 @@ func TestMain(m *testing.M) {
 	os.Exit(tests.ProcessState.ExitCode())
 }
 
-// A disk is a mounted file system.
-type disk struct {
-	kind
+// A realDisk is a mounted file system.
+type realDisk struct {
+	kind  diskKind
 	dir   string // where it is mounted
 	image string // "" for tmpfs
 	outer string // the directory of the image, on a tmpfs of its own
 }
 
-// A kind is a file system, with the least size that it accepts in MiB, and how it is made and mounted.
-type kind struct {
+// A diskKind is a file system, with the least size that it accepts in MiB, and how it is made and mounted.
+type diskKind struct {
 	size        int
 	make, mount []string
 }
 
 // The last three have neither owners nor access rights. Two of them ignore case, and the last one shows all
 // names in lower case.
-var kinds = map[string]kind{
+var diskKinds = map[string]diskKind{
 	"tmpfs":             {size: 32},
 	"ext4":              {32, []string{"mkfs.ext4", "-q", "-b", "4096", "-E", "packed_meta_blocks=1,lazy_itable_init=0,lazy_journal_init=0"}, []string{"-o", "loop"}},
 	"btrfs":             {128, []string{"mkfs.btrfs", "-q", "--mixed"}, []string{"-o", "loop"}},
@@ -64,21 +68,21 @@ var kinds = map[string]kind{
 // withoutCase are the options of a mount that shows all names in lower case.
 const withoutCase = "windows_names,ignore_case"
 
-// onEach runs a test on a new disk of each kind.
-func onEach(t *testing.T, test func(t *testing.T, d *disk)) {
-	for kind := range kinds {
+// onEachDisk runs a test on a new disk of each kind.
+func onEachDisk(t *testing.T, test func(t *testing.T, d *realDisk)) {
+	for kind := range diskKinds {
 		t.Run(kind, func(t *testing.T) { test(t, newDisk(t, kind, 0)) })
 	}
 }
 
 // newDisk makes and mounts a disk. Its image is sparse. If space is not 0, so many MiB can become
 // real, and later writes fail like those to a broken disk.
-func newDisk(t *testing.T, name string, space int) *disk {
+func newDisk(t *testing.T, name string, space int) *realDisk {
 	if !*disks {
 		t.Skip("needs the flag -disks")
 	}
-	k := kinds[name]
-	d := &disk{kind: k, dir: t.TempDir()}
+	k := diskKinds[name]
+	d := &realDisk{kind: k, dir: t.TempDir()}
 	if k.make == nil {
 		d.mountOn(t, d.dir, "-t", name, "-o", fmt.Sprintf("size=%dm", k.size), "none")
 		return d
@@ -100,7 +104,7 @@ func newDisk(t *testing.T, name string, space int) *disk {
 }
 
 // mountOn runs mount until the end of the test.
-func (d *disk) mountOn(t *testing.T, dir string, args ...string) {
+func (d *realDisk) mountOn(t *testing.T, dir string, args ...string) {
 	if out, err := exec.Command("mount", append(args, dir)...).CombinedOutput(); err != nil {
 		t.Skipf("mount %v: %v\n%s", args, err, out)
 	}
@@ -108,16 +112,16 @@ func (d *disk) mountOn(t *testing.T, dir string, args ...string) {
 }
 
 // remount forgets the page cache of the disk.
-func (d *disk) remount(t *testing.T) {
+func (d *realDisk) remount(t *testing.T) {
 	out, err := exec.Command("umount", d.dir).CombinedOutput()
 	require.NoError(t, err, string(out))
-	out, err = exec.Command("mount", append(d.mount, d.image, d.dir)...).CombinedOutput()
+	out, err = exec.Command("mount", append(d.kind.mount, d.image, d.dir)...).CombinedOutput()
 	require.NoError(t, err, string(out))
 }
 
 // writePages makes the disk write single pages. Otherwise the loop device reports a write as complete if
 // only its first pages had space.
-func (d *disk) writePages(t *testing.T) {
+func (d *realDisk) writePages(t *testing.T) {
 	device, err := exec.Command("findmnt", "-n", "-o", "SOURCE", d.dir).Output()
 	require.NoError(t, err)
 	setting := filepath.Join("/sys/block", filepath.Base(strings.TrimSpace(string(device))), "queue/max_sectors_kb")
@@ -131,8 +135,8 @@ func (d *disk) writePages(t *testing.T) {
 	t.Cleanup(func() { _ = os.WriteFile(setting, old, 0) })
 }
 
-// fill makes the beginning of the image real by writing it again.
-func (d *disk) fill(t *testing.T, size int) {
+// fillBucket makes the beginning of the image real by writing it again.
+func (d *realDisk) fill(t *testing.T, size int) {
 	image, err := os.OpenFile(d.image, os.O_RDWR, 0)
 	require.NoError(t, err)
 	bytes := make([]byte, size)

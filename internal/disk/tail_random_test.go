@@ -1,4 +1,4 @@
-package wal_test
+package disk_test
 
 import (
 	"errors"

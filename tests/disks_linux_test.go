@@ -1,4 +1,4 @@
-package disks
+package tests_test
 
 import (
 	"bytes"
@@ -24,15 +24,15 @@ import (
 )
 
 // All file systems keep the promises of packages vfs and store.
-func TestPromises(t *testing.T) {
-	onEach(t, func(t *testing.T, d *disk) {
+func TestDisksPromises(t *testing.T) {
+	onEachDisk(t, func(t *testing.T, d *realDisk) {
 		n := 0
 		newDir := func() string {
 			n++
 			return filepath.Join(d.dir, fmt.Sprint(n))
 		}
 		t.Run("vfs", func(t *testing.T) {
-			if slices.Contains(d.mount, withoutCase) {
+			if slices.Contains(d.kind.mount, withoutCase) {
 				t.Skip("List returns other names")
 			}
 			vfstest.Run(t, func(t testing.TB) (vfs.FS, string) {
@@ -51,7 +51,7 @@ func TestPromises(t *testing.T) {
 	})
 }
 
-func open(t *testing.T, d *disk, config kv.Config, opts ...kv.OpenOption) (*kv.DB, *kv.Bucket) {
+func openOnDisk(t *testing.T, d *realDisk, config kv.Config, opts ...kv.OpenOption) (*kv.DB, *kv.Bucket) {
 	t.Helper()
 	db, err := kv.Open(filepath.Join(d.dir, "db"), opts...)
 	require.NoError(t, err)
@@ -60,30 +60,30 @@ func open(t *testing.T, d *disk, config kv.Config, opts ...kv.OpenOption) (*kv.D
 	return db, b
 }
 
-// fill puts values under new keys until the first error. It returns their number.
-func fill(t *testing.T, b *kv.Bucket, size int) (int, error) {
+// fillBucket puts values under new keys until the first error. It returns their number.
+func fillBucket(t *testing.T, b *kv.Bucket, size int) (int, error) {
 	for n := 0; ; n++ {
-		if _, err := b.Put(t.Context(), fmt.Sprint("k", n), pattern(n, size)); err != nil {
+		if _, err := b.Put(t.Context(), fmt.Sprint("k", n), numbered(n, size)); err != nil {
 			return n, err
 		}
 	}
 }
 
-func pattern(n, size int) []byte { return bytes.Repeat(fmt.Appendf(nil, "%09d,", n), size/10) }
+func numbered(n, size int) []byte { return bytes.Repeat(fmt.Appendf(nil, "%09d,", n), size/10) }
 
 // Values that expire make space for new ones, however full the disk was.
-func TestFullOfExpiredValues(t *testing.T) {
-	onEach(t, func(t *testing.T, d *disk) { fillAndExpire(t, d, kv.SyncNever()) })
+func TestDisksFullOfExpiredValues(t *testing.T) {
+	onEachDisk(t, func(t *testing.T, d *realDisk) { fillAndExpire(t, d, kv.SyncNever()) })
 	t.Run("btrfs at a sync", func(t *testing.T) { fillAndExpire(t, newDisk(t, "btrfs", 0), kv.SyncEvery(time.Second)) })
 }
 
-func fillAndExpire(t *testing.T, d *disk, policy kv.OpenOption) {
+func fillAndExpire(t *testing.T, d *realDisk, policy kv.OpenOption) {
 	synctest.Test(t, func(t *testing.T) {
 		const ttl = time.Minute
-		db, b := open(t, d, kv.Config{Bucket: "cache", TTL: ttl}, policy)
+		db, b := openOnDisk(t, d, kv.Config{Bucket: "cache", TTL: ttl}, policy)
 		first := 0
 		for round := range 4 {
-			n, err := fill(t, b, 50_000)
+			n, err := fillBucket(t, b, 50_000)
 			require.ErrorIs(t, err, kv.ErrNotWritten)
 			require.ErrorIs(t, err, syscall.ENOSPC)
 			if first == 0 {
@@ -92,7 +92,7 @@ func fillAndExpire(t *testing.T, d *disk, policy kv.OpenOption) {
 			require.Greater(t, n, first/2, "round %d", round)
 			if round%2 == 1 {
 				require.NoError(t, db.Close())
-				db, b = open(t, d, kv.Config{Bucket: "cache", TTL: ttl}, policy)
+				db, b = openOnDisk(t, d, kv.Config{Bucket: "cache", TTL: ttl}, policy)
 			}
 			time.Sleep(2 * ttl)
 		}
@@ -101,23 +101,23 @@ func fillAndExpire(t *testing.T, d *disk, policy kv.OpenOption) {
 }
 
 // Keys can be overwritten for ever if the disk has three times the space of the live values.
-func TestOverwritten(t *testing.T) {
-	onEach(t, func(t *testing.T, d *disk) {
+func TestDisksOverwritten(t *testing.T) {
+	onEachDisk(t, func(t *testing.T, d *realDisk) {
 		var space syscall.Statfs_t
 		require.NoError(t, syscall.Statfs(d.dir, &space))
 		const size = 20_000
 		keys := int(space.Bavail) * int(space.Frsize) / 3 / size
-		db, b := open(t, d, kv.Config{Bucket: "b"}, kv.SyncNever())
+		db, b := openOnDisk(t, d, kv.Config{Bucket: "b"}, kv.SyncNever())
 		for n := range 5 * keys {
-			_, err := b.Put(t.Context(), fmt.Sprint("k", n%keys), pattern(n, size))
+			_, err := b.Put(t.Context(), fmt.Sprint("k", n%keys), numbered(n, size))
 			require.NoError(t, err, "write %d of %d keys", n, keys)
 		}
 		require.NoError(t, db.Close())
 	})
 }
 
-// fillDisk fills the disk like another program, and returns the file.
-func fillDisk(t *testing.T, d *disk) string {
+// fillRealDisk fills the disk like another program, and returns the file.
+func fillRealDisk(t *testing.T, d *realDisk) string {
 	f, err := os.Create(filepath.Join(d.dir, "ballast"))
 	require.NoError(t, err)
 	for err == nil {
@@ -133,39 +133,39 @@ func fillDisk(t *testing.T, d *disk) string {
 
 // Another program has filled the disk, and the service starts again. It can delete keys and buckets, and
 // change configurations.
-func TestStartOnFullDisk(t *testing.T) {
-	onEach(t, func(t *testing.T, d *disk) {
-		db, b := open(t, d, kv.Config{Bucket: "b"})
+func TestDisksStartOnFullDisk(t *testing.T) {
+	onEachDisk(t, func(t *testing.T, d *realDisk) {
+		db, b := openOnDisk(t, d, kv.Config{Bucket: "b"})
 		for n := range 100 {
-			_, err := b.Put(t.Context(), fmt.Sprint("k", n), pattern(n, 1000))
+			_, err := b.Put(t.Context(), fmt.Sprint("k", n), numbered(n, 1000))
 			require.NoError(t, err)
 		}
 		require.NoError(t, db.Close())
-		fillDisk(t, d)
-		db, b = open(t, d, kv.Config{Bucket: "b", History: 2})
+		fillRealDisk(t, d)
+		db, b = openOnDisk(t, d, kv.Config{Bucket: "b", History: 2})
 		for n := range 50 {
 			_, err := b.Delete(t.Context(), fmt.Sprint("k", n))
 			require.NoError(t, err)
 		}
 		e, err := b.Get(t.Context(), "k99")
 		require.NoError(t, err)
-		require.Equal(t, pattern(99, 1000), e.Value)
+		require.Equal(t, numbered(99, 1000), e.Value)
 		require.NoError(t, db.DeleteBucket(t.Context(), "b"))
 		require.NoError(t, db.Close())
 	})
 }
 
 // When another program has filled the disk, writes fail until there is space again.
-func TestNeighbour(t *testing.T) {
-	onEach(t, func(t *testing.T, d *disk) {
-		db, b := open(t, d, kv.Config{Bucket: "b"})
-		_, err := b.Put(t.Context(), "first", pattern(0, 10_000))
+func TestDisksNeighbour(t *testing.T) {
+	onEachDisk(t, func(t *testing.T, d *realDisk) {
+		db, b := openOnDisk(t, d, kv.Config{Bucket: "b"})
+		_, err := b.Put(t.Context(), "first", numbered(0, 10_000))
 		require.NoError(t, err)
-		ballast := fillDisk(t, d)
+		ballast := fillRealDisk(t, d)
 		written := map[string]int{}
 		for n := range 300 {
 			key := fmt.Sprint("k", n)
-			if _, err = b.Put(t.Context(), key, pattern(n, 10_000)); err == nil {
+			if _, err = b.Put(t.Context(), key, numbered(n, 10_000)); err == nil {
 				written[key] = n
 			} else {
 				require.ErrorIs(t, err, kv.ErrNotWritten)
@@ -174,20 +174,20 @@ func TestNeighbour(t *testing.T) {
 		require.Error(t, err)
 		require.NoError(t, os.Remove(ballast))
 		syscall.Sync() // btrfs frees the space later
-		_, err = b.Put(t.Context(), "after", pattern(1, 10_000))
+		_, err = b.Put(t.Context(), "after", numbered(1, 10_000))
 		require.NoError(t, err)
 		for key, n := range written {
 			e, err := b.Get(t.Context(), key)
 			require.NoError(t, err)
-			require.Equal(t, pattern(n, 10_000), e.Value)
+			require.Equal(t, numbered(n, 10_000), e.Value)
 		}
 		require.NoError(t, db.Close())
 	})
 }
 
-// A disk loses writes for a while. Values that were read after a restart are durable, and so is everything
+// A realDisk loses writes for a while. Values that were read after a restart are durable, and so is everything
 // when the next write succeeds without one.
-func TestLostWriteBack(t *testing.T) {
+func TestDisksLostWriteBack(t *testing.T) {
 	for _, kind := range []string{"ext4", "xfs", "btrfs"} {
 		for _, restart := range []bool{true, false} {
 			t.Run(fmt.Sprintf("%s/restart=%v", kind, restart), func(t *testing.T) { loseWriteBack(t, kind, restart) })
@@ -202,12 +202,12 @@ func loseWriteBack(t *testing.T, kind string, restart bool) {
 	ballast := filepath.Join(d.outer, "ballast")
 	require.NoError(t, os.WriteFile(ballast, make([]byte, 60<<20), 0o600))
 	const size = 4500
-	db, b := open(t, d, kv.Config{Bucket: "b"}, kv.SyncEvery(20*time.Millisecond))
+	db, b := openOnDisk(t, d, kv.Config{Bucket: "b"}, kv.SyncEvery(20*time.Millisecond))
 	// On some kernels, any sync of btrfs can report the full disk as EIO, which stops the bucket.
 	isStopped := func(err error) bool {
 		return kind == "btrfs" && errors.Is(err, kv.ErrReadOnly) && errors.Is(err, syscall.EIO)
 	}
-	n, err := fill(t, b, size)
+	n, err := fillBucket(t, b, size)
 	if isStopped(err) {
 		restart = true
 	} else {
@@ -232,31 +232,31 @@ func loseWriteBack(t *testing.T, kind string, restart bool) {
 	}
 	found := n
 	if restart {
-		db, b = open(t, d, kv.Config{Bucket: "b"})
+		db, b = openOnDisk(t, d, kv.Config{Bucket: "b"})
 		for i := range n {
 			e, err := b.Get(t.Context(), fmt.Sprint("k", i))
 			if err != nil {
 				found = i
 				break
 			}
-			require.Equal(t, pattern(i, size), e.Value)
+			require.Equal(t, numbered(i, size), e.Value)
 		}
 	}
 	require.NoError(t, db.Close())
 	d.remount(t)
-	db, b = open(t, d, kv.Config{Bucket: "b"})
+	db, b = openOnDisk(t, d, kv.Config{Bucket: "b"})
 	for n := range found {
 		e, err := b.Get(t.Context(), fmt.Sprint("k", n))
 		require.NoError(t, err)
-		require.Equal(t, pattern(n, size), e.Value)
+		require.Equal(t, numbered(n, size), e.Value)
 	}
 	require.NoError(t, db.Close())
 }
 
 // A database ends when its disk is unmounted.
-func TestUnmounted(t *testing.T) {
-	onEach(t, func(t *testing.T, d *disk) {
-		db, b := open(t, d, kv.Config{Bucket: "b"})
+func TestDisksUnmounted(t *testing.T) {
+	onEachDisk(t, func(t *testing.T, d *realDisk) {
+		db, b := openOnDisk(t, d, kv.Config{Bucket: "b"})
 		_, err := b.Put(t.Context(), "a", []byte("x"))
 		require.NoError(t, err)
 		require.NoError(t, exec.Command("umount", "-l", d.dir).Run())
@@ -268,21 +268,21 @@ func TestUnmounted(t *testing.T) {
 
 // A container can write to a directory that came with its image. The system copies a file when it is
 // first opened for writing.
-func TestImageOfContainer(t *testing.T) {
-	image, changes, container := newDisk(t, "tmpfs", 0), newDisk(t, "tmpfs", 0), &disk{dir: t.TempDir()}
-	db, b := open(t, image, kv.Config{Bucket: "b"})
+func TestDisksImageOfContainer(t *testing.T) {
+	image, changes, container := newDisk(t, "tmpfs", 0), newDisk(t, "tmpfs", 0), &realDisk{dir: t.TempDir()}
+	db, b := openOnDisk(t, image, kv.Config{Bucket: "b"})
 	_, err := b.Put(t.Context(), "a", []byte("image"))
 	require.NoError(t, errors.Join(err, db.Close()))
 	upper, work := filepath.Join(changes.dir, "upper"), filepath.Join(changes.dir, "work")
 	require.NoError(t, errors.Join(os.Mkdir(upper, 0o700), os.Mkdir(work, 0o700)))
 	container.mountOn(t, container.dir, "-t", "overlay", "-o", fmt.Sprintf("lowerdir=%s,upperdir=%s,workdir=%s", image.dir, upper, work), "none")
 	for n := range 3 {
-		db, b = open(t, container, kv.Config{Bucket: "b"})
+		db, b = openOnDisk(t, container, kv.Config{Bucket: "b"})
 		e, err := b.Get(t.Context(), "a")
 		require.NoError(t, err)
 		require.Equal(t, "image", string(e.Value))
 		for i := range 100 {
-			_, err = b.Put(t.Context(), fmt.Sprint("k", i), pattern(n, 10_000))
+			_, err = b.Put(t.Context(), fmt.Sprint("k", i), numbered(n, 10_000))
 			require.NoError(t, err)
 		}
 		require.NoError(t, db.Close())

@@ -1,14 +1,18 @@
-package metrics
+package base_test
 
 import (
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/revkv/kv/internal/base/metrics"
 )
 
 func TestBoundsAreInclusiveAndCountsCumulative(t *testing.T) {
-	var h Histogram
+	var h metrics.Histogram
+	bounds := h.Snapshot().Bounds
+	require.NotEmpty(t, bounds)
 	var sum time.Duration
 	for _, bound := range bounds {
 		h.Observe(bound)

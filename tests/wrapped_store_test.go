@@ -1,6 +1,4 @@
-// Package wrapper_test tests the stores that users build around the file store. It uses only the
-// public API.
-package wrapper_test
+package tests_test
 
 import (
 	"bytes"
@@ -21,6 +19,8 @@ import (
 	"github.com/revkv/kv/store"
 	"github.com/revkv/kv/store/filestore"
 )
+
+// This file tests the stores that users build around the file store. It uses only the public API.
 
 // A logWrapper is what a store does to each log that it returns.
 type logWrapper func(store.Log) store.Log
@@ -60,24 +60,24 @@ func (s embedsInterface) Open(name string) (store.Log, error) {
 	return s.wrap.apply(s.Backend.Open(name))
 }
 
-// A fixture is a directory, and a way to wrap its file store.
-type fixture struct {
+// A wrappedStore is a directory, and a way to wrap its file store.
+type wrappedStore struct {
 	dir   string
 	embed func(*filestore.Backend) store.Backend
 	files *filestore.Backend // of the last open
 }
 
 // eachStore runs a test with both kinds of store.
-func eachStore(t *testing.T, wrap logWrapper, test func(*testing.T, *fixture)) {
+func eachStore(t *testing.T, wrap logWrapper, test func(*testing.T, *wrappedStore)) {
 	for name, embed := range map[string]func(*filestore.Backend) store.Backend{
 		"concrete":  func(b *filestore.Backend) store.Backend { return embedsConcrete{b, wrap} },
 		"interface": func(b *filestore.Backend) store.Backend { return embedsInterface{b, wrap} },
 	} {
-		t.Run(name, func(t *testing.T) { test(t, &fixture{dir: t.TempDir(), embed: embed}) })
+		t.Run(name, func(t *testing.T) { test(t, &wrappedStore{dir: t.TempDir(), embed: embed}) })
 	}
 }
 
-func (f *fixture) open(t *testing.T) *kv.DB {
+func (f *wrappedStore) open(t *testing.T) *kv.DB {
 	t.Helper()
 	var err error
 	f.files, err = filestore.Open(f.dir, filestore.Options{Sync: filestore.SyncNever()})
@@ -89,21 +89,23 @@ func (f *fixture) open(t *testing.T) *kv.DB {
 }
 
 const (
-	bucket    = "shop"
-	keys      = 100
-	valueSize = 20_000
-	rawSize   = int64(keys * valueSize)
+	wrappedBucket    = "shop"
+	wrappedKeys      = 100
+	wrappedValueSize = 20_000
+	rawSize          = int64(wrappedKeys * wrappedValueSize)
 )
 
-func key(i int) string   { return fmt.Sprintf("k%03d", i) }
-func value(i int) string { return strings.Repeat(key(i), valueSize/len(key(i))) }
+func wrappedKey(i int) string { return fmt.Sprintf("k%03d", i) }
+func wrappedValue(i int) string {
+	return strings.Repeat(wrappedKey(i), wrappedValueSize/len(wrappedKey(i)))
+}
 
-func fill(t *testing.T, db *kv.DB, compression bool) {
+func fillWrapped(t *testing.T, db *kv.DB, compression bool) {
 	t.Helper()
-	b, err := db.CreateBucket(t.Context(), kv.Config{Bucket: bucket, Compression: compression})
+	b, err := db.CreateBucket(t.Context(), kv.Config{Bucket: wrappedBucket, Compression: compression})
 	require.NoError(t, err)
-	for i := range keys {
-		_, err := b.PutString(t.Context(), key(i), value(i))
+	for i := range wrappedKeys {
+		_, err := b.PutString(t.Context(), wrappedKey(i), wrappedValue(i))
 		require.NoError(t, err)
 	}
 }
@@ -111,20 +113,20 @@ func fill(t *testing.T, db *kv.DB, compression bool) {
 // requireFilled reads the values of fill by key, and then with a listing.
 func requireFilled(t *testing.T, db *kv.DB) {
 	t.Helper()
-	b, err := db.Bucket(t.Context(), bucket)
+	b, err := db.Bucket(t.Context(), wrappedBucket)
 	require.NoError(t, err)
-	for i := range keys {
-		e, err := b.Get(t.Context(), key(i))
+	for i := range wrappedKeys {
+		e, err := b.Get(t.Context(), wrappedKey(i))
 		require.NoError(t, err)
-		require.Equal(t, value(i), string(e.Value))
+		require.Equal(t, wrappedValue(i), string(e.Value))
 	}
 	listed := 0
 	for e, err := range b.Entries(t.Context(), ">") {
 		require.NoError(t, err)
-		require.Equal(t, value(listed), string(e.Value))
+		require.Equal(t, wrappedValue(listed), string(e.Value))
 		listed++
 	}
-	require.Equal(t, keys, listed)
+	require.Equal(t, wrappedKeys, listed)
 }
 
 // requireRestorable takes a backup, and finds the values of fill in it. It returns its size.
@@ -143,9 +145,9 @@ func requireRestorable(t *testing.T, backup func(context.Context, io.Writer) err
 }
 
 func TestUnwrappedFileStoreIsADirectory(t *testing.T) {
-	f := fixture{dir: t.TempDir(), embed: func(b *filestore.Backend) store.Backend { return b }}
+	f := wrappedStore{dir: t.TempDir(), embed: func(b *filestore.Backend) store.Backend { return b }}
 	db := f.open(t)
-	fill(t, db, true)
+	fillWrapped(t, db, true)
 	assert.NoError(t, db.Ping(t.Context()))
 	assert.Less(t, requireRestorable(t, db.Backup), rawSize/10)
 }
@@ -168,18 +170,18 @@ func (l countingLog) Value(revision uint64) ([]byte, error) {
 func TestNoCallBypassesAWrappedLog(t *testing.T) {
 	var appended, read atomic.Int64
 	count := func(log store.Log) store.Log { return countingLog{log.(store.ValueReader), &appended, &read} }
-	eachStore(t, count, func(t *testing.T, f *fixture) {
+	eachStore(t, count, func(t *testing.T, f *wrappedStore) {
 		db := f.open(t)
-		fill(t, db, true)
+		fillWrapped(t, db, true)
 		require.NoError(t, db.Close())
 		requireFilled(t, f.open(t))
-		assert.EqualValues(t, keys, appended.Swap(0))
-		assert.EqualValues(t, 2*keys, read.Swap(0))
+		assert.EqualValues(t, wrappedKeys, appended.Swap(0))
+		assert.EqualValues(t, 2*wrappedKeys, read.Swap(0))
 	})
 }
 
-// A compressingLog has some of the methods that package store does not declare, but not all.
-type compressingLog interface {
+// A compressor has some of the methods that package store does not declare, but not all.
+type compressor interface {
 	store.ValueReader
 	store.Compacter
 	SetCompression(on bool)
@@ -187,35 +189,35 @@ type compressingLog interface {
 	DropPrecompressed(value []byte)
 }
 
-func TestCompression(t *testing.T) {
+func TestCompressionOfAWrappedStore(t *testing.T) {
 	for name, wrap := range map[string]logWrapper{
 		"unchanged log": unchanged,
-		"wrapped log":   func(log store.Log) store.Log { return struct{ compressingLog }{log.(compressingLog)} },
+		"wrapped log":   func(log store.Log) store.Log { return struct{ compressor }{log.(compressor)} },
 	} {
 		t.Run(name+"/from the start", func(t *testing.T) { eachStore(t, wrap, compressFromTheStart) })
 		t.Run(name+"/later", func(t *testing.T) { eachStore(t, wrap, compressLater) })
 	}
 }
 
-func compressFromTheStart(t *testing.T, f *fixture) {
-	fill(t, f.open(t), true)
+func compressFromTheStart(t *testing.T, f *wrappedStore) {
+	fillWrapped(t, f.open(t), true)
 	assert.Less(t, requireRestorable(t, f.files.Backup), rawSize/10)
 }
 
-func compressLater(t *testing.T, f *fixture) {
+func compressLater(t *testing.T, f *wrappedStore) {
 	db := f.open(t)
-	fill(t, db, false)
+	fillWrapped(t, db, false)
 	assert.Greater(t, requireRestorable(t, f.files.Backup), rawSize)
-	b, err := db.CreateOrUpdateBucket(t.Context(), kv.Config{Bucket: bucket, Compression: true})
+	b, err := db.CreateOrUpdateBucket(t.Context(), kv.Config{Bucket: wrappedBucket, Compression: true})
 	require.NoError(t, err)
 	require.NoError(t, b.Compact(t.Context()))
 	assert.Less(t, requireRestorable(t, f.files.Backup), rawSize/10)
 }
 
 func TestBackupsNeedTheFileStoreOrAReader(t *testing.T) {
-	eachStore(t, unchanged, func(t *testing.T, f *fixture) {
+	eachStore(t, unchanged, func(t *testing.T, f *wrappedStore) {
 		db := f.open(t)
-		fill(t, db, false)
+		fillWrapped(t, db, false)
 		assert.ErrorIs(t, db.Backup(t.Context(), io.Discard), errors.ErrUnsupported)
 		_, err := kvbackup.Start(db, t.TempDir(), kvbackup.Options{Keep: time.Hour})
 		assert.ErrorIs(t, err, errors.ErrUnsupported)
@@ -234,9 +236,9 @@ func (failingLog) Append([]store.Record, []uint64) error { return store.ErrFaile
 
 func TestPingReportsAFailedStore(t *testing.T) {
 	fail := func(log store.Log) store.Log { return failingLog{log.(store.ValueReader)} }
-	eachStore(t, fail, func(t *testing.T, f *fixture) {
+	eachStore(t, fail, func(t *testing.T, f *wrappedStore) {
 		db := f.open(t)
-		b, err := db.CreateBucket(t.Context(), kv.Config{Bucket: bucket})
+		b, err := db.CreateBucket(t.Context(), kv.Config{Bucket: wrappedBucket})
 		require.NoError(t, err)
 		assert.NoError(t, db.Ping(t.Context()))
 		_, err = b.PutString(t.Context(), "key", "value")
@@ -247,9 +249,9 @@ func TestPingReportsAFailedStore(t *testing.T) {
 
 // OpenBackend takes no options, so it is other opens of the same directory that load on demand.
 func TestLoadOnDemandReadsWhatAStoreWrites(t *testing.T) {
-	eachStore(t, unchanged, func(t *testing.T, f *fixture) {
+	eachStore(t, unchanged, func(t *testing.T, f *wrappedStore) {
 		db := f.open(t)
-		fill(t, db, true)
+		fillWrapped(t, db, true)
 		reader, err := kv.OpenReadOnly(f.dir, kv.Live(), kv.LoadOnDemand())
 		require.NoError(t, err)
 		requireFilled(t, reader)
@@ -264,10 +266,10 @@ func TestLoadOnDemandReadsWhatAStoreWrites(t *testing.T) {
 }
 
 func TestStoreReadsWhatLoadOnDemandWrites(t *testing.T) {
-	eachStore(t, unchanged, func(t *testing.T, f *fixture) {
+	eachStore(t, unchanged, func(t *testing.T, f *wrappedStore) {
 		db, err := kv.Open(f.dir, kv.LoadOnDemand(), kv.SyncNever())
 		require.NoError(t, err)
-		fill(t, db, true)
+		fillWrapped(t, db, true)
 		require.NoError(t, db.Close())
 		requireFilled(t, f.open(t))
 	})

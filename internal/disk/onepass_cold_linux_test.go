@@ -1,4 +1,4 @@
-package onepass_test
+package disk_test
 
 import (
 	"fmt"

@@ -1,4 +1,4 @@
-package fsutil_test
+package disk_test
 
 import (
 	"strings"

@@ -1,4 +1,4 @@
-package jsonstring
+package kvjson_test
 
 import (
 	"bytes"
@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/internal/outer/jsonstring"
 	"github.com/revkv/kv/kvjson"
 )
 
@@ -61,7 +62,7 @@ func randomEntry(random *rand.Rand) kv.Entry {
 }
 
 // encode returns what encoding/json writes for an entry in a style.
-func encode(t *testing.T, e kvjson.Entry, style Style) string {
+func encode(t *testing.T, e kvjson.Entry, style jsonstring.Style) string {
 	var text bytes.Buffer
 	encoder := json.NewEncoder(&text)
 	encoder.SetEscapeHTML(style.EscapeHTML)
@@ -88,8 +89,8 @@ func TestAppendEntryAgreesWithPackageJSON(t *testing.T) {
 	for range 10_000 {
 		e := randomEntry(random)
 		form := kvjson.New(e)
-		style := Style{EscapeHTML: flip(), Indent: flip(), OmitDelta: flip()}
-		require.Equal(t, "<before>"+encode(t, form, style), string(AppendEntry([]byte("<before>"), &e, style)), "%+v", style)
+		style := jsonstring.Style{EscapeHTML: flip(), Indent: flip(), OmitDelta: flip()}
+		require.Equal(t, "<before>"+encode(t, form, style), string(jsonstring.AppendEntry([]byte("<before>"), &e, style)), "%+v", style)
 		for field, value := range reflect.ValueOf(form).Fields() {
 			wasSet[field.Name] = wasSet[field.Name] || !value.IsZero()
 		}
@@ -109,7 +110,7 @@ func BenchmarkAppendEntry(b *testing.B) {
 	b.Run("append", func(b *testing.B) {
 		var text []byte
 		for b.Loop() {
-			text = AppendEntry(text[:0], &e, Style{Indent: true})
+			text = jsonstring.AppendEntry(text[:0], &e, jsonstring.Style{Indent: true})
 		}
 	})
 	b.Run("reflect", func(b *testing.B) {

@@ -1,4 +1,4 @@
-package sorted
+package base_test
 
 import (
 	"os/exec"
@@ -29,10 +29,10 @@ func compiledFunctions(t *testing.T, dir string) (n int) {
 }
 
 func TestImporterCompilesNoBTree(t *testing.T) {
-	require.Zero(t, compiledFunctions(t, "./testdata/user"), "a field or a method below package kv has the type of a B-tree")
+	require.Zero(t, compiledFunctions(t, "./sorted/testdata/user"), "a field or a method below package kv has the type of a B-tree")
 }
 
-// If this fails, either the count is wrong, or the compiler has made this package unnecessary.
+// If this fails, either the count is wrong, or the compiler has made package sorted unnecessary.
 func TestImporterCompilesAnExposedBTree(t *testing.T) {
-	require.Positive(t, compiledFunctions(t, "./testdata/exposed"))
+	require.Positive(t, compiledFunctions(t, "./sorted/testdata/exposed"))
 }
