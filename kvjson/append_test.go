@@ -16,6 +16,8 @@ import (
 	"github.com/revkv/kv/kvjson"
 )
 
+// This file tests the encoder of package jsonstring, which must agree with the JSON of an Entry.
+
 func randomText(random *rand.Rand) string {
 	parts := []string{
 		"a", "B", " ", ": ", `"`, `\`, "/", "<", ">", "&", "\x00", "\b", "\n", "\r", "\t", "\x1f", "\x7f",

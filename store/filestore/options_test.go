@@ -1,38 +1,33 @@
-package filestore
+package filestore_test
 
 import (
-	"log/slog"
+	"os"
 	"reflect"
+	"regexp"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/revkv/kv/internal/disk"
-	"github.com/revkv/kv/store/filestore/vfs"
+	"github.com/revkv/kv/store/filestore"
 )
 
 func TestDocumentedConstantsAreThoseInEffect(t *testing.T) {
-	assert.Equal(t, disk.DefaultSegmentSize, DefaultSegmentSize)
-	assert.Equal(t, disk.MinSegmentSize, MinSegmentSize)
-	assert.Equal(t, disk.MaxSegmentSize, MaxSegmentSize)
-	assert.Equal(t, disk.DefaultGarbage, DefaultGarbage)
+	assert.Equal(t, disk.DefaultSegmentSize, filestore.DefaultSegmentSize)
+	assert.Equal(t, disk.MinSegmentSize, filestore.MinSegmentSize)
+	assert.Equal(t, disk.MaxSegmentSize, filestore.MaxSegmentSize)
+	assert.Equal(t, disk.DefaultGarbage, filestore.DefaultGarbage)
 }
 
+// Other tests check the effect of each option, and this one notices a new option that is not passed
+// on. It reads the source of the conversion, because a test inside the package would make package kv
+// and the database compile again for the external tests.
 func TestEveryOptionReachesTheImplementation(t *testing.T) {
-	opts := Options{
-		FS:          vfs.OS{},
-		Sync:        SyncEvery(time.Minute),
-		SegmentSize: MinSegmentSize,
-		Garbage:     0.5,
-		LockTimeout: time.Second,
-		Log:         slog.Default(),
-		ReadOnly:    true,
-	}
-	converted := reflect.ValueOf(opts.disk())
-	for field, value := range reflect.ValueOf(opts).Fields() {
-		require.False(t, value.IsZero(), "set %s in this test", field.Name)
-		assert.EqualValues(t, value.Interface(), converted.FieldByName(field.Name).Interface(), field.Name)
+	source, err := os.ReadFile("options.go")
+	require.NoError(t, err)
+	for field := range reflect.TypeFor[filestore.Options]().Fields() {
+		assignment := regexp.MustCompile(`(?m)^\t+` + field.Name + `: .*\bo\.` + field.Name + `\b`)
+		assert.True(t, assignment.Match(source), "Options.disk omits %s", field.Name)
 	}
 }
