@@ -129,7 +129,7 @@ func (s *Screen) Wrap(text string, indent int) string {
 	return strings.Join(lines, "\n"+strings.Repeat(" ", indent))
 }
 
-// columnBorder is the width that each column needs indents its content.
+// columnBorder is the width that each column needs besides its content.
 const columnBorder = 3
 
 // ShareWidth returns the width of each of n columns that fill the terminal beside columns of other
