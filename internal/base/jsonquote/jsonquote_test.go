@@ -13,7 +13,7 @@ import (
 
 var pieces = []string{
 	"a", "some text", `"`, `\`, `\"`, `\\`, `\n`, `\/`, `\u00e9`, `\x`, "/", "<&>", "\x00", "\b", "\f", "\n", "\r", "\t", "\x1f", "\x7f",
-	"é", "€", "😀", "\u2028", "\u2029", "\ufffd", "\xff", "\xe2\x82", "\xed\xa0\x80", strings.Repeat("x", usualLength),
+	"é", "€", "😀", "\u2028", "\u2029", "\ufffd", "\xff", "\xe2\x82", "\xed\xa0\x80", strings.Repeat("x", 100),
 }
 
 func randomText(random *rand.Rand) string {
@@ -46,7 +46,7 @@ func TestCutAgreesWithPackageJSON(t *testing.T) {
 	accepted := 0
 	for range 10_000 {
 		data := []byte(`"` + randomText(random) + `"`[:random.IntN(2)] + randomText(random))
-		text, rest, ok := Cut(data)
+		text, rest, ok := Cut(nil, data)
 		if !ok {
 			require.Empty(t, rest)
 			continue
@@ -55,7 +55,9 @@ func TestCutAgreesWithPackageJSON(t *testing.T) {
 		quoted := data[:len(data)-len(rest)]
 		var want string
 		require.NoError(t, json.Unmarshal(quoted, &want))
-		require.Equal(t, want, text)
+		require.Equal(t, want, string(text))
+		appended, _, _ := Cut([]byte("before"), data)
+		require.Equal(t, "before"+want, string(appended))
 		require.True(t, utf8.Valid(quoted))
 	}
 	require.Greater(t, accepted, 1000)

@@ -6,6 +6,7 @@ import (
 	"io"
 	"testing"
 
+	"github.com/revkv/kv/internal/base/header"
 	"github.com/revkv/kv/store"
 )
 
@@ -18,9 +19,12 @@ func eachRecord(b *testing.B, run func(*testing.B, store.Record)) {
 	foreign.Operation |= store.ForeignKey
 	withHeader := plain
 	withHeader.SetHeaders(map[string][]string{"author": {"nightly-import"}})
+	restored := plain
+	restored.SetHeaders(header.Copy(map[string][]string{"author": {"nightly-import"}}))
 	b.Run("plain", func(b *testing.B) { run(b, plain) })
 	b.Run("foreign-keys", func(b *testing.B) { run(b, foreign) })
 	b.Run("header", func(b *testing.B) { run(b, withHeader) })
+	b.Run("copied-header", func(b *testing.B) { run(b, restored) })
 }
 
 // BenchmarkReader reads an export as a Writer writes it.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/revkv/kv/internal/engine"
 	"github.com/revkv/kv/store"
 )
 
@@ -74,17 +75,38 @@ func TestOddKeysAndHeadersAreWrittenAsByTheEncoder(t *testing.T) {
 	}
 }
 
-func TestParseCommonLeavesOddHeadersToParse(t *testing.T) {
-	isCommon := func(headers string) bool {
-		_, ok := parseCommon([]byte(`{"revision":1,"key":"k","headers":` + headers + `,"value":"v"}` + "\n"))
-		return ok
+// isCommon reports whether parseCommon accepts a line. If so, the general parser must agree.
+func isCommon(t *testing.T, text []byte, extended bool) bool {
+	const maxValue = 50
+	got, ok := parseCommon(text, maxValue, extended)
+	if !ok {
+		return false
 	}
-	require.True(t, isCommon(`{"b":["1",""],"a":["2"]}`))
+	var l line
+	require.NoError(t, parse(text, &l), "%s", text)
+	want, err := l.record(maxValue, extended)
+	require.NoError(t, err, "%s", text)
+	clear(text) // the reader reuses it
+	require.Equal(t, want, got)
+	return true
+}
+
+func TestParseCommonLeavesOddHeadersToParse(t *testing.T) {
+	lineWith := func(headers string) []byte {
+		const start = `{"revision":1,"key":"k","operation":"PUT","created":"2026-01-01T00:00:00Z"`
+		return []byte(start + `,"headers":` + headers + `,"value":"v"}` + "\n")
+	}
+	for _, headers := range []string{
+		`{"a":["1",""],"b":["2"]}`, `{"Revkv-Copied":["a"],"a":["1"],"b":["2"]}`, `{"Revkv-Copied":["b"],"a":[":\t"]}`,
+	} {
+		require.True(t, isCommon(t, lineWith(headers), true), headers)
+	}
 	for _, headers := range []string{
 		`null`, `{}`, `{"a":null}`, `{"a":[]}`, `{"a"]}`, `{"a":"1"}`, `{"a":["1",null]}`, `{"a":["1",]}`, `{"a":["1"],}`,
 		`{"a":["1"],"a":["2"]}`, `{"a":["1"]`, `{"a":["1"}`, `{"a":["\ud83d"]}`, "{\"\xff\":[\"1\"]}",
+		`{"b":["1"],"a":["2"]}`, `{"":["1"]}`, `{"a:":["1"]}`, `{"a":["\n"]}`,
 	} {
-		require.False(t, isCommon(headers), headers)
+		require.False(t, isCommon(t, lineWith(headers), true), headers)
 	}
 }
 
@@ -93,20 +115,19 @@ func TestParseCommonAgreesWithParse(t *testing.T) {
 	random := rand.New(rand.NewPCG(3, 4))
 	accepted := 0
 	for range 20_000 {
-		text, _ := appendCommon(nil, new(randomRecord(random)))
+		r := randomRecord(random)
+		if random.IntN(4) == 0 {
+			r.Operation |= engine.Inherited
+		}
+		text, _ := appendCommon(nil, &r)
 		for range random.IntN(3) {
 			at := random.IntN(len(text))
 			edit := random.IntN(len(edits))
 			text = slices.Replace(text, at, at+random.IntN(2), []byte(edits[edit:edit+random.IntN(2)])...)
 		}
-		got, ok := parseCommon(text)
-		if !ok {
-			continue
+		if isCommon(t, text, random.IntN(8) > 0) {
+			accepted++
 		}
-		accepted++
-		var want line
-		require.NoError(t, parse(text, &want), "%s", text)
-		require.Equal(t, want, got, "%s", text)
 	}
-	require.Greater(t, accepted, 5000)
+	require.Greater(t, accepted, 2000)
 }
