@@ -91,7 +91,7 @@ func has(name, parts string) bool {
 // A comparison is how a figure of revkv relates to that of one peer.
 type comparison struct {
 	peer  string
-	speed spread // above 1, revkv is better
+	speed speedup
 }
 
 // compare compares a figure with that of each peer that has it.
