@@ -2,6 +2,7 @@ package bench
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"net"
@@ -23,7 +24,7 @@ import (
 
 // In these benchmarks, "kv" is natskv.OpenCluster, and "nats-server" is the plain client. Each has a
 // bucket of its own on the same three servers, and is connected to the bucket's leader over TCP.
-// ClusterTransact also runs on a single server.
+// ClusterTransact also runs on a single server, where "nats-batch" is the plain client with atomic batches.
 
 const (
 	clusterSize = 3
@@ -176,8 +177,43 @@ func bucketCalls(ctx context.Context, bucket *kv.Bucket) clusterCalls {
 	}
 }
 
-// plainCalls has no transactions: its swap is two reads and two conditional writes, and is not atomic.
-func plainCalls(ctx context.Context, bucket jetstream.KeyValue) clusterCalls {
+// An exchange writes the value of each of two entries to the key of the other, if they are the newest.
+type exchange func(first, second jetstream.KeyValueEntry) error
+
+// byUpdates is not atomic.
+func byUpdates(ctx context.Context, bucket jetstream.KeyValue) exchange {
+	return func(first, second jetstream.KeyValueEntry) error {
+		if _, err := bucket.Update(ctx, first.Key(), second.Value(), first.Revision()); err != nil {
+			return err
+		}
+		_, err := bucket.Update(ctx, second.Key(), first.Value(), second.Revision())
+		return err
+	}
+}
+
+// byBatch sends an atomic batch, and waits only for the answer to its last message.
+func byBatch(ctx context.Context, js jetstream.JetStream) exchange {
+	return func(first, second jetstream.KeyValueEntry) error {
+		id := rand.Text()
+		message := func(sequence string, old jetstream.KeyValueEntry, value []byte) *nats.Msg {
+			return &nats.Msg{Subject: "$KV." + old.Bucket() + "." + old.Key(), Data: value, Header: nats.Header{
+				"Nats-Batch-Id":                     {id},
+				"Nats-Batch-Sequence":               {sequence},
+				jetstream.ExpectedLastSubjSeqHeader: {fmt.Sprint(old.Revision())},
+			}}
+		}
+		if err := js.Conn().PublishMsg(message("1", first, second.Value())); err != nil {
+			return err
+		}
+		last := message("2", second, first.Value())
+		last.Header.Set("Nats-Batch-Commit", "1")
+		_, err := js.PublishMsg(ctx, last)
+		return err
+	}
+}
+
+// plainCalls has no transactions: its swap is two reads and an exchange.
+func plainCalls(ctx context.Context, bucket jetstream.KeyValue, write exchange) clusterCalls {
 	return clusterCalls{
 		get: func(key string) ([]byte, error) {
 			e, err := bucket.Get(ctx, key)
@@ -199,11 +235,7 @@ func plainCalls(ctx context.Context, bucket jetstream.KeyValue) clusterCalls {
 			if err != nil {
 				return err
 			}
-			if _, err := bucket.Update(ctx, key, second.Value(), first.Revision()); err != nil {
-				return err
-			}
-			_, err = bucket.Update(ctx, other, first.Value(), second.Revision())
-			return err
+			return write(first, second)
 		},
 	}
 }
@@ -219,10 +251,13 @@ func (c *cluster) calls(b *testing.B, engine string, data *dataset) clusterCalls
 	}
 	c.create(b, engine, data)
 	b.Cleanup(func() { require.NoError(b, c.js.DeleteKeyValue(context.Background(), engine)) }) // for -count
-	if engine == "nats-server" {
+	if engine != "kv" {
 		bucket, err := c.js.KeyValue(ctx, engine)
 		require.NoError(b, err)
-		return plainCalls(ctx, bucket)
+		if engine == "nats-batch" {
+			return plainCalls(ctx, bucket, byBatch(ctx, c.js))
+		}
+		return plainCalls(ctx, bucket, byUpdates(ctx, bucket))
 	}
 	db := c.open(b)
 	b.Cleanup(func() { require.NoError(b, db.Close()) })
@@ -305,9 +340,9 @@ func swapPair(calls clusterCalls, data *dataset, values [][]byte, pair int) erro
 // sharing a batch, and a few could lose by waiting for each other.
 func swapOnSingleServer(b *testing.B, latency time.Duration) {
 	c, data := startSingleServer(b, latency), newDataset(clusterKeys)
-	each(b, []string{"kv", "nats-server"}, func(b *testing.B, engine string) {
+	each(b, []string{"kv", "nats-batch", "nats-server"}, func(b *testing.B, engine string) {
 		calls, values := c.calls(b, engine, data), firstValues(data)
-		for _, goroutines := range []int{1, 2, 4, 8, 16} {
+		for _, goroutines := range []int{1, 2, 16} {
 			b.Run(fmt.Sprint("goroutines=", goroutines), func(b *testing.B) {
 				measure(b, usualSpan, goroutines, divided(goroutines, func(pair int) error {
 					return swapPair(calls, data, values, pair)

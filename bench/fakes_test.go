@@ -21,7 +21,7 @@ import (
 // BenchmarkTest runs whole tests in bubbles, on each fake and on an embedded server. It reports the
 // CPU time of the process, which includes the collections that a fake forces.
 func BenchmarkTest(b *testing.B) {
-	engines := []string{"kvtest", "Bucket", "Connect", "JetStream", "Cluster", "Link", "nats-server"}
+	engines := []string{"kvtest", "Bucket", "Connect", "JetStream", "Cluster", "Link", "nats-server", "OpenCluster"}
 	for _, test := range []struct {
 		name     string
 		fixtures int // objects that the process holds, of 100 bytes each
@@ -92,6 +92,12 @@ func openFake(t *testing.T, engine string) fake {
 		db := must(natskv.OpenCluster(ctx, natskvtest.NewLink(t, nil).JetStream()))
 		t.Cleanup(func() { _ = db.Close() })
 		return fakeOf(must(db.CreateBucket(ctx, config)))
+	case "OpenCluster": // the peer of Cluster and Link
+		js = must(jetstream.New(connectToEmbedded(t)))
+		must(js.CreateKeyValue(ctx, natsConfig)) // CreateBucket would store it in files
+		db := must(natskv.OpenCluster(ctx, js))
+		t.Cleanup(func() { _ = db.Close() })
+		return fakeOf(must(db.Bucket(ctx, bucketName)))
 	case "Bucket":
 		return natsFakeOf(natskvtest.Bucket(t, natsConfig))
 	case "Connect":
