@@ -42,7 +42,7 @@ func BenchmarkSmall(b *testing.B) {
 
 // bySize measures kv and its peers with 200,000 keys, and kv and the map with a million.
 func bySize(b *testing.B, peers []string, f func(b *testing.B, engine string, data *dataset, goroutines []int)) {
-	goroutines := []int{1, 2, 8}
+	goroutines := []int{1, 8}
 	for _, keys := range []int{200_000, 1_000_000} {
 		keys = size(keys)
 		b.Run(fmt.Sprintf("keys=%d", keys), func(b *testing.B) {
