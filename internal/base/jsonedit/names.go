@@ -2,6 +2,7 @@ package jsonedit
 
 import (
 	"encoding/json"
+	"fmt"
 	"reflect"
 	"slices"
 	"strings"
@@ -48,6 +49,7 @@ func (n names) add(v reflect.Value, seen map[reference]bool) {
 			n.fields[strings.ToLower(field.Name)] = true
 			n.add(part, seen)
 		}
+		n.addWrappedKeys(v)
 	case reflect.Slice, reflect.Array:
 		for i := range v.Len() {
 			n.add(v.Index(i), seen)
@@ -60,6 +62,17 @@ func (n names) add(v reflect.Value, seen map[reference]bool) {
 			}
 			n.add(element, seen)
 		}
+	}
+}
+
+// addWrappedKeys adds the keys of a struct that is only an unexported map (BenchmarkEditOfHiddenMaps).
+// Beside other fields, such a map can be a note about those, whose keys name no entries.
+func (n names) addWrappedKeys(wrapper reflect.Value) {
+	if wrapper.NumField() != 1 || wrapper.Field(0).Kind() != reflect.Map || wrapper.Field(0).CanInterface() {
+		return
+	}
+	for key := range wrapper.Field(0).Seq() {
+		n.keys[fmt.Sprint(key)] = true
 	}
 }
 
