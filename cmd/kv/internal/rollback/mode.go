@@ -6,9 +6,9 @@ type Mode uint8
 const (
 	// FromHistory compares the keys with an earlier revision of their bucket.
 	FromHistory Mode = iota
-	// FromBackup compares them with one state of a backup: see [Request.Plan].
+	// FromBackup compares them with one state of a backup.
 	FromBackup
-	// ByWrites follows the single writes of a range, in the bucket and in a repository: see [Selection.Plan].
+	// ByWrites follows the single writes of a range, in the bucket and in a repository.
 	ByWrites
 )
 
