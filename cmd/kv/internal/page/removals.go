@@ -122,8 +122,3 @@ func (r *request) isPurged(key string) bool {
 	_, err := r.bucket.Get(r.Context(), key)
 	return err != nil && r.beginsWithPurge(key)
 }
-
-// wasShredded reports whether the bucket has ever shredded a key.
-func (r *request) wasShredded(key string) bool {
-	return inside.KV.ShredSource(r.bucket.Bucket).Marks.Follow(key, 0)
-}

@@ -98,6 +98,7 @@ func TestBrowserSaysWhyAPreviewLeavesKeys(t *testing.T) {
 			putK(t, 5, "good", kv.KeyTTL(time.Hour))(db)
 			purge(t, "purged")(db)
 			shred(t, "shredded")(db)
+			savePoint(t, db, repo) // from now on, the repository hides the key
 		})
 		s.useBackup(repo, nil)
 		w := open(t, s.URL()+"#bucket=b&pane=restore&until=now&time="+url.QueryEscape(point))
