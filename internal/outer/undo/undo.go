@@ -50,6 +50,8 @@ type Findings struct {
 	Writers map[[2]string]int
 	// Earlier and Later are the writes of the selected writers that the range has just missed.
 	Earlier, Later Overhang
+	// Purged has the keys whose value in the repository was purged since, whether or not they are spared.
+	Purged []string
 }
 
 // An Overhang is the part of a job's run that lies before or after the range, and is not undone.

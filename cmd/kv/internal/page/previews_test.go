@@ -148,7 +148,7 @@ func TestBrowserSaysThatARestoredKeyWasPurged(t *testing.T) {
 		w.shows("Left alone: 1 key purged since: k")
 		w.do(chromedp.Navigate(restore + "&only=k"))
 		w.previews("k NEW SECRET")
-		w.shows("This key was purged since.")
+		w.shows("This key was purged since: k.")
 		w.do(chromedp.Navigate(restore + "&only=price"))
 		w.previews("price bad good")
 		w.lacks("was purged")

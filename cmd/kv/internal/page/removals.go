@@ -6,8 +6,10 @@ import (
 	"strings"
 
 	"github.com/revkv/kv"
+	"github.com/revkv/kv/cmd/kv/internal/rollback"
 	"github.com/revkv/kv/internal/outer/inside"
 	"github.com/revkv/kv/internal/outer/onserver"
+	"github.com/revkv/kv/kvundo"
 )
 
 // The page holds some things still while the bucket changes: a preview, a list under the pointer, and
@@ -117,8 +119,13 @@ func (r *request) beginsWithPurge(key string) bool {
 	return isKept && inside.KV.LocalOf(r.bucket.Bucket).IsPurge(&oldest)
 }
 
-// isPurged reports whether a key has been purged, and has no value.
-func (r *request) isPurged(key string) bool {
-	_, err := r.bucket.Get(r.Context(), key)
-	return err != nil && r.beginsWithPurge(key)
+// isPurged reports whether a purge explains why a key is left alone. If the key has a value again, that
+// can hold reverted data, so a purge explains only why its earlier state is unknown.
+func (r *request) isPurged(v kvundo.Verdict) bool {
+	if !r.beginsWithPurge(v.Key) {
+		return false
+	}
+	_, err := r.bucket.Get(r.Context(), v.Key)
+	oldest, _ := inside.KV.EngineOf(r.bucket.Bucket).Engine.Oldest(v.Key)
+	return err != nil || rollback.IsUnknown(v) && r.at > 0 && oldest.Revision > r.at
 }
