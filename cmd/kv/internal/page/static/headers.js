@@ -25,7 +25,7 @@ export const userHeaders = headers => Object.fromEntries(
 export const isInherited = name => /^content-(type|language|encoding)$/i.test(name)
 
 /** isCopied reports whether a write copies a header from an earlier revision. @param {string} name */
-export const isCopied = name => !isProtocolHeader(name) && !state.server?.headers?.includes(name)
+export const isCopied = name => !isProtocolHeader(name) && !state.server?.headers?.some(given => given.toLowerCase() === name.toLowerCase())
 
 /** typeHeader returns the line of the header with the type of a file, or ''. @param {File} file */
 export const typeHeader = ({ type }) => type && `Content-Type: ${type}`
