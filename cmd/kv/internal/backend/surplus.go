@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/dustin/go-humanize"
 	"github.com/dustin/go-humanize/english"
+	"github.com/xhit/go-str2duration/v2"
 
 	"github.com/revkv/kv"
 	"github.com/revkv/kv/internal/engine/rule"
@@ -28,65 +30,76 @@ func digestOf(cfg kv.Config) string {
 	return fmt.Sprintf("%.8x", sha256.Sum256(encoded))
 }
 
-// UnconfirmedLoss describes the revisions that b would lose with the configuration cfg. It includes
-// those beyond MaxBytes only if evicts is set. The caller asks the user, opens b again, and repeats
-// the call with the token as confirmed. It may apply cfg once the loss is "".
+// UnconfirmedLoss returns the question to ask if b would now lose revisions with the configuration cfg.
+// That includes those beyond MaxBytes only if evicts is set. The caller asks the user, opens b again,
+// and repeats the call with the token as confirmed. It may apply cfg once the question is "".
 //
-// A token covers the kinds of loss that were described, for the same cfg and the same [Premise].
-// It does not fix their amounts, or the writes of a service would make the question endless.
-func UnconfirmedLoss(ctx context.Context, b Bucket, cfg kv.Config, evicts bool, confirmed string) (loss, token string, _ error) {
-	terms := Premise(b) + "-" + digestOf(cfg)
-	surplusToken, sizeToken := terms+"-surplus.", terms+"-size."
-
-	exceeds := false
+// A token covers the rules in the question, for the same cfg and the same [Premise]. It does not fix
+// the amounts, or the writes of a service would make the question endless.
+func UnconfirmedLoss(ctx context.Context, b Bucket, cfg kv.Config, evicts bool, confirmed string) (question, token string, err error) {
+	token = Premise(b) + "-" + digestOf(cfg)
+	if confirmed == token {
+		return "", "", nil
+	}
 	old := b.Config()
-	isNewLimit := cfg.MaxBytes != old.MaxBytes || cfg.Evict && !old.Evict
-	if evicts && cfg.MaxBytes > 0 && isNewLimit {
+	var rules, losses []string
+	if history := max(1, int(cfg.History)); history == 1 && old.History > 1 {
+		rules = append(rules, "Each key keeps only its newest revision.")
+	} else if history < int(old.History) {
+		rules = append(rules, fmt.Sprintf("Each key keeps only its %d newest revisions.", history))
+	}
+	if cfg.TTL > 0 && (old.TTL == 0 || cfg.TTL < old.TTL) {
+		rules = append(rules, fmt.Sprintf("Each revision expires %s after it was written, so a key that is not written again loses its value.",
+			str2duration.String(cfg.TTL)))
+	}
+	if len(rules) > 0 {
+		if losses, err = describeSurplus(ctx, b, cfg); err != nil {
+			return "", "", err
+		}
+	}
+	if evicts && cfg.MaxBytes > 0 && (cfg.MaxBytes != old.MaxBytes || cfg.Evict && !old.Evict) {
+		rules = append(rules, "The oldest revisions that exceed the maximum size are removed, so keys can lose their values.")
 		status, err := b.Status(ctx)
 		if err != nil {
 			return "", "", err
 		}
-		exceeds = status.Bytes > cfg.MaxBytes
-	}
-	coversSize := !exceeds || strings.Contains(confirmed, sizeToken)
-	if coversSize && strings.Contains(confirmed, surplusToken) {
-		return "", "", nil
-	}
-	surplus, err := countSurplus(ctx, b, cfg)
-	if err != nil || coversSize && surplus == 0 {
-		return "", "", err
-	}
-
-	var losses []string
-	if surplus > 0 {
-		losses = append(losses, english.Plural(surplus, "revision", "")+" beyond the new limits")
-		token += surplusToken
-	}
-	if exceeds {
-		losses = append(losses, "the oldest revisions that exceed the maximum size")
-		token += sizeToken
-	}
-	return strings.Join(losses, ", and "), token, nil
-}
-
-// countSurplus returns how many revisions of b the history depth and the TTL of cfg would remove.
-func countSurplus(ctx context.Context, b Bucket, cfg kv.Config) (surplus int, _ error) {
-	old := b.Config()
-	shorterTTL := cfg.TTL > 0 && (old.TTL == 0 || cfg.TTL < old.TTL)
-	if !shorterTTL && cfg.History >= old.History {
-		return 0, nil
-	}
-	capacity := rule.Capacity(max(1, int(cfg.History)))
-	kept := map[string]int{} // revisions per key
-	for e, err := range b.Watch(ctx, Watch{Pattern: ">", From: 1, MetaOnly: true}) {
-		switch {
-		case err != nil:
-			return 0, err
-		case cfg.TTL > 0 && b.Now().Sub(e.Created) >= cfg.TTL, kept[e.Key] == capacity:
-			surplus++ // this one, or an older one of the key
-		default:
-			kept[e.Key]++
+		if status.Bytes > cfg.MaxBytes {
+			losses = append(losses, "the bucket is "+humanize.IBytes(uint64(status.Bytes-cfg.MaxBytes))+" too large")
 		}
 	}
-	return surplus, nil
+	if len(losses) == 0 {
+		return "", "", nil
+	}
+	return fmt.Sprintf("%s As of now, %s. This cannot be undone. Change bucket %s?",
+		strings.Join(rules, " "), strings.Join(losses, ", and "), b.Name()), token, nil
+}
+
+// describeSurplus returns clauses on what the history depth and the TTL of cfg would remove from b.
+func describeSurplus(ctx context.Context, b Bucket, cfg kv.Config) (losses []string, _ error) {
+	capacity := rule.Capacity(max(1, int(cfg.History)))
+	surplus := 0
+	kept := map[string]int{}     // revisions per key
+	emptied := map[string]bool{} // the keys whose newest revision is a value that expires
+	for e, err := range b.Watch(ctx, Watch{Pattern: ">", From: 1, MetaOnly: true}) {
+		if err != nil {
+			return nil, err
+		}
+		expires := cfg.TTL > 0 && b.Now().Sub(e.Created) >= cfg.TTL
+		if expires || kept[e.Key] == capacity {
+			surplus++ // this one, or an older one of the key
+		} else {
+			kept[e.Key]++
+		}
+		delete(emptied, e.Key)
+		if expires && e.Operation == kv.Put {
+			emptied[e.Key] = true
+		}
+	}
+	if surplus > 0 {
+		losses = append(losses, "that removes "+english.Plural(surplus, "revision", ""))
+	}
+	if len(emptied) > 0 {
+		losses = append(losses, english.Plural(len(emptied), "key loses its value", "keys lose their values"))
+	}
+	return losses, nil
 }

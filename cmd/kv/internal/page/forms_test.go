@@ -193,7 +193,7 @@ func TestForms(t *testing.T) {
 
 		u.replaces("input[name=history]", "02")
 		u.click("Save")
-		u.shows("Remove 3 revisions beyond the new limits from bucket shop?")
+		u.shows("As of now, that removes 3 revisions.")
 		u.click("css:dialog button")
 		require.EqualValues(t, 5, u.site.config().History)
 		u.click("Save")

@@ -73,11 +73,11 @@ func TestBrowserKeepsTypedSettings(t *testing.T) {
 	w.press("l4")
 	w.press("the settings of shop")
 	w.press("Save")
-	w.shows("Remove 1 revision beyond the new limits from bucket shop?")
+	w.shows("Each key keeps only its 2 newest revisions. As of now, that removes 1 revision.")
 
 	s.reconfigure(func(cfg *kv.Config) { cfg.MaxBytes = 4 }) // so the same settings would evict keys
 	w.press("Remove and save")
-	w.shows("the bucket has changed since the question. Remove 1 revision beyond the new limits, and the oldest revisions that exceed")
+	w.shows("the bucket has changed since the question. Each key keeps only its 2 newest revisions. The oldest revisions that exceed")
 	require.Len(t, s.revisions("shop", "k"), 3)
 	w.press("Remove and save")
 	w.shows("Saved the settings of shop.")

@@ -108,7 +108,7 @@ func TestSettings(t *testing.T) {
 
 		shorter := map[string]string{"history": "1", "ttl": "", "max-value-size": "", "evict": "", "compress": ""}
 		_, message = s.submit(shown, shorter)
-		require.Contains(t, message, "Remove 2 revisions beyond the new limits from bucket shop?")
+		require.Contains(t, message, "Each key keeps only its newest revision. As of now, that removes 2 revisions.")
 		require.Len(t, s.revisions("shop", "k"), 3)
 		require.Empty(t, s.submitConfirmed(shown, shorter))
 		want.Description, want.History, want.TTL, want.MaxValueSize = "theirs", 1, 0, -1
@@ -120,7 +120,7 @@ func TestSettings(t *testing.T) {
 func TestSmallerBucketOnServerAsks(t *testing.T) {
 	s := newRemoteSite(t, func(db *kv.DB) { bucket(t, db, "shop", 5, "color", "red") })
 	_, message := s.submit(s.form(), map[string]string{"max-bucket-size": "2"})
-	require.Contains(t, message, "the oldest revisions")
+	require.Contains(t, message, "The oldest revisions")
 	require.EqualValues(t, -1, s.config().MaxBytes)
 }
 
@@ -130,7 +130,7 @@ func TestEvictionAsks(t *testing.T) {
 		s.reconfigure(func(cfg *kv.Config) { cfg.MaxBytes = 4 })
 		evict := map[string]string{"evict": "on"}
 		_, message := s.submit(s.form(), evict)
-		require.Contains(t, message, "Remove the oldest revisions that exceed the maximum size from bucket shop?")
+		require.Contains(t, message, "so keys can lose their values. As of now, the bucket is 2 B too large.")
 		require.Len(t, s.revisions("shop", "k"), 3)
 
 		require.Empty(t, s.submitConfirmed(s.form(), evict))
