@@ -51,7 +51,7 @@ func (c *keyCounter) count(ctx context.Context, src *Source, st *kv.Status) (key
 		keys, err = countOnServer(ctx, src, name)
 	}
 	if err != nil {
-		c.buckets[name] = keyCount{failed: ctx.Err() == nil}
+		c.buckets[name] = keyCount{failed: ctx.Err() == nil && src.Outage() == nil}
 		return st.Keys, false
 	}
 	c.buckets[name] = keyCount{of: version, keys: keys}

@@ -49,6 +49,9 @@ func (s *Server) parse(sent *http.Request) (r *request, err error) {
 			return nil, err
 		}
 	}
+	if err := s.source.Outage(); err != nil {
+		return nil, err
+	}
 	r.bucket.Bucket, err = s.source.Engine(r.Context(), r.Get("bucket"))
 	if err != nil {
 		return nil, err

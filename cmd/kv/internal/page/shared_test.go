@@ -49,7 +49,7 @@ func TestBrowserBesideService(t *testing.T) {
 	w.shows("natskv.Share")
 	_, err = natskv.Share(db)
 	require.NoError(t, err)
-	w.press("Check again")
+	w.forgets("this page is read-only")
 
 	commits := func() uint64 { return db.Metrics().Buckets["flags"].Commits }
 	before := commits()

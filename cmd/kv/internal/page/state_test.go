@@ -67,7 +67,7 @@ func TestPageOfACopyListsItsNotesAndOffersNoWrite(t *testing.T) {
 		w.shows(text)
 		w.shows("connected This page is read-only: it is a backup.")
 		w.until(listedNotes, strings.Join(notes, "|"))
-		w.until(offersNone, "^(Check again|New|Revert|Restore|Undo|Edit|TTL|Delete|Save$)")
+		w.until(offersNone, "^(New|Revert|Restore|Undo|Edit|TTL|Delete|Save$)")
 		w.until(hasNone, ".settings :read-write, .settings [type=checkbox]:enabled")
 	}
 }

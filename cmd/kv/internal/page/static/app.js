@@ -5,7 +5,7 @@ import { fillTextAreas, focus, morph } from './dom.js'
 import { followDrafts } from './drafts.js'
 import { page } from './frame.js'
 import {
-  bucket, defaultRows, forgetHeld, isDirty, isEdited, link, listener, load, maxUnfolded, readRoute, rollbackOf, set, state,
+  bucket, defaultRows, forgetHeld, isDirty, isEdited, isOutage, link, listener, load, maxUnfolded, readRoute, rollbackOf, set, state,
 } from './state.js'
 
 listener.changed = render
@@ -63,6 +63,7 @@ let changedAgain = false
 /** refresh reloads the page's data after a change. It spends at most a third of the time loading. */
 async function refresh() {
   const minPause = 200
+  if (isOutage()) return // its end causes a refresh
   if (refreshing) {
     changedAgain = true
     return
@@ -97,14 +98,16 @@ function showServer() {
   const server = JSON.parse(unshown)
   unshown = ''
   const before = watchedBuckets()
-  const wasDisconnected = state.disconnected
+  const wasOutage = isOutage()
   const created = bucket()?.created
   service.isRunning = server.service === 'running'
   Object.assign(state, { server, disconnected: false })
   if (created && created !== (bucket()?.created ?? created)) forgetHeld()
+  if (wasOutage && state.chart.problem) state.chart = { id: '' }
+  if (wasOutage && state.backup.problem) state.backup = { id: '' }
   set({})
   selectDefault()
-  if (wasDisconnected || before !== watchedBuckets()) void refresh()
+  if (wasOutage || before !== watchedBuckets()) void refresh()
 }
 
 /**
@@ -160,7 +163,7 @@ setInterval(() => {
   // An expiry in an idle directory sends no event, and neither does the shred of a key that only a backup has.
   const hasExpired = state.revisions?.some(({ expires }) => expires && Date.parse(expires) < Date.now())
   const holdsValues = state.newer || state.drafts.size > 0 || state.preview || state.backup.history
-  if ((hasExpired || holdsValues) && !state.loading) void refresh()
+  if ((hasExpired || holdsValues || state.mayRecover) && !state.loading) void refresh()
 }, 5000)
 
 // "/" focuses the search. The arrow keys move in a list, and expand and collapse folders.
