@@ -4,6 +4,7 @@ import { service } from './api.js'
 import { fillTextAreas, focus, morph } from './dom.js'
 import { followDrafts } from './drafts.js'
 import { page } from './frame.js'
+import { askForPreview, hasOpenChoice, selectionOf } from './selection.js'
 import {
   bucket, defaultRows, forgetHeld, isDirty, isEdited, isOutage, link, listener, load, maxUnfolded, readRoute, rollbackOf, set, state,
 } from './state.js'
@@ -42,7 +43,12 @@ function followRoute() {
     Object.assign(state, { formProblem: '', began: null })
     for (const [name, settings] of state.settings) if (!isEdited(settings)) state.settings.delete(name)
   }
-  if (rollbackOf(next) !== rollbackOf(route)) state.preview = null
+  if (rollbackOf(next) !== rollbackOf(route)) Object.assign(state, { preview: null, previewRows: defaultRows })
+  const isRevisit = history.state !== null // by Back or Forward
+  history.replaceState('visited', '')
+  if (rollbackOf(next) && !isRevisit && rollbackOf({ ...next, search: route.search }) !== rollbackOf(route)) {
+    askForPreview(next.bucket, next.bucket === route.bucket && rollbackOf(route) !== '')
+  }
   if (next.key !== route.key) {
     state.revisions = null
     // Expand the folders that contain the key.
@@ -102,7 +108,10 @@ function showServer() {
   const created = bucket()?.created
   service.isRunning = server.service === 'running'
   Object.assign(state, { server, disconnected: false })
-  if (created && created !== (bucket()?.created ?? created)) forgetHeld()
+  if (created && created !== (bucket()?.created ?? created)) {
+    forgetHeld()
+    selectionOf(state.route.bucket).chosen.clear() // those were the keys of another bucket
+  }
   if (wasOutage && state.chart.problem) state.chart = { id: '' }
   if (wasOutage && state.backup.problem) state.backup = { id: '' }
   set({})
@@ -153,9 +162,9 @@ function resetWatchdog() {
 document.addEventListener('visibilitychange', connect)
 addEventListener('reconnect', connect)
 addEventListener('beforeunload', event => {
-  const { drafts, settings, selection, remaining } = state
+  const { drafts, settings, remaining } = state
   const hasText = [...drafts.values()].some(isDirty) || [...settings.values()].some(isEdited)
-  if (hasText || selection.leftOut.size > 0 || remaining.length > 0) event.preventDefault()
+  if (hasText || hasOpenChoice() || remaining.length > 0) event.preventDefault()
 })
 setInterval(() => {
   if (document.hidden) return
