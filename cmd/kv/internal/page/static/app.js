@@ -4,7 +4,7 @@ import { service } from './api.js'
 import { fillTextAreas, focus, morph } from './dom.js'
 import { followDrafts } from './drafts.js'
 import { page } from './frame.js'
-import { askForPreview, hasOpenChoice, selectionOf } from './selection.js'
+import { askForPreview, hasOpenChoice, revisitPreview, selectionOf } from './selection.js'
 import {
   bucket, defaultRows, forgetHeld, isDirty, isEdited, isOutage, link, listener, load, maxUnfolded, readRoute, rollbackOf, set, state,
 } from './state.js'
@@ -46,7 +46,8 @@ function followRoute() {
   if (rollbackOf(next) !== rollbackOf(route)) Object.assign(state, { preview: null, previewRows: defaultRows })
   const isRevisit = history.state !== null // by Back or Forward
   history.replaceState('visited', '')
-  if (rollbackOf(next) && !isRevisit && rollbackOf({ ...next, search: route.search }) !== rollbackOf(route)) {
+  if (isRevisit) revisitPreview(next.bucket)
+  else if (rollbackOf(next) && rollbackOf({ ...next, search: route.search }) !== rollbackOf(route)) {
     askForPreview(next.bucket, next.bucket === route.bucket && rollbackOf(route) !== '')
   }
   if (next.key !== route.key) {

@@ -21,11 +21,15 @@ const noKey = -1
 const selections = new Map()
 
 /** @param {string} bucket @returns {Selection} */
-export const selectionOf = bucket => selections.getOrInsertComputed(bucket, () =>
-  ({ chosen: new Map(), leftOut: new Set(), admits: Infinity, began: 0, isPicking: false, isDone: false }))
+export function selectionOf(bucket) {
+  const selection = selections.get(bucket) ??
+    { chosen: new Map(), leftOut: new Set(), admits: Infinity, began: 0, isPicking: false, isDone: false }
+  selections.set(bucket, selection)
+  return selection
+}
 
 /** hasOpenChoice reports whether a reload would lose which keys are left out. */
-export const hasOpenChoice = () => selections.values().some(({ leftOut, isDone }) => leftOut.size > 0 && !isDone)
+export const hasOpenChoice = () => [...selections.values()].some(({ leftOut, isDone }) => leftOut.size > 0 && !isDone)
 
 /**
  * askForPreview lets the next preview select its new keys. If the user comes from another preview, that
@@ -37,6 +41,11 @@ export function askForPreview(bucket, isInPreview) {
   if (selectionOf(bucket).isDone && !isInPreview) selections.delete(bucket)
   const selection = selectionOf(bucket)
   selection.admits = Math.max(selection.admits, isInPreview ? selection.began : Infinity)
+}
+
+/** revisitPreview withdraws a request whose preview has not appeared. @param {string} bucket */
+export function revisitPreview(bucket) {
+  if (selectionOf(bucket).began > 0) selectionOf(bucket).admits = noKey
 }
 
 /**
