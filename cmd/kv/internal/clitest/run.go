@@ -38,6 +38,10 @@ func Main(m *testing.M, program dispatch.Program) {
 	testscript.Main(withTemporaryState{m}, processes)
 }
 
+// Use lets the tests of a package run a program in their own process. Unlike Main, it does not raise
+// their parallelism. Call it before the first test starts.
+func Use(program dispatch.Program) { underTest = program }
+
 // withTemporaryState keeps the commands of the tests out of the state directory of the user.
 type withTemporaryState struct{ *testing.M }
 

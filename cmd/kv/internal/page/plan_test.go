@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -165,14 +166,18 @@ func TestInvalidPlanWritesNothing(t *testing.T) {
 	require.Equal(t, map[string]string{"a": "2"}, s.values(""))
 }
 
-// An interrupted backend calls interrupt before it opens a bucket for writing.
+// An interrupted backend calls interrupt before it opens a bucket for writing. A rollback opens it for
+// its plan first, with the same context.
 type interrupted struct {
 	backend.Backend
 	interrupt func()
+	planned   *sync.Map // a set of contexts
 }
 
 func (p interrupted) Bucket(ctx context.Context, name string) (backend.Bucket, error) {
-	p.interrupt()
+	if _, isPlanned := p.planned.LoadOrStore(ctx, true); isPlanned {
+		p.interrupt()
+	}
 	return p.Backend.Bucket(ctx, name)
 }
 
@@ -181,7 +186,7 @@ func (s *site) interruptWrites(key string) {
 	s.stop()
 	s.source.Backend = interrupted{s.source.Backend, func() {
 		s.change(func(db *kv.DB) { bucket(s.t, db, "shop", 5, key, "busy") })
-	}}
+	}, new(sync.Map)}
 	s.serve(s.source, s.hosts[0])
 }
 
