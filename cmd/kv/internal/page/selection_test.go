@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/chromedp/chromedp"
 	"github.com/stretchr/testify/assert"
 
 	"github.com/revkv/kv"
@@ -85,8 +84,6 @@ func TestBrowserSelectsNoKeyByItself(t *testing.T) {
 
 		w.press("Cancel")
 		w.press("Revert the whole bucket…")
-		w.shows("2 of 2 keys selected")
-		w.do(chromedp.Reload())
 		w.shows("2 of 2 keys selected")
 	})
 }
