@@ -35,13 +35,26 @@ func digestOf(cfg kv.Config) string {
 // and repeats the call with the token as confirmed. It may apply cfg once the question is "".
 //
 // A token covers the rules in the question, for the same cfg and the same [Premise]. It does not fix
-// the amounts, or the writes of a service would make the question endless.
+// the amounts, or the writes of a service would make the question endless. But it covers an
+// eviction only if the bucket was too large already.
 func UnconfirmedLoss(ctx context.Context, b Bucket, cfg kv.Config, evicts bool, confirmed string) (question, token string, err error) {
 	token = Premise(b) + "-" + digestOf(cfg)
-	if confirmed == token {
+	old := b.Config()
+	hasNewSize := evicts && cfg.MaxBytes > 0 && (cfg.MaxBytes != old.MaxBytes || cfg.Evict && !old.Evict)
+	var excess int64
+	if hasNewSize {
+		status, err := b.Status(ctx)
+		if err != nil {
+			return "", "", err
+		}
+		excess = status.Bytes - cfg.MaxBytes
+	}
+	if excess > 0 {
+		token += "-size"
+	}
+	if strings.HasPrefix(confirmed, token) {
 		return "", "", nil
 	}
-	old := b.Config()
 	var rules, losses []string
 	if history := max(1, int(cfg.History)); history == 1 && old.History > 1 {
 		rules = append(rules, "Each key keeps only its newest revision.")
@@ -57,15 +70,11 @@ func UnconfirmedLoss(ctx context.Context, b Bucket, cfg kv.Config, evicts bool, 
 			return "", "", err
 		}
 	}
-	if evicts && cfg.MaxBytes > 0 && (cfg.MaxBytes != old.MaxBytes || cfg.Evict && !old.Evict) {
+	if hasNewSize {
 		rules = append(rules, "The oldest revisions that exceed the maximum size are removed, so keys can lose their values.")
-		status, err := b.Status(ctx)
-		if err != nil {
-			return "", "", err
-		}
-		if status.Bytes > cfg.MaxBytes {
-			losses = append(losses, "the bucket is "+humanize.IBytes(uint64(status.Bytes-cfg.MaxBytes))+" too large")
-		}
+	}
+	if excess > 0 {
+		losses = append(losses, "the bucket is "+humanize.IBytes(uint64(excess))+" too large")
 	}
 	if len(losses) == 0 {
 		return "", "", nil
