@@ -46,8 +46,8 @@ function followRoute() {
   if (rollbackOf(next) !== rollbackOf(route)) Object.assign(state, { preview: null, previewRows: defaultRows })
   const isRevisit = history.state !== null // by Back or Forward
   history.replaceState('visited', '')
-  if (isRevisit) revisitPreview(next.bucket)
-  else if (rollbackOf(next) && rollbackOf({ ...next, search: route.search }) !== rollbackOf(route)) {
+  if (rollbackOf(next) && isRevisit) revisitPreview(next.bucket)
+  else if (rollbackOf(next) && (selectionOf(next.bucket).isDone || rollbackOf({ ...next, search: route.search }) !== rollbackOf(route))) {
     askForPreview(next.bucket, next.bucket === route.bucket && rollbackOf(route) !== '')
   }
   if (next.key !== route.key) {

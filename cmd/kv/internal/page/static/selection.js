@@ -38,14 +38,16 @@ export const hasOpenChoice = () => [...selections.values()].some(({ leftOut, isD
  * @param {boolean} isInPreview
  */
 export function askForPreview(bucket, isInPreview) {
-  if (selectionOf(bucket).isDone && !isInPreview) selections.delete(bucket)
+  if (selectionOf(bucket).isDone) selections.delete(bucket)
   const selection = selectionOf(bucket)
   selection.admits = Math.max(selection.admits, isInPreview ? selection.began : Infinity)
 }
 
-/** revisitPreview withdraws a request whose preview has not appeared. @param {string} bucket */
+/** revisitPreview continues a selection, and withdraws a request whose preview has not appeared. @param {string} bucket */
 export function revisitPreview(bucket) {
-  if (selectionOf(bucket).began > 0) selectionOf(bucket).admits = noKey
+  const selection = selectionOf(bucket)
+  selection.isDone = false
+  if (selection.began > 0) selection.admits = noKey
 }
 
 /**
