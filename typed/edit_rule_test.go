@@ -341,3 +341,21 @@ func TestEditOfManyEntriesDecodesAFewTimes(t *testing.T) {
 		require.Less(t, decodings, 15, name)
 	}
 }
+
+func TestEditTakesNoFieldForAnEntryOfAnotherMap(t *testing.T) {
+	type text struct {
+		Title   string
+		Version int
+	}
+	type page struct {
+		Draft, Live *text `json:",omitempty"`
+		Tags        map[string]bool
+	}
+	for _, tag := range []string{"News", "Draft"} {
+		_, err := edited(t, `{"Draft":{"Title":"T","Version":1,"x":1},"Tags":{"`+tag+`":true}}`, func(p *page) {
+			p.Live, p.Draft = p.Draft, nil
+			p.Live.Version++
+		})
+		require.ErrorContains(t, err, `may have moved "/Draft"`, tag)
+	}
+}

@@ -101,7 +101,7 @@ func (m *merger) rejectUncertainMoves() {
 		if s.isInner(d.stored) {
 			found = inOuter
 		}
-		clues := d.clues(m.mayBeEntry(d.known) || m.isMapInField(d.known))
+		clues := d.clues(m.isEntry(d.known) || m.isMapInField(d.known))
 		if successor := s.successors[d.stored]; successor != nil && !s.hasArrived(successor) {
 			m.reject(d.stored, d.known, "changed or replaced")
 		} else if slices.ContainsFunc(clues, func(c clue) bool { return found[c] }) {

@@ -79,12 +79,8 @@ func (n names) addWrappedKeys(wrapper reflect.Value) {
 // isEntry reports whether a node is an entry of a map. A name that could also be a field is none. The
 // size of the object reveals the maps that an unmarshaler hides.
 func (m *merger) isEntry(n *node) bool {
-	return m.mayBeEntry(n) && !m.names().fields[strings.ToLower(n.name)]
-}
-
-// mayBeEntry is isEntry, but also true for a name that is both a key and a field.
-func (m *merger) mayBeEntry(n *node) bool {
-	return n.parent.isObject() && (m.names().keys[n.name] || len(n.parent.members()) > maxFields)
+	isKey := n.parent.isObject() && (m.names().keys[n.name] || len(n.parent.members()) > maxFields)
+	return isKey && !m.names().fields[strings.ToLower(n.name)]
 }
 
 // isMapInField reports whether an object is a map, and the value of a field.
