@@ -26,8 +26,9 @@ const (
 	refersToFile    = -1 // the deadline of the entry that stands for the list
 )
 
-// loadPurges replaces the reference in a manifest by the list. If that is lost, the result is a full list without
-// keys, which says that all purges so far are forgotten.
+// loadPurges replaces the reference in a manifest by the list. If that cannot be read, the result is a full list
+// without keys, which says that all purges so far are forgotten. A missing file is no error, because the backups of an
+// earlier release lack it.
 func loadPurges(fsys vfs.FS, dir string, m *format.Manifest) error {
 	i := slices.IndexFunc(m.Purges, func(p format.Purge) bool { return p.Deadline == refersToFile })
 	if i < 0 {
@@ -41,18 +42,18 @@ func loadPurges(fsys vfs.FS, dir string, m *format.Manifest) error {
 	if err == nil {
 		stored, err = format.ParseManifest(name, data)
 	}
-	switch {
-	case err != nil && !errors.Is(err, fs.ErrNotExist) && !fsutil.IsCorrupt(err):
-		return err
-	case err == nil && len(stored.Purges) > 0 && stored.Purges[0].Created >= latest:
+	if err == nil && len(stored.Purges) > 0 && stored.Purges[0].Created >= latest {
 		m.Purges = stored.Purges
-	default:
+	} else {
 		m.Purges = slices.Repeat(format.Purges{{Created: latest}}, format.MaxPurges)
 	}
 	if len(others) > 0 {
 		m.Purges = m.Purges.With(others)
 	}
-	return nil
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
 }
 
 // storePurges makes a long list of m durable in its file, and returns the manifest that refers to it. If the file

@@ -67,19 +67,14 @@ func TestALongListOfPurgesIsWrittenOnlyWhenItChanges(t *testing.T) {
 	assert.NoDirExists(t, dir)
 }
 
-func TestALostListOfPurgesCountsAsForgotten(t *testing.T) {
-	for name, lose := range map[string]func(string) error{
-		"missing": os.Remove,
-		"corrupt": func(name string) error { return os.Truncate(name, 100) },
-	} {
-		dir, m := newPurged(t)
-		write(t, dir, m)
-		require.NoError(t, lose(filepath.Join(dir, purgesName)))
-		m = read(t, dir)
-		assert.EqualValues(t, 1000, m.Purges.ForgottenUpTo(), name)
-		write(t, dir, m)
-		assert.Equal(t, m, read(t, dir), name)
-	}
+func TestAMissingListOfPurgesCountsAsForgotten(t *testing.T) {
+	dir, m := newPurged(t)
+	write(t, dir, m)
+	require.NoError(t, os.Remove(filepath.Join(dir, purgesName)))
+	m = read(t, dir)
+	assert.EqualValues(t, 1000, m.Purges.ForgottenUpTo())
+	write(t, dir, m)
+	assert.Equal(t, m, read(t, dir))
 }
 
 func TestTheManifestHasThePurgesIfTheirFileCannotBeReplaced(t *testing.T) {
