@@ -156,7 +156,7 @@ func (e *editLoader) recordOriginalHeaders(p load.Pair) {
 // recordDropped notes the headers that an edit has dropped, unless --header replaces them.
 func (e *editLoader) recordDropped(names []string) {
 	for _, name := range names {
-		if e.env.Stamp.Given[name] == nil && !onserver.IsReserved(name) {
+		if !e.env.Stamp.Replaces(name) && !onserver.IsReserved(name) {
 			e.droppedHeaders[name] = true
 		}
 	}
