@@ -7,6 +7,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/revkv/kv/internal/base/header"
@@ -280,13 +281,25 @@ func (b *Bucket) RevertAll(ctx context.Context, pattern string, revision uint64,
 // left no marker, their keys look new. So do not open a backup for writing.
 //
 // A value in old that b has shredded since counts as never written. A key that b has purged since is
-// a change like a deleted one, so reverting it restores the purged value. If old lacks a key, and has the mark
-// of a shred of it that b lacks, ChangesFrom omits the key: that shred was made in another database. So was
-// one that the present value has outlived.
+// a change like a deleted one, so reverting it restores the purged value.
+//
+// A shred in another database can have hidden a key in old. That is so if old has a mark of the key that
+// b lacks, or if the present value has outlived a mark. Unless old has such a key, its earlier state is
+// unknown, and ChangesFrom returns the other changes with a [*TrimmedError] that names it.
 //
 // If old is a partial replica, ChangesFrom omits the keys that the replica does not follow.
 func (b *Bucket) ChangesFrom(ctx context.Context, pattern string, old *Bucket, opts ...ListOption) ([]Change, error) {
-	return b.inner().changesFrom(ctx, pattern, old, func(string, compare.Reason) {}, opts)
+	var hidden []string
+	changes, err := b.inner().changesFrom(ctx, pattern, old, func(key string, reason compare.Reason) {
+		if reason == compare.Hidden {
+			hidden = append(hidden, strings.Clone(key))
+		}
+	}, opts)
+	if err != nil || len(hidden) == 0 {
+		return changes, err
+	}
+	slices.Sort(hidden)
+	return changes, &TrimmedError{Op: "list changes", Bucket: b.Name(), Keys: hidden, isHidden: true}
 }
 
 // changesFrom also reports each key whose state in old it does not compare.

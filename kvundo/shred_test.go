@@ -91,7 +91,12 @@ func TestTheShredOfACopyDeletesNoLiveKey(t *testing.T) {
 			point, _, err := kvbackup.Open(ctx, repo, good)
 			require.Equal(t, !isSeen, errors.Is(err, kvbackup.ErrPartial), err)
 			defer point.Close()
-			assert.Empty(t, must(b.ChangesFrom(ctx, ">", must(point.Bucket(ctx, "shop")))))
+			changes, err := b.ChangesFrom(ctx, ">", must(point.Bucket(ctx, "shop")))
+			assert.Empty(t, changes)
+			hidden, ok := errors.AsType[*kv.TrimmedError](err)
+			require.True(t, ok, err)
+			assert.Equal(t, []string{"ann"}, hidden.Keys)
+			assert.ErrorContains(t, err, `may lack "ann" only because of a shred in another database`)
 
 			must(b.PutString(ctx, "ann", "bad"))
 			must(b.PutString(ctx, "price", "bad"))
