@@ -16,12 +16,12 @@ import (
 	"github.com/revkv/kv/store/filestore/vfs"
 )
 
-// withDroppedPurges returns a closed directory whose bucket b has dropped the markers of 100 purges.
+// withDroppedPurges returns a closed directory whose bucket has dropped the markers of 100 purges.
 func withDroppedPurges(t *testing.T) (dir string) {
 	ctx, dir := t.Context(), t.TempDir()
 	db, err := kv.Open(dir, kv.SyncNever())
 	require.NoError(t, err)
-	b := apitest.NewBucket(t, db, kv.Config{Bucket: "b", Description: "orders"})
+	b := apitest.NewBucket(t, db, kv.Config{Description: "orders"})
 	for i := range 100 {
 		key := fmt.Sprint("k", i)
 		_, err := b.Purge(ctx, key)
@@ -65,7 +65,7 @@ func TestCorruptListOfPurgesIsReportedAndRepaired(t *testing.T) {
 	db, err := kv.Open(repaired)
 	require.NoError(t, err)
 	defer db.Close()
-	b, err := db.Bucket(ctx, "b")
+	b, err := db.Bucket(ctx, "B")
 	require.NoError(t, err)
 	assert.Equal(t, "orders", b.Config().Description)
 }
