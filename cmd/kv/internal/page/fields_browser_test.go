@@ -27,7 +27,8 @@ func atBothWidths(t *testing.T, test func(*testing.T, opener)) {
 		t.Run(fmt.Sprint(width, " px"), func(t *testing.T) {
 			test(t, func(t *testing.T, url string) window {
 				w := open(t, browser, url)
-				w.do(chromedp.EmulateViewport(width, 800), chromedp.Reload())
+				w.do(chromedp.EmulateViewport(width, 800))
+				w.reopen()
 				return w
 			})
 		})
@@ -62,7 +63,7 @@ func TestBrowserRevertsFields(t *testing.T) {
 		w.shows("Fields that differ: price 4 keys note 1 key With none checked, whole values are reverted.")
 		w.press("Revert the field price")
 		w.shows("Revert the field “price” in the whole bucket to revision 4")
-		w.do(chromedp.Reload())
+		w.reopen()
 		w.shows("Every change of this field since then is undone, even a good one.")
 		w.previews("fig price 0 price 9 jam price 0 price 9 oil price 0 price 9 tea price 0 price 9")
 		w.until(`text => !document.querySelector('.plan').textContent.includes(text)`, "Author")
@@ -209,7 +210,7 @@ func TestBrowserKeepsFieldNamesAsText(t *testing.T) {
 			w.until(`n => document.querySelectorAll('.fields input[checked]').length === Number(n)`, fmt.Sprint(checked))
 			w.fits()
 		}
-		w.do(chromedp.Reload())
+		w.reopen()
 		w.shows("Revert 7 fields in the whole bucket")
 		w.press("Revert 1 key in the whole bucket")
 		w.shows("Reverted 7 fields of 1 key")

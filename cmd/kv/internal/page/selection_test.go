@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/chromedp/chromedp"
 	"github.com/stretchr/testify/assert"
 
 	"github.com/revkv/kv"
@@ -57,6 +58,28 @@ func TestBrowserSelectsNoKeyByItself(t *testing.T) {
 		s.change(func(db *kv.DB) { putAll(t, bucket(t, db, "shop", 9), "job", "new", "second", "jam") })
 		w.press("Compare again")
 		w.shows("3 of 5 keys selected")
+	})
+
+	t.Run("a reload", func(t *testing.T) {
+		s, w := spoiled(t, "at=3")
+		w.shows("3 of 3 keys selected")
+		s.change(func(db *kv.DB) { bucket(t, db, "shop", 9, "order", "paid") })
+		w.do(chromedp.Reload())
+		w.shows("0 of 4 keys selected")
+		w.shows("Not selected: 4 keys that appeared or changed")
+	})
+
+	t.Run("another rollback after an abandoned one", func(t *testing.T) {
+		_, w := spoiled(t, "at=3")
+		w.press("Select no key")
+		w.shows("0 of 3 keys selected")
+		ask := func(at, want string) {
+			w.runs(`location.hash = 'bucket=shop&at=` + at + `'`)
+			w.press("Revert the whole bucket…")
+			w.shows(want)
+		}
+		ask("3", "0 of 3 keys selected")
+		ask("4", "2 of 2 keys selected")
 	})
 
 	t.Run("a wider period", func(t *testing.T) {

@@ -48,7 +48,7 @@ function followRoute() {
   history.replaceState('visited', '')
   if (rollbackOf(next) && isRevisit) revisitPreview(next.bucket)
   else if (rollbackOf(next) && (selectionOf(next.bucket).isDone || rollbackOf({ ...next, search: route.search }) !== rollbackOf(route))) {
-    askForPreview(next.bucket, next.bucket === route.bucket && rollbackOf(route) !== '')
+    askForPreview(next, next.bucket === route.bucket && rollbackOf(route) !== '')
   }
   if (next.key !== route.key) {
     state.revisions = null

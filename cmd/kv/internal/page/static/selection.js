@@ -1,14 +1,16 @@
 // Which keys of a preview are selected.
 //
 // A key becomes selected by its checkbox, or when the user asks for a preview and sees the key for the
-// first time. Everything else can only leave keys out: a search, a longer list, Compare again, and
-// the browser's Back. A key that was left out stays so until the rollback is confirmed or canceled,
-// and the user opens a new one.
+// first time. Everything else can only leave keys out: a search, a longer list, Compare again, a reload,
+// and the browser's Back. A preview that is opened from outside a preview begins a new selection. It
+// keeps only the user's unchecked keys, and only if it resumes a rollback to the same state.
 
 /**
  * @typedef {object} Selection
+ * @property {string} target the earlier state of the rollback
  * @property {Map<string, number>} chosen the selected keys, each with the last revision that the choice covers
- * @property {Set<string>} leftOut the other keys that a preview has had
+ * @property {Set<string>} unchecked the keys that the user has left out
+ * @property {Set<string>} seen the keys that a preview has had
  * @property {number} admits the next preview selects the new keys that were last written up to this revision
  * @property {number} began the newest revision when the user opened the preview
  * @property {boolean} isPicking the user has left out all keys, or all unlisted ones, so no new key is selected
@@ -23,31 +25,33 @@ const selections = new Map()
 /** @param {string} bucket @returns {Selection} */
 export function selectionOf(bucket) {
   const selection = selections.get(bucket) ??
-    { chosen: new Map(), leftOut: new Set(), admits: Infinity, began: 0, isPicking: false, isDone: false }
+    { target: '', chosen: new Map(), unchecked: new Set(), seen: new Set(), admits: Infinity, began: 0, isPicking: false, isDone: false }
   selections.set(bucket, selection)
   return selection
 }
 
-/** hasOpenChoice reports whether a reload would lose which keys are left out. */
-export const hasOpenChoice = () => [...selections.values()].some(({ leftOut, isDone }) => leftOut.size > 0 && !isDone)
+/** hasOpenChoice reports whether a reload would lose which keys the user has left out. */
+export const hasOpenChoice = () => [...selections.values()].some(({ unchecked, isDone }) => unchecked.size > 0 && !isDone)
 
 /**
  * askForPreview lets the next preview select its new keys. If the user comes from another preview, that
  * excludes the keys that were written while it was open.
- * @param {string} bucket
+ * @param {import('./state.js').Route} route of the preview
  * @param {boolean} isInPreview
  */
-export function askForPreview(bucket, isInPreview) {
-  if (selectionOf(bucket).isDone) selections.delete(bucket)
+export function askForPreview({ bucket, at, time, until }, isInPreview) {
+  const target = JSON.stringify([at, time, until])
+  const old = selectionOf(bucket)
+  if (old.isDone || !isInPreview) selections.delete(bucket)
   const selection = selectionOf(bucket)
-  selection.admits = Math.max(selection.admits, isInPreview ? selection.began : Infinity)
+  if (!old.isDone && old.target === target) Object.assign(selection, { unchecked: old.unchecked, isPicking: old.isPicking })
+  selection.target = target
+  selection.admits = Math.max(selection.admits, selection.began)
 }
 
 /** revisitPreview continues a selection, and withdraws a request whose preview has not appeared. @param {string} bucket */
 export function revisitPreview(bucket) {
-  const selection = selectionOf(bucket)
-  selection.isDone = false
-  if (selection.began > 0) selection.admits = noKey
+  Object.assign(selectionOf(bucket), { isDone: false, admits: noKey })
 }
 
 /**
@@ -58,24 +62,27 @@ export function revisitPreview(bucket) {
  */
 export function followPreview(bucket, { plan = [], newest }, keepsLaterEdits) {
   const selection = selectionOf(bucket)
-  const { chosen, leftOut, admits, isPicking } = selection
+  const { chosen, unchecked, seen, admits, isPicking } = selection
   for (const { key, revision = 0 } of plan) {
     const covered = chosen.get(key)
-    const stays = covered !== undefined && (keepsLaterEdits || revision <= Math.max(covered, admits))
-    const isAdmitted = covered === undefined && !leftOut.has(key) && !isPicking && revision <= admits
-    choose(selection, key, stays || isAdmitted, Math.max(newest, revision))
+    const isNew = !seen.has(key) && !unchecked.has(key) && !isPicking
+    seen.add(key)
+    if (covered !== undefined && keepsLaterEdits) continue
+    const isCovered = covered === undefined ? isNew && revision <= admits : revision <= Math.max(covered, admits)
+    if (isCovered) chosen.set(key, Math.max(newest, revision))
+    else chosen.delete(key)
   }
   if (admits === Infinity) selection.began = newest
   selection.admits = noKey
 }
 
-/** @type {(selection: Selection, key: string, isChosen: boolean, revision: number) => void} */
-export function choose({ chosen, leftOut }, key, isChosen, revision) {
+/** choose is the user's choice of a key. @type {(selection: Selection, key: string, isChosen: boolean, revision: number) => void} */
+export function choose({ chosen, unchecked }, key, isChosen, revision) {
   if (isChosen) {
     chosen.set(key, revision)
-    leftOut.delete(key)
+    unchecked.delete(key)
   } else {
     chosen.delete(key)
-    leftOut.add(key)
+    unchecked.add(key)
   }
 }
