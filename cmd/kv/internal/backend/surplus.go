@@ -30,17 +30,24 @@ func digestOf(cfg kv.Config) string {
 	return fmt.Sprintf("%.8x", sha256.Sum256(encoded))
 }
 
-// UnconfirmedLoss returns the question to ask if b would now lose revisions with the configuration cfg.
-// That includes those beyond MaxBytes only if evicts is set. The caller asks the user, opens b again,
-// and repeats the call with the token as confirmed. It may apply cfg once the question is "".
+// Losses selects the losses that need a confirmation, besides the revisions that a shorter history or
+// TTL removes at once.
+type Losses struct {
+	Evicted  bool // the revisions beyond MaxBytes
+	Expiring bool // the values that a shorter TTL will remove later
+}
+
+// UnconfirmedLoss returns the question to ask if b would lose revisions with the configuration cfg.
+// The caller asks the user, opens b again, and repeats the call with the token as confirmed. It may
+// apply cfg once the question is "".
 //
 // A token covers the rules in the question, for the same cfg and the same [Premise]. It does not fix
 // the amounts, or the writes of a service would make the question endless. But it covers an
 // eviction only if the bucket was too large already.
-func UnconfirmedLoss(ctx context.Context, b Bucket, cfg kv.Config, evicts bool, confirmed string) (question, token string, err error) {
+func UnconfirmedLoss(ctx context.Context, b Bucket, cfg kv.Config, also Losses, confirmed string) (question, token string, err error) {
 	token = Premise(b) + "-" + digestOf(cfg)
 	old := b.Config()
-	hasNewSize := evicts && cfg.MaxBytes > 0 && (cfg.MaxBytes != old.MaxBytes || cfg.Evict && !old.Evict)
+	hasNewSize := also.Evicted && cfg.MaxBytes > 0 && (cfg.MaxBytes != old.MaxBytes || cfg.Evict && !old.Evict)
 	var excess int64
 	if hasNewSize {
 		status, err := b.Status(ctx)
@@ -61,12 +68,13 @@ func UnconfirmedLoss(ctx context.Context, b Bucket, cfg kv.Config, evicts bool, 
 	} else if history < int(old.History) {
 		rules = append(rules, fmt.Sprintf("Each key keeps only its %d newest revisions.", history))
 	}
-	if cfg.TTL > 0 && (old.TTL == 0 || cfg.TTL < old.TTL) {
+	hasShorterTTL := cfg.TTL > 0 && (old.TTL == 0 || cfg.TTL < old.TTL)
+	if hasShorterTTL {
 		rules = append(rules, fmt.Sprintf("Each revision expires %s after it was written, so a key that is not written again loses its value.",
 			str2duration.String(cfg.TTL)))
 	}
 	if len(rules) > 0 {
-		if losses, err = describeSurplus(ctx, b, cfg); err != nil {
+		if losses, err = describeSurplus(ctx, b, cfg, hasShorterTTL && also.Expiring); err != nil {
 			return "", "", err
 		}
 	}
@@ -83,12 +91,13 @@ func UnconfirmedLoss(ctx context.Context, b Bucket, cfg kv.Config, evicts bool, 
 		strings.Join(rules, " "), strings.Join(losses, ", and "), b.Name()), token, nil
 }
 
-// describeSurplus returns clauses on what the history depth and the TTL of cfg would remove from b.
-func describeSurplus(ctx context.Context, b Bucket, cfg kv.Config) (losses []string, _ error) {
+// describeSurplus returns clauses on what the history depth and the TTL of cfg would remove from b at
+// once. With later, it also counts the values that have yet to expire.
+func describeSurplus(ctx context.Context, b Bucket, cfg kv.Config, later bool) (losses []string, _ error) {
 	capacity := rule.Capacity(max(1, int(cfg.History)))
 	surplus := 0
-	kept := map[string]int{}     // revisions per key
-	emptied := map[string]bool{} // the keys whose newest revision is a value that expires
+	kept := map[string]int{}        // revisions per key
+	hasExpired := map[string]bool{} // for each key whose newest revision is a value
 	for e, err := range b.Watch(ctx, Watch{Pattern: ">", From: 1, MetaOnly: true}) {
 		if err != nil {
 			return nil, err
@@ -99,16 +108,25 @@ func describeSurplus(ctx context.Context, b Bucket, cfg kv.Config) (losses []str
 		} else {
 			kept[e.Key]++
 		}
-		delete(emptied, e.Key)
-		if expires && e.Operation == kv.Put {
-			emptied[e.Key] = true
+		delete(hasExpired, e.Key)
+		if e.Operation == kv.Put && (expires || later) {
+			hasExpired[e.Key] = expires
+		}
+	}
+	emptied := 0
+	for _, has := range hasExpired {
+		if has {
+			emptied++
 		}
 	}
 	if surplus > 0 {
 		losses = append(losses, "that removes "+english.Plural(surplus, "revision", ""))
 	}
-	if len(emptied) > 0 {
-		losses = append(losses, english.Plural(len(emptied), "key loses its value", "keys lose their values"))
+	if emptied > 0 {
+		losses = append(losses, english.Plural(emptied, "key loses its value", "keys lose their values"))
+	}
+	if n := len(hasExpired) - emptied; n > 0 {
+		losses = append(losses, english.Plural(n, "value", "")+" will expire later")
 	}
 	return losses, nil
 }

@@ -193,11 +193,11 @@ func TestForms(t *testing.T) {
 
 		u.replaces("input[name=history]", "02")
 		u.click("Save")
-		u.shows("As of now, that removes 3 revisions.")
+		u.shows("As of now, that removes 3 revisions, and 1 value will expire later.")
 		u.click("css:dialog button")
 		require.EqualValues(t, 5, u.site.config().History)
 		u.click("Save")
-		u.click("Remove and save")
+		u.click("Change the settings")
 		u.shows("Saved the settings of shop.")
 		want := kv.Config{Bucket: "shop", Description: "mine", History: 2, TTL: 30 * 24 * time.Hour, MaxValueSize: 2048, MaxBytes: -1}
 		want.Evict = true

@@ -47,6 +47,8 @@ func TestShortTTLSaysThatKeysLoseTheirValues(t *testing.T) {
 	_, message := s.submit(s.form(), map[string]string{"ttl": "1ns"})
 	assert.Equal(t, "Each revision expires 1ns after it was written, so a key that is not written again loses its value. "+
 		"As of now, that removes 3 revisions, and 2 keys lose their values. This cannot be undone. Change bucket shop?", message)
+	_, message = s.submit(s.form(), map[string]string{"ttl": "1h"})
+	assert.Contains(t, message, "As of now, 2 values will expire later.")
 }
 
 func TestMergeKeepsAnEditThatHasKeptTheHeader(t *testing.T) {
@@ -89,6 +91,8 @@ func TestBrowserEndsANoticeWithItsAction(t *testing.T) {
 		ttl := chromedp.CSS("input[name=ttl]")
 		w.do(chromedp.SendKeys(ttl, "7d"))
 		w.press("Save")
+		w.shows("As of now, 1 value will expire later.")
+		w.press("Change the settings")
 		w.shows("Saved the settings of shop.")
 		w.until(`_ => document.querySelector('main').getBoundingClientRect().bottom <= document.querySelector('.notice').getBoundingClientRect().top + 1`,
 			"the notice covers no pane")

@@ -76,10 +76,10 @@ func TestBrowserKeepsTypedSettings(t *testing.T) {
 	w.shows("Each key keeps only its 2 newest revisions. As of now, that removes 1 revision.")
 
 	s.reconfigure(func(cfg *kv.Config) { cfg.MaxBytes = 4 }) // so the same settings would evict keys
-	w.press("Remove and save")
+	w.press("Change the settings")
 	w.shows("the bucket has changed since the question. Each key keeps only its 2 newest revisions. The oldest revisions that exceed")
 	require.Len(t, s.revisions("shop", "k"), 3)
-	w.press("Remove and save")
+	w.press("Change the settings")
 	w.shows("Saved the settings of shop.")
 	assert.EqualValues(t, 2, s.config().History)
 	w.asksBeforeReload(false)

@@ -82,8 +82,7 @@ func TestSettings(t *testing.T) {
 			"max-value-size": "1000", "max-bucket-size": "10MiB", "metadata": "a=b=c\nteam=blue",
 			"evict": "on", "compress": "on",
 		}
-		status, message := s.submit(s.form(), typed)
-		require.Equal(t, http.StatusOK, status, message)
+		require.Empty(t, s.submitConfirmed(s.form(), typed))
 		require.Subset(t, s.form(), typed)
 		want := kv.Config{
 			Bucket: "shop", Description: "a\n<b>", History: 7, TTL: 14 * 24 * time.Hour, LimitMarkerTTL: 90 * time.Second,
