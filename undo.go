@@ -284,8 +284,8 @@ func (b *Bucket) RevertAll(ctx context.Context, pattern string, revision uint64,
 // a change like a deleted one, so reverting it restores the purged value.
 //
 // A shred in another database can have hidden a key in old. That is so if old has a mark of the key that
-// b lacks, or if the present value has outlived a mark. Unless old has such a key, its earlier state is
-// unknown, and ChangesFrom returns the other changes with a [*TrimmedError] that names it.
+// b lacks, or if b has a mark that it has not made itself. ChangesFrom deletes no key for such a mark. It
+// returns the other changes with a [*TrimmedError] that names the keys.
 //
 // If old is a partial replica, ChangesFrom omits the keys that the replica does not follow.
 func (b *Bucket) ChangesFrom(ctx context.Context, pattern string, old *Bucket, opts ...ListOption) ([]Change, error) {
