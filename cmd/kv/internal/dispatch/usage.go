@@ -40,7 +40,7 @@ func unknownFlag(cmd *cobra.Command, flag string, err error) error {
 	}
 	var names, others []string
 	cmd.LocalNonPersistentFlags().VisitAll(func(f *pflag.Flag) {
-		if f.Name != "help" {
+		if f.Name != "help" && !f.Hidden {
 			names = append(names, "--"+f.Name)
 		}
 	})
