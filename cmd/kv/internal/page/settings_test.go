@@ -102,11 +102,11 @@ func TestSettings(t *testing.T) {
 
 		shown := s.form()
 		s.reconfigure(func(cfg *kv.Config) { cfg.Description = "theirs" })
-		status, _ = s.submit(shown, map[string]string{"description": "mine"})
+		status, _ := s.submit(shown, map[string]string{"description": "mine"})
 		require.Equal(t, http.StatusConflict, status)
 
 		shorter := map[string]string{"history": "1", "ttl": "", "max-value-size": "", "evict": "", "compress": ""}
-		_, message = s.submit(shown, shorter)
+		_, message := s.submit(shown, shorter)
 		require.Contains(t, message, "Each key keeps only its newest revision. As of now, that removes 2 revisions.")
 		require.Len(t, s.revisions("shop", "k"), 3)
 		require.Empty(t, s.submitConfirmed(shown, shorter))
