@@ -40,8 +40,8 @@ func complete(c *cli.Command, args []string, prefix string) (words []string, _ c
 	return words, cobra.ShellCompDirectiveNoFileComp
 }
 
-// keyOffers returns the first keys with a prefix. A shell inserts the text with which all offers
-// begin, so it adds offers until that is no more than all keys have in common.
+// keyOffers returns the first of some keys, which all have a prefix. A shell inserts the text with
+// which all offers begin, so it adds offers until that is no more than all keys have in common.
 func keyOffers(keys iter.Seq2[string, error], prefix string) (words []string) {
 	const maxKeys = 200
 	var offered, all commonPrefix

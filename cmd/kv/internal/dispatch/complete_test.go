@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -17,7 +18,7 @@ func TestOffersHaveNoLongerCommonPrefixThanTheKeys(t *testing.T) {
 	offers := func(prefix string, end error, keys ...string) []string {
 		return keyOffers(func(yield func(string, error) bool) {
 			for _, key := range keys {
-				if !yield(key, nil) {
+				if strings.HasPrefix(key, prefix) && !yield(key, nil) {
 					return
 				}
 			}
