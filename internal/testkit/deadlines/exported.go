@@ -5,7 +5,6 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
-	"go/types"
 	"maps"
 	"path/filepath"
 	"reflect"
@@ -41,7 +40,7 @@ func Exported(t *testing.T, dir string) (names []string) {
 			}
 			if f.Recv == nil {
 				names = append(names, f.Name.Name)
-			} else if receiver := bareName(types.ExprString(f.Recv.List[0].Type)); token.IsExported(receiver) {
+			} else if receiver := namesIn(f.Recv.List[0].Type)[0]; token.IsExported(receiver) {
 				names = append(names, receiver+"."+f.Name.Name)
 			}
 		}
@@ -49,7 +48,20 @@ func Exported(t *testing.T, dir string) (names []string) {
 	return names
 }
 
-func isContext(param *ast.Field) bool { return types.ExprString(param.Type) == "context.Context" }
+func isContext(param *ast.Field) bool {
+	_, isQualified := param.Type.(*ast.SelectorExpr)
+	return isQualified && slices.Equal(namesIn(param.Type), []string{"context", "Context"})
+}
+
+// namesIn returns the identifiers in a type. Package go/types could print it, but takes seconds to compile.
+func namesIn(t ast.Expr) (names []string) {
+	for node := range ast.Preorder(t) {
+		if id, ok := node.(*ast.Ident); ok {
+			names = append(names, id.Name)
+		}
+	}
+	return names
+}
 
 // Methods returns the names of the methods of T that take a context. It is for the interfaces that
 // a package implements with unexported types.
@@ -64,8 +76,8 @@ func Methods[T any]() (names []string) {
 	return names
 }
 
-// bareName returns the name of a type without a star or type parameters.
+// bareName returns the name of a type without type parameters.
 func bareName(name string) string {
-	name, _, _ = strings.Cut(strings.TrimPrefix(name, "*"), "[")
+	name, _, _ = strings.Cut(name, "[")
 	return name
 }
