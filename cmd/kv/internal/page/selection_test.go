@@ -69,6 +69,13 @@ func TestBrowserSelectsNoKeyByItself(t *testing.T) {
 		w.shows("Not selected: 4 keys that appeared or changed")
 	})
 
+	t.Run("two changes of the URL at once are no revisit", func(t *testing.T) {
+		_, w := spoiled(t, "at=4")
+		w.shows("2 of 2 keys selected")
+		w.runs(`location.hash = 'bucket=shop'; location.hash = 'bucket=shop&pane=back&at=3'`)
+		w.shows("3 of 3 keys selected")
+	})
+
 	t.Run("another rollback after an abandoned one", func(t *testing.T) {
 		_, w := spoiled(t, "at=3")
 		w.press("Select no key")

@@ -27,6 +27,9 @@ function render() {
   document.title = [state.route.key, state.route.bucket, 'kv'].filter(Boolean).join(' · ')
 }
 
+/** The URL that followRoute has last seen. After two quick changes, both events find the same one. */
+let followedURL = ''
+
 /** followRoute shows what the URL selects. */
 function followRoute() {
   const next = readRoute()
@@ -44,7 +47,8 @@ function followRoute() {
     for (const [name, settings] of state.settings) if (!isEdited(settings)) state.settings.delete(name)
   }
   if (rollbackOf(next) !== rollbackOf(route)) Object.assign(state, { preview: null, previewRows: defaultRows })
-  const isRevisit = history.state !== null // by Back or Forward
+  const isRevisit = history.state !== null && location.href !== followedURL // by Back, Forward or a reload
+  followedURL = location.href
   history.replaceState('visited', '')
   if (rollbackOf(next) && isRevisit) revisitPreview(next.bucket)
   else if (rollbackOf(next) && (selectionOf(next.bucket).isDone || rollbackOf({ ...next, search: route.search }) !== rollbackOf(route))) {
