@@ -53,6 +53,13 @@ func TestCorruptListOfPurgesIsReportedAndRepaired(t *testing.T) {
 	latest := purgesIn(t, dir)[0].Created
 	require.NoError(t, os.Truncate(filepath.Join(dir, "1-b", "PURGES"), 100))
 
+	damaged, err := kv.Open(dir)
+	if err == nil {
+		_, err = damaged.Bucket(ctx, "B")
+		require.NoError(t, damaged.Close())
+	}
+	require.ErrorIs(t, err, kv.ErrCorrupt)
+
 	report, err := kv.Verify(ctx, dir, nil)
 	require.NoError(t, err)
 	require.Len(t, report.Damage, 1)

@@ -15,9 +15,11 @@ type Place struct {
 	IsShared bool
 	// OnServer means that each read and each write is a request, so several writes are not atomic.
 	OnServer bool
-	// OnNATS means that the server is a nats-server. In all other places, the engine applies the rules.
+	// OnNATS means that the server is a nats-server. In all other places, the engine decides
+	// about sizes, expiry and trimming.
 	OnNATS bool
-	// IsPlain means that the bucket is on a server, and follows only the rules of NATS clients.
+	// IsPlain means an ordinary NATS bucket on a server, and not one of natskv.OpenCluster: see
+	// onserver.IsDatabase.
 	IsPlain bool
 	// IsMirror means that the writes go to another bucket, which has its own size limit.
 	IsMirror bool

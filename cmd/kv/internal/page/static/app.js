@@ -27,7 +27,7 @@ function render() {
   document.title = [state.route.key, state.route.bucket, 'kv'].filter(Boolean).join(' · ')
 }
 
-/** The URL that followRoute has last seen. After two quick changes, both events find the same one. */
+/** The URL that followRoute has last seen. */
 let followedURL = ''
 
 /** followRoute shows what the URL selects. */
@@ -47,7 +47,9 @@ function followRoute() {
     for (const [name, settings] of state.settings) if (!isEdited(settings)) state.settings.delete(name)
   }
   if (rollbackOf(next) !== rollbackOf(route)) Object.assign(state, { preview: null, previewRows: defaultRows })
-  const isRevisit = history.state !== null && location.href !== followedURL // by Back, Forward or a reload
+  // Back, Forward and a reload find an entry that is already marked as visited. So does the second hashchange
+  // event after two quick changes of the URL, but it sees the same URL as the first.
+  const isRevisit = history.state !== null && location.href !== followedURL
   followedURL = location.href
   history.replaceState('visited', '')
   if (rollbackOf(next) && isRevisit) revisitPreview(next.bucket)

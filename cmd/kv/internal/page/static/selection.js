@@ -2,17 +2,18 @@
 //
 // A key becomes selected by its checkbox, or when the user asks for a preview and sees the key for the
 // first time. Everything else can only leave keys out: a search, a longer list, Compare again, a reload,
-// and the browser's Back. A preview that is opened from outside a preview begins a new selection. It
-// keeps only the user's unchecked keys, and only if it resumes a rollback to the same state.
+// and the browser's Back. Opening a preview from another pane, or after a rollback was confirmed or
+// canceled, begins a new selection. If it resumes an unfinished rollback to the same state, unchecked and
+// isPicking carry over.
 
 /**
  * @typedef {object} Selection
  * @property {string} target the earlier state of the rollback
- * @property {Map<string, number>} chosen the selected keys, each with the last revision that the choice covers
+ * @property {Map<string, number>} chosen the selected keys, each with the newest revision that the user has agreed to roll back
  * @property {Set<string>} unchecked the keys that the user has left out
  * @property {Set<string>} seen the keys that a preview has had
- * @property {number} admits the next preview selects the new keys that were last written up to this revision
- * @property {number} began the newest revision when the user opened the preview
+ * @property {number} selectsUpTo the next preview selects new keys, and keeps chosen ones, that were last written up to this revision
+ * @property {number} openedAtRevision the newest revision when the user opened the preview
  * @property {boolean} isPicking the user has left out all keys, or all unlisted ones, so no new key is selected
  * @property {boolean} isDone the rollback was confirmed or canceled
  */
@@ -24,8 +25,10 @@ const selections = new Map()
 
 /** @param {string} bucket @returns {Selection} */
 export function selectionOf(bucket) {
-  const selection = selections.get(bucket) ??
-    { target: '', chosen: new Map(), unchecked: new Set(), seen: new Set(), admits: Infinity, began: 0, isPicking: false, isDone: false }
+  const selection = selections.get(bucket) ?? {
+    target: '', chosen: new Map(), unchecked: new Set(), seen: new Set(),
+    selectsUpTo: Infinity, openedAtRevision: 0, isPicking: false, isDone: false,
+  }
   selections.set(bucket, selection)
   return selection
 }
@@ -46,12 +49,12 @@ export function askForPreview({ bucket, at, time, until }, isInPreview) {
   const selection = selectionOf(bucket)
   if (!old.isDone && old.target === target) Object.assign(selection, { unchecked: old.unchecked, isPicking: old.isPicking })
   selection.target = target
-  selection.admits = Math.max(selection.admits, selection.began)
+  selection.selectsUpTo = Math.max(selection.selectsUpTo, selection.openedAtRevision)
 }
 
-/** revisitPreview continues a selection, and withdraws a request whose preview has not appeared. @param {string} bucket */
+/** revisitPreview continues a selection. It cancels a pending askForPreview, so no new key is selected. @param {string} bucket */
 export function revisitPreview(bucket) {
-  Object.assign(selectionOf(bucket), { isDone: false, admits: noKey })
+  Object.assign(selectionOf(bucket), { isDone: false, selectsUpTo: noKey })
 }
 
 /**
@@ -62,18 +65,18 @@ export function revisitPreview(bucket) {
  */
 export function followPreview(bucket, { plan = [], newest }, keepsLaterEdits) {
   const selection = selectionOf(bucket)
-  const { chosen, unchecked, seen, admits, isPicking } = selection
+  const { chosen, unchecked, seen, selectsUpTo, isPicking } = selection
   for (const { key, revision = 0 } of plan) {
     const covered = chosen.get(key)
     const isNew = !seen.has(key) && !unchecked.has(key) && !isPicking
     seen.add(key)
     if (covered !== undefined && keepsLaterEdits) continue
-    const isCovered = covered === undefined ? isNew && revision <= admits : revision <= Math.max(covered, admits)
+    const isCovered = covered === undefined ? isNew && revision <= selectsUpTo : revision <= Math.max(covered, selectsUpTo)
     if (isCovered) chosen.set(key, Math.max(newest, revision))
     else chosen.delete(key)
   }
-  if (admits === Infinity) selection.began = newest
-  selection.admits = noKey
+  if (selectsUpTo === Infinity) selection.openedAtRevision = newest
+  selection.selectsUpTo = noKey
 }
 
 /** choose is the user's choice of a key. @type {(selection: Selection, key: string, isChosen: boolean, revision: number) => void} */
