@@ -7,7 +7,13 @@ import (
 	"github.com/nats-io/nats.go"
 )
 
+var errInterrupted = errors.New("the connection to the server is interrupted")
+
 func (directory) Outage() (isFinal bool, _ error) { return false, nil }
+
+func (directory) WhileConnected(ctx context.Context, read func(context.Context) error) error {
+	return read(ctx)
+}
 
 func (directory) AwaitClosed(context.Context) bool { return false }
 
@@ -18,7 +24,7 @@ func (s *Server) Outage() (isFinal bool, _ error) {
 		return false, nil
 	}
 	if !s.conn.IsClosed() {
-		return false, errors.New("the connection to the server is interrupted")
+		return false, errInterrupted
 	}
 	for _, rejection := range []error{nats.ErrAuthorization, nats.ErrAuthExpired, nats.ErrAuthRevoked, nats.ErrAccountAuthExpired} {
 		if errors.Is(s.conn.LastError(), rejection) {
@@ -26,6 +32,22 @@ func (s *Server) Outage() (isFinal bool, _ error) {
 		}
 	}
 	return true, s.connectionError()
+}
+
+// WhileConnected implements [Backend].
+func (s *Server) WhileConnected(ctx context.Context, read func(context.Context) error) error {
+	lost := s.conn.StatusChanged(nats.RECONNECTING, nats.DISCONNECTED, nats.CLOSED)
+	defer s.conn.RemoveStatusListener(lost) // closes it
+	ctx, cancel := context.WithCancelCause(ctx)
+	go func() {
+		<-lost
+		cancel(errInterrupted)
+	}()
+	err := read(ctx)
+	if err != nil && context.Cause(ctx) == errInterrupted {
+		return errInterrupted
+	}
+	return err
 }
 
 // AwaitClosed implements [Backend].

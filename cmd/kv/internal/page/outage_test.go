@@ -38,6 +38,13 @@ func (w window) hasStatus(text string) {
 	w.until(`text => document.querySelector('.connection')?.textContent === text`, text)
 }
 
+// hasState waits until an expression on the variable state of state.js is true.
+func (w window) hasState(expression string) {
+	w.t.Helper()
+	w.runs("void import('./state.js').then(({ state }) => { globalThis.state = state })")
+	w.until("() => Boolean(globalThis.state && "+expression+")", expression)
+}
+
 func TestBrowserTellsTheTruthInAnOutage(t *testing.T) {
 	t.Parallel()
 	browser := openBrowser(t)
@@ -55,7 +62,7 @@ func TestBrowserTellsTheTruthInAnOutage(t *testing.T) {
 			}
 			url, stop := run("first")
 			clitest.MustRunOn(t, url, "add b --history 5 --timeout 1m", "put b k good --timeout 1m", "put b k bad --timeout 1m")
-			command := clitest.StartCommand(t, "ui", "--server", link.Address(), "--token", "first", "--timeout", "1m")
+			command := clitest.StartCommand(t, "ui", "--server", link.Address(), "--token", "first", "--timeout", "1h")
 			command.Expect("Open this address")
 			page := command.Next()
 			editor := open(t, browser, page+keyFragment)
@@ -63,9 +70,17 @@ func TestBrowserTellsTheTruthInAnOutage(t *testing.T) {
 			preview := open(t, browser, page+"#bucket=b&at=1&pane=back")
 			preview.previews("k bad good")
 
+			// The outage begins during a refresh, whose requests are lost. Nothing may wait for their timeout.
+			link.Hold(proxy.Requests)
+			preview.runs("void import('./state.js').then(({ load }) => load())")
+			preview.hasState("state.loading")
+			link.Cut()
 			stop()
 			editor.hasStatus("offline")
 			editor.disables("Save")
+			preview.hasState("!state.loading")
+			preview.runs("dispatchEvent(new Event('reconnect'))") // as when the user returns to its tab
+			preview.previews("k bad good")
 			preview.disables("Revert 1 key in the whole bucket")
 			reloaded := open(t, browser, page+keyFragment)
 			reloaded.shows("This could not be read.")

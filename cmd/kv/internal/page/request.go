@@ -1,6 +1,7 @@
 package page
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -89,12 +90,22 @@ func (r *request) time(name string) (time.Time, error) {
 func (s *Server) handle(f func(*request) (any, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, sent *http.Request) {
 		var result any
-		r, err := s.parse(sent)
-		if err == nil {
+		respond := func(ctx context.Context) error {
+			r, err := s.parse(sent.WithContext(ctx))
+			if err != nil {
+				return err
+			}
 			result, err = f(r)
+			if errors.Is(err, kv.ErrBucketFull) && r.status.Values > r.status.Keys+r.status.Markers {
+				return fmt.Errorf("%w. The history counts too. In Settings, raise the size limit or lower the history", err)
+			}
+			return err
 		}
-		if errors.Is(err, kv.ErrBucketFull) && r.status.Values > r.status.Keys+r.status.Markers {
-			err = fmt.Errorf("%w. The history counts too. In Settings, raise the size limit or lower the history", err)
+		var err error
+		if sent.Method == http.MethodGet {
+			err = s.source.WhileConnected(sent.Context(), respond)
+		} else {
+			err = respond(sent.Context()) // only its own error tells whether a write may be stored
 		}
 		send(w, result, err)
 	}

@@ -105,11 +105,15 @@ function watchedBuckets() {
   return JSON.stringify(state.server?.buckets.filter(({ name }) => names.includes(name)))
 }
 
-/** showServer shows the newest event. Busy buckets can cause events faster than the page redraws. */
+/**
+ * showServer shows the newest event. Busy buckets can cause events faster than the page redraws.
+ * In an outage, the last known buckets remain.
+ */
 function showServer() {
   if (!unshown) return
   const server = JSON.parse(unshown)
   unshown = ''
+  if (server.error) Object.assign(server, { buckets: state.server?.buckets ?? [], unavailable: state.server?.unavailable })
   const before = watchedBuckets()
   const wasOutage = isOutage()
   const created = bucket()?.created
@@ -119,6 +123,7 @@ function showServer() {
     forgetHeld()
     selectionOf(state.route.bucket).chosen.clear() // those were the keys of another bucket
   }
+  if (wasOutage) state.problem = ''
   if (wasOutage && state.chart.problem) state.chart = { id: '' }
   if (wasOutage && state.backup.problem) state.backup = { id: '' }
   set({})
