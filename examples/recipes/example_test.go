@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"net/http"
+	"net/http/httptest"
 	"time"
 
 	"github.com/revkv/kv"
@@ -37,17 +39,20 @@ func printEntries(ctx context.Context, b *kv.Bucket, pattern string) {
 	}
 }
 
-func ExampleAdmit() {
-	ctx := context.Background()
-	b := newBucket(ctx)
+func ExampleLimitRate() {
+	userOf := func(r *http.Request) string { return r.FormValue("user") } // a service takes it from the session
+	hello := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "hello") })
+	handler := recipes.LimitRate(newBucket(context.Background()), 2, userOf, hello)
 	for _, user := range []string{"ann", "ann", "ann", "bob"} {
-		fmt.Println(user, recipes.Admit(ctx, b, user, 2))
+		response := httptest.NewRecorder()
+		handler.ServeHTTP(response, httptest.NewRequest("GET", "/?user="+user, nil))
+		fmt.Printf("%s: %d %s", user, response.Code, response.Body)
 	}
 	// Output:
-	// ann <nil>
-	// ann <nil>
-	// ann too many requests
-	// bob <nil>
+	// ann: 200 hello
+	// ann: 200 hello
+	// ann: 429 too many requests
+	// bob: 200 hello
 }
 
 func ExampleQueue() {

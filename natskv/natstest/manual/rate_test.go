@@ -1,6 +1,8 @@
 package manual
 
 import (
+	"net/http"
+	"net/http/httptest"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -22,30 +24,39 @@ func createCounters(t *testing.T, db *kv.DB) *kv.Bucket {
 	return b
 }
 
+// requestAs returns the status of a user's request.
+func requestAs(t *testing.T, b *kv.Bucket, user string, perMinute int) int {
+	succeed := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {})
+	handler := recipes.LimitRate(b, perMinute, func(*http.Request) string { return user }, succeed)
+	response := httptest.NewRecorder()
+	handler.ServeHTTP(response, httptest.NewRequestWithContext(t.Context(), "GET", "/", nil))
+	return response.Code
+}
+
 func TestRateLimitResetsAMinuteAfterTheFirstRequest(t *testing.T) {
 	everywhere(t, func(t *testing.T, db *kv.DB) {
-		ctx, b := t.Context(), createCounters(t, db)
-		require.NoError(t, recipes.Admit(ctx, b, "::1", 2))
+		b := createCounters(t, db)
+		require.Equal(t, http.StatusOK, requestAs(t, b, "::1", 2))
 		time.Sleep(50 * time.Second)
-		require.NoError(t, recipes.Admit(ctx, b, "::1", 2))
-		require.ErrorIs(t, recipes.Admit(ctx, b, "::1", 2), recipes.ErrTooManyRequests)
-		require.NoError(t, recipes.Admit(ctx, b, "another user", 2))
+		require.Equal(t, http.StatusOK, requestAs(t, b, "::1", 2))
+		require.Equal(t, http.StatusTooManyRequests, requestAs(t, b, "::1", 2))
+		require.Equal(t, http.StatusOK, requestAs(t, b, "another user", 2))
 		time.Sleep(11 * time.Second)
-		require.NoError(t, recipes.Admit(ctx, b, "::1", 2))
+		require.Equal(t, http.StatusOK, requestAs(t, b, "::1", 2))
 	})
 }
 
 func TestRateLimitResetsAfterAWriteWithoutATTL(t *testing.T) {
 	everywhere(t, func(t *testing.T, db *kv.DB) {
-		ctx, b := t.Context(), createCounters(t, db)
-		require.NoError(t, recipes.Admit(ctx, b, "ann", 1))
+		b := createCounters(t, db)
+		require.Equal(t, http.StatusOK, requestAs(t, b, "ann", 1))
 		time.Sleep(30 * time.Second)
 		put(t, b, "requests.ann", "0") // as an operator does
 		time.Sleep(30 * time.Second)
-		require.NoError(t, recipes.Admit(ctx, b, "ann", 1))
-		require.ErrorIs(t, recipes.Admit(ctx, b, "ann", 1), recipes.ErrTooManyRequests)
+		require.Equal(t, http.StatusOK, requestAs(t, b, "ann", 1))
+		require.Equal(t, http.StatusTooManyRequests, requestAs(t, b, "ann", 1))
 		time.Sleep(31 * time.Second)
-		require.NoError(t, recipes.Admit(ctx, b, "ann", 1))
+		require.Equal(t, http.StatusOK, requestAs(t, b, "ann", 1))
 	})
 }
 
@@ -56,8 +67,8 @@ func TestRateLimitCountsConcurrentRequests(t *testing.T) {
 		var requests sync.WaitGroup
 		for range 10 {
 			requests.Go(func() {
-				if err := recipes.Admit(t.Context(), b, "user", 3); err != nil {
-					assert.ErrorIs(t, err, recipes.ErrTooManyRequests)
+				if status := requestAs(t, b, "user", 3); status != http.StatusOK {
+					assert.Equal(t, http.StatusTooManyRequests, status)
 					return
 				}
 				admitted.Add(1)
@@ -71,11 +82,11 @@ func TestRateLimitCountsConcurrentRequests(t *testing.T) {
 func TestRateLimitRejectsAFloodFromTheCache(t *testing.T) {
 	onBothServers(t, func(t *testing.T, js jetstream.JetStream) {
 		b := createCounters(t, openCluster(t, js))
-		require.NoError(t, recipes.Admit(t.Context(), b, "user", 1))
+		require.Equal(t, http.StatusOK, requestAs(t, b, "user", 1))
 		synctest.Wait()
 		sent := js.Conn().Stats().OutMsgs
 		for range 200 {
-			require.ErrorIs(t, recipes.Admit(t.Context(), b, "user", 1), recipes.ErrTooManyRequests)
+			require.Equal(t, http.StatusTooManyRequests, requestAs(t, b, "user", 1))
 		}
 		require.Equal(t, sent, js.Conn().Stats().OutMsgs)
 	})
