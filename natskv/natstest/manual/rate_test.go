@@ -60,6 +60,13 @@ func TestRateLimitResetsAfterAWriteWithoutATTL(t *testing.T) {
 	})
 }
 
+func TestRateLimitRejectsWhatItCannotCount(t *testing.T) {
+	db := kv.New()
+	b := createCounters(t, db)
+	require.NoError(t, db.Close())
+	require.Equal(t, http.StatusServiceUnavailable, requestAs(t, b, "ann", 1))
+}
+
 func TestRateLimitCountsConcurrentRequests(t *testing.T) {
 	everywhere(t, func(t *testing.T, db *kv.DB) {
 		b := createCounters(t, db)

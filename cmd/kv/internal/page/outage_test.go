@@ -79,7 +79,10 @@ func TestBrowserTellsTheTruthInAnOutage(t *testing.T) {
 			editor.hasStatus("offline")
 			editor.disables("Save")
 			preview.hasState("!state.loading")
-			preview.runs("dispatchEvent(new Event('reconnect'))") // as when the user returns to its tab
+			preview.hasStatus("offline")
+			// A new event stream begins, as when the user returns to the tab.
+			preview.runs("globalThis.oldEvent = state.server; dispatchEvent(new Event('reconnect'))")
+			preview.hasState("state.server !== oldEvent")
 			preview.previews("k bad good")
 			preview.disables("Revert 1 key in the whole bucket")
 			reloaded := open(t, browser, page+keyFragment)

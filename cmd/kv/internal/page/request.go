@@ -105,7 +105,8 @@ func (s *Server) handle(f func(*request) (any, error)) http.HandlerFunc {
 		if sent.Method == http.MethodGet {
 			err = s.source.WhileConnected(sent.Context(), respond)
 		} else {
-			err = respond(sent.Context()) // only its own error tells whether a write may be stored
+			// A write is not interrupted, because only its own error tells whether it might have been stored.
+			err = respond(sent.Context())
 		}
 		send(w, result, err)
 	}

@@ -3,8 +3,8 @@
 // A key becomes selected by its checkbox, or when the user asks for a preview and sees the key for the
 // first time. Everything else can only leave keys out: a search, a longer list, Compare again, a reload,
 // and the browser's Back. Opening a preview from another pane, or after a rollback was confirmed or
-// canceled, begins a new selection. If it resumes an unfinished rollback to the same state, unchecked and
-// isPicking carry over.
+// canceled, begins a new selection. If the previous rollback was unfinished and had the same target, the
+// new selection keeps its fields "unchecked" and "isPicking".
 
 /**
  * @typedef {object} Selection
